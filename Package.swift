@@ -80,6 +80,7 @@ let package = Package(
     module("Model/JobSchema", ["JSON", "Records"]),
     module("Model/Workload", ["JobSchema", "Wire"]),
     module("Model/JobRules", ["JobSchema"]),
+    module("Model/Verdicts", ["ACL", "JobRules", "Workload"]),
 
     module("Protocols/Gossip", ["MessagePack", "Metrics"]),
     module("Protocols/Membership", ["Gossip", "Patterns"]),
@@ -96,7 +97,7 @@ let package = Package(
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
     module("Server/State", ["ACLRecords", "Policies", "Raft", "Workload"]),
     module("Server/Scheduler", ["Patterns", "Workload"]),
-    module("Server/Server", ["ACL", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State"]),
+    module("Server/Server", ["ACL", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State", "Verdicts"]),
 
     module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto"]),
     module("System/Durable", ["Base", "CLMDB"]),
@@ -108,7 +109,7 @@ let package = Package(
     module("Agent/API", ["ACLRecords", "HTTP", "JobRules", "Workload"]),
     // The files of the web page, as constants.
     .target(name: "CPage", path: "Sources/Agent/Page", exclude: ["Files"]),
-    module("Agent/Dashboard", ["API", "CPage"]),
+    module("Agent/Dashboard", ["API", "CPage", "Verdicts"]),
     module("Agent/Agent", ["API", "Archive", "Client", "Dashboard", "Logging", "Server"]),
     module("Agent/Configuration", ["Agent", "Flags", "HCL"]),
 

@@ -51,6 +51,7 @@ extension RPCMethod {
       .jobBatchDeregister, .allocationUpdateDesiredTransition:
       .management
     case .namespaceListNamespaces, .searchPrefixSearch, .searchFuzzySearch, .eventStream, .hostVolumeList: .filtered
+    case .nomaddOverview: .filtered
     case .namespaceGetNamespace: .namespace(.all, of: .namespace)
 
     // Jobs.

@@ -206,6 +206,8 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case nomaddBootstrap = "Nomadd.Bootstrap"
   case nomaddCheckState = "Nomadd.CheckState"
   case nomaddUseJoinToken = "Nomadd.UseJoinToken"
+  /// A nomadd extension: what needs attention in the region.
+  case nomaddOverview = "Nomadd.Overview"
 
   /// The `Service.Method` text.
   public var name: String { rawValue }

@@ -100,6 +100,7 @@ private struct AgentStart {
     defer { withExtendedLifetime(directory) {} }
     let membership = try StoredMembership(configuration, resolved, at: loop.moment)
     configuration.server.initialManagementSecret = membership.managementSecret
+    configuration.server.initialSignInSecret = membership.signInSecret
     configuration.server.rpc.tls?.acceptsJoiners = membership.acceptsJoiners
     let certificates = try AgentCertificates(configuration, at: loop.wall)
     network.tls = certificates?.context

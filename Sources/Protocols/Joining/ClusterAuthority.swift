@@ -32,8 +32,14 @@ public struct ClusterAuthority: Sendable {
 
   /// The secret of the first management token, a UUID. Since all servers know it from the start, there is no moment at
   /// which a stranger could bootstrap the ACLs.
-  public func managementSecret() throws(CryptoError) -> String {
-    let bytes = try key(for: "management token")
+  public func managementSecret() throws(CryptoError) -> String { try secret(for: "management token") }
+
+  /// The one-time token that the first leader gives to that management token, so that `init` can print a link to the
+  /// web page before there is a leader.
+  public func signInSecret() throws(CryptoError) -> String { try secret(for: "first sign-in") }
+
+  private func secret(for purpose: String) throws(CryptoError) -> String {
+    let bytes = try key(for: purpose)
     return RecordID<Self>(high: bytes.bytes.uint64(at: 0), low: bytes.bytes.uint64(at: 8)).description
   }
 

@@ -16,6 +16,8 @@ public struct QuorumReport: Hashable, Sendable {
     public var expect: Int
     /// What stands in the way, if anything.
     public var note: String
+    /// Whether it counts as present, by what Raft or else gossip knows.
+    public var isReachable = false
   }
 
   /// Raft address, empty when none is known.
@@ -138,6 +140,10 @@ extension RegionMachine {
         QuorumReport.Server(
           name: "(unknown)", id: server.id, address: server.address, status: "unknown", isVoter: server.isVoter,
           expect: 0, note: "a Raft peer that gossip does not show"))
+    }
+    for (position, server) in list.enumerated() where server.status != "left" {
+      let member = raft.configuration.servers.first { $0.address == server.address }
+      list[position].isReachable = member.map(isReachable) ?? directory.localAlive.contains { $0.id == server.id }
     }
     return list
   }

@@ -52,6 +52,8 @@ public struct ServerConfiguration: Sendable {
 
   /// The secret of the management token that the first leader makes by itself. Nil: `ACL.Bootstrap` makes one.
   public var initialManagementSecret: String?
+  /// The one-time token that is made with it; nil for none.
+  public var initialSignInSecret: String?
 
   public init(region: RegionConfiguration) { self.region = region }
 }

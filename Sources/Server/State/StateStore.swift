@@ -54,6 +54,7 @@ public struct StateStore: Hashable, Sendable {
     if entry.kind == .command { return apply(index: entry.index.value, entry.data.bytes, waking: &watches) }
     if !entry.kind.isKnown { countForeignEntry() }
     lastIndex = max(lastIndex, entry.index.value)
+    watches.wake(.everything)
     return .done
   }
 
@@ -61,6 +62,7 @@ public struct StateStore: Hashable, Sendable {
   @discardableResult
   public mutating func apply(index: UInt64, _ data: RawSpan, waking watches: inout WatchTable) -> ApplyResult {
     lastIndex = max(lastIndex, index)
+    watches.wake(.everything)
     guard data.byteCount > 0 else { return .failed(.undecodable(.truncated)) }
     let first = data.byte(at: 0)
     let body = data.extracting(1..<data.byteCount)

@@ -29,6 +29,8 @@ public enum WatchTopic: Hashable, Sendable {
   case access(AccessTable)
   case scheduler
   case autopilot
+  /// Every entry of the log.
+  case everything
 }
 
 /// Blocking queries that wait for a change. Not part of the replicated state: waiters are local to a server.

@@ -31,7 +31,8 @@ public struct Node: Record, Hashable, Sendable {
   var hostVolumes = Encoded<NameMap<NodeVolume>>()
   /// `NodeResources` on the wire.
   public var capacity = Encoded<NodeCapacity>()
-  var reservation = Encoded<NodeReservation>()
+  /// `ReservedResources` on the wire.
+  public var reservation = Encoded<NodeReservation>()
   /// 0: no limit.
   var maximumAllocations = 0
 

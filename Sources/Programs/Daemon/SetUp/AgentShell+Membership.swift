@@ -12,6 +12,7 @@ struct StoredMembership {
   var machines = ClusterMembership()
   /// On servers.
   var managementSecret: String?
+  var signInSecret: String?
   var acceptsJoiners: Bool { managementSecret != nil }
 
   /// A server whose certificate is due, or lacks one of its addresses, signs a new one here, before it is first shown.
@@ -47,7 +48,7 @@ struct StoredMembership {
     }
     let names = configuration.certificateNames(resolved)
     do throws(CryptoError) {
-      managementSecret = try authority.managementSecret()
+      (managementSecret, signInSecret) = (try authority.managementSecret(), try authority.signInSecret())
       let fresh = try authority.certificate(
         for: key.publicKey, as: .server, hosts: names.hosts, addresses: names.addresses, at: now.wall)
       // The renewal tries again if this fails, and says why.

@@ -6,6 +6,7 @@ import Flags
 import Glibc
 import Joining
 import Reactor
+import Verdicts
 
 extension Command {
   private static let directory = Option(
@@ -96,10 +97,10 @@ private func initialize(_ flags: Flags) throws -> Int32 {
   let given = try setUp.configuration()
   let files = try ServerSecrets(given)
   var authority = try files.authority()
+  let isFounding = isNew && authority == nil
   if isNew {
-    let founds = authority == nil
     let own = try authority ?? ClusterAuthority.create(region: given.region, at: Loop.wallNow())
-    try setUp.write(as: .server(own, founds: founds), key: .generate(), gossipKey: given.gossipKey ?? randomKey())
+    try setUp.write(as: .server(own, founds: isFounding), key: .generate(), gossipKey: given.gossipKey ?? randomKey())
     authority = own
   }
   guard let authority else {
@@ -129,7 +130,15 @@ private func initialize(_ flags: Flags) throws -> Int32 {
     text += "    Within an hour, run on \(place):\n" + (try line(.server, uses: max(1, expected)))
   }
   text += "    Within an hour, run on one client (`nomadd join-token client` prints more tokens):\n"
-  return try setUp.start(announcing: text + line(.client, uses: 1))
+  text += try line(.client, uses: 1)
+  let page = "https://\(try ResolvedAddresses(configuration).advertiseHTTP)/ui/"
+  if isFounding {
+    text += "    This link signs in to the web page, once and within an hour (`nomad ui -authenticate` makes more):\n"
+    text += "      \(page)?ott=\(try authority.signInSecret())\n"
+  } else {
+    text += "    The web page is at \(page), and `nomad ui -authenticate` signs in.\n"
+  }
+  return try setUp.start(announcing: text + "    A browser has to trust the CA in \(setUp.directory.authority).\n")
 }
 
 private func randomKey() throws(StartFailure) -> [UInt8] {
@@ -191,12 +200,4 @@ private func printEnvironment(_ flags: Flags) throws {
     variables.append(("NOMAD_TOKEN", token.filter { !$0.isWhitespace }))
   }
   printText(variables.map { "export \($0.name)=\($0.value.forShell)\n" }.joined(), to: STDOUT_FILENO)
-}
-
-extension String {
-  /// In quotes if a shell would otherwise change it.
-  fileprivate var forShell: String {
-    let isPlain = allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "@%+=:,./_-".contains($0)) }
-    return isPlain ? self : "'" + replacing("'", with: #"'\''"#) + "'"
-  }
 }

@@ -3,6 +3,7 @@ import ACLRecords
 import Base
 import State
 import Wire
+import Workload
 
 /// What the leader does about ACLs besides plain reads and writes: the bootstrap, one-time tokens, logins, collecting
 /// expired tokens, and following the authoritative region.
@@ -13,6 +14,8 @@ struct ACLService: Service {
 
   private static let collectionInterval = Interval.minutes(5)
   private static let oneTimeLife = Interval.minutes(10)
+  /// As long as the join tokens that are printed with it.
+  private static let firstSignInLife = Interval.hours(1)
 
   /// Only meaningful while this server leads.
   func deadline(_ core: borrowing ServerCore) -> Instant? {
@@ -27,7 +30,14 @@ struct ACLService: Service {
       return
     }
     // Before any request is served, so that no stranger can be first.
-    core.proposeOwn(MessageType.aclBootstrap.entry(Self.bootstrap(secret, core, &effects)), &effects)
+    let message = Self.bootstrap(secret, core, &effects)
+    core.proposeOwn(MessageType.aclBootstrap.entry(message), &effects)
+    if let secret = core.configuration.initialSignInSecret {
+      var link = OneTimeToken()
+      (link.accessorID, link.secretID) = (message.token.accessorID, secret)
+      link.expiresAt = GoTime(core.now.wall + Self.firstSignInLife)
+      core.proposeOwn(MessageType.oneTimeTokenUpsert.entry(link), &effects)
+    }
     core.noteChange(to: [.accessRules])
   }
 

@@ -1,0 +1,139 @@
+import Base
+import Wire
+import Workload
+
+/// The verdicts on the deployments of one job.
+struct DeploymentVerdicts {
+  let tally: JobTally
+  let now: WallTime
+
+  /// How much longer than `min_healthy_time` an instance may take to become healthy without a word.
+  private static let patience = Interval.seconds(30)
+
+  /// A failed deployment. With other `causes` it is worth a verdict only if there is a version to go back to.
+  func failure(besides causes: [Verdict]) -> Verdict? {
+    if let failed = tally.rolledBack, let target = failed.rollbackVersion, tally.deployment?.status != .failed {
+      let summary = "Version \(failed.jobVersion) failed, and the job went back to version \(target)."
+      var verdict = explained(failed, .warning, summary)
+      verdict.remedy = "Correct what changed, and run the job again."
+      verdict.actions.append(verdict.diff(failed.jobVersion))
+      return verdict
+    }
+    guard let failed = tally.deployment, failed.status == .failed else { return nil }
+    let stable = tally.job.details?.stableVersion
+    guard stable != nil || causes.isEmpty else { return nil }
+    var verdict = explained(failed, .error, "The deployment of version \(failed.jobVersion) failed.")
+    guard let stable else {
+      verdict.remedy = "Correct the job, and run it again."
+      verdict.actions.append(verdict.edit)
+      return verdict
+    }
+    verdict.remedy = "Go back to version \(stable), the last that worked, or correct the job and run it again."
+    let revert = verdict.command("job revert", tally.job.key.id, "\(stable)")
+    verdict.actions += [verdict.diff(failed.jobVersion), Verdict.Action(.revert, "Revert", revert, version: stable)]
+    return verdict
+  }
+
+  private func explained(_ failed: Deployment, _ severity: Verdict.Severity, _ summary: String) -> Verdict {
+    var verdict = about(failed, .deploymentFailed, severity, summary)
+    if failed.statusDescription.hasPrefix("Deployment marked as failed") {
+      (verdict.cause, verdict.severity) = ("Somebody marked it as failed.", .warning)
+    } else if let culprit = tally.culprit {
+      blame(culprit, in: &verdict)
+    } else if failed.statusDescription.hasPrefix("Failed due to progress deadline") {
+      verdict.cause = "No further instance became healthy within its progress_deadline."
+    } else {
+      verdict.cause = failed.statusDescription.asSentence
+    }
+    return verdict
+  }
+
+  /// Says why the allocation is not healthy.
+  private func blame(_ allocation: Allocation, in verdict: inout Verdict) {
+    if let trouble = TaskTrouble.all(in: allocation, at: now).first {
+      verdict.cause = sentences(trouble.summary, trouble.detail)
+      return trouble.name(in: &verdict)
+    }
+    let states = allocation.taskStates()
+    let reason = states.values.flatMap { $0.decodedEvents() }.last { $0.type == "Alloc Unhealthy" }?.message ?? ""
+    let hasStarted = states.values.contains { !$0.startedAt.isZero }
+    let what =
+      !hasStarted ? "has not started" : allocation.isTerminal ? "did not become healthy" : "runs, but is not healthy"
+    let group = allocation.group
+    let hasChecks = ((group?.services ?? []) + (group?.tasks ?? []).flatMap(\.services)).contains { !$0.checks.isEmpty }
+    verdict.cause = sentences(
+      "Its instance on \(allocation.nodeName) \(what).",
+      hasStarted && hasChecks ? "Its checks have not passed." : reason.asSentence)
+    verdict.name(allocation)
+    verdict.actions.append(
+      Verdict.Action(.allocation, "Events", verdict.command("alloc status", verdict.allocationID.shortID)))
+  }
+
+  /// A deployment that waits for a person, or for an instance that does not become healthy. The second is left out if
+  /// another verdict explains it.
+  func wait(isExplained: Bool) -> Verdict? {
+    guard let deployment = tally.deployment, !deployment.status.isFinal else { return nil }
+    let (version, groups) = (deployment.jobVersion, deployment.groups.values)
+    let (healthy, total) = (groups.reduce(0) { $0 &+ $1.healthy }, groups.reduce(0) { $0 &+ $1.desiredTotal })
+    let progress = "\(healthy) of \(counted(total, "instance")) \(healthy == 1 || total == 1 ? "is" : "are") healthy."
+    if deployment.status == .paused {
+      var verdict = about(deployment, .deploymentPaused, .notice, "The deployment of version \(version) is paused.")
+      (verdict.cause, verdict.remedy) = (progress, "Resume it to go on, or fail it to give it up.")
+      verdict.actions = [verdict.change(.resume, "Resume"), verdict.change(.fail, "Fail")]
+      return verdict
+    }
+    if let verdict = canary(deployment) { return verdict }
+    guard !isExplained, let culprit = tally.culprit, isOverdue(culprit) else { return nil }
+    var verdict = about(deployment, .deploymentStuck, .warning, "The deployment of version \(version) is stuck.")
+    blame(culprit, in: &verdict)
+    (verdict.cause, verdict.since) = (sentences(verdict.cause, progress), culprit.createTime.unixMilliseconds)
+    verdict.remedy = "Look at that instance. Correct the job and run it again, or fail the deployment."
+    verdict.expect(
+      "Fails", at: groups.map(\.requireProgressBy).filter { !$0.isZero }.map(\.wall).filter { $0 > now }.min())
+    if version > 0 { verdict.actions.append(verdict.diff(version)) }
+    verdict.actions.append(verdict.change(.fail, "Fail"))
+    return verdict
+  }
+
+  private func isOverdue(_ allocation: Allocation) -> Bool {
+    if allocation.isTerminal { return false }
+    let needed = allocation.group?.update?.minHealthyTime ?? .zero
+    return allocation.health?.isHealthy == false || now - allocation.createTime > needed + Self.patience
+  }
+
+  private func canary(_ deployment: Deployment) -> Verdict? {
+    let waiting = deployment.groups.values.filter { $0.desiredCanaries > 0 && !$0.isPromoted }
+    guard !waiting.allSatisfy(\.autoPromote), waiting.allSatisfy({ $0.healthy >= $0.desiredCanaries }) else {
+      return nil
+    }
+    let (count, version) = (waiting.reduce(0) { $0 &+ $1.desiredCanaries }, deployment.jobVersion)
+    let summary =
+      count == 1
+      ? "The canary of version \(version) is healthy, and waits for promotion."
+      : "The \(count) canaries of version \(version) are healthy, and wait for promotion."
+    var verdict = about(deployment, .canary, .notice, summary)
+    verdict.cause = "Until then the earlier version keeps running."
+    verdict.remedy = "Promote to update all instances, or fail the deployment to keep them as they are."
+    verdict.actions = [verdict.diff(version), verdict.change(.promote, "Promote"), verdict.change(.fail, "Fail")]
+    return verdict
+  }
+
+  private func about(
+    _ deployment: Deployment, _ kind: Verdict.Kind, _ severity: Verdict.Severity, _ summary: String
+  ) -> Verdict {
+    var verdict = tally.verdict(kind, severity, summary)
+    (verdict.deploymentID, verdict.since) = ("\(deployment.id)", deployment.modifyTime.unixMilliseconds)
+    return verdict
+  }
+}
+
+extension Verdict {
+  fileprivate func diff(_ version: UInt64) -> Action {
+    Action(.diff, "Diff", command("job history -p -version=\(version)", jobID), version: version)
+  }
+
+  /// `kind` is named like its subcommand of `nomad deployment`.
+  fileprivate func change(_ kind: Action.Kind, _ label: String) -> Action {
+    Action(kind, label, command("deployment " + kind.rawValue, deploymentID.shortID))
+  }
+}

@@ -1,0 +1,267 @@
+import Base
+import Wire
+import Workload
+
+/// All that a survey has gathered about one job. Its size does not grow with the number of healthy allocations.
+final class JobTally {
+  /// The instances of one group.
+  struct Group {
+    let name: String
+    /// Nil if only the job's stub is known, or if it runs on every node.
+    var count: Int?
+    /// With one task, an allocation's status is that of its task.
+    var hasOneTask = false
+    var running = 0, starting = 0, complete = 0
+    /// Those that have not ended, and have a task that fails.
+    var crashing = 0
+    /// By task: the newest trouble of an allocation that has not ended, and how many have one.
+    var troubles: NameMap<(newest: TaskTrouble, count: Int)> = [:]
+    /// Allocations that have failed and were not replaced: the newest, and how many.
+    var failed: (newest: Allocation, count: Int)?
+    /// The newest that has failed and was replaced.
+    var replaced: Allocation?
+    /// Of a job that runs on every node: the newest allocation of each, if that has failed.
+    var byNode: [RecordID<NodeProfile>?: (createIndex: UInt64, failed: Allocation?)] = [:]
+
+    var live: Int { running + starting + crashing }
+
+    /// The failed allocations that leave a gap. Older ones may have been made up for without a link to them.
+    var gap: (newest: Allocation, count: Int)? {
+      let onNodes = byNode.values.compactMap(\.failed)
+      if let newest = onNodes.max(by: { ($0.modifyIndex, $0.id) < ($1.modifyIndex, $1.id) }) {
+        return (newest, onNodes.count)
+      }
+      guard let failed else { return nil }
+      let missing = min(failed.count, count.map { $0 - live - complete } ?? .max)
+      return missing > 0 ? (failed.newest, missing) : nil
+    }
+  }
+
+  let job: JobOutline
+  private let now: WallTime
+  private(set) var groups: [Group] = []
+  private(set) var held = Overview.Amounts()
+  private(set) var index: UInt64
+  var children: [JobTally] = []
+  var services: [Overview.JobRow.Service] = []
+
+  /// The two that were created last, newest first.
+  private(set) var deployments: [Deployment] = []
+  /// Of `watched`: the allocation that best shows why it is not done.
+  private(set) var culprit: Allocation?
+  private var blocked: Evaluation?
+  private var lastPlanned: Evaluation?
+  /// When the next failed allocation is replaced.
+  private(set) var nextAttempt: WallTime?
+  /// The allocations that changed last, newest first.
+  private(set) var recent: [Allocation] = []
+
+  private static let maximumRecent = 4
+  /// How long a rollback stays worth a verdict.
+  private static let rollbackMemory = Interval.hours(1)
+
+  init(_ job: JobOutline, at now: WallTime) {
+    (self.job, self.now, index) = (job, now, job.modifyIndex)
+    guard !job.isParent else { return }
+    groups = (job.details?.job.groups ?? []).map {
+      Group(name: $0.name, count: job.type.runsEverywhere ? nil : $0.count, hasOneTask: $0.tasks.count == 1)
+    }
+  }
+
+  var version: UInt64 { job.details?.job.version ?? deployments.first?.jobVersion ?? 0 }
+
+  /// The deployment of the current version.
+  var deployment: Deployment? { deployments.first.flatMap { $0.jobVersion == version ? $0 : nil } }
+
+  /// The deployment whose failure has led to the current version, a short while ago.
+  var rolledBack: Deployment? {
+    deployments.first {
+      $0.status == .failed && $0.jobVersion &+ 1 == version && $0.rollbackVersion != nil
+        && now - $0.modifyTime < Self.rollbackMemory
+    }
+  }
+
+  /// The ID of the deployment that a verdict may be about.
+  private lazy var watched = (rolledBack ?? deployment.flatMap { $0.status == .successful ? nil : $0 })?.id
+
+  /// By group: why some of its instances have no node.
+  var unplaced: (evaluation: Evaluation, groups: NameMap<PlacementMetric>)? {
+    // An evaluation of a system job may be about one node only, so a later success says nothing about the others.
+    let isBlocked = blocked.map { job.type.runsEverywhere || $0.modifyIndex >= lastPlanned?.modifyIndex ?? 0 } ?? false
+    guard !job.isStopped, let evaluation = isBlocked ? blocked : lastPlanned, !evaluation.failedGroups.isEmpty else {
+      return nil
+    }
+    return (evaluation, evaluation.failedGroups)
+  }
+
+  func add(_ deployment: Deployment) {
+    guard deployment.jobCreateIndex == job.createIndex else { return }
+    index = max(index, deployment.modifyIndex)
+    deployments = Array((deployments + [deployment]).sorted { $0.createIndex > $1.createIndex }.prefix(2))
+  }
+
+  func add(_ evaluation: Evaluation) {
+    guard evaluation.createIndex >= job.createIndex else { return }
+    index = max(index, evaluation.modifyIndex)
+    switch evaluation.status {
+    case .blocked where !evaluation.failedGroups.isEmpty:
+      if evaluation.modifyIndex >= blocked?.modifyIndex ?? 0 { blocked = evaluation }
+    case .complete: if evaluation.modifyIndex >= lastPlanned?.modifyIndex ?? 0 { lastPlanned = evaluation }
+    case .pending where !evaluation.waitUntil.isZero && evaluation.triggeredBy != Trigger.disconnectTimeout:
+      nextAttempt = min(nextAttempt ?? evaluation.waitUntil.wall, evaluation.waitUntil.wall)
+    default: break
+    }
+  }
+
+  /// Precondition: all deployments have been added.
+  func add(_ allocation: Allocation) {
+    index = max(index, allocation.modifyIndex)
+    let (status, isLive) = (allocation.clientStatus, !allocation.isTerminal)
+    if isLive { held.add(allocation.claim) }
+    // Of an earlier job with the same ID.
+    guard allocation.createIndex >= job.createIndex else { return }
+    remember(allocation)
+    if let watched, allocation.deploymentID == watched { suspect(allocation) }
+    let name = allocation.groupName
+    if job.details == nil, !groups.contains(where: { $0.name == name }) { groups.append(Group(name: name)) }
+    guard let position = groups.firstIndex(where: { $0.name == name }) else { return }
+    if isLive {
+      if status != .unknown { count(allocation, in: &groups[position]) }
+    } else if status == .complete, allocation.desiredStatus == .run, isCurrent(allocation) {
+      groups[position].complete += 1
+    }
+    let isFailure = status == .failed && allocation.desiredStatus == .run && allocation.nextAllocation == nil
+    if job.type.runsEverywhere {
+      guard allocation.createIndex >= groups[position].byNode[allocation.nodeID]?.createIndex ?? 0 else { return }
+      let failed = isFailure && isCurrent(allocation) ? allocation : nil
+      groups[position].byNode[allocation.nodeID] = (allocation.createIndex, failed)
+    } else if isFailure, !job.type.ends || isCurrent(allocation) {
+      let earlier = groups[position].failed
+      let newest = earlier.flatMap { $0.newest.modifyIndex > allocation.modifyIndex ? $0.newest : nil } ?? allocation
+      groups[position].failed = (newest, (earlier?.count ?? 0) + 1)
+    } else if status == .failed, allocation.nextAllocation != nil, isCurrent(allocation),
+      allocation.modifyIndex >= groups[position].replaced?.modifyIndex ?? 0
+    {
+      groups[position].replaced = allocation
+    }
+  }
+
+  private func isCurrent(_ allocation: Allocation) -> Bool { allocation.job.map { $0.version == version } ?? true }
+
+  private func count(_ allocation: Allocation, in group: inout Group) {
+    let isRunning = allocation.clientStatus == .running
+    // Most allocations of a large cluster end here, without their task states being decoded.
+    let isSettled =
+      isRunning && group.hasOneTask && now - allocation.modifyTime > TaskTrouble.longestProbation
+    let troubles = isSettled ? [] : TaskTrouble.all(in: allocation, at: now)
+    for trouble in troubles {
+      let earlier = group.troubles[trouble.task]
+      let keepsEarlier = earlier.map { $0.newest.outranks(trouble) } ?? false
+      group.troubles[trouble.task] = (keepsEarlier ? earlier?.newest ?? trouble : trouble, (earlier?.count ?? 0) + 1)
+    }
+    if troubles.contains(where: { !$0.isWaiting }) {
+      group.crashing += 1
+    } else if isRunning, troubles.isEmpty {
+      group.running += 1
+    } else {
+      group.starting += 1
+    }
+  }
+
+  private func suspect(_ allocation: Allocation) {
+    guard allocation.health?.isHealthy != true else { return }
+    func weight(_ one: Allocation) -> Int {
+      one.clientStatus == .failed ? 3 : one.health?.isHealthy == false ? 2 : one.isTerminal ? 0 : 1
+    }
+    if let culprit, (weight(culprit), allocation.createIndex) >= (weight(allocation), culprit.createIndex) { return }
+    culprit = allocation
+  }
+
+  private func remember(_ allocation: Allocation) {
+    let time = allocation.modifyTime
+    if recent.count == Self.maximumRecent {
+      guard recent[Self.maximumRecent - 1].modifyTime < time else { return }
+      recent.removeLast()
+    }
+    recent.insert(allocation, at: recent.firstIndex { $0.modifyTime < time } ?? recent.count)
+  }
+
+  // MARK: The row
+
+  /// Precondition: everything has been added.
+  private(set) lazy var row: Overview.JobRow = {
+    var row = Overview.JobRow()
+    (row.id, row.namespace, row.name, row.type) = (job.key.id, job.key.namespace, job.name, job.type)
+    (row.version, row.isPeriodic, row.isParameterized) = (version, job.isPeriodic, job.isParameterized)
+    (row.cpu, row.memoryMB, row.index, row.services) = (held.cpu, held.memoryMB, index, services)
+    row.nextAt = job.details?.nextLaunch?.unixMilliseconds ?? 0
+    for group in groups {
+      row.running += group.running
+      row.starting += group.starting
+      row.complete += job.type.ends ? group.complete : 0
+      row.failing += job.isStopped ? 0 : group.crashing + (group.gap?.count ?? 0)
+    }
+    row.unplaced = unplaced?.groups.values.reduce(0) { $0 + $1.unplacedCount } ?? 0
+    let present = row.running + row.starting + row.complete + row.failing + row.unplaced
+    let counts = groups.compactMap(\.count)
+    row.wanted = job.isStopped ? 0 : counts.isEmpty ? present : counts.reduce(0, &+)
+    row.state = state(of: row)
+    if job.isParent { addRuns(to: &row) }
+    return row
+  }()
+
+  private func state(of row: Overview.JobRow) -> Overview.JobRow.State {
+    if job.isStopped { return .stopped }
+    if row.failing + row.unplaced > 0 { return row.running + row.complete > 0 ? .degraded : .failing }
+    if let deployment, !deployment.status.isFinal { return .deploying }
+    if row.starting > 0 { return .starting }
+    if row.running > 0 { return deployment?.status == .failed ? .degraded : .running }
+    if job.type.ends, row.complete > 0 || (lastPlanned != nil && nextAttempt == nil) { return .complete }
+    return row.wanted == 0 && lastPlanned != nil && !job.type.runsEverywhere ? .stopped : .starting
+  }
+
+  /// The children, newest first.
+  private(set) lazy var runs = children.sorted { $0.job.createIndex > $1.job.createIndex }
+
+  /// The newest runs that have failed, back to the last that succeeded. Those without an outcome are passed over.
+  var failedRuns: [JobTally] {
+    Array(runs.lazy.filter { $0.row.failing > 0 || $0.row.state == .complete }.prefix { $0.row.failing > 0 })
+  }
+
+  private func addRuns(to row: inout Overview.JobRow) {
+    for child in children {
+      row.running += child.row.running
+      row.starting += child.row.starting
+      row.unplaced += child.row.unplaced
+      row.cpu &+= child.row.cpu
+      row.memoryMB &+= child.row.memoryMB
+      row.index = max(row.index, child.index)
+    }
+    row.wanted = row.running + row.starting + row.unplaced
+    row.runs = runs.prefix(10).map { child in
+      var run = Overview.JobRow.Run()
+      (run.jobID, run.at, run.state) = (child.job.key.id, child.job.submitTime.unixMilliseconds, child.row.state)
+      return run
+    }
+    guard !job.isStopped else { return }
+    row.state = !failedRuns.isEmpty || row.unplaced > 0 ? .failing : row.wanted > 0 ? .running : .waiting
+  }
+}
+
+extension TaskTrouble {
+  /// Whether it makes the better example of its task's troubles. The choice is steady, so that a verdict does not jump
+  /// between instances that crash in turn.
+  fileprivate func outranks(_ other: TaskTrouble) -> Bool {
+    isWaiting != other.isWaiting ? other.isWaiting : allocation.createIndex >= other.allocation.createIndex
+  }
+}
+
+extension PlacementMetric {
+  /// How many instances this failure stands for.
+  var unplacedCount: Int { min(max(0, coalescedFailures), 1 << 30) + 1 }
+}
+
+extension Deployment {
+  /// The version to which the job went back when this deployment failed; nil if it did not.
+  var rollbackVersion: UInt64? { statusDescription.after(" - rolling back to job version ").flatMap { UInt64($0) } }
+}

@@ -1,0 +1,185 @@
+import Base
+import Wire
+import Workload
+
+/// The verdicts on one job. A problem gets one verdict, at its cause: a deployment that is held up by a crash has none.
+struct JobVerdicts {
+  let tally: JobTally
+  let now: WallTime
+
+  private var job: JobOutline { tally.job }
+
+  var all: [Verdict] {
+    guard !job.isStopped else { return [] }
+    if job.isParent { return [failedRuns, waitingRun].compactMap { $0 } }
+    var causes = unplaced + tally.groups.flatMap(troubles)
+    let deployments = DeploymentVerdicts(tally: tally, now: now)
+    if let failure = deployments.failure(besides: causes) {
+      causes.removeAll { $0.kind == .crashing && $0.deploymentID == failure.deploymentID }
+      causes.append(failure)
+    }
+    return causes + [deployments.wait(isExplained: !causes.isEmpty)].compactMap { $0 }
+  }
+
+  // MARK: Placement
+
+  private var unplaced: [Verdict] {
+    guard let (evaluation, groups) = tally.unplaced else { return [] }
+    return groups.map { name, metric in
+      let group = tally.groups.first { $0.name == name }
+      let missing = metric.unplacedCount
+      let wanted = max(missing, group?.count ?? (group?.live ?? 0) + missing)
+      let whose = tally.groups.count > 1 ? " of group \(name)" : ""
+      let isUpdate = group.map { $0.live >= wanted } ?? false
+      let summary =
+        isUpdate
+        ? "\(counted(missing, "new instance"))\(whose) cannot be placed."
+        : missing < wanted
+          ? "\(missing) of \(wanted) instances\(whose) cannot be placed."
+          : wanted == 1
+            ? "The instance\(whose) cannot be placed." : "None of the \(wanted) instances\(whose) can be placed."
+      var verdict = tally.verdict(.unplaced, group?.running ?? 0 > 0 ? .warning : .error, summary)
+      (verdict.group, verdict.since) = (name, evaluation.createTime.unixMilliseconds)
+      // The scheduler's sentence begins with the counts.
+      verdict.cause = (metric.reason.after(" placed; ") ?? Self.cause(from: metric)).asSentence
+      verdict.remedy = Self.remedy(for: metric)
+      verdict.actions = [verdict.edit]
+      return verdict
+    }
+  }
+
+  /// Nomad's scheduler names no node and no amount.
+  private static func cause(from metric: PlacementMetric) -> String {
+    guard metric.nodesEvaluated > 0 else { return "no machine of its datacenters and node pool is ready" }
+    let short = metric.dimensionExhausted.map { "\($0.name) is exhausted on \(counted($0.value, "machine"))" }
+    let ruled = metric.constraintFiltered.map { "\"\($0.name)\" rules out \(counted($0.value, "machine"))" }
+    return (short + ruled).joined(separator: "; ")
+  }
+
+  private static func remedy(for metric: PlacementMetric) -> String {
+    let short = metric.dimensionExhausted.names
+    let amounts = ["memory", "cpu", "disk", "cores"].filter(short.contains)
+    let remedy =
+      if !amounts.isEmpty {
+        "Ask for less \(listed(amounts)), stop other jobs, or add a machine."
+      } else if short.contains(where: { $0.after("port") != nil }) {
+        "Use another port or a dynamic one, lower the count, or add a machine."
+      } else if metric.nodesEvaluated == 0 {
+        "Bring up a machine that may take it, or change the job's datacenters or node pool."
+      } else {
+        "Change what the job asks for, or provide a machine that has it."
+      }
+    return remedy + " It is placed as soon as it fits."
+  }
+
+  // MARK: Tasks
+
+  private func troubles(of group: JobTally.Group) -> [Verdict] {
+    var found = group.troubles
+    if let gap = group.gap {
+      for trouble in TaskTrouble.all(in: gap.newest, at: now) {
+        let live = found[trouble.task].flatMap { $0.newest.isWaiting ? nil : $0 }
+        found[trouble.task] = (live?.newest ?? trouble, (live?.count ?? 0) + gap.count)
+      }
+    } else if found.isEmpty, group.starting > 0, let replaced = group.replaced,
+      now - replaced.modifyTime < TaskTrouble.probation
+    {
+      // The verdict must not vanish for the moment between one allocation's failure and that of the next.
+      for trouble in TaskTrouble.all(in: replaced, at: now) { found[trouble.task] = (trouble, 1) }
+    }
+    return found.values.map { verdict(on: $0.newest, count: $0.count, in: group) }
+  }
+
+  private func verdict(on trouble: TaskTrouble, count: Int, in group: JobTally.Group) -> Verdict {
+    var isMild = trouble.isWaiting || group.running > 0
+    if case .probation = trouble.phase, trouble.restarts == 1 { isMild = true }
+    var verdict = tally.verdict(trouble.isWaiting ? .stalled : .crashing, isMild ? .warning : .error, trouble.summary)
+    trouble.name(in: &verdict)
+    verdict.deploymentID = trouble.allocation.deploymentID?.description ?? ""
+    (verdict.since, verdict.remedy) = (trouble.since.unixMilliseconds, trouble.remedy)
+    let all = max(count, group.count ?? group.live + (group.gap?.count ?? 0))
+    let spread =
+      all == 1 ? "" : count == all ? "All \(all) instances are affected." : "This affects \(count) of \(all) instances."
+    verdict.cause = sentences(trouble.detail, history(of: trouble), spread)
+    switch trouble.phase {
+    case .restarting(let time): verdict.expect("Next try", at: time)
+    case .failed where trouble.allocation.nextAllocation == nil:
+      verdict.expect("Next try", at: tally.nextAttempt)
+      verdict.actions.append(
+        Verdict.Action(.reschedule, "Retry", verdict.command("job eval -force-reschedule", job.key.id)))
+    case .failed, .probation, .waiting: break
+    }
+    verdict.actions.append(verdict.edit)
+    return verdict
+  }
+
+  /// What has been tried, and whether more will be.
+  private func history(of trouble: TaskTrouble) -> String {
+    let moves = trouble.allocation.rescheduleTracker?.events.count ?? 0
+    var tried = trouble.restarts > 0 ? ["restarted \(times(trouble.restarts))"] : []
+    // Only the last few are recorded.
+    if moves > 0 { tried.append("rescheduled " + (moves > 5 ? "many times" : times(moves))) }
+    let past = tried.isEmpty ? "" : "It has been \(listed(tried))."
+    switch trouble.phase {
+    case .probation: return sentences(past, "It is running again, for now.")
+    case .failed where trouble.allocation.nextAllocation != nil: return sentences(past, "Its replacement is starting.")
+    case .failed where tally.nextAttempt == nil && tally.unplaced == nil:
+      return sentences(past, "It will not be tried again by itself.")
+    case .failed, .restarting, .waiting: return past
+    }
+  }
+
+  // MARK: Children
+
+  private var failedRuns: Verdict? {
+    let failed = tally.failedRuns
+    guard let newest = failed.first, let oldest = failed.last else { return nil }
+    let isTrying = newest.groups.contains { $0.crashing > 0 } || newest.nextAttempt != nil
+    let summary =
+      failed.count > 1
+      ? "The last \(failed.count) runs failed." : isTrying ? "The last run is failing." : "The last run failed."
+    var verdict = tally.verdict(.runsFailed, .error, summary)
+    verdict.since = oldest.job.submitTime.unixMilliseconds
+    verdict.expect("Next run", at: job.details?.nextLaunch)
+    let troubles = newest.groups.flatMap { group in
+      group.troubles.values.map(\.newest) + (group.gap.map { TaskTrouble.all(in: $0.newest, at: now) } ?? [])
+    }
+    if let trouble = troubles.first(where: { !$0.isWaiting }) {
+      (verdict.cause, verdict.remedy) = (sentences(trouble.summary, trouble.detail), trouble.remedy)
+      trouble.name(in: &verdict)
+    }
+    if !job.isParameterized {
+      verdict.actions.append(Verdict.Action(.runNow, "Run now", verdict.command("job periodic force", job.key.id)))
+    }
+    verdict.actions.append(verdict.edit)
+    return verdict
+  }
+
+  /// Runs that fit nowhere or do not start, as one verdict on their parent.
+  private var waitingRun: Verdict? {
+    let waiting = tally.runs.filter { $0.row.unplaced + $0.row.starting > 0 }.compactMap { run in
+      JobVerdicts(tally: run, now: now).all.first { $0.kind == .unplaced || $0.kind == .stalled }
+    }
+    guard var verdict = waiting.first else { return nil }
+    (verdict.subject, verdict.jobID) = (job.key.id, job.key.id)
+    verdict.since = waiting.last?.since ?? 0
+    if verdict.kind == .unplaced {
+      let count = waiting.count { $0.kind == .unplaced }
+      verdict.summary = "\(count == 1 ? "A run" : "\(count) runs") cannot be placed."
+    }
+    verdict.actions = verdict.actions.filter { $0.kind != .edit } + [verdict.edit]
+    return verdict
+  }
+}
+
+extension JobTally {
+  func verdict(_ kind: Verdict.Kind, _ severity: Verdict.Severity, _ summary: String) -> Verdict {
+    var verdict = Verdict(kind, severity, job.key.id, summary)
+    (verdict.namespace, verdict.jobID) = (job.key.namespace, job.key.id)
+    return verdict
+  }
+}
+
+extension Verdict {
+  var edit: Action { Action(.edit, "Edit", "nomad job run " + (jobID + ".nomad.hcl").forShell) }
+}

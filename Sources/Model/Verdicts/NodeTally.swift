@@ -1,0 +1,106 @@
+import Base
+import Wire
+import Workload
+
+/// All that a survey has gathered about one node.
+struct NodeTally {
+  let node: Node
+  private(set) var row = Overview.NodeRow()
+  /// Allocations that were lost with it, or whose state is unknown.
+  private var stranded = 0
+
+  /// With more verdicts of one kind, they become one.
+  private static let maximumAlike = 5
+
+  init(_ outline: NodeOutline) {
+    node = outline.node
+    (row.id, row.name, row.address, row.version) = (node.spelledID, node.name, outline.address, outline.version)
+    (row.datacenter, row.pool) = (node.datacenter, node.nodePool.isEmpty ? "default" : node.nodePool)
+    (row.status, row.isDraining, row.isEligible) = (
+      node.status, outline.isDraining, node.eligibility != Node.ineligible
+    )
+    row.index = node.modifyIndex
+    // A node whose resources cannot be read gets no work either, so it rightly shows none.
+    guard let capacity = try? node.capacity.decoded() else { return }
+    let kept = (try? node.reservation.decoded()) ?? NodeReservation()
+    row.total = Overview.Amounts(cpu: capacity.cpu, memoryMB: capacity.memoryMB, diskMB: capacity.diskMB)
+      .less(Overview.Amounts(cpu: kept.cpu, memoryMB: kept.memoryMB, diskMB: kept.diskMB))
+  }
+
+  mutating func add(_ allocation: Allocation) {
+    row.index = max(row.index, allocation.modifyIndex)
+    let status = allocation.clientStatus
+    if status == .unknown || (status == .lost && allocation.modifyIndex >= node.modifyIndex) { stranded += 1 }
+    guard !allocation.isTerminal else { return }
+    row.allocations += 1
+    row.reserved.add(allocation.claim)
+  }
+
+  /// The verdicts on all nodes of a region, which are sorted by name.
+  static func verdicts(on nodes: [NodeTally]) -> [Verdict] {
+    guard !nodes.isEmpty else {
+      var verdict = Verdict(.noNodes, .warning, "Cluster", "There is no node yet, so no job can run.")
+      verdict.remedy =
+        "Start an agent as a client. In a cluster that 'nomadd init' made, 'nomadd join-token client' prints the "
+        + "command."
+      return [verdict]
+    }
+    // A machine that was set up anew leaves its former self behind.
+    let ready = Set(nodes.filter { $0.row.status == Node.ready }.map { [$0.row.name, $0.row.address] })
+    let all = nodes.filter { $0.row.status != Node.down || !ready.contains([$0.row.name, $0.row.address]) }
+      .compactMap(\.verdict)
+    let kinds: [(Verdict.Kind, String)] = [
+      (.nodeDown, "are down"), (.nodeDraining, "are draining"), (.nodeIneligible, "take no new work"),
+    ]
+    return kinds.flatMap { kind, predicate in
+      let alike = all.filter { $0.kind == kind }
+      guard alike.count > maximumAlike else { return alike }
+      let severity = alike.map(\.severity).min { $0.rank < $1.rank } ?? .warning
+      var verdict = Verdict(kind, severity, "Nodes", "\(alike.count) of \(nodes.count) nodes \(predicate).")
+      (verdict.cause, verdict.since) = ("They are \(listed(alike.map(\.subject))).", alike.map(\.since).min() ?? 0)
+      if kind == .nodeDown {
+        verdict.remedy = "Look for what they share: a network, power, or a change to their agents."
+      }
+      verdict.actions = [Verdict.Action(.node, "Nodes", "nomad node status")]
+      return [verdict]
+    }
+  }
+
+  private var verdict: Verdict? {
+    let id = row.id.shortID
+    var verdict: Verdict
+    if row.status == Node.down || row.status == Node.disconnected {
+      let isDown = row.status == Node.down
+      // One that was drained first was most likely switched off on purpose.
+      let severity: Verdict.Severity = stranded > 0 ? .error : row.isEligible ? .warning : .notice
+      verdict = Verdict(.nodeDown, severity, row.name, isDown ? "The node is down." : "The node is disconnected.")
+      let were = "\(counted(stranded, "instance")) \(stranded == 1 ? "was" : "were")"
+      verdict.cause = sentences(
+        "Its agent has stopped sending heartbeats.",
+        stranded == 0 ? "" : isDown ? "\(were) lost with it." : "\(were) on it, and may still be running.")
+      verdict.remedy =
+        "Check that the machine at \(row.address) is on, that its agent runs, and that it reaches a server."
+      verdict.since = Interval.seconds(max(0, node.statusUpdatedAt)).nanoseconds / 1_000_000
+    } else if row.isDraining {
+      verdict = Verdict(.nodeDraining, .notice, row.name, "The node is draining.")
+      verdict.cause = "\(counted(row.allocations, "instance")) \(row.allocations == 1 ? "is" : "are") still on it."
+      verdict.remedy = "Wait while they move, or stop the drain."
+      if let drain = try? node.drainStrategy.decoded() {
+        verdict.since = drain.startedAt.isZero ? 0 : drain.startedAt.wall.unixMilliseconds
+        verdict.expect("Deadline", at: drain.forceDeadline.isZero ? nil : drain.forceDeadline.wall)
+      }
+      verdict.actions = [Verdict.Action(.stopDrain, "Stop drain", "nomad node drain -disable \(id)")]
+    } else if !row.isEligible {
+      verdict = Verdict(.nodeIneligible, .notice, row.name, "The node takes no new work.")
+      let isDrained = (try? node.lastDrain.decoded())?.status == "complete" && row.allocations == 0
+      verdict.cause = isDrained ? "It has been drained." : "It is marked as ineligible."
+      verdict.remedy = "Make it eligible when it is ready for work again."
+      verdict.actions = [Verdict.Action(.enable, "Make eligible", "nomad node eligibility -enable \(id)")]
+    } else {
+      return nil
+    }
+    verdict.nodeID = row.id
+    verdict.actions.append(Verdict.Action(.node, "Node", "nomad node status \(id)"))
+    return verdict
+  }
+}

@@ -1,0 +1,78 @@
+import Base
+import JobRules
+import Wire
+import Workload
+
+/// What a survey needs of a job: from the job itself, or read from Nomad's `JobListStub`, which has no `details`.
+public struct JobOutline: Record, Sendable {
+  /// What only the job itself tells.
+  struct Details: Sendable {
+    let job: Job
+    let nextLaunch: WallTime?
+    /// The newest earlier version that has been deployed with success.
+    let stableVersion: UInt64?
+  }
+
+  var key = JobKey()
+  var name = "", parentID = ""
+  var type = JobType.service
+  var isStopped = false, isPeriodic = false, isParameterized = false
+  var submitTime = WallTime(unixNanoseconds: 0)
+  var createIndex: UInt64 = 0, modifyIndex: UInt64 = 0
+  var details: Details?
+
+  public init() {}
+
+  /// `versions` are those that are kept, newest first.
+  public init(_ job: Job, versions: [Job], zones: TimeZones, at now: WallTime) {
+    (key, name, parentID, type) = (job.key, job.name, job.parentID, job.type)
+    (isStopped, isPeriodic) = (job.isStopped, job.isPeriodic)
+    isParameterized = job.isParameterized && !job.isDispatched
+    (submitTime, createIndex, modifyIndex) = (job.submitTime, job.createIndex, job.modifyIndex)
+    var next: WallTime?
+    if let periodic = job.periodic, periodic.isEnabled, !isStopped, !isParameterized,
+      let launch = PeriodicSchedule(periodic, zones: zones)?.next(after: now)
+    {
+      next = WallTime(unixNanoseconds: Interval.seconds(launch.unixSeconds).nanoseconds)
+    }
+    let stable = versions.first { $0.isStable && !$0.isStopped && $0.version < job.version }
+    details = Details(job: job, nextLaunch: next, stableVersion: stable?.version)
+  }
+
+  var isParent: Bool { isPeriodic || isParameterized }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("CreateIndex", &createIndex)
+    field("ID", &key.id)
+    field("ModifyIndex", &modifyIndex)
+    field("Name", &name)
+    field("Namespace", &key.namespace)
+    field("ParameterizedJob", &isParameterized)
+    field("ParentID", &parentID)
+    field("Periodic", &isPeriodic)
+    field("Stop", &isStopped)
+    field("SubmitTime", &submitTime)
+    field("Type", &type)
+  }
+}
+
+/// What a survey needs of a node: from the node itself, or read from Nomad's `NodeListStub`.
+public struct NodeOutline: Record, Sendable {
+  /// A stub has most of a node's fields, under the same names.
+  var node = Node()
+  var address = "", version = ""
+  var isDraining = false
+
+  public init() {}
+
+  public init(_ node: Node) {
+    (self.node, address, version, isDraining) = (node, node.address, node.version, node.isDraining)
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Address", &address)
+    field("Drain", &isDraining)
+    field("Version", &version)
+    field.embed(&node)
+  }
+}

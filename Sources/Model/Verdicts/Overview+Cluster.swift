@@ -1,0 +1,232 @@
+import ACL
+import Wire
+
+extension Overview {
+  /// The servers of the region, as one of them sees them without asking another.
+  public struct Cluster: Record, Hashable, Sendable {
+    /// Whether the region can change anything.
+    public enum State: String, WireWord, Sendable {
+      case ready
+      /// It has never had a leader.
+      case forming
+      case leaderless
+      /// No server answers this agent.
+      case unreachable
+    }
+
+    /// One server.
+    public struct Server: Record, Hashable, Sendable {
+      /// Without the region; the address if only Raft knows it.
+      public var name = ""
+      public var address = ""
+      /// That of gossip, or `unknown`.
+      public var status = ""
+      public var isVoter = false, isLeader = false
+      /// Raft often knows this long before gossip does.
+      public var isReachable = true
+      /// What stands in its way; empty for nothing.
+      public var note = ""
+
+      public init() {}
+
+      public mutating func declare(_ field: inout Fields) {
+        field("Name", &name)
+        field("Address", &address)
+        field("Status", &status)
+        field("IsVoter", &isVoter)
+        field("IsLeader", &isLeader)
+        field("IsReachable", &isReachable)
+        field("Note", &note)
+      }
+    }
+
+    public var state = State.ready
+    public var region = ""
+    /// The leader's name; empty for none.
+    public var leader = ""
+    /// `bootstrap_expect`, and the servers that can be reached.
+    public var expected = 0, present = 0
+    /// The voters, those that can be reached, and those that make a quorum.
+    public var voters = 0, reachableVoters = 0, needed = 0
+    public var servers: [Server] = []
+    /// The agent's own account of why there is no leader, or no answer, and of what helps; empty for none.
+    public var cause = "", remedy = ""
+
+    public init() {}
+
+    public static var fieldOptions: FieldOptions { .neverNil }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("State", &state)
+      field("Region", &region)
+      field("Leader", &leader)
+      field("Expected", &expected)
+      field("Present", &present)
+      field("Voters", &voters)
+      field("ReachableVoters", &reachableVoters)
+      field("Needed", &needed)
+      field("Servers", &servers)
+    }
+
+    /// A server's name without the region that gossip appends.
+    public static func name(_ gossipName: String, in region: String) -> String {
+      gossipName.hasSuffix("." + region) ? String(gossipName.dropLast(region.count + 1)) : gossipName
+    }
+
+    /// Only the counts, for a caller who may not know the servers. Nobody has a token while a cluster forms.
+    public var anonymous: Cluster {
+      var copy = self
+      (copy.leader, copy.servers, copy.cause, copy.remedy) = ("", [], "", "")
+      return copy
+    }
+
+    /// Nil if all is well.
+    var verdict: Verdict? {
+      var verdict: Verdict
+      switch state {
+      case .forming: verdict = forming
+      case .leaderless: verdict = leaderless
+      case .unreachable:
+        verdict = Verdict(.unreachable, .error, Self.subject, "No server answers this agent.")
+        verdict.cause = sentences(cause.asSentence, "Its tasks keep running.")
+        verdict.remedy = "Start the servers, or check the network between them and this machine."
+        return verdict
+      case .ready:
+        guard reachableVoters < voters || present < expected else { return nil }
+        verdict = shortHanded
+      }
+      verdict.actions = [Verdict.Action(.servers, "Servers", "nomad operator quorum")]
+      return verdict
+    }
+
+    private static let subject = "Cluster"
+
+    private var forming: Verdict {
+      let summary =
+        present < expected
+        ? "The cluster is forming: \(present) of \(expected) servers \(present == 1 ? "is" : "are") here."
+        : "The cluster has not formed yet."
+      var verdict = Verdict(.forming, .warning, Self.subject, summary)
+      let here = servers.filter(\.isReachable).map(\.name)
+      let waiting = here.isEmpty ? "" : "\(listed(here)) \(here.count == 1 ? "waits" : "wait")"
+      let isCounting = present < expected && (cause.isEmpty || cause.hasPrefix("waiting for servers"))
+      if !isCounting {
+        verdict.cause = cause.asSentence
+      } else if !waiting.isEmpty {
+        verdict.cause = sentences("\(waiting) for \(expected - present) more.", cause.after(". ") ?? "")
+      }
+      verdict.remedy = remedy.isEmpty && isCounting ? "Start the other servers, and let them join." : remedy
+      return verdict
+    }
+
+    private var leaderless: Verdict {
+      let effect = "Tasks keep running, but nothing can be changed or replaced."
+      guard voters > 0 else {
+        var verdict = Verdict(.noLeader, .error, Self.subject, "There is no leader.")
+        verdict.cause = sentences(missing { _ in true }, effect)
+        verdict.remedy = "More than half of the servers must be running and reach each other."
+        return verdict
+      }
+      guard reachableVoters < needed else {
+        var verdict = Verdict(.noLeader, .warning, Self.subject, "The servers are electing a leader.")
+        verdict.cause = sentences(
+          missing(\.isVoter), "\(reachableVoters) of \(voters) can be reached, which is enough.")
+        verdict.remedy = "This takes a few seconds. If it lasts, check that each server reaches the others."
+        return verdict
+      }
+      let summary =
+        "There is no leader: \(reachableVoters) of \(voters) servers can be reached, and \(needed) are needed."
+      var verdict = Verdict(.noLeader, .error, Self.subject, summary)
+      verdict.cause = sentences(missing(\.isVoter), effect)
+      let (names, lacking) = (servers.filter { $0.isVoter && !$0.isReachable }.map(\.name), needed - reachableVoters)
+      let whom =
+        names.isEmpty
+        ? "\(lacking) of the missing servers"
+        : names.count <= lacking ? listed(names) : "\(lacking) of \(listed(names))"
+      verdict.remedy =
+        "Start \(whom), or repair the network. If most servers have lost their data, use "
+        + "'nomadd operator raft recover'."
+      return verdict
+    }
+
+    private var shortHanded: Verdict {
+      let (have, all) = present < expected ? (present, expected) : (reachableVoters, voters)
+      var verdict = Verdict(.serverDown, .warning, Self.subject, "Only \(have) of \(all) servers can be reached.")
+      let spare = reachableVoters - needed
+      verdict.cause = sentences(
+        missing { $0.isVoter || present < expected },
+        spare > 0 ? "The cluster can lose \(spare) more." : "If one more fails, there will be no leader.")
+      verdict.remedy = "Start what is missing, or add a new server in its place."
+      return verdict
+    }
+
+    /// `Missing: s2 (10.0.0.2:4647) and s3 (10.0.0.3:4647).`
+    private func missing(_ counts: (Server) -> Bool) -> String {
+      let names = servers.filter { !$0.isReachable && counts($0) }.map {
+        $0.name == $0.address ? $0.name : "\($0.name) (\($0.address))"
+      }
+      return names.isEmpty ? "" : "Missing: \(listed(names))."
+    }
+  }
+
+  /// What the caller may do, so that the page offers no button that would be refused.
+  public struct Grants: Record, Hashable, Sendable {
+    /// `unchecked` without ACLs; else `anonymous`, `token`, or `other` for a node or a task.
+    public var identity = "anonymous"
+    /// Of the token.
+    public var name = ""
+    /// When the token ends.
+    public var expiresAt: Int64 = 0
+    public var isManagement = false
+    /// `read`, `write` or empty.
+    public var node = "", agent = "", operating = ""
+    /// The names of capabilities, for each namespace in which there are any. `variables` stands for all of that kind.
+    public var namespaces: NameMap<[String]> = [:]
+
+    /// Nothing.
+    public init() {}
+
+    /// Those of `caller` in the namespaces that exist.
+    public init(of caller: Caller, in existing: [String]) {
+      let rights = caller.rights
+      switch caller.identity {
+      case .unchecked: identity = "unchecked"
+      case .anonymous: identity = "anonymous"
+      case .token: identity = "token"
+      case .node, .workload, .introduction: identity = "other"
+      }
+      func level(_ area: AccessArea) -> String {
+        rights.allows(.write, on: area) ? "write" : rights.allows(.read, on: area) ? "read" : ""
+      }
+      (isManagement, node, agent, operating) = (rights.isManagement, level(.node), level(.agent), level(.operator))
+      for namespace in existing {
+        var names = Self.capabilities.filter { rights.allows($0.value, in: namespace) }.map(\.name)
+        if rights.allowsSearchingVariables(in: namespace) { names.append("variables") }
+        if !names.isEmpty { namespaces[namespace] = names }
+      }
+    }
+
+    private static let capabilities = CapabilitySet<NamespaceCapability>.all.elements.map { (value: $0, name: $0.name) }
+
+    /// Whether the caller may know the names and addresses of servers, as from `agent/members` or `operator/quorum`.
+    public var showsServers: Bool { !node.isEmpty || !agent.isEmpty }
+
+    /// Whether `capability` is granted in a namespace that exists.
+    public func allows(_ capability: NamespaceCapability, in namespace: String) -> Bool {
+      namespaces[namespace]?.contains(capability.name) == true
+    }
+
+    public static var fieldOptions: FieldOptions { .neverNil }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("Identity", &identity)
+      field("Name", &name)
+      field("ExpiresAt", &expiresAt)
+      field("IsManagement", &isManagement)
+      field("Node", &node)
+      field("Agent", &agent)
+      field("Operator", &operating)
+      field("Namespaces", &namespaces)
+    }
+  }
+}

@@ -1,0 +1,109 @@
+import ACL
+import Base
+import Wire
+import Workload
+
+/// Makes an `Overview` from one pass over a region's records, leaving out what `rights` may not see.
+///
+/// Calling order: add all nodes and jobs, then deployments, then evaluations, allocations and services, then `finish`.
+/// Time is linear in the records, and memory in the jobs and nodes.
+public struct Survey {
+  private let rights: Rights
+  private let now: WallTime
+  private var jobs: [JobKey: JobTally] = [:]
+  private var nodes: [NodeTally] = []
+  private var nodePositions: [RecordID<NodeProfile>: Int] = [:]
+  private var totals = Overview.Totals()
+  private var effort = 0
+
+  public init(rights: Rights, at now: WallTime) { (self.rights, self.now) = (rights, now) }
+
+  /// Ignored without `node:read`.
+  public mutating func add(_ node: NodeOutline) {
+    guard rights.allows(.read, on: .node), let id = RecordID<NodeProfile>(node.node.spelledID) else { return }
+    effort += Self.rowEffort
+    nodePositions[id] = nodes.count
+    nodes.append(NodeTally(node))
+  }
+
+  /// `list-jobs` shows its row, and `read-job` also its verdicts, services and activity.
+  public mutating func add(_ job: JobOutline) {
+    effort += Self.rowEffort
+    if rights.allows(anyOf: [.listJobs, .readJob], in: job.key.namespace) { jobs[job.key] = JobTally(job, at: now) }
+  }
+
+  /// A row is also sorted, sent and compared, which costs about as much as looking at this many allocations.
+  private static let rowEffort = 10
+
+  /// Ignored if its job was.
+  public mutating func add(_ deployment: Deployment) {
+    effort += 1
+    jobs[deployment.jobKey]?.add(deployment)
+  }
+
+  /// Ignored if its job was.
+  public mutating func add(_ evaluation: Evaluation) {
+    effort += 1
+    jobs[evaluation.jobKey]?.add(evaluation)
+  }
+
+  /// Counts for its node even if its job may not be seen.
+  public mutating func add(_ allocation: Allocation) {
+    effort += 1
+    if let id = allocation.nodeID, let position = nodePositions[id] { nodes[position].add(allocation) }
+    guard let tally = jobs[allocation.jobKey] else { return }
+    tally.add(allocation)
+    if !allocation.isTerminal { totals.allocations += 1 }
+  }
+
+  /// A job's row names the first address of each of its first few services.
+  public mutating func add(_ registration: ServiceRegistration) {
+    effort += 1
+    let key = JobKey(namespace: registration.key.namespace, id: registration.jobID)
+    guard let tally = jobs[key], tally.services.count < 4,
+      !tally.services.contains(where: { $0.name == registration.name }), rights.allows(.readJob, in: key.namespace)
+    else { return }
+    var service = Overview.JobRow.Service()
+    let host = registration.address.contains(":") ? "[\(registration.address)]" : registration.address
+    (service.name, service.address) = (registration.name, registration.port > 0 ? "\(host):\(registration.port)" : host)
+    tally.services.append(service)
+  }
+
+  /// All but `index`, `asOf` and `grants`. `allocation` finds one that was added.
+  public func finish(
+    _ cluster: Overview.Cluster, allocation: @escaping (AllocationID) -> Allocation?
+  ) -> Overview {
+    let all = jobs.values.sorted { $0.job.key < $1.job.key }
+    let top = all.filter { tally in
+      guard let parent = jobs[JobKey(namespace: tally.job.key.namespace, id: tally.job.parentID)],
+        parent.job.isParent, !tally.job.isParent
+      else { return true }
+      parent.children.append(tally)
+      return false
+    }
+    let nodes = nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) }
+    func isReadable(_ tally: JobTally) -> Bool { rights.allows(.readJob, in: tally.job.key.namespace) }
+
+    var verdicts = top.filter(isReadable).flatMap { JobVerdicts(tally: $0, now: now).all }
+    // Without a leader no node can join, and an empty state may only be one that has not been read yet.
+    if rights.allows(.read, on: .node), cluster.state == .ready || !nodes.isEmpty {
+      verdicts = NodeTally.verdicts(on: nodes) + verdicts
+    }
+    verdicts.sort { ($0.severity.rank, $0.subject) < ($1.severity.rank, $1.subject) }
+
+    var overview = Overview()
+    (overview.now, overview.effort, overview.totals) = (now.unixMilliseconds, effort, totals)
+    (overview.totals.verdicts, overview.totals.jobs, overview.totals.nodes) = (verdicts.count, top.count, nodes.count)
+    overview.totals.readyNodes = nodes.count { $0.row.status == Node.ready }
+    overview.verdicts = Array(verdicts.prefix(Overview.maximumVerdicts - 1))
+    overview.jobs = top.prefix(Overview.maximumRows).map(\.row)
+    overview.nodes = nodes.prefix(Overview.maximumRows).map(\.row)
+    if max(top.count, nodes.count) > Overview.maximumRows {
+      overview.limits = "Only the first \(Overview.maximumRows) jobs and nodes are listed; the verdicts cover all."
+    }
+    overview.activity = RecentActivity(allocation: allocation)
+      .entries(jobs: all.filter(isReadable), nodes: nodes)
+    overview.set(cluster)
+    return overview
+  }
+}

@@ -1,0 +1,238 @@
+import Base
+import Wire
+import Workload
+
+/// Why a task does not run as it should, read from its events. Nomad's clients write the same ones.
+struct TaskTrouble {
+  enum Problem {
+    /// A `Terminated` event.
+    case exit(TaskEvent)
+    /// It was killed for a failing check, or for another reason that the client gives.
+    case killed(String)
+    case cannotStart(String)
+    /// It has not started, and nothing has failed. Empty if the client has not said why.
+    case waiting(String, isForTemplate: Bool)
+  }
+
+  enum Phase {
+    /// It runs again, but not for long enough to tell.
+    case probation
+    case restarting(at: WallTime?)
+    /// The allocation has failed.
+    case failed
+    case waiting
+  }
+
+  let allocation: Allocation
+  let task: String
+  let problem: Problem
+  let phase: Phase
+  let restarts: UInt64
+  /// The first failure that the client remembers, and the last.
+  let since: WallTime, lastAt: WallTime
+  /// When its last run ended; nil if it could not start.
+  let ranAt: WallTime?
+
+  /// A task that has failed must run this long, or twice as long as the last time, to count as well again.
+  static let probation = Interval.seconds(10)
+  static let longestProbation = Interval.minutes(5)
+  /// Pulling an image may take this long without being worth a word. A template lacks its data at once.
+  private static let patience = Interval.seconds(45), templatePatience = Interval.seconds(3)
+
+  private static let startFailures: Set<String> = [
+    "Driver Failure", "Failed Validation", "Setup Failure", "Task hook failed", "Failed Artifact Download",
+  ]
+
+  /// The trouble of each task that has one. Tasks that were only stopped because another failed have none.
+  static func all(in allocation: Allocation, at now: WallTime) -> [TaskTrouble] {
+    let states = allocation.taskStates()
+    let found = states.compactMap { TaskTrouble(failureOf: $0.name, $0.value, in: allocation, at: now) }
+    guard found.isEmpty else { return found }
+    if allocation.clientStatus == .failed {
+      let problem = Problem.cannotStart(allocation.clientDescription)
+      return [TaskTrouble(allocation, states.names.first ?? "", problem, .failed, at: allocation.modifyTime)]
+    }
+    return allocation.isTerminal ? [] : wait(in: allocation, states, at: now).map { [$0] } ?? []
+  }
+
+  /// The last failure of any task, even if that is well again.
+  static func last(in allocation: Allocation) -> TaskTrouble? {
+    allocation.taskStates().compactMap { name, state in
+      guard state.hasFailed || state.restarts > 0 else { return nil }
+      return failures(in: state.decodedEvents(), hasFailed: state.hasFailed).last.map {
+        TaskTrouble(allocation, name, $0.problem, .failed, at: $0.time)
+      }
+    }.max { $0.lastAt < $1.lastAt }
+  }
+
+  private init(_ allocation: Allocation, _ task: String, _ problem: Problem, _ phase: Phase, at time: WallTime) {
+    (self.allocation, self.task, self.problem, self.phase) = (allocation, task, problem, phase)
+    (restarts, since, lastAt, ranAt) = (0, time, time, nil)
+  }
+
+  private init?(failureOf task: String, _ state: TaskState, in allocation: Allocation, at now: WallTime) {
+    guard state.hasFailed || state.restarts > 0 else { return nil }
+    let events = state.decodedEvents()
+    let failures = Self.failures(in: events, hasFailed: state.hasFailed)
+    guard let first = failures.first, let last = failures.last else { return nil }
+    switch state.state {
+    case .dead:
+      // Stopped in the middle of its restarts, as when a failed deployment is rolled back.
+      let wasWaiting = !events.contains { $0.type == "Started" && $0.time > last.time }
+      guard state.hasFailed || (allocation.desiredStatus != .run && wasWaiting) else { return nil }
+      phase = .failed
+    case .running:
+      let needed = failures.count > 1 ? min(max(Self.probation, last.ran * 2), Self.longestProbation) : Self.probation
+      guard now - state.startedAt.wall < needed,
+        events.count(where: { $0.type == "Started" && $0.time > last.time }) <= 1
+      else { return nil }
+      phase = .probation
+    case .pending, .unset:
+      // After an operator's restart, an old failure says nothing.
+      guard !events.contains(where: { $0.type == "Started" && $0.time > last.time }) else { return nil }
+      let restart = events.last { $0.type == "Restarting" && $0.time >= last.time }
+      phase = .restarting(at: restart.map { $0.time + .nanoseconds(Int64($0.details["start_delay"] ?? "") ?? 0) })
+    }
+    (self.allocation, self.task, problem, restarts) = (allocation, task, last.problem, state.restarts)
+    (since, lastAt) = (first.time, last.time)
+    if case .cannotStart = last.problem { ranAt = nil } else { ranAt = last.time }
+  }
+
+  /// An end that somebody asked for is no failure, unless a check did.
+  private static func failures(in events: [TaskEvent], hasFailed: Bool) -> [(
+    problem: Problem, time: WallTime, ran: Interval
+  )] {
+    var found: [(problem: Problem, time: WallTime, ran: Interval)] = []
+    var startedAt: WallTime?
+    var isAsked = false
+    for (position, event) in events.enumerated() {
+      let ran = startedAt.map { event.time - $0 } ?? .zero
+      switch event.type {
+      case "Started": (startedAt, isAsked) = (event.time, false)
+      case "Restart Signaled":
+        isAsked = true
+        if event.message.hasPrefix("healthcheck") { found.append((.killed(event.message), event.time, ran)) }
+      case "Killing":
+        isAsked = true
+        guard event.details["fails_task"] == "true" else { continue }
+        found.append((startedAt == nil ? .cannotStart(event.message) : .killed(event.message), event.time, ran))
+      case "Terminated" where !isAsked:
+        // Success is a failure only for a task that is meant to keep running.
+        let following = events.dropFirst(position + 1).first?.type
+        let isRepeated = following == "Restarting" || following == "Not Restarting"
+        if event.details["exit_code"] ?? "0" != "0" || isRepeated { found.append((.exit(event), event.time, ran)) }
+      case let type where startFailures.contains(type): found.append((.cannotStart(event.message), event.time, .zero))
+      default: break
+      }
+    }
+    if found.isEmpty, hasFailed, let last = events.last { found.append((.killed(last.message), last.time, .zero)) }
+    return found
+  }
+
+  private static func wait(in allocation: Allocation, _ states: NameMap<TaskState>, at now: WallTime) -> TaskTrouble? {
+    let waited = now - allocation.createTime
+    guard waited >= templatePatience else { return nil }
+    var latest: (task: String, event: TaskEvent)?
+    for (name, state) in states where state.state == .pending && state.startedAt.isZero {
+      guard let event = state.decodedEvents().last else { continue }
+      if event.type == "Template", let missing = event.message.after("Missing: ") {
+        return TaskTrouble(allocation, name, .waiting(missing, isForTemplate: true), .waiting, at: event.time)
+      }
+      if event.time >= latest?.event.time ?? event.time { latest = (name, event) }
+    }
+    guard allocation.clientStatus == .pending, waited >= patience, latest != nil || states.isEmpty else { return nil }
+    let problem = Problem.waiting(latest?.event.message ?? "", isForTemplate: false)
+    return TaskTrouble(allocation, latest?.task ?? "", problem, .waiting, at: allocation.createTime)
+  }
+
+  // MARK: Words
+
+  var isWaiting: Bool { if case .waiting = phase { true } else { false } }
+
+  private var who: String { task.isEmpty ? "An instance" : "Task \(task)" }
+  private var place: String { allocation.nodeName.isEmpty ? "" : " on \(allocation.nodeName)" }
+
+  /// `exited with code 3`, or `exits with code 3` if it goes on.
+  func predicate(isOngoing: Bool) -> String {
+    let killed = isOngoing ? "is killed" : "was killed"
+    switch problem {
+    case .exit(let event) where event.details["oom_killed"] == "true":
+      return isOngoing ? "runs out of memory" : "ran out of memory"
+    case .exit(let event):
+      if let signal = Int(event.details["signal"] ?? ""), signal > 0 {
+        return "\(killed) by " + (Self.signals[signal] ?? "signal \(signal)")
+      }
+      return "\(isOngoing ? "exits" : "exited") with code \(Int(event.details["exit_code"] ?? "") ?? 0)"
+    case .killed: return killed
+    case .cannotStart: return isOngoing ? "cannot start" : "could not start"
+    case .waiting(_, let isForTemplate): return isForTemplate ? "waits for a template's data" : "has not started"
+    }
+  }
+
+  private static let signals = [
+    1: "SIGHUP", 2: "SIGINT", 4: "SIGILL", 6: "SIGABRT", 7: "SIGBUS", 8: "SIGFPE", 9: "SIGKILL", 11: "SIGSEGV",
+    13: "SIGPIPE", 15: "SIGTERM",
+  ]
+
+  /// `Task app exits with code 3 on pi1.`
+  var summary: String {
+    let isOngoing =
+      switch phase {
+      case .probation: restarts > 1
+      case .restarting, .waiting: true
+      case .failed: false
+      }
+    return "\(who) \(predicate(isOngoing: isOngoing))\(place)."
+  }
+
+  /// What the client says, or what the exit code commonly means; may be empty.
+  var detail: String {
+    switch problem {
+    case .killed(let text), .cannotStart(let text): return text.asSentence
+    case .waiting(let text, isForTemplate: true): return "Missing: \(text.asClause)."
+    case .waiting(let text, _):
+      return text.isEmpty ? "Its node has not reported on it." : "Its last event: \(text.asClause)."
+    case .exit(let event) where event.details["oom_killed"] == "true":
+      let resources = allocation.resources()?.tasks[task]
+      return resources.map { "Its limit is \(max($0.memoryMB, $0.memoryMaxMB)) MB." } ?? ""
+    case .exit(let event):
+      switch event.details["exit_code"] {
+      case "0": return "It is meant to keep running."
+      case "126": return "That usually means that a program may not be executed."
+      case "127": return "That usually means that a program was not found."
+      default: return ""
+      }
+    }
+  }
+
+  var remedy: String {
+    switch problem {
+    case .exit(let event) where event.details["oom_killed"] == "true": "Raise its memory, or make it use less."
+    case .exit(let event) where event.details["exit_code"] == "0":
+      "Keep its program in the foreground, or make the job's type batch."
+    case .exit, .killed: "Read its logs, and correct the job or what it depends on."
+    case .cannotStart: "Correct the job, or provide what it lacks on that node."
+    case .waiting(_, isForTemplate: true): "Create what is missing; the task then starts by itself."
+    case .waiting: "Look at its events, and at the agent's log on that node."
+    }
+  }
+
+  /// Makes this task the one that the verdict's actions and lines are about, and adds the action that shows more.
+  func name(in verdict: inout Verdict) {
+    verdict.name(allocation)
+    verdict.task = task
+    let id = verdict.allocationID.shortID
+    guard let ranAt else {
+      return verdict.actions.append(Verdict.Action(.allocation, "Events", verdict.command("alloc status", id)))
+    }
+    verdict.run = "\(allocation.id)/\(task)/\(ranAt.unixNanoseconds)"
+    verdict.actions.append(Verdict.Action(.logs, "Logs", verdict.command("alloc logs -stderr", id, task)))
+  }
+}
+
+extension Verdict {
+  mutating func name(_ allocation: Allocation) {
+    (allocationID, group) = ("\(allocation.id)", allocation.groupName)
+    nodeID = allocation.nodeID?.description ?? ""
+  }
+}

@@ -1,0 +1,129 @@
+import Base
+import Wire
+import Workload
+
+/// One thing that needs a person: what is wrong, why, and what to do. Its sentences hold no times, so they stay true.
+public struct Verdict: Record, Hashable, Sendable {
+  /// What it is about; docs/internals/page.md says when each is given.
+  public enum Kind: String, WireWord, Sendable {
+    case forming, unreachable, unplaced, crashing, stalled, canary
+    case noLeader = "no-leader"
+    case serverDown = "server-down"
+    case noNodes = "no-nodes"
+    case nodeDown = "node-down"
+    case nodeDraining = "node-draining"
+    case nodeIneligible = "node-ineligible"
+    case runsFailed = "runs-failed"
+    case deploymentFailed = "deployment-failed"
+    case deploymentStuck = "deployment-stuck"
+    case deploymentPaused = "deployment-paused"
+
+    var isAboutServers: Bool { [.forming, .unreachable, .noLeader, .serverDown].contains(self) }
+  }
+
+  /// An error keeps something from running, a warning may soon, and a notice waits for a decision or for time to pass.
+  public enum Severity: String, WireWord, Sendable {
+    case error, warning, notice
+
+    var rank: Int { self == .error ? 0 : self == .warning ? 1 : 2 }
+  }
+
+  /// A button, and the command that does the same.
+  public struct Action: Record, Hashable, Sendable {
+    /// What the button does, to the things that its verdict names.
+    public enum Kind: String, WireWord, Sendable {
+      case servers, node, enable, edit, logs, restart, reschedule, allocation, diff, promote, fail, revert, resume
+      case stopDrain = "stop-drain"
+      case runNow = "run-now"
+    }
+
+    public var kind = Kind.logs
+    public var label = ""
+    /// Quoted for a shell.
+    public var command = ""
+    /// Of the job, for `diff` and `revert`.
+    public var version: UInt64 = 0
+
+    public init() {}
+
+    init(_ kind: Kind, _ label: String, _ command: String, version: UInt64 = 0) {
+      (self.kind, self.label, self.command, self.version) = (kind, label, command, version)
+    }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("Kind", &kind)
+      field("Label", &label)
+      field("Command", &command)
+      field("Version", &version)
+    }
+  }
+
+  public var kind = Kind.crashing
+  public var severity = Severity.error
+  /// The name of the job or the node, or `Cluster`.
+  public var subject = ""
+  /// What is wrong, why, and what to do. Only the first is never empty.
+  public var summary = "", cause = "", remedy = ""
+  /// Unix milliseconds; 0 if it is not known.
+  public var since: Int64 = 0
+  /// What happens by itself at `nextAt`, such as `Next try`; empty for nothing.
+  public var next = ""
+  public var nextAt: Int64 = 0
+  /// The last that the task wrote. Servers do not know them; the agent that serves the overview asks the node.
+  public var lines: [String] = []
+  /// Differs for each run of the task, whose lines are then worth reading. Empty if it never ran.
+  public var run = ""
+  /// What it is about; empty if it is not.
+  public var namespace = "", jobID = "", group = "", allocationID = "", task = "", deploymentID = "", nodeID = ""
+  public var actions: [Action] = []
+
+  /// The same for as long as the problem lasts.
+  public var key: String {
+    ([kind.rawValue] + (jobID.isEmpty ? [nodeID] : [namespace, jobID, group, task])).filter { !$0.isEmpty }
+      .joined(separator: "/")
+  }
+
+  public init() {}
+
+  init(_ kind: Kind, _ severity: Severity, _ subject: String, _ summary: String) {
+    (self.kind, self.severity, self.subject, self.summary) = (kind, severity, subject, summary)
+  }
+
+  public static var fieldOptions: FieldOptions { .neverNil }
+
+  public mutating func declare(_ field: inout Fields) {
+    field.derived("Key", key)
+    field("Kind", &kind)
+    field("Severity", &severity)
+    field("Subject", &subject)
+    field("Summary", &summary)
+    field("Cause", &cause)
+    field("Remedy", &remedy)
+    field("Since", &since)
+    field("Next", &next)
+    field("NextAt", &nextAt)
+    field("Lines", &lines)
+    field("Run", &run, .hidden)
+    field("Namespace", &namespace)
+    field("JobID", &jobID)
+    field("Group", &group)
+    field("AllocationID", &allocationID)
+    field("Task", &task)
+    field("DeploymentID", &deploymentID)
+    field("NodeID", &nodeID)
+    field("Actions", &actions)
+  }
+
+  /// Does nothing without a time.
+  mutating func expect(_ event: String, at time: WallTime?) {
+    guard let time, time.unixMilliseconds > 0 else { return }
+    (next, nextAt) = (event, time.unixMilliseconds)
+  }
+
+  /// `nomad WORDS [-namespace=NAME] ARGUMENTS`, for this verdict's job. `words` may end with options.
+  func command(_ words: String, _ arguments: String...) -> String {
+    let scope = namespace.isEmpty || namespace == "default" ? [] : ["-namespace=" + namespace.forShell]
+    let guarded = arguments.first?.hasPrefix("-") == true ? ["--"] : []
+    return (["nomad", words] + scope + guarded + arguments.map(\.forShell)).joined(separator: " ")
+  }
+}

@@ -1,0 +1,51 @@
+import Base
+import Workload
+
+/// `1 instance`, `3 instances`.
+func counted(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count == 1 ? "" : "s")" }
+
+/// `once`, `twice`, `3 times`.
+func times(_ count: some BinaryInteger) -> String { count == 1 ? "once" : count == 2 ? "twice" : "\(count) times" }
+
+/// `a`, `a and b`, `a, b, c, d, e and 7 more`.
+func listed(_ names: [String]) -> String {
+  let shown = names.count > 6 ? names.prefix(5) + ["\(names.count - 5) more"] : names
+  guard let last = shown.last, shown.count > 1 else { return shown.joined() }
+  return shown.dropLast().joined(separator: ", ") + " and " + last
+}
+
+/// Joins those that are not empty.
+func sentences(_ all: String...) -> String { all.filter { !$0.isEmpty }.joined(separator: " ") }
+
+extension String {
+  /// Another program's message as one line of bounded length, without Go's `2 errors occurred:` and its bullets.
+  var asClause: String {
+    var words = String(decoding: utf8.prefix(2000), as: UTF8.self).split(whereSeparator: \.isWhitespace)
+    if words.count > 3, Int(words[0]) != nil, words[2] == "occurred:" { words.removeFirst(3) }
+    let line = words.filter { $0 != "*" }.joined(separator: " ")
+    return line.count > 300 ? line.prefix(300) + "…" : line
+  }
+
+  /// The same with a capital and a full stop; empty stays empty.
+  var asSentence: String {
+    let line = asClause
+    guard let last = line.last else { return "" }
+    return line.prefix(1).uppercased() + line.dropFirst() + (".!?…".contains(last) ? "" : ".")
+  }
+
+  /// In quotes if a shell would otherwise change it.
+  public var forShell: String {
+    let isPlain = allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "@%+=:,./_-".contains($0)) }
+    let escaped = unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }
+    return isPlain && !isEmpty ? self : "'" + escaped.joined() + "'"
+  }
+
+  /// Of a UUID, as the command shows and takes it.
+  var shortID: String { String(prefix(8)) }
+
+  /// The text after the first `mark`; nil without one.
+  func after(_ mark: String) -> String? {
+    let start = utf8.indices.first { utf8[$0...].starts(with: mark.utf8) }
+    return start.map { String(decoding: utf8[$0...].dropFirst(mark.utf8.count), as: UTF8.self) }
+  }
+}

@@ -1,0 +1,77 @@
+import ACL
+import Base
+import Region
+import State
+import Verdicts
+import Wire
+import Workload
+
+/// What needs attention in the region (docs/internals/page.md).
+enum OverviewReads {
+  /// `Nomadd.Overview`. It blocks until the next entry of any kind, so its caller also learns at once of a revoked
+  /// token. As a stale read it works without a leader, and then says why there is none.
+  static func overview(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
+    let query = StateQuery(request, core)
+    let (state, cluster) = (query.state, core.region.cluster)
+    let lastContact = core.region.raft.lastContact(at: core.now.instant).flatMap { $0 > .zero ? query.now - $0 : nil }
+    let counts = state.workCounts
+    let size = state.nodeCount + counts.jobs + counts.evaluations + counts.allocations
+    // A survey decodes parts of many records, so less of it than of a list fits into a turn.
+    var reading = Reading(.everything, index: max(1, state.lastIndex), isLong: size > 200) {
+      var overview = survey(query, cluster)
+      if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.activity.first?.at ?? 0 }
+      return EncodedFields("Overview", overview)
+    }
+    reading.leaderMayKnowMore = !core.replica.hasCaughtUp && !core.region.raft.hasCaughtUp
+    return reading
+  }
+
+  private static func survey(_ query: StateQuery, _ cluster: Overview.Cluster) -> Overview {
+    let state = query.state
+    var grants = Overview.Grants(of: query.caller, in: state.namespaces.map(\.name))
+    if case .token(let accessor) = query.caller.identity, let token = state.access.tokens[accessor] {
+      (grants.name, grants.expiresAt) = (token.name, token.expirationTime?.wall.unixMilliseconds ?? 0)
+    }
+    let (rights, isForeign) = (query.caller.rights, state.foreignTables.contains(.allocations))
+    var survey = Survey(rights: rights, at: query.now)
+    // Whoever may see nothing costs nothing.
+    if !isForeign, !grants.node.isEmpty || rights.allows(anyOf: [.listJobs, .readJob], in: "*") {
+      let zones = query.configuration.timeZones
+      state.forEachNode { survey.add(NodeOutline($0)) }
+      state.forEachJob { survey.add(JobOutline($0, versions: state.versions(of: $0.key), zones: zones, at: query.now)) }
+      state.forEachDeployment { survey.add($0) }
+      state.forEachEvaluation { survey.add($0) }
+      state.forEachAllocation { survey.add($0) }
+      for service in state.services { survey.add(service) }
+    }
+    var overview = survey.finish(grants.showsServers ? cluster : cluster.anonymous, allocation: state.allocation)
+    (overview.index, overview.grants, overview.isForeign) = (state.lastIndex, grants, isForeign)
+    return overview
+  }
+}
+
+extension RegionMachine {
+  /// The quorum report, in the terms of an overview.
+  public var cluster: Overview.Cluster {
+    let report = quorumReport
+    var cluster = Overview.Cluster()
+    cluster.state = !report.leader.isEmpty ? .ready : report.voters == 0 ? .forming : .leaderless
+    (cluster.region, cluster.expected) = (configuration.name, report.expected)
+    (cluster.voters, cluster.needed) = (report.voters, report.needed)
+    cluster.servers = report.servers.map { known in
+      var server = Overview.Cluster.Server()
+      server.name = known.status == "unknown" ? known.address : Overview.Cluster.name(known.name, in: cluster.region)
+      (server.address, server.status, server.note) = (known.address, known.status, known.note)
+      (server.isVoter, server.isReachable) = (known.isVoter, known.isReachable)
+      server.isLeader = known.address == report.leader && known.status != "left"
+      return server
+    }.sorted { $0.name < $1.name }
+    cluster.leader = cluster.servers.first(where: \.isLeader)?.name ?? report.leader
+    cluster.present = cluster.servers.count(where: \.isReachable)
+    cluster.reachableVoters = cluster.servers.count { $0.isVoter && $0.isReachable }
+    if cluster.state == .forming {
+      (cluster.cause, cluster.remedy) = (String(report.summary.drop { $0 != ":" }.dropFirst(2)), report.remedy)
+    }
+    return cluster
+  }
+}
