@@ -88,7 +88,7 @@ extension RPCMethod {
     case .jobDispatch: .leader { try $0.jobs.dispatch($1, &$0.core, &$2) }
     case .jobStable: .leader(JobService.markStable)
     case .jobTagVersion: .write(VersionService.tag)
-    case .periodicForce: .leader(JobService.forceLaunch)
+    case .periodicForce: .leader { try $0.jobs.forceLaunch($1, &$0.core, &$2) }
 
     // MARK: Allocations
     case .allocationList: .read(of: .allocations, AllocationReads.list)

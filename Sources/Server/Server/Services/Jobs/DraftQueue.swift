@@ -87,7 +87,7 @@ struct DraftQueue {
 
 extension JobRequest {
   /// Up to these sizes a job is drafted in a few milliseconds.
-  private static let smallBytesMax = 64 << 10
+  static let smallBytesMax = 64 << 10
   private static let smallMapsMax = 512
 
   /// Maps count, because defaults turn a map of one byte into a whole group. Every byte that could begin one is taken

@@ -153,10 +153,24 @@ struct JobDrafter: Sendable {
     return .draft(try draft(child))
   }
 
+  mutating func force(_ request: JobRequest) throws(JobRejection) -> Result {
+    guard let job = state.job(request.key) else { throw JobRejection("job not found") }
+    guard job.isPeriodic else { throw JobRejection("can't force launch non-periodic job") }
+    guard !job.isStopped, !job.isParameterized || job.isDispatched, job.periodic?.isEnabled == true else {
+      throw JobRejection("can't force launch a periodic job that is stopped, disabled or not yet dispatched")
+    }
+    return .draft(try child(of: job, at: now))
+  }
+
+  /// The launch of a periodic job that is due at `time`.
+  mutating func child(of parent: Job, at time: WallTime) throws(JobRejection) -> JobDraft {
+    try draft(StoredJob(parent.definition).launched(at: time.unixSeconds, now: now))
+  }
+
   // MARK: Steps
 
   /// The job as the state would keep it. A copy keeps the version number of its original, whose job file it gets.
-  mutating func draft(_ definition: JobDefinition, isCopy: Bool = false) throws(JobRejection) -> JobDraft {
+  private mutating func draft(_ definition: JobDefinition, isCopy: Bool = false) throws(JobRejection) -> JobDraft {
     var definition = definition
     let stored = state.job(definition.key)
     if !definition.scalingPolicies.isEmpty {

@@ -27,19 +27,6 @@ extension JobService {
     core.noteChange(to: [.job(key)])
   }
 
-  static func forceLaunch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
-    let caller = request.caller
-    guard let request = try settled(request, &core, &effects) else { return }
-    guard let job = core.replica.state.job(request.key) else { throw JobRejection("job not found") }
-    guard job.isPeriodic else { throw JobRejection("can't force launch non-periodic job") }
-    guard !job.isStopped, !job.isParameterized || job.isDispatched, job.periodic?.isEnabled == true else {
-      throw JobRejection("can't force launch a periodic job that is stopped, disabled or not yet dispatched")
-    }
-    let child = StoredJob(job.definition).launched(at: core.now.wall.unixSeconds, now: core.now.wall)
-    try launch(child, for: caller, &core, &effects)
-    core.noteChange(to: [.job(job.key)])
-  }
-
   /// Records a scaling request. `caller` is nil if the job registration sends the reply.
   static func record(
     _ request: ScalingRequest, of job: Job, evaluation: EvaluationID?, for caller: CallerID?, _ core: inout ServerCore,

@@ -56,12 +56,17 @@ struct JobService {
     Self.store(draft, Trigger.jobRegister, for: request.caller, &core, &effects)
   }
 
+  mutating func forceLaunch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    guard case .draft(var draft) = try drafts.draft(request, &core, &effects, { try $0.force($1) }) else { return }
+    // Another launch of the same second came between.
+    if draft.job.version == 0, core.replica.state.job(draft.job.key) != nil { draft.isUnchanged = true }
+    Self.launch(draft, for: request.caller, &core, &effects)
+  }
+
   /// Writes the child of a periodic job.
-  static func launch(
-    _ child: JobDefinition, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRejection) {
-    var drafter = JobDrafter(core, &effects)
-    store(try drafter.draft(child), Trigger.periodicJob, for: caller, &core, &effects) { EvaluationReply($1) }
+  static func launch(_ child: JobDraft, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects) {
+    store(child, Trigger.periodicJob, for: caller, &core, &effects) { EvaluationReply($1) }
+    if let parent = child.job.parentKey { core.noteChange(to: [.job(parent)]) }
   }
 
   /// Writes a job and its evaluation. An unchanged job is not rewritten.

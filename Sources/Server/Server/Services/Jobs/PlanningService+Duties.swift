@@ -165,17 +165,42 @@ extension PlanningService {
       effects.log.log(.info, "nomad.periodic", "not launching, the last child is still running", ["job": key.id])
       return true
     }
-    let child = StoredJob(job.definition).launched(at: time.unixSeconds, now: now)
-    do throws(JobRejection) {
-      try JobService.launch(child, for: nil, &core, &effects)
-    } catch {
-      effects.log.log(.error, "nomad.periodic", "cannot launch a periodic job", ["job": key.id, "error": error.text])
+    let drafter = JobDrafter(core, &effects)
+    let work = { @Sendable () -> Result<JobDraft, JobRejection> in
+      var drafter = drafter
+      return Result { () throws(JobRejection) in try drafter.child(of: job, at: time) }
+    }
+    hasJustLaunched = true
+    guard job.byteCount > JobRequest.smallBytesMax else {
+      write(work(), of: key, &core, &effects)
       return true
     }
-    core.noteChange(to: [.job(key)])
-    hasJustLaunched = true
-    awaitWrites(core)
+    let seed = effects.random.next()
+    leaveLoop(seed: seed)
+    core.offLoop("draft", work) { server, child, effects in
+      guard server.planning.returns(seed: seed) else { return }
+      let state = server.core.replica.state
+      if !server.core.isChanging(key), drafter.agrees(with: state, about: [.job(key)]),
+        state.lastLaunch(of: key) == drafter.state.lastLaunch(of: key)
+      {
+        server.planning.write(child, of: key, &server.core, &effects)
+      } else if let job = state.job(key) {
+        server.planning.scheduleLaunch(of: job, server.core)
+      }
+      server.planning.step(&server.core, &effects)
+    }
     return true
+  }
+
+  private mutating func write(
+    _ child: Result<JobDraft, JobRejection>, of parent: JobKey, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    switch child {
+    case .success(let draft): JobService.launch(draft, for: nil, &core, &effects)
+    case .failure(let error):
+      effects.log.log(.error, "nomad.periodic", "cannot launch a periodic job", ["job": parent.id, "error": error.text])
+    }
+    awaitWrites(core)
   }
 
   // MARK: Garbage collection

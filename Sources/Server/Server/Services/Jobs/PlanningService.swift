@@ -338,13 +338,22 @@ struct PlanningService: Service {
       return conclude(sweep.carryOut(on: core.replica.state, at: core.now.wall), &core, &effects)
     }
     let seed = effects.random.next()
-    stage = .planning(seed: seed)
+    leaveLoop(seed: seed)
     let snapshot = PlannerSnapshot(core.replica.state, fleet)
     PlanningWork(task: .sweep(sweep), snapshot: snapshot, now: core.now.wall, seed: seed).begin(&core)
   }
 
-  private mutating func conclude(_ result: SweepResult, _ core: inout ServerCore, _ effects: inout Effects) {
+  /// No other step begins until `returns`.
+  mutating func leaveLoop(seed: UInt64) { stage = .planning(seed: seed) }
+
+  /// False if leadership has moved since that step began.
+  mutating func returns(seed: UInt64) -> Bool {
+    guard case .planning(seed) = stage else { return false }
     stage = .idle
+    return true
+  }
+
+  private mutating func conclude(_ result: SweepResult, _ core: inout ServerCore, _ effects: inout Effects) {
     switch result {
     case .drain(let step): write(step, &core, &effects)
     case .garbage(let garbage): delete(garbage, &core, &effects)
@@ -358,7 +367,7 @@ struct PlanningService: Service {
     switch outcome {
     case .dryRun(let number, let plan, let diff): dryRuns.finish(number, plan, diff, &core, &effects)
     case .sweep(let result, let seed):
-      guard case .planning(seed) = stage else { return }
+      guard returns(seed: seed) else { return }
       conclude(result, &core, &effects)
       step(&core, &effects)
     case .batch(let batch, let seed):
