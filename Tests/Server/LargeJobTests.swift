@@ -46,6 +46,19 @@ import Workload
     #expect(web?.version == 2)
   }
 
+  @Test(arguments: [false, true]) func `a large periodic job is launched off the loop`(isStopped: Bool) throws {
+    var job = large
+    job["Periodic"] = ["Specs": ["* * * * *"]]
+    _ = try server.call(.jobRegister, registration("web", job))
+    try server.withSlowDrafts {
+      server.pass(.minutes(1))
+      #expect(server.state.children(of: JobKey(id: "web")).isEmpty)
+      if isStopped { _ = try server.call(.jobDeregister, ["JobID": "web"]) }
+    }
+    _ = try server.call(.jobList, [:])
+    #expect(server.state.children(of: JobKey(id: "web")).count == (isStopped ? 0 : 1))
+  }
+
   @Test func `a small request about a large job leaves the loop too`() throws {
     _ = try server.call(.jobRegister, registration("web", large))
     let call = server.withSlowDrafts {

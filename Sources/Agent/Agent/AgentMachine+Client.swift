@@ -74,6 +74,12 @@ extension AgentMachine {
     return client?.sendFile(id, payload, at: now.instant, effects: &effects) ?? false
   }
 
+  /// A program has read `count` more bytes of its input.
+  public mutating func noteRead(_ count: Int, by id: FileReaderID, at now: Moment) {
+    self.now = now
+    client?.noteRead(count, by: id, at: now.instant, effects: &effects)
+  }
+
   /// Nothing more follows for this reader; `failure` is nil at a regular end. Does nothing without a client.
   public mutating func endFile(_ id: FileReaderID, _ failure: FileFailure?, at now: Moment) {
     self.now = now

@@ -17,6 +17,7 @@ struct HTTPStream {
   }
 
   let source: Source
+  let method: RPCMethod
   let form: APIStream.Form
   let context: APIContext
   /// The status has been sent, so an error can only end the body.
@@ -48,7 +49,7 @@ extension AgentMachine {
     } else {
       return
     }
-    streams[id] = HTTPStream(source: source, form: stream.form, context: context)
+    streams[id] = HTTPStream(source: source, method: method, form: stream.form, context: context)
     streamRequests[source] = id
   }
 
@@ -113,6 +114,8 @@ extension AgentMachine {
     closeStream(of: id)
     if let error, !stream.hasBegun { return respond(id, stream.context, Self.answer(error, stream.form)) }
     switch stream.form {
+    // The body must not look complete. Subscribers expect an end when their subscription is closed, and come back.
+    case .body where error != nil && stream.method != .eventStream: http.end(id.connection, effects: &effects)
     case .body(let headers, _):
       // An empty file has no piece.
       if !stream.hasBegun { beginStreaming(id, headers) }
@@ -189,6 +192,23 @@ extension AgentMachine {
     case .server(let stream): server?.sendStream(stream, input, at: now, effects: &effects)
     case .client(let stream): client?.sendStream(stream, input, at: now.instant, effects: &effects)
     }
+    guard isBehind(id), !heldInputs.contains(id) else { return }
+    heldInputs.append(id)
+    effects.outbox.pauseReading(id.connection)
+  }
+
+  private func isBehind(_ id: HTTPRequestID) -> Bool {
+    switch streams[id]?.source {
+    case .server(let stream): server?.unsentInput(of: stream) ?? 0 > Self.maximumInput
+    case .client(let stream): client?.unsentInput(of: stream) ?? 0 > Self.maximumInput
+    case nil: false
+    }
+  }
+
+  mutating func releaseInputs() {
+    let held = heldInputs.filter(isBehind)
+    for id in heldInputs where !held.contains(id) { effects.outbox.resumeReading(id.connection) }
+    heldInputs = held
   }
 
   mutating func closeWebSocket(_ id: HTTPRequestID, _ status: WebSocket.Status, reason: String) {
@@ -201,6 +221,8 @@ extension AgentMachine {
 
   /// With more unsent bytes than this, the sources of a connection are paused. A log cannot wait, and loses lines.
   private static let maximumBacklog = 1 << 20
+  /// With more input than this waiting for a program, its WebSocket is not read.
+  private static let maximumInput = 256 << 10
 
   /// Whether the shell must report backlogs.
   public var hasFollowers: Bool { !followers.isEmpty || !streams.isEmpty }

@@ -57,6 +57,8 @@ public struct AgentMachine: ~Copyable {
   var forwards: [ForwardID: LocalCallID] = [:]
   /// Requests of the HTTP API that are answered out of streaming RPCs.
   var streams: [HTTPRequestID: HTTPStream] = [:]
+  /// WebSockets that are not read, because their programs are behind with their input.
+  var heldInputs: [HTTPRequestID] = []
   var streamRequests: [HTTPStream.Source: HTTPRequestID] = [:]
   /// Requests that have become WebSockets; with the request while its handshake is awaited.
   var webSockets: [HTTPRequestID: HTTPRequest?] = [:]
@@ -214,6 +216,7 @@ public struct AgentMachine: ~Copyable {
   public mutating func endTurn(at now: Moment) {
     self.now = now
     while drainServer() || drainClient() || drainJoining() || drainHTTP() || serveNextRequest() {}
+    if !heldInputs.isEmpty { releaseInputs() }
     if !gossipLines.isEmpty {
       events.append(.appendGossip(gossipLines))
       gossipLines.removeAll(keepingCapacity: true)

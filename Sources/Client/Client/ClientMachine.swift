@@ -355,6 +355,16 @@ public struct ClientMachine: Sendable {
     takeRPCEvents(at: now, effects: &effects)
   }
 
+  /// How many bytes of `sendStream` are waiting for their receiver.
+  public func unsentInput(of id: ForwardID) -> Int {
+    streams.unsentInput(of: id) + served.unsentInput(of: FileReaderID(.own(id)))
+  }
+
+  /// A program has read, or will never read, `count` more bytes of `.input`.
+  public mutating func noteRead(_ count: Int, by id: FileReaderID, at now: Instant, effects: inout Effects) {
+    if enter(at: now) { served.noteRead(count, by: id, &core, &effects) }
+  }
+
   /// Pauses or resumes the sender of a stream. Data in flight still arrives.
   public mutating func pauseStream(_ id: ForwardID, _ isPaused: Bool, at now: Instant, effects: inout Effects) {
     core.advance(to: now)

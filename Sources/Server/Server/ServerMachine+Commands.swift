@@ -134,6 +134,9 @@ extension ServerMachine {
     settle(&effects)
   }
 
+  /// How many bytes of `sendStream` are waiting for their receiver.
+  public func unsentInput(of id: LocalStreamID) -> Int { streams.unsentInput(of: id) }
+
   /// Pauses or resumes a stream's `.streamBytes`.
   public mutating func pauseStream(_ id: LocalStreamID, _ isPaused: Bool, at now: Moment, effects: inout Effects) {
     core.advance(to: now)

@@ -161,6 +161,10 @@ struct AllocationMachine: Sendable {
     var report = AllocationReport(id: id, nodeID: nodeID)
     (report.status, report.description) = status
     report.tasks = NameMap(tasks.map { (name: $0.task.name, value: $0.state) })
+    // Servers drop the events of such a report, and refuse one that is much larger.
+    if tasks.reduce(0, { $0 + $1.state.events.bytes.count }) > AllocationReports.maximumBytes {
+      for name in report.tasks.names { report.tasks[name]?.events = Encoded() }
+    }
     if allocation.health?.isHealthy != nil { report.health = allocation.health }
     report.network.address = network.group?.address ?? ""
     if !report.network.address.isEmpty { report.network.interfaceName = GroupNetwork.interface }

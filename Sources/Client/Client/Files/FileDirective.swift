@@ -31,6 +31,7 @@ public enum FileDirective: Hashable, Sendable {
   case snapshot(FileReaderID, AllocationID, tasks: [String])
   /// Run a program in a task; its output is sent like file content.
   case execute(FileReaderID, ExecRequest)
+  /// `noteRead` as the program takes it; until then the sender is held back.
   case input(FileReaderID, ExecInput)
   /// The reader has caught up after `sendFile` returned false.
   case resume(FileReaderID)

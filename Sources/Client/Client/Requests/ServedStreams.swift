@@ -26,6 +26,13 @@ struct ServedStreams: Sendable {
     var bytes: [UInt8] = []
     /// Of this agent's own HTTP API. A server's stream has its window instead.
     var isPaused = false
+    /// Input that its program has been given and has not read.
+    var unread = 0
+    /// Bytes for which a server has not been granted window again.
+    var owed = 0
+
+    /// An incomplete message does not count, because only more input completes it.
+    var waitingInput: Int { stage == .checking ? bytes.count : stage == .serving ? unread : 0 }
   }
 
   private var readers: [Reader] = []
@@ -86,13 +93,28 @@ struct ServedStreams: Sendable {
   ) {
     switch event {
     case .streamBytes(let handle, let range):
-      core.rpc.creditStream(handle, range.count, at: core.now, effects: &effects)
-      receive(batch.bytes(range), from: FileReaderID(.server(handle)), &access, &core, &effects)
+      let id = FileReaderID(.server(handle))
+      if let position = position(of: id) { readers[position].owed += range.count }
+      receive(batch.bytes(range), from: id, &access, &core, &effects)
+      noteRead(0, by: id, &core, &effects)
     case .streamFinished(let handle): core.rpc.finishStream(handle, at: core.now, effects: &effects)
     case .streamDrained(let handle): pause(FileReaderID(.server(handle)), false, &core)
     case .streamEnded(let handle): forget(FileReaderID(.server(handle)), &core)
     default: break
     }
+  }
+
+  func unsentInput(of id: FileReaderID) -> Int { position(of: id).map { readers[$0].waitingInput } ?? 0 }
+
+  /// A program has read `count` bytes. A server may send more only while little is waiting.
+  mutating func noteRead(_ count: Int, by id: FileReaderID, _ core: inout ClientCore, _ effects: inout Effects) {
+    guard let position = position(of: id) else { return }
+    readers[position].unread = max(0, readers[position].unread - count)
+    guard case .server(let handle) = id.asker, case let reader = readers[position], reader.owed > 0,
+      reader.waitingInput < Self.maximumBacklog
+    else { return }
+    readers[position].owed = 0
+    core.rpc.creditStream(handle, reader.owed, at: core.now, effects: &effects)
   }
 
   /// Passes the complete messages of an exec session on to its program.
@@ -101,7 +123,11 @@ struct ServedStreams: Sendable {
     var offset = 0
     while offset < bytes.count, readers[position].stage == .serving, readers[position].method == .allocationsExec {
       var reader = MessagePackReader(bytes.bytes, at: offset)
-      do throws(WireError) { core.emit(.files(.input(id, try ExecInput(&reader)))) } catch {
+      do throws(WireError) {
+        let input = try ExecInput(&reader)
+        readers[position].unread += input.data.count
+        core.emit(.files(.input(id, input)))
+      } catch {
         if error == .truncated { break }
         return end(id, FileFailure(400, "msgpack decode error: \(error)"), &core, &effects)
       }
@@ -131,6 +157,7 @@ struct ServedStreams: Sendable {
       }
       readers[position].stage = .serving
       takeInput(position, &core, &effects)
+      noteRead(0, by: id, &core, &effects)
     case .allowed, .pending: break
     }
   }
@@ -176,6 +203,7 @@ struct ServedStreams: Sendable {
     if let failure {
       send(StreamPiece(error: .init(text: failure.text, code: Int64(failure.status))), to: id, &core, &effects)
     }
+    noteRead(0, by: id, &core, &effects)
     switch id.asker {
     case .server(let handle): core.rpc.finishStream(handle, at: core.now, effects: &effects)
     case .own(let stream):

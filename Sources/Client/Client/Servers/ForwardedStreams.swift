@@ -26,6 +26,8 @@ struct ForwardedStreams: Sendable {
 
   var count: Int { streams.count }
 
+  func unsentInput(of id: ForwardID) -> Int { streams[id].map { $0.input.count - $0.offset } ?? 0 }
+
   // MARK: From the caller
 
   mutating func open(
@@ -84,7 +86,11 @@ struct ForwardedStreams: Sendable {
       guard let id = owners.removeValue(forKey: handle) else { return false }
       streams[id]?.handle = nil
       // If nothing was sent yet, the next server is tried.
-      if streams[id]?.isOpen == true { end(id, nil, &core, &effects) } else { askNext(id, &core, &effects) }
+      guard streams[id]?.isOpen == true else {
+        askNext(id, &core, &effects)
+        break
+      }
+      end(id, "rpc error: the connection to the server was lost", &core, &effects)
     default: return false
     }
     return true

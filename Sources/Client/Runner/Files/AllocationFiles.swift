@@ -10,6 +10,8 @@ public protocol FileReceiver: AnyObject {
   func answerFiles(_ id: FileQueryID, _ result: Result<[UInt8], FileFailure>)
   /// False: `.resume` follows when the reader can take more.
   func sendFile(_ id: FileReaderID, _ payload: [UInt8]) -> Bool
+  /// A program has read this many more bytes of its input.
+  func noteRead(_ count: Int, by id: FileReaderID)
   func endFile(_ id: FileReaderID, _ failure: FileFailure?)
 }
 
@@ -98,6 +100,7 @@ public final class AllocationFiles {
         self?.sessions[id] = nil
         self?.receiver.endFile(id, $0)
       }
+      session.consumed = { [weak self] in self?.receiver.noteRead($0, by: id) }
       sessions[id] = session
     } catch {
       receiver.endFile(id, FileFailure(500, error.text))

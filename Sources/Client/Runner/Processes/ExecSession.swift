@@ -9,6 +9,8 @@ import Reactor
 /// Its streams are polled every few milliseconds instead of being watched, so an unread stream simply waits. Without a
 /// terminal, stdin and stdout share one socket, and stderr is a pipe.
 final class ExecSession {
+  /// Told how many bytes of input have been passed on or dropped.
+  var consumed: (Int) -> Void = { _ in }
   private let loop: Loop
   private let record: String
   private let send: ([UInt8]) -> Bool
@@ -32,8 +34,6 @@ final class ExecSession {
   private static let pieceBytes = 32 << 10
   /// For one turn of the loop: a program can write faster than it is read.
   private static let piecesMax = 16
-  /// Limit on input that the program has not read.
-  private static let inputMax = 64 << 20
 
   init(
     _ command: ProcessCommand, hasTerminal: Bool, record: String, _ supervisor: [String], on loop: Loop,
@@ -141,11 +141,7 @@ final class ExecSession {
       var size = winsize(ws_row: input.rows, ws_col: input.columns, ws_xpixel: 0, ws_ypixel: 0)
       _ = unsafe ioctl(main, UInt(TIOCSWINSZ), &size)
     }
-    if self.input.count > Self.inputMax {
-      finish(FileFailure(500, "the program is not reading its input"))
-    } else {
-      pollSoon()
-    }
+    pollSoon()
   }
 
   /// The reader has caught up.
@@ -238,7 +234,10 @@ final class ExecSession {
         break
       }
     }
-    if offset > 0 { input.removeFirst(offset) }
+    if offset > 0 {
+      input.removeFirst(offset)
+      consumed(offset)
+    }
     if isInputEnded, input.isEmpty {
       isInputEnded = false
       if hasTerminal { input = [4] } else { shutdown(main, Int32(SHUT_WR)) }

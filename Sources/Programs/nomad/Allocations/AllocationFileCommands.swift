@@ -148,7 +148,7 @@ enum FilesCommand {
       let query = [("path", path), ("offset", "\(offset)"), ("origin", origin)]
       _ = try node.send("/v1/client/fs/stream/\(id)", query) { console.print(bytes: frames.content(of: $0)) }
     } else if tail.isTail {
-      let offset = max(0, size &- Int64(tail.bytes))
+      let offset = max(size, Int64(tail.bytes)) - Int64(tail.bytes)
       let query = [("path", path), ("offset", "\(offset)"), ("limit", "-1")]
       console.print(bytes: tail.trimmed(try node.send("/v1/client/fs/readat/\(id)", query).body))
     } else {

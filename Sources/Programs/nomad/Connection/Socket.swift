@@ -107,19 +107,22 @@ func runWebSocketOverTCP(
     try send(handle(.connected) ?? [])
     var isReading = input != .none
     while try handleMessages() {
-      var events = [pollfd(fd: connection.descriptor, events: Int16(POLLIN), revents: 0)]
-      if isReading { events.append(pollfd(fd: 0, events: Int16(POLLIN), revents: 0)) }
+      // A send that blocks would keep the output from being read, for which the program may be waiting.
+      var room = pollfd(fd: connection.descriptor, events: Int16(POLLOUT), revents: 0)
+      let hasRoom = unsafe poll(&room, 1, 0) > 0
+      var events = [pollfd(fd: connection.descriptor, events: Int16(hasRoom ? POLLIN : POLLIN | POLLOUT), revents: 0)]
+      if isReading, hasRoom { events.append(pollfd(fd: 0, events: Int16(POLLIN), revents: 0)) }
       guard unsafe poll(&events, nfds_t(events.count), 1000) > 0 else {
-        try send(handle(.tick) ?? [])
+        if hasRoom { try send(handle(.tick) ?? []) }
         continue
       }
-      if isReading, events[1].revents != 0 {
+      if events.count > 1, events[1].revents != 0 {
         let bytes = readAvailableInput()
-        isReading = !bytes.isEmpty
         guard let answer = handle(bytes.isEmpty ? .inputEnded : .input(bytes)) else { return }
-        try send(answer)
+        // If the program has exited without reading it all, its exit code is still to be read.
+        isReading = (try? send(answer)) != nil && !bytes.isEmpty
       }
-      if events[0].revents != 0 {
+      if events[0].revents & ~Int16(POLLOUT) != 0 {
         guard let bytes = try? connection.receive() else { return _ = handle(.closed(reason: "")) }
         reader.append(bytes.bytes)
       }
@@ -143,9 +146,9 @@ private func upgraded(_ connection: AgentConnection) throws(TransportError) -> [
   throw TransportError(text: "the response is too large")
 }
 
-/// Reads standard input once; empty at its end, and after an error.
+/// Reads standard input once, no more than a writable socket takes; empty at its end, and after an error.
 private func readAvailableInput() -> [UInt8] {
-  var chunk = [UInt8](repeating: 0, count: 64 << 10)
+  var chunk = [UInt8](repeating: 0, count: 8 << 10)
   let count = unsafe chunk.withUnsafeMutableBytes { unsafe read(0, $0.baseAddress, $0.count) }
   return Array(chunk[..<max(0, count)])
 }

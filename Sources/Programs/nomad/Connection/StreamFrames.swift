@@ -74,7 +74,7 @@ struct TailOptions {
     } else {
       let count = flags.ifGiven("n", flags.integer) ?? 10
       lines = count
-      bytes = count.multipliedReportingOverflow(by: Self.bytesPerLine).partialValue
+      bytes = min(count, .max / Self.bytesPerLine) * Self.bytesPerLine
     }
   }
 

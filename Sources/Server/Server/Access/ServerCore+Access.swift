@@ -58,12 +58,15 @@ extension ServerCore {
     if body.byteCount > Self.strangerBytesMax, configuration.acl.isEnabled, method.isDecodedForStrangers {
       throw .invalid("the request has \(body.byteCount) bytes, the limit is \(Self.strangerBytesMax)")
     }
+    if permission == .node { try RequestError.checkSize(body.byteCount, of: "the request", limit: Self.nodeBytesMax) }
     // No token guards what servers ask each other.
     if !configuration.acl.isEnabled || permission == .server { try admitByAddress(method, options, body, from: origin) }
   }
 
   /// Decoding runs on the loop, so a stranger must not choose how long it takes. Twice the largest registration.
   private static let strangerBytesMax = 512 << 10
+  /// Our clients send 1 MiB at a time. Nomad's report all allocations at once, with a few KiB for each.
+  private static let nodeBytesMax = 16 << 20
 
   /// Whether the operator has banned the key of this session's certificate, which may be open since before the ban.
   private mutating func isBanned(_ session: SessionID) -> Bool {

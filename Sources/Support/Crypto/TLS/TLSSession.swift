@@ -130,6 +130,10 @@ import COpenSSL
       guard !name.isEmpty, unsafe SSL_set1_host(raw, name) == 1 else {
         throw OpenSSL.failure("\(name.quoted) is not a host name")
       }
+      // An agent that is both has only the certificate of a server.
+      if name.hasPrefix("client."), name.hasSuffix(".nomad") {
+        unsafe SSL_add1_host(raw, "server" + name.dropFirst("client".count))
+      }
     }
     if isJoining { unsafe SSL_ctrl(raw, SSL_CTRL_SET_MIN_PROTO_VERSION, TLSContext.number(of: .tls13), nil) }
   }

@@ -13,6 +13,10 @@ struct AllocationService {
   func report(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let (caller, message) = (request.caller, try ClientReport(decoding: request.body))
     guard !message.allocations.isEmpty else { throw RequestError.refused("must update at least one allocation") }
+    // A tiny report makes the leader decode the stored one, so repeating it would multiply the work.
+    guard Set(message.allocations.map(\.id)).count == message.allocations.count else {
+      throw RequestError.invalid("an allocation is reported twice in one request")
+    }
     let subjects = message.allocations.map { PendingWrites.Subject.report($0.id) }
     if core.defers(request, until: subjects, &effects) { return }
     let now = core.now.wall

@@ -198,7 +198,8 @@ extension PlanningService {
     switch child {
     case .success(let draft): JobService.launch(draft, for: nil, &core, &effects)
     case .failure(let error):
-      effects.log.log(.error, "nomad.periodic", "cannot launch a periodic job", ["job": parent.id, "error": error.text])
+      effects.log.log(
+        .error, "nomad.periodic", "cannot launch a periodic job", ["job": parent.id, "error": error.text])
     }
     awaitWrites(core)
   }

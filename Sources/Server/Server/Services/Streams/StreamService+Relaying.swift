@@ -41,6 +41,11 @@ extension StreamService {
     pump(task, &core, &effects)
   }
 
+  /// The bytes of `send` that the next hop has no room for yet.
+  func unsentInput(of id: LocalStreamID) -> Int {
+    task(ofCaller: id).flatMap { tasks[$0] }.map { $0.input.count + $0.toNext.count } ?? 0
+  }
+
   /// Pauses or resumes delivery to the shell. Received bytes are buffered, and the sender waits for its window.
   mutating func pause(_ id: LocalStreamID, _ isPaused: Bool, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = self.task(ofCaller: id) else { return }
@@ -165,7 +170,16 @@ extension StreamService {
     let wasOpening = tasks[id]?.stage == .opening
     forgetNext(of: id)
     if wasOpening { return failStream(id, 500, "rpc error: failed to get conn: EOF", &core, &effects) }
-    finishStream(id, &core, &effects)
+    if tasks[id]?.toCaller.isEnded == true { return finishStream(id, &core, &effects) }
+    breakOff(id, "rpc error: the connection to the next agent was lost", &core, &effects)
+  }
+
+  /// Ends a stream that is being relayed, so that it does not look complete. An error cannot be put into the middle of
+  /// what another agent sends.
+  private mutating func breakOff(_ id: StreamTaskID, _ text: String, _ core: inout ServerCore, _ effects: inout Effects)
+  {
+    if case .local(let local)? = tasks[id]?.caller { core.events.append(.streamEnded(local, text)) }
+    drop(id, &core, &effects)
   }
 
   // MARK: Routing
@@ -215,9 +229,8 @@ extension StreamService {
     let granted = tasks.filter { $0.value.grant != nil && $0.value.stage != .ending }.keys.sorted()
     reviewAt = granted.isEmpty ? nil : core.now.instant + Self.reviewInterval
     for id in granted where reader(of: id, &core).map({ subscribers.allows($0, toRead: id) }) != true {
-      // An error cannot be put into the middle of what another agent sends.
       if tasks[id]?.stage == .relaying {
-        closeCallerSide(id, &core, &effects)
+        breakOff(id, Permission.denied, &core, &effects)
       } else {
         failStream(id, 403, Permission.denied, &core, &effects)
       }
