@@ -1,0 +1,91 @@
+// The agent that served the page. Nothing here blocks or streams over HTTP: browsers allow six such requests for all
+// tabs together, and WebSockets do not count.
+import {root, withQuery} from './router.js';
+import {keep, redraw, state} from './store.js';
+
+const TOKEN = 'nomadd.token';
+
+/** Never a cookie: cookies ignore ports, so every task that serves HTTP on this host would be sent it. */
+export const token = () => sessionStorage.getItem(TOKEN) ?? localStorage.getItem(TOKEN) ?? '';
+
+/** Keeps the secret for this tab, or with `lasts` for this browser. An empty one signs out. */
+export function setToken(secret, lasts = false) {
+  for (const storage of [sessionStorage, localStorage]) storage.removeItem(TOKEN);
+  if (secret) (lasts ? localStorage : sessionStorage).setItem(TOKEN, secret);
+}
+
+const address = path => new URL(`../v1/${path}`, root);
+
+/** Returns the response for a path below /v1/. Throws an Error with a sentence and `status`, 0 without an answer. */
+export async function request(path, {method = 'GET', body, secret = token()} = {}) {
+  const headers = secret ? {'X-Nomad-Token': secret} : {};
+  const options = {method, headers, body: JSON.stringify(body), cache: 'no-store', signal: AbortSignal.timeout(60000)};
+  const url = address(path);
+  if (method === 'GET' && state.overview?.Cluster.State !== 'ready') url.searchParams.set('stale', '');
+  const response = await fetch(url, options).catch(() => null);
+  if (response?.ok) return response;
+  const text = response ? (await response.text()).replace(/^(rpc error: )+/, '').trim() : 'The agent does not answer.';
+  throw Object.assign(new Error(text || `The agent answered ${response.status}.`), {status: response?.status ?? 0});
+}
+
+/** As `request`, but returns the JSON. */
+export async function call(path, options) {
+  return JSON.parse(await (await request(path, options)).text() || 'null');
+}
+
+export const post = (path, body = {}) => call(path, {method: 'POST', body});
+export const remove = path => call(path, {method: 'DELETE'});
+
+/** Adds the namespace of a job, allocation, variable or volume to a path. */
+export const within = (thing, path, parameters) => withQuery(path, {namespace: thing.Namespace, ...parameters});
+
+/** Opens a WebSocket whose first frame is the token; a browser cannot put it into a header. */
+export function connect(path, parameters, {onopen, onmessage, onclose}) {
+  const socket = new WebSocket(address(withQuery(path, parameters)).href.replace('http', 'ws'));
+  socket.onopen = () => {
+    socket.send(JSON.stringify({version: 1, auth_token: token()}));
+    onopen?.();
+  };
+  socket.onmessage = event => onmessage(JSON.parse(event.data));
+  socket.onclose = onclose;
+  return {
+    send: message => socket.readyState === WebSocket.OPEN && socket.send(JSON.stringify(message)),
+    /** No handler is called after this. */
+    close() {
+      socket.onmessage = socket.onclose = null;
+      // Closing one that is still connecting would be reported as an error.
+      if (socket.readyState === WebSocket.CONNECTING) socket.onopen = () => socket.close();
+      else socket.close();
+    },
+  };
+}
+
+/** A stamp for `load` that changes every so many seconds, for what the overview does not tell of. */
+export const every = seconds => Math.floor(Date.now() / 1000 / seconds);
+
+/**
+ * For views: `{data, error}` of a path, both undefined at first. It is read again when `stamp` changes, after an action
+ * and after a new connection; meanwhile the old data stay. `read` replaces the plain GET.
+ */
+export function load(path, stamp = '', read = call) {
+  const entry = keep(`load ${path}`, () => ({}));
+  // A failure that may pass is tried again.
+  const retry = entry.error && (entry.error.status === 0 || entry.error.status >= 500) ? every(3) : '';
+  const wanted = `${state.epoch} ${stamp} ${retry}`;
+  if (entry.stamp === wanted || entry.isBusy) return entry;
+  if (entry.data !== undefined && state.connection !== 'live') return entry;
+  Object.assign(entry, {stamp: wanted, isBusy: true});
+  const began = performance.now();
+  read(path).then(data => Object.assign(entry, {data, error: undefined}), error => {
+    entry.error = error;
+    if (error.status === 403 || error.status === 404) entry.data = undefined;
+  }).then(() => {
+    redraw();
+    // What is slow to read is read less often, so that a large job that changes all the time costs a bounded share.
+    setTimeout(() => {
+      entry.isBusy = false;
+      redraw();
+    }, Math.min(2 * (performance.now() - began), 3000));
+  });
+  return entry;
+}

@@ -1,0 +1,70 @@
+// Addresses. They are those of Nomad's own page, below whatever prefix a proxy has put in front of /ui/.
+import {drawNow, state} from './store.js';
+
+/** The address of the first screen, with a slash at its end. */
+export const root = new URL('..', import.meta.url);
+
+/** Adds parameters to a path, leaving out the empty ones. */
+export function withQuery(path, parameters = {}) {
+  const pairs = Object.entries(parameters).filter(([, value]) => value != null && value !== '' && value !== false);
+  return pairs.length ? `${path}?${new URLSearchParams(pairs)}` : path;
+}
+
+/** A tag for paths: what is put in becomes one segment, whatever it contains. */
+export const path = (texts, ...values) => String.raw({raw: texts}, ...values.map(encodeURIComponent));
+
+export const joined = names => names.map(encodeURIComponent).join('/');
+export const link = (place = '', parameters) => root.pathname + withQuery(place, parameters);
+export const jobLink = ({ID, Namespace}, tab = '', parameters) =>
+  link(path`jobs/${ID}@${Namespace}` + (tab && `/${tab}`), parameters);
+export const allocationLink = (id, tab = '', parameters) =>
+  link(path`allocations/${id}` + (tab && `/${tab}`), parameters);
+export const nodeLink = id => link(path`clients/${id}`);
+
+function decoded(text) {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    // A stray percent sign stands for itself.
+    return text;
+  }
+}
+
+/** The segments of the current address below the root. */
+export const segments = () => location.pathname.slice(root.pathname.length).split('/').filter(Boolean).map(decoded);
+export const parameter = name => new URLSearchParams(location.search).get(name) ?? '';
+
+/** Takes "web@default" apart. */
+export function qualified(text) {
+  const [, ID, Namespace] = text.match(/^(.*)@([\w-]+)$/s) ?? [text, text, parameter('namespace') || 'default'];
+  return {ID, Namespace};
+}
+
+/** Shows another page. `replaces` keeps the current one out of the history. */
+export function go(address, replaces = false) {
+  history[replaces ? 'replaceState' : 'pushState'](null, '', address);
+  state.dialog = null;
+  drawNow();
+  if (replaces) return;
+  scrollTo(0, 0);
+  // A screen reader starts again at the top, unless the page has put the focus somewhere itself.
+  document.querySelector('main').focus({preventScroll: true});
+}
+
+/** Keeps filters and orders in the address, so that it can be shared and gone back to. */
+export function setParameters(values) {
+  go(withQuery(location.pathname, {...Object.fromEntries(new URLSearchParams(location.search)), ...values}), true);
+}
+
+addEventListener('popstate', () => {
+  state.dialog = null;
+  drawNow();
+});
+
+addEventListener('click', event => {
+  const anchor = event.target.closest('a[href]');
+  if (!anchor || event.defaultPrevented || event.metaKey || event.ctrlKey || event.shiftKey || event.altKey) return;
+  if (anchor.target || !anchor.href.startsWith(root.href)) return;
+  event.preventDefault();
+  go(anchor.href);
+});

@@ -1,0 +1,106 @@
+// The first screen, and the lists of all jobs and all nodes. They need nothing but the overview.
+import {h} from '../core/dom.js';
+import {capital, number, plural, sum} from '../core/format.js';
+import {allocationLink, jobLink, link, nodeLink, parameter} from '../core/router.js';
+import {has} from '../core/session.js';
+import {state} from '../core/store.js';
+import {icon} from '../parts/icons.js';
+import {JOB_TONES, RESOURCES, jobKind, jobTable, legend, meter, nodeTable} from '../parts/rows.js';
+import {TONES, verdictList} from '../parts/verdicts.js';
+import {anchor, empty, filterChoice, filterField, filtered, heading, linkButton, notice, section, spoken, tag, when}
+  from '../parts/widgets.js';
+
+const runButton = () => h('a.button.primary', {href: link('jobs/run')}, icon('plus'), 'Run a job');
+
+const noJobs = () => empty('No jobs yet', h('p', 'Paste a job file, or begin with a small web server.'),
+  linkButton(link('jobs/run', {sample: true}), 'Try the sample job'));
+
+function activity({At, Severity, Subject, Text, Namespace, JobID, AllocationID, NodeID}) {
+  const place = AllocationID ? allocationLink(AllocationID)
+    : JobID ? jobLink({ID: JobID, Namespace}) : NodeID ? nodeLink(NodeID) : link('servers');
+  return h('li', {key: `${At} ${Subject} ${Text}`, class: TONES[Severity]},
+    h('p', Severity && spoken(`${Severity}: `), anchor(place, Subject), ' ', Text), when(At));
+}
+
+export function overview() {
+  const {Cluster, Totals, Verdicts, Jobs, Nodes, Activity, Limits, Index} = state.overview;
+  const isReady = Cluster.State === 'ready', readsNodes = has({node: 'read'});
+  return [
+    heading({title: 'Overview', actions: runButton(), details: [
+      isReady ? Cluster.Leader && `Leader ${Cluster.Leader}` : 'No leader',
+      Cluster.Present > 0 &&
+        `${Cluster.Present} of ${plural(Math.max(Cluster.Present, Cluster.Voters || Cluster.Expected), 'server')}`,
+      readsNodes && `${number(Totals.ReadyNodes)} of ${plural(Totals.Nodes, 'node')} ready`,
+      plural(Totals.Allocations, 'allocation'),
+    ]}),
+    Limits && notice('warn', Limits),
+    Verdicts.length
+      ? section('Needs attention', tag(number(Totals.Verdicts)), verdictList(Verdicts))
+      : state.connection === 'live' && h('.card.calm', icon('good'), 'Nothing needs your attention.'),
+    (isReady || Index > 0) && h('.columns',
+      h('.stack',
+        section('Jobs', null, Jobs.length ? jobTable(Jobs, {size: 15, isBrief: true}) : noJobs()),
+        readsNodes && section('Nodes', legend(), nodeTable(Nodes, {size: 10, isBrief: true}))),
+      section('Activity', null, Activity.length
+        ? h('ol.card.timeline', Activity.slice(0, 12).map(activity)) : empty('Nothing has happened yet'))),
+  ];
+}
+
+/** A menu of the values that the rows have, if there is a choice, and the test that goes with it. */
+function facet(rows, name, all, pick) {
+  const chosen = parameter(name) === '*' ? '' : parameter(name);
+  const values = [...new Set([...rows.map(pick), chosen].filter(Boolean))].sort();
+  return {
+    menu: (values.length > 1 || chosen) &&
+      filterChoice(capital(name), name, [['', all], ...values.map(value => [value, value])]),
+    test: row => !chosen || pick(row) === chosen,
+  };
+}
+
+export function jobs() {
+  const {Jobs, Totals} = state.overview;
+  const facets = [
+    facet(Jobs, 'state', 'All states', job => job.State), facet(Jobs, 'type', 'All types', jobKind),
+    facet(Jobs, 'namespace', 'All namespaces', job => job.Namespace),
+  ];
+  const rows = filtered(Jobs.filter(job => facets.every(({test}) => test(job))), job => `${job.Key} ${job.Name}`);
+  const counts = Object.keys(JOB_TONES).map(name => [name, Jobs.filter(job => job.State === name).length]);
+  return [
+    heading({title: 'Jobs', actions: runButton(),
+      details: counts.map(([name, count]) => count > 0 && `${number(count)} ${name}`)}),
+    Totals.Jobs > 0 && h('.toolbar', filterField('Filter jobs'), facets.map(({menu}) => menu)),
+    Totals.Jobs > 0 ? jobTable(rows, {}) : noJobs(),
+  ];
+}
+
+function capacity(nodes) {
+  const added = kind => Object.fromEntries(RESOURCES.map(([, name]) => [name, sum(nodes, node => node[kind][name])]));
+  const all = {Total: added('Total'), Reserved: added('Reserved'), Free: added('Free')};
+  all.Used = nodes.every(node => node.Used) ? added('Used') : null;
+  return h('.tiles', RESOURCES.map(resource => {
+    const [title, name, format] = resource;
+    return h('.card.tile', h('h2', title),
+      h('p', h('strong', format(all.Reserved[name])), ` of ${format(all.Total[name])} reserved`), meter(all, resource));
+  }));
+}
+
+export function nodes() {
+  const {Nodes, Totals, Verdicts} = state.overview;
+  if (!has({node: 'read'})) return [heading({title: 'Nodes'}), empty('Not allowed', h('p', 'This needs node:read.'))];
+  const facets = [
+    facet(Nodes, 'state', 'All states', node => node.Status), facet(Nodes, 'pool', 'All pools', node => node.Pool),
+    facet(Nodes, 'datacenter', 'All datacenters', node => node.Datacenter),
+  ];
+  const rows = filtered(Nodes.filter(node => facets.every(({test}) => test(node))),
+    node => `${node.Name} ${node.Address} ${node.ID}`);
+  const ready = rows.filter(node => node.Status === 'ready');
+  return [
+    heading({title: 'Nodes', details: [
+      `${number(Totals.ReadyNodes)} of ${number(Totals.Nodes)} ready`, plural(Totals.Allocations, 'allocation'),
+    ]}),
+    verdictList(Verdicts.filter(verdict => /^(node-|no-nodes)/.test(verdict.Kind))),
+    ready.length > 0 && capacity(ready),
+    h('.toolbar', filterField('Filter nodes'), facets.map(({menu}) => menu), h('.actions', legend())),
+    nodeTable(rows, {}),
+  ];
+}

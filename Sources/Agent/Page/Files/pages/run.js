@@ -1,0 +1,212 @@
+// Running a job: a file is parsed and planned, and then registered only if the job is still as the plan saw it.
+import {call, load, post, within} from '../core/api.js';
+import {h} from '../core/dom.js';
+import {number} from '../core/format.js';
+import {go, jobLink, link, parameter, path, qualified, withQuery} from '../core/router.js';
+import {capability, obstacle} from '../core/session.js';
+import {change, redraw, toast} from '../core/store.js';
+import {nomad, submission} from '../parts/actions.js';
+import {diffView} from '../parts/diff.js';
+import {editor} from '../parts/editor.js';
+import {button, choice, command, empty, field, heading, loaded, notice, section, tag} from '../parts/widgets.js';
+
+const SAMPLE = `job "hello" {
+  group "web" {
+    network {
+      port "http" {}
+    }
+
+    service {
+      name     = "hello"
+      provider = "nomad"
+      port     = "http"
+    }
+
+    task "server" {
+      driver = "docker"
+
+      config {
+        image   = "busybox:1"
+        command = "httpd"
+        args    = ["-f", "-v", "-h", "/local", "-p", "\${NOMAD_PORT_http}"]
+        ports   = ["http"]
+      }
+
+      template {
+        destination = "local/index.html"
+        data        = "<h1>It runs.</h1>"
+      }
+
+      resources {
+        cpu    = 50
+        memory = 32
+      }
+    }
+  }
+}
+`;
+
+/** What has been typed, by job. It outlives other pages and signing in again, but not the tab. */
+const drafts = new Map();
+const NO_ERRORS = [];
+const blank = values => ({text: '', variables: '', namespace: 'default', errors: NO_ERRORS, plan: null, ...values});
+
+/** The parser's message as `{line, text}`s. Other messages are lists within lists, of which only the items count. */
+function errorsOf(message, text) {
+  const placed = [...message.matchAll(/input\.hcl:(\d+),[\d,-]+: (.*?)(?=,? *\n?input\.hcl:\d|$)/gs)];
+  if (placed.length) return placed.map(([, line, said]) => ({line: Number(line), text: said.trim()}));
+  const items = message.split('\n').map(line => line.replace(/^\s*\* |:? ?\d+ errors? occurred:$/g, '').trim());
+  const lines = text.split('\n');
+  let line = 0;
+  return items.filter(Boolean).flatMap(item => {
+    // "Task web validation failed" says where the following items belong.
+    const [, kind, name] = item.match(/^Task( group)? (.+) validation failed$/) ?? [];
+    if (!name) return [{line, text: item}];
+    const start = `${kind ? 'group' : 'task'} "${name}"`;
+    line = lines.findIndex((each, index) => index >= (kind ? 0 : line - 1) && each.trim().startsWith(start)) + 1;
+    return [];
+  });
+}
+
+const isJSON = draft => draft.text.trimStart().startsWith('{');
+
+async function parse(draft) {
+  if (!isJSON(draft)) {
+    const body = {JobHCL: draft.text, Variables: draft.variables};
+    return post(withQuery('jobs/parse', {namespace: draft.namespace}), body);
+  }
+  const value = JSON.parse(draft.text);
+  return value.Job ?? value;
+}
+
+/** Runs a step, and shows what it throws. */
+async function attempt(draft, step) {
+  if (draft.isBusy) return;
+  change(draft, {isBusy: true, errors: NO_ERRORS});
+  try {
+    await step();
+  } catch (error) {
+    const isOvertaken = /Enforcing job modify index/.test(error.message);
+    const message = isOvertaken ? 'The job has been changed since this plan was made. Plan again.' : error.message;
+    Object.assign(draft, {plan: null, errors: errorsOf(message, draft.text)});
+  }
+  change(draft, {isBusy: false});
+}
+
+const plan = draft => attempt(draft, async () => {
+  const {text, variables, namespace} = draft;
+  const job = await parse(draft);
+  job.Namespace ||= namespace;
+  job.ID ||= job.Name;
+  if (!job.ID) throw new Error('The job has no ID.');
+  const result = await post(within(job, path`job/${job.ID}/plan`), {Job: job, Diff: true});
+  // A plan for a text that has been changed meanwhile must not be run.
+  if (text === draft.text && variables === draft.variables && namespace === draft.namespace) {
+    draft.plan = {...result, job};
+  }
+});
+
+const submit = (key, draft) => attempt(draft, async () => {
+  const {job, JobModifyIndex} = draft.plan;
+  const Submission = {Source: draft.text, Variables: draft.variables, Format: isJSON(draft) ? 'json' : 'hcl2'};
+  await post(within(job, 'jobs'), {Job: job, Submission, EnforceIndex: true, JobModifyIndex});
+  go(jobLink(job));
+  drafts.delete(key);
+  toast(`${job.ID} is submitted.`);
+});
+
+const UPDATES = {
+  Place: 'new', Canary: 'canary', DestructiveUpdate: 'replaced', InPlaceUpdate: 'updated in place', Migrate: 'moved',
+  Stop: 'stopped', Preemptions: 'of other jobs evicted', Ignore: 'unchanged',
+};
+
+/** A button that says why, if it cannot be used. */
+const guarded = (label, reason, onclick) => h('button.button.primary', {
+  'aria-disabled': Boolean(reason), title: reason || null, onclick: () => reason ? toast(reason, 'warn') : onclick(),
+}, label);
+
+function planView(key, draft) {
+  const {job, Diff, Annotations, FailedTGAllocs, Warnings, JobModifyIndex} = draft.plan;
+  const failures = Object.entries(FailedTGAllocs ?? {});
+  return h('.card.form', {tabindex: -1, autofocus: true, key: 'plan'},
+    failures.map(([group, metrics]) => notice('warn', h('strong', group), `: ${metrics.Reason ?? 'does not fit'}.`)),
+    !failures.length && notice('good', `${job.ID} is ${JobModifyIndex ? 'updated' : 'new'}, and everything fits.`),
+    Warnings && notice('warn', h('pre', Warnings.trim())),
+    Object.entries(Annotations?.DesiredTGUpdates ?? {}).map(([group, counts]) => h('p', h('strong', group),
+      Object.entries(UPDATES).map(([name, word]) => counts[name] > 0 && tag(`${number(counts[name])} ${word}`)))),
+    Diff && (JobModifyIndex ? diffView(Diff) : h('details', h('summary', 'All its settings'), diffView(Diff))),
+    command(nomad(job, 'job run', fileWords(draft, job.ID, `-check-index=${JobModifyIndex}`))),
+    guarded('Run', obstacle(capability(job, 'submit-job', 'register-job')), () => submit(key, draft)));
+}
+
+const fileWords = (draft, name, option) => [
+  option, draft.variables && `-var-file=${name}.vars.hcl`, ...isJSON(draft) ? ['-json', `${name}.json`]
+    : [`${name}.nomad.hcl`],
+];
+
+function form(key, draft) {
+  const edit = values => {
+    Object.assign(draft, values, {plan: null});
+    redraw();
+  };
+  const {tree, goTo} = editor({text: draft.text, errors: draft.errors, oninput: text => edit({text})});
+  const namespaces = (load('namespaces').data ?? []).map(({Name}) => [Name, Name]);
+  if (namespaces.length && !namespaces.some(([name]) => name === draft.namespace)) [[draft.namespace]] = namespaces;
+  const open = async ({target}) => target.files[0] && edit({text: await target.files[0].text(), errors: NO_ERRORS});
+  const reason = obstacle(capability({Namespace: '*'}, 'submit-job', 'plan-job')) ||
+    !draft.text.trim() && 'Paste a job file first.';
+  return h('.columns.run', {onkeydown: event => {
+    if (event.key === 'Enter' && (event.ctrlKey || event.metaKey) && !reason) plan(draft);
+  }},
+  section('Job file', [
+    namespaces.length > 1 && choice('Namespace', draft.namespace, namespaces, namespace => edit({namespace})),
+    !draft.text && button(() => edit({text: SAMPLE}), 'Sample'),
+    h('label.button', 'Open a file', h('input.spoken', {type: 'file', onchange: open})),
+  ], draft.remark && notice('warn', draft.remark), tree,
+  h('details', {open: draft.hasVariables ||= Boolean(draft.variables)}, h('summary', 'Values for its variables'),
+    field('One on each line, as in a -var-file', draft, 'variables', {
+      tag: 'textarea', rows: 3, placeholder: 'image = "web:2"', oninput: ({target}) => edit({variables: target.value}),
+    }))),
+  section('Plan', null,
+    draft.errors.map(({line, text}) => notice('bad', line > 0 && button(() => goTo(line), `Line ${line}`), text)),
+    draft.plan ? planView(key, draft) : empty('See what would change',
+      h('p', 'Nothing runs until you have seen the plan. A job that reads other files with file() needs the command.'),
+      guarded(draft.isBusy ? 'Planning…' : 'Plan', reason, () => plan(draft)),
+      command(nomad({Namespace: draft.namespace}, 'job plan', fileWords(draft, draft.name ?? 'job'))))));
+}
+
+export function run() {
+  if (!drafts.has('')) drafts.set('', blank());
+  const draft = drafts.get('');
+  if (parameter('sample') && !draft.hasSample) Object.assign(draft, {hasSample: true, text: draft.text || SAMPLE});
+  return [heading({title: 'Run a job', trail: [['Jobs', link('jobs')]]}), form('', draft)];
+}
+
+/** Scaling makes a version without a file, so the file may be that of an earlier one. */
+async function stored(named) {
+  const job = await call(within(named, path`job/${named.ID}`)), common = {name: job.ID, namespace: job.Namespace};
+  for (let version = job.Version; version >= Math.max(0, job.Version - 5); version--) {
+    const source = await submission(job, version);
+    if (!source?.Source) continue;
+    const flags = Object.entries(source.VariableFlags ?? {})
+      .map(([name, value]) => `${name} = ${/^[[{]/.test(value) ? value : JSON.stringify(value)}`);
+    const variables = [source.Variables, ...flags].filter(Boolean).join('\n');
+    const remark = version < job.Version &&
+      `This is the file of v${version}. The job has changed since; the plan shows what would be undone.`;
+    return blank({...common, text: source.Source, original: source.Source, variables, remark});
+  }
+  const text = JSON.stringify({Job: {...job, Stop: false}}, null, 2);
+  return blank({...common, text, original: text});
+}
+
+export function edit(name) {
+  const job = qualified(name), key = `${job.ID}@${job.Namespace}`;
+  const result = load(`draft of ${key}`, '', () => stored(job)), old = drafts.get(key);
+  // What somebody has typed stays; a file that was only looked at gives way to a newer one.
+  const isUntouched = old && old.text === old.original && old.original !== result.data?.original;
+  if (result.data && (!old || isUntouched)) drafts.set(key, {...result.data});
+  return [
+    heading({title: `Edit ${job.ID}`, trail: [['Jobs', link('jobs')], [job.ID, jobLink(job)]]}),
+    loaded(result, () => form(key, drafts.get(key))),
+  ];
+}

@@ -1,0 +1,102 @@
+// Variables. A value is not in the document until it is asked for, and never in the command that is shown.
+import {call, load, remove, within} from '../core/api.js';
+import {h} from '../core/dom.js';
+import {plural} from '../core/format.js';
+import {go, joined, link, qualified} from '../core/router.js';
+import {capability} from '../core/session.js';
+import {change, keep, state} from '../core/store.js';
+import {nomad} from '../parts/actions.js';
+import {actionButton} from '../parts/dialog.js';
+import {anchor, button, command, copy, field, filterField, filtered, heading, iconButton, loaded, spoken, table, tag,
+  toggle, when} from '../parts/widgets.js';
+
+const segmentsOf = text => joined(text.split('/'));
+const variableLink = ({Path, Namespace}) => link(`variables/var/${segmentsOf(Path)}@${Namespace}`);
+const endpoint = (variable, parameters) => within(variable, `var/${segmentsOf(variable.Path)}`, parameters);
+
+/** Writes are compared with the index that was read, so nobody's change is lost unseen. */
+const explained = isNew => error => Promise.reject(error.status !== 409 ? error
+  : new Error(isNew ? 'A variable with this path exists.' : 'Somebody has changed or locked it meanwhile.'));
+
+function itemFields(values) {
+  const without = item => change(values, {items: values.items.filter(each => each !== item)});
+  return [
+    values.items.map(item => h('.item',
+      field('Key', item, 'key', {required: true}), field('Value', item, 'value', {tag: 'textarea', rows: 1}),
+      iconButton('close', `Remove ${item.key}`, () => without(item)))),
+    h('div', button(() => change(values, {items: [...values.items, {key: '', value: ''}]}), 'Add an item')),
+  ];
+}
+
+function save(old) {
+  const index = old?.ModifyIndex ?? 0, items = Object.entries(old?.Items ?? {'': ''});
+  const usable = Object.keys(state.overview.Rights.Namespaces);
+  const Namespace = old?.Namespace ?? (usable.length && !usable.includes('default') ? usable[0] : 'default');
+  return {
+    label: old ? 'Edit' : 'New variable', title: old ? `Edit ${old.Path}` : 'New variable', confirm: 'Save',
+    done: 'The variable is saved.', needs: capability({Namespace: old?.Namespace ?? '*'}, 'variables'), asks: !old,
+    values: {Path: old?.Path, Namespace, items: items.map(([key, value]) => ({key, value}))},
+    fields: values => [
+      !old && field('Path', values, 'Path', {required: true, autofocus: true, placeholder: 'nomad/jobs/web'}),
+      !old && field('Namespace', values, 'Namespace', {required: true}),
+      itemFields(values),
+    ],
+    command: values => nomad(values, 'var put', `-check-index=${index}`, values.Path || 'PATH',
+      values.items.map(item => `${item.key || 'KEY'}=...`)),
+    async run(values) {
+      const Items = Object.fromEntries(values.items.map(item => [item.key, item.value]));
+      if (Object.keys(Items).length < values.items.length) throw new Error('Two items have the same key.');
+      await call(endpoint(values, {cas: index}), {method: 'PUT', body: {Items}}).catch(explained(!old));
+      go(variableLink(values), Boolean(old));
+    },
+  };
+}
+
+const purge = variable => ({
+  label: 'Delete', title: `Delete ${variable.Path}`, done: 'The variable is deleted.', tone: 'danger',
+  needs: capability(variable, 'variables'),
+  effect: () => 'All its items are deleted. This cannot be undone.',
+  command: () => nomad(variable, 'var purge', `-check-index=${variable.ModifyIndex}`, variable.Path),
+  run: () => remove(endpoint(variable, {cas: variable.ModifyIndex}))
+    .then(() => go(link('variables')), explained(false)),
+});
+
+export function variables() {
+  const result = load('vars?namespace=*', state.overview.Index);
+  return [
+    heading({title: 'Variables', details: [result.data && plural(result.data.length, 'variable')],
+      actions: actionButton(save(), 'primary')}),
+    h('.toolbar', filterField('Filter variables')),
+    loaded(result, all => table('Variables', filtered(all ?? [], each => `${each.Path} ${each.Namespace}`), [
+      {title: 'Path', order: each => each.Path, cell: each => [
+        anchor(variableLink(each), each.Path), each.Namespace !== 'default' && tag(each.Namespace),
+        each.Lock && tag('locked', 'warn'),
+      ]},
+      {title: 'Changed', class: 'number', order: each => each.ModifyTime, cell: each => when(each.ModifyTime)},
+    ], {key: each => `${each.Path}@${each.Namespace}`, none: 'No variables'})),
+    command('nomad var list'),
+  ];
+}
+
+export function variable(...names) {
+  const {ID: Path, Namespace} = qualified(names.join('/'));
+  const result = load(endpoint({Path, Namespace}), state.overview.Index), found = result.data;
+  const shown = keep(`shown of ${Path}@${Namespace}`, () => Object.create(null));
+  return [
+    heading({
+      title: Path, trail: [['Variables', link('variables')]],
+      details: [`Namespace ${Namespace}`, found && ['Changed ', when(found.ModifyTime)]],
+      actions: found && [actionButton(save(found)), actionButton(purge(found))],
+    }),
+    loaded(result, ({Items}) => table('Items', Object.entries(Items ?? {}), [
+      {title: 'Key', cell: ([key]) => h('code', key)},
+      {title: 'Value', class: 'text', cell: ([key, value]) =>
+        shown[key] ? h('code', value) : [h('code', {'aria-hidden': true}, '••••••••••'), spoken('hidden')]},
+      {title: '', class: 'end', cell: ([key, value]) => [
+        toggle('Show', Boolean(shown[key]), () => change(shown, {[key]: !shown[key]})),
+        iconButton('copy', `Copy ${key}`, () => copy(value)),
+      ]},
+    ], {key: ([key]) => key, none: 'No items'})),
+    command(nomad({Namespace}, 'var get', Path)),
+  ];
+}

@@ -1,0 +1,90 @@
+// Dynamic host volumes: directories on a node that outlive the allocations that use them.
+import {call, load, remove, within} from '../core/api.js';
+import {h} from '../core/dom.js';
+import {bytes, capital, commandLine, plural, short} from '../core/format.js';
+import {nodeRow} from '../core/live.js';
+import {allocationLink, go, link, nodeLink, path, qualified} from '../core/router.js';
+import {capability} from '../core/session.js';
+import {change, state} from '../core/store.js';
+import {nomad} from '../parts/actions.js';
+import {actionButton} from '../parts/dialog.js';
+import {allocationState} from '../parts/instances.js';
+import {anchor, choice, command, facts, field, filterField, filtered, heading, loaded, section, status, table, tag,
+  when} from '../parts/widgets.js';
+
+const volumeLink = ({ID, Namespace}) => link(path`storage/volumes/dynamic/${ID}@${Namespace}`);
+const volumeStatus = ({State}) => status({ready: 'good', pending: 'busy'}[State] ?? 'warn', capital(State));
+const nodeOf = ({NodeID}) => anchor(nodeLink(NodeID), nodeRow(NodeID)?.Name ?? short(NodeID));
+const size = volume => volume.CapacityBytes > 0 && bytes(volume.CapacityBytes);
+
+const create = () => ({
+  label: 'New volume', title: 'New volume', confirm: 'Create', done: 'The volume is being created.', asks: true,
+  needs: capability({Namespace: '*'}, 'host-volume-create'), values: {Name: '', Namespace: 'default', NodeID: ''},
+  effect: () => 'A directory is made on a node. A job that names the volume runs there.',
+  fields: values => [
+    field('Name', values, 'Name', {required: true, autofocus: true}),
+    field('Namespace', values, 'Namespace', {required: true}),
+    choice('Node', values.NodeID, [['', 'On any node'], ...state.overview.Nodes.filter(node => node.Status === 'ready')
+      .slice(0, 500).map(node => [node.ID, `On ${node.Name}`])], NodeID => change(values, {NodeID})),
+  ],
+  command({Name, Namespace, NodeID}) {
+    const lines = Object.entries({type: 'host', plugin_id: 'mkdir', name: Name, namespace: Namespace, node_id: NodeID})
+      .filter(([, value]) => value).map(([name, value]) => `${name} = ${JSON.stringify(value)}`);
+    return `${commandLine('printf', '%s\\n', lines)} | nomad volume create -`;
+  },
+  async run(values) {
+    const body = {Volume: {...values, PluginID: 'mkdir'}};
+    const {Volume} = await call(within(values, 'volume/host/create'), {method: 'PUT', body});
+    go(volumeLink(Volume));
+  },
+});
+
+const destroy = volume => ({
+  label: 'Delete', title: `Delete ${volume.Name}`, done: 'The volume is deleted.', tone: 'danger',
+  needs: capability(volume, 'host-volume-delete'),
+  effect: () => 'The volume is deleted, and with it the data that its plugin keeps. This cannot be undone.',
+  command: () => nomad(volume, 'volume delete', '-type=host', volume.ID),
+  run: () => remove(within(volume, path`volume/host/${volume.ID}`)).then(() => go(link('storage'))),
+});
+
+export function volumes() {
+  const result = load('volumes?type=host&namespace=*', state.overview.Index);
+  return [
+    heading({title: 'Volumes', details: [result.data && plural(result.data.length, 'host volume')],
+      actions: actionButton(create(), 'primary')}),
+    h('.toolbar', filterField('Filter volumes')),
+    loaded(result, all => table('Volumes', filtered(all ?? [], each => `${each.Name} ${each.ID}`), [
+      {title: 'Volume', order: each => each.Name, cell: each => [
+        anchor(volumeLink(each), each.Name), h('small.mono', short(each.ID)),
+        each.Namespace !== 'default' && tag(each.Namespace),
+      ]},
+      {title: 'State', cell: volumeStatus}, {title: 'Node', cell: nodeOf},
+      {title: 'Plugin', cell: each => each.PluginID}, {title: 'Size', class: 'number', cell: size},
+      {title: 'Created', class: 'number', order: each => each.CreateTime, cell: each => when(each.CreateTime)},
+    ], {none: 'No volumes'})),
+    command('nomad volume status -type=host'),
+  ];
+}
+
+export function volume(name) {
+  const named = qualified(name);
+  const result = load(within(named, path`volume/host/${named.ID}`), state.overview.Index), found = result.data;
+  return [
+    heading({
+      title: found?.Name ?? short(named.ID), trail: [['Volumes', link('storage')]],
+      badge: found && volumeStatus(found), actions: found && actionButton(destroy(found)),
+      details: [h('code', short(named.ID)), `Namespace ${named.Namespace}`],
+    }),
+    loaded(result, () => [
+      facts([
+        ['Node', nodeOf(found)], ['Path', h('code', found.HostPath)], ['Plugin', found.PluginID], ['Size', size(found)],
+        ['Access', found.RequestedCapabilities?.map(each => each.AccessMode).join(', ')],
+      ]),
+      section('Used by', null, table('Allocations', found.Allocations ?? [], [
+        {title: 'Instance', cell: each => anchor(allocationLink(each.ID), each.Name)},
+        {title: 'State', cell: each => status(...allocationState(each))},
+      ], {none: 'No allocation uses it'})),
+    ]),
+    command(nomad(named, 'volume status', '-type=host', short(named.ID))),
+  ];
+}

@@ -1,0 +1,200 @@
+// Every change that a button can make: its words, the right that it needs, its command and its request.
+// `actionButton` in dialog.js says what the members mean.
+import {call, post, remove, within} from '../core/api.js';
+import {h} from '../core/dom.js';
+import {commandLine, plural, short, toBase64} from '../core/format.js';
+import {go, jobLink, link, path} from '../core/router.js';
+import {NODE_WRITE, capability} from '../core/session.js';
+import {restartInTurn} from './restart.js';
+import {checkbox, field} from './widgets.js';
+
+/** A command about something in a namespace: `nomad(job, 'job stop', '-purge', job.ID)`. */
+export const nomad = (thing, verb, ...words) => commandLine('nomad', verb.split(' '),
+  thing.Namespace && thing.Namespace !== 'default' && `-namespace=${thing.Namespace}`, ...words);
+
+const jobPath = (job, rest = '', parameters) => within(job, path`job/${job.ID}` + rest, parameters);
+const submit = (thing, narrower) => capability(thing, 'submit-job', narrower);
+
+/** The file from which a version was made, or null if it came without one. */
+export const submission = (job, version) =>
+  call(jobPath(job, '/submission', {version})).catch(error => error.status === 404 ? null : Promise.reject(error));
+
+export const stopJob = job => ({
+  label: 'Stop', title: `Stop ${job.ID}`, done: `${job.ID} is stopping.`, tone: 'danger',
+  needs: submit(job, 'deregister-job'),
+  effect: () => 'All its instances are stopped. The job and its versions are kept, and it can be started again.',
+  command: () => nomad(job, 'job stop', job.ID),
+  run: () => remove(jobPath(job)),
+});
+
+export const purgeJob = job => ({
+  label: 'Purge', title: `Purge ${job.ID}`, done: `${job.ID} is gone.`, tone: 'danger', needs: submit(job, 'purge-job'),
+  effect: () => 'The job is forgotten, with all its versions. This cannot be undone.',
+  command: () => nomad(job, 'job stop', '-purge', job.ID),
+  run: () => remove(jobPath(job, '', {purge: true})).then(() => go(link('jobs'))),
+});
+
+export const startJob = job => ({
+  label: 'Start', title: `Start ${job.ID}`, done: `${job.ID} is starting.`, needs: submit(job, 'register-job'),
+  effect: () => 'The job runs again exactly as it is stored.',
+  command: () => nomad(job, 'job start', job.ID),
+  async run() {
+    const stored = await call(jobPath(job));
+    await post(jobPath(job), {
+      Job: {...stored, Stop: false}, Submission: await submission(job, stored.Version),
+      EnforceIndex: true, JobModifyIndex: stored.JobModifyIndex,
+    });
+  },
+});
+
+export const restartJob = job => ({
+  label: 'Restart', title: `Restart ${job.ID}`, done: `${job.ID} is restarting.`, values: {batch: 1},
+  needs: capability(job, 'alloc-lifecycle'),
+  effect: () => 'Its instances restart in place and in turn, each when the one before runs again. Keep this tab open.',
+  fields: values => field('Instances at a time', values, 'batch', {type: 'number', min: 1, max: 100, required: true}),
+  command: ({batch}) => nomad(job, 'job restart', batch > 1 && `-batch-size=${batch}`, job.ID),
+  run: ({batch}) => restartInTurn(job, Number(batch)),
+});
+
+export const scaleGroup = (job, group) => ({
+  label: 'Scale', title: `Scale ${group.Name} of ${job.ID}`, done: `${job.ID} is being scaled.`,
+  needs: submit(job, 'scale-job'), values: {count: group.Count}, asks: true,
+  effect: () => `The group now has ${plural(group.Count, 'instance')}.`,
+  fields: values => field('Instances', values, 'count',
+    {type: 'number', min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max, required: true, autofocus: true}),
+  command: ({count}) => nomad(job, 'job scale', job.ID, group.Name, count),
+  run: ({count}) => post(jobPath(job, '/scale'), {Count: Number(count), Target: {Group: group.Name}}),
+});
+
+export const revertJob = (job, version) => ({
+  label: 'Revert', title: `Revert ${job.ID} to v${version}`, done: `${job.ID} goes back to v${version}.`,
+  needs: submit(job, 'revert-job'),
+  effect: () => `A new version that equals v${version} is deployed.`,
+  command: () => nomad(job, 'job revert', job.ID, version),
+  run: () => post(jobPath(job, '/revert'), {JobID: job.ID, JobVersion: version}),
+});
+
+export const rescheduleJob = job => ({
+  label: 'Retry', title: `Retry ${job.ID}`, done: `${job.ID} is being placed again.`,
+  needs: submit(job, 'evaluate-job'),
+  effect: () => 'Its failed instances are replaced now, whatever delays and limits the job sets.',
+  command: () => nomad(job, 'job eval', '-force-reschedule', job.ID),
+  run: () => post(jobPath(job, '/evaluate'), {JobID: job.ID, EvalOptions: {ForceReschedule: true}}),
+});
+
+export const runNow = job => ({
+  label: 'Run now', title: `Run ${job.ID} now`, done: `A run of ${job.ID} has begun.`,
+  needs: capability(job, 'submit-job', 'dispatch-job', 'force-periodic-job'),
+  effect: () => 'One run begins now. The schedule stays as it is.',
+  command: () => nomad(job, 'job periodic force', job.ID),
+  run: () => post(jobPath(job, '/periodic/force')),
+});
+
+export function dispatchJob(job) {
+  const {MetaRequired, MetaOptional, Payload} = job.ParameterizedJob;
+  const names = [...MetaRequired ?? [], ...MetaOptional ?? []];
+  const given = values => names.map(name => [name, values[`meta ${name}`]]).filter(([, value]) => value);
+  return {
+    label: 'Dispatch', title: `Dispatch ${job.ID}`, done: `A run of ${job.ID} has begun.`, asks: names.length > 0,
+    needs: capability(job, 'dispatch-job'),
+    fields: values => [
+      names.map((name, index) => field(MetaRequired?.includes(name) ? name : `${name} (optional)`, values,
+        `meta ${name}`, {required: MetaRequired?.includes(name), placeholder: job.Meta?.[name], autofocus: !index})),
+      Payload !== 'forbidden' && field(Payload === 'required' ? 'Payload' : 'Payload (optional)', values, 'payload',
+        {tag: 'textarea', rows: 3, required: Payload === 'required'}),
+    ],
+    command: values => (values.payload ? `${commandLine('printf', '%s', values.payload)} | ` : '') + nomad(job,
+      'job dispatch', given(values).flatMap(pair => ['-meta', pair.join('=')]), job.ID, values.payload && '-'),
+    async run(values) {
+      const body = {Meta: Object.fromEntries(given(values)), Payload: values.payload ? toBase64(values.payload) : null};
+      const {DispatchedJobID} = await post(jobPath(job, '/dispatch'), body);
+      go(jobLink({ID: DispatchedJobID, Namespace: job.Namespace}));
+    },
+  };
+}
+
+function deploymentAction(verb, endpoint, body, words) {
+  return deployment => ({
+    ...words, title: `${words.label} the deployment of ${deployment.JobID}`,
+    needs: submit(deployment, `${endpoint}-deployment`),
+    command: () => nomad(deployment, `deployment ${verb}`, short(deployment.ID)),
+    run: () => post(within(deployment, path`deployment/${endpoint}/${deployment.ID}`),
+      {DeploymentID: deployment.ID, ...body}),
+  });
+}
+
+export const promoteDeployment = deploymentAction('promote', 'promote', {All: true}, {
+  label: 'Promote', done: 'The canaries are promoted.',
+  effect: () => 'The canaries stay, and the other instances are replaced by the new version.',
+});
+export const failDeployment = deploymentAction('fail', 'fail', {}, {
+  label: 'Fail', done: 'The deployment has been given up.', tone: 'danger', confirm: 'Mark as failed',
+  effect: () => 'No more instances are replaced. With auto_revert, the job goes back to its last stable version.',
+});
+export const pauseDeployment = deploymentAction('pause', 'pause', {Pause: true}, {
+  label: 'Pause', done: 'The deployment is paused.', effect: () => 'No more instances are replaced until you resume.',
+});
+export const resumeDeployment = deploymentAction('resume', 'pause', {Pause: false}, {
+  label: 'Resume', done: 'The deployment goes on.', effect: () => 'Instances are replaced again.',
+});
+
+/** Without `task`, all tasks that run. */
+export const restartAllocation = (allocation, task) => ({
+  label: 'Restart', title: `Restart ${task ?? allocation.Name}`, done: 'It is restarting.',
+  needs: capability(allocation, 'alloc-lifecycle'),
+  effect: () => `${task ? 'The task restarts' : 'Its tasks restart'} now, on the same node and with the same files.`,
+  command: () => nomad(allocation, 'alloc restart', short(allocation.ID), task),
+  run: () => post(within(allocation, path`client/allocation/${allocation.ID}/restart`), {TaskName: task}),
+});
+
+export const stopAllocation = allocation => ({
+  label: 'Replace', title: `Replace ${allocation.Name}`, done: 'It is being replaced.', tone: 'danger',
+  needs: capability(allocation, 'alloc-lifecycle'),
+  effect: () => 'This allocation is stopped, and the job gets a new one, perhaps on another node.',
+  command: () => nomad(allocation, 'alloc stop', short(allocation.ID)),
+  run: () => post(within(allocation, path`allocation/${allocation.ID}/stop`)),
+});
+
+export const signalTask = (allocation, task) => ({
+  label: 'Signal', title: `Signal ${task}`, done: 'The signal is sent.', confirm: 'Send', values: {signal: 'SIGHUP'},
+  needs: capability(allocation, 'alloc-lifecycle'),
+  fields: values => field('Signal', values, 'signal', {required: true}),
+  command: ({signal}) => nomad(allocation, 'alloc signal', '-s', signal, short(allocation.ID), task),
+  run: ({signal}) => post(within(allocation, path`client/allocation/${allocation.ID}/signal`),
+    {Signal: signal, Task: task}),
+});
+
+export const drainNode = node => ({
+  label: 'Drain', title: `Drain ${node.Name}`, done: `${node.Name} is draining.`, tone: 'danger', needs: NODE_WRITE,
+  values: {minutes: 60},
+  effect: () => 'Its allocations move to other nodes, and it takes no new ones until you enable it again.',
+  fields: values => h('.stack',
+    field('Stop what is left after (minutes)', values, 'minutes', {type: 'number', min: 1, required: true}),
+    checkbox('Leave system jobs running', values, 'keepsSystem')),
+  command: ({minutes, keepsSystem}) =>
+    nomad({}, 'node drain', '-enable', `-deadline=${minutes}m`, keepsSystem && '-ignore-system', short(node.ID)),
+  run: ({minutes, keepsSystem}) => post(path`node/${node.ID}/drain`,
+    {NodeID: node.ID, DrainSpec: {Deadline: minutes * 60e9, IgnoreSystemJobs: Boolean(keepsSystem)}}),
+});
+
+export const stopDrain = node => ({
+  label: 'Stop drain', title: `Stop draining ${node.Name}`, done: 'The drain is stopped.', needs: NODE_WRITE,
+  effect: () => 'What still runs there stays, and the node takes new allocations again.',
+  command: () => nomad({}, 'node drain', '-disable', short(node.ID)),
+  run: () => post(path`node/${node.ID}/drain`, {NodeID: node.ID, DrainSpec: null, MarkEligible: true}),
+});
+
+export const setEligibility = (node, isOn) => ({
+  label: isOn ? 'Enable' : 'Disable', title: `${isOn ? 'Enable' : 'Disable'} ${node.Name}`, needs: NODE_WRITE,
+  done: `${node.Name} is ${isOn ? 'eligible' : 'ineligible'}.`,
+  effect: () => isOn ? 'The node takes new allocations again.' : 'It takes no new allocations. What runs there stays.',
+  command: () => nomad({}, 'node eligibility', isOn ? '-enable' : '-disable', short(node.ID)),
+  run: () => post(path`node/${node.ID}/eligibility`, {NodeID: node.ID, Eligibility: isOn ? 'eligible' : 'ineligible'}),
+});
+
+export const purgeNode = node => ({
+  label: 'Forget', title: `Forget ${node.Name}`, done: `${node.Name} is forgotten.`, tone: 'danger', needs: NODE_WRITE,
+  effect: () => 'The node leaves all lists. If its agent starts again, it joins again.',
+  command: () => nomad({}, 'operator api', '-X', 'POST', `/v1/node/${node.ID}/purge`),
+  run: () => post(path`node/${node.ID}/purge`).then(() => go(link('clients'))),
+});

@@ -1,0 +1,58 @@
+// Everything that changes the cluster is an action, and is confirmed in one kind of dialog, which names the effect and
+// shows the command that does the same.
+import {h} from '../core/dom.js';
+import {obstacle} from '../core/session.js';
+import {change, redraw, state, toast} from '../core/store.js';
+import {button, command, iconButton, notice} from './widgets.js';
+
+/** Opens a modal dialog with the content that `view` returns. The browser keeps the focus inside, and gives it back. */
+export function openDialog(title, view, kind) {
+  change(state, {dialog: {title, view, kind}});
+}
+
+export const closeDialog = () => change(state, {dialog: null});
+
+export const dialogView = ({title, view, kind}) => h('.dialog', {key: title, class: kind},
+  h('header', h('h2', {id: 'dialog-title'}, title), iconButton('close', 'Close', closeDialog)), view());
+
+/**
+ * The button of an action: `{label, title, needs, command, run, done}` and optionally `effect`, `fields`, `values`,
+ * `asks` (a field takes the focus), `confirm` and `tone`. `needs` is for `obstacle`. The functions among these get
+ * the values of the form. A button that cannot work stays reachable, and says why.
+ */
+export function actionButton(action, tone) {
+  const reason = obstacle(action.needs);
+  return h('button.button', {
+    key: action.label, type: 'button', class: tone, 'aria-disabled': Boolean(reason), 'aria-haspopup': 'dialog',
+    title: reason || action.title, onclick: () => reason ? toast(reason, 'warn') : confirm(action),
+  }, action.label);
+}
+
+function confirm(action) {
+  const values = {...action.values};
+  const progress = {isBusy: false, error: null};
+  async function submit(event) {
+    event.preventDefault();
+    if (progress.isBusy) return;
+    const dialog = state.dialog;
+    change(progress, {isBusy: true, error: null});
+    try {
+      await action.run(values);
+      if (state.dialog === dialog) state.dialog = null;
+      state.epoch++;
+      toast(action.done);
+    } catch (error) {
+      if (state.dialog === dialog) Object.assign(progress, {isBusy: false, error});
+      else toast(error.message, 'bad');
+    }
+    redraw();
+  }
+  openDialog(action.title, () => h('form', {onsubmit: submit},
+    action.effect && h('p', action.effect(values)),
+    action.fields?.(values),
+    command(action.command(values)),
+    progress.error && notice('bad', h('pre', progress.error.message)),
+    h('footer', button(closeDialog, 'Cancel'), h('button.button', {
+      class: action.tone ?? 'primary', 'aria-disabled': progress.isBusy, autofocus: !action.asks,
+    }, action.confirm ?? action.label))));
+}

@@ -1,0 +1,33 @@
+// The difference between two versions of a job, as a plan and the history give it.
+import {h} from '../core/dom.js';
+import {spoken, tag} from './widgets.js';
+
+const SIGNS = {Added: '+', Deleted: '−', Edited: '~'};
+/** Fields whose numbers are nanoseconds. */
+const DURATION = /(Time|Timeout|Deadline|Delay|Interval|Stagger|Splay|Grace|TTL)$/;
+
+function shown(name, value) {
+  if (DURATION.test(name) && /^\d{7,}$/.test(value)) return `${value / 1e9}s`;
+  return value === '' ? '""' : value;
+}
+
+const line = (depth, {Type, Annotations}, ...content) => h('.change', {class: Type, style: {'--depth': depth}},
+  h('b', {'aria-hidden': true}, SIGNS[Type]), spoken(`${Type}: `),
+  h('span', content, (Annotations ?? []).map(text => tag(text))));
+
+function lines(part, depth) {
+  const changed = list => (list ?? []).filter(each => each.Type !== 'None');
+  // The zeroes of a new block say nothing.
+  const isWorthShowing = ({Old, New}) => part.Type === 'Edited' || !['', '0', 'false'].includes(Old + New);
+  const block = kind => each => [line(depth, each, kind, h('strong', each.Name)), lines(each, depth + 1)];
+  return [
+    changed(part.Fields).filter(isWorthShowing).map(each => line(depth, each,
+      `${each.Name}: `, each.Type !== 'Added' && h('del', shown(each.Name, each.Old)),
+      each.Type === 'Edited' && ' → ', each.Type !== 'Deleted' && h('ins', shown(each.Name, each.New)))),
+    changed(part.Objects).map(block('')),
+    changed(part.TaskGroups).map(block('group ')),
+    changed(part.Tasks).map(block('task ')),
+  ];
+}
+
+export const diffView = diff => h('.diff', diff.Type === 'None' ? h('p.quiet', 'Nothing differs.') : lines(diff, 0));

@@ -1,0 +1,101 @@
+// A shell in a task: the distribution's xterm, version 3 or 5, on the WebSocket of `nomad alloc exec`.
+import {connect} from '../core/api.js';
+import {h} from '../core/dom.js';
+import {fromBase64, short, toBase64} from '../core/format.js';
+import {parameter, path, setParameters} from '../core/router.js';
+import {capability, obstacle} from '../core/session.js';
+import {change, keep} from '../core/store.js';
+import {nomad} from './actions.js';
+import {library} from './library.js';
+import {button, choice, command, empty, quiet, toggle} from './widgets.js';
+
+const SHELL = ['/bin/sh', '-c', 'export TERM=xterm; command -v bash >/dev/null && exec bash || exec sh'];
+
+/** xterm 5 writes style elements, which the policy ignores. The same rules are allowed as objects. */
+function adoptStyles(host) {
+  const sheet = new CSSStyleSheet();
+  document.adoptedStyleSheets = [sheet];
+  new MutationObserver(changes => {
+    if (!changes.some(({target}) => target.localName === 'style')) return;
+    sheet.replaceSync([...host.querySelectorAll('style')].map(style => style.textContent).join('\n'));
+  }).observe(host, {childList: true, subtree: true});
+}
+
+function start(Terminal, host, session, allocation, task) {
+  const {fontFamily, backgroundColor: background, color: foreground} = getComputedStyle(host);
+  const terminal = new Terminal(
+    {fontFamily, fontSize: 13, theme: {background, foreground}, screenReaderMode: session.isSpoken});
+  const decoder = new TextDecoder();
+  const tellSize = () => socket.send({tty_size: {width: terminal.cols, height: terminal.rows}});
+  const socket = connect(path`client/allocation/${allocation.ID}/exec`, {
+    namespace: allocation.Namespace, task, tty: true, command: JSON.stringify(SHELL), ws_handshake: true,
+  }, {
+    onopen: tellSize,
+    onmessage({stdout, stderr, exited, result}) {
+      const data = stdout?.data ?? stderr?.data;
+      if (data) terminal.write(decoder.decode(fromBase64(data), {stream: true}));
+      if (exited) change(session, {end: `The shell ended with code ${result?.exit_code ?? 0}.`});
+    },
+    onclose: event => change(session, {end: session.end ?? (event.reason || 'The connection was lost.')}),
+  });
+  const type = text => socket.send({stdin: {data: toBase64(text)}});
+  adoptStyles(host);
+  terminal.open(host);
+  if (terminal.onData) terminal.onData(type);
+  else {
+    terminal.on('data', type);
+    // Version 3 misses text that comes without a key, as from dictation or a phone's list of emoji.
+    let isKeyDown = false;
+    for (const name of ['keydown', 'keyup']) host.addEventListener(name, () => isKeyDown = name === 'keydown', true);
+    host.addEventListener('input', event => !isKeyDown && event.inputType === 'insertText' && type(event.data));
+  }
+  // The terminal takes every key but this one, which is the way out for a keyboard.
+  host.addEventListener('keydown', event => event.key === 'Tab' && event.shiftKey && event.stopPropagation(), true);
+  const observer = new ResizeObserver(() => {
+    const {offsetWidth, offsetHeight} = host.querySelector('.xterm-screen');
+    if (!offsetWidth || !host.clientWidth) return;
+    const fitting = (room, taken, count) => Math.max(2, Math.floor(room * count / taken));
+    terminal.resize(fitting(host.clientWidth - 16, offsetWidth, terminal.cols),
+      fitting(host.clientHeight, offsetHeight, terminal.rows));
+    tellSize();
+  });
+  observer.observe(host);
+  // Proxies close a connection on which nothing is said.
+  const heartbeat = setInterval(() => socket.send({}), 10000);
+  terminal.focus();
+  session.close = () => {
+    clearInterval(heartbeat);
+    observer.disconnect();
+    socket.close();
+    terminal.dispose();
+  };
+}
+
+export function shellView(allocation) {
+  const view = keep('shell', () => ({attempt: 0, isSpoken: false, hasBegun: false}));
+  const tasks = Object.entries(allocation.TaskStates ?? {})
+    .flatMap(([name, {State}]) => State === 'running' ? name : []);
+  // A shell that is open stays, whatever happens to the task, the leader or the other socket.
+  const task = view.task = parameter('task') || view.task || tasks[0];
+  const reason = !view.hasBegun && (obstacle(capability(allocation, 'alloc-exec')) || !task && 'No task is running.');
+  if (reason) return empty('No shell', h('p', reason));
+  const same = command(nomad(allocation, 'alloc exec', '-task', task, short(allocation.ID), '/bin/sh'));
+  const xterm = library('xterm');
+  if (xterm === undefined) return h('p.loading', 'Loading…');
+  if (xterm === null) {
+    return empty('The shell needs xterm', h('p', 'Install it on the machine of this agent, and load this page again:'),
+      command('apt install --no-install-recommends node-xterm'), h('p', 'Or use your own terminal:'), same);
+  }
+  view.hasBegun = true;
+  const key = `shell ${allocation.ID} ${task} ${view.attempt} ${view.isSpoken}`;
+  const session = keep(key, () => ({isSpoken: view.isSpoken}));
+  return h('.logs',
+    h('.toolbar',
+      tasks.length > 1 && choice('Task', task, tasks.map(name => [name, name]), name => setParameters({task: name})),
+      h('span', {role: 'status'}, session.end ?? quiet(`In ${task} on ${allocation.NodeName}. Shift+Tab leaves it.`)),
+      h('.actions',
+        toggle('Screen reader', view.isSpoken, () => change(view, {isSpoken: !view.isSpoken})),
+        button(() => change(view, {attempt: view.attempt + 1}), 'New shell'))),
+    h('.screen', {key, mount: host => start(xterm.Terminal, host, session, allocation, task)}),
+    h('.toolbar', quiet('The same in your own terminal'), same));
+}

@@ -1,0 +1,97 @@
+// Which address shows which page. Nomad's addresses that have no page of their own here lead to the nearest one.
+import {load} from './core/api.js';
+import {h} from './core/dom.js';
+import {allocationLink, go, jobLink, joined, link, parameter, path, qualified, segments} from './core/router.js';
+import {redraw} from './core/store.js';
+import {account} from './pages/account.js';
+import {jobs, nodes, overview} from './pages/overview.js';
+import {button, empty, heading, linkButton, loaded} from './parts/widgets.js';
+
+/** The pages that the first screen does not need: undefined while one loads, and null if that failed. */
+const modules = new Map();
+
+function fetchModule(name) {
+  if (modules.has(name)) return;
+  modules.set(name, undefined);
+  import(`./pages/${name}.js`).catch(() => null).then(module => {
+    modules.set(name, module);
+    redraw();
+  });
+}
+
+/** Fetches them all, so that they open at once, and also when the agent has gone. */
+export const fetchPages = () =>
+  ['job', 'allocation', 'node', 'servers', 'run', 'services', 'variables', 'volumes'].forEach(fetchModule);
+
+const page = (module, view = module) => (...names) => {
+  fetchModule(module);
+  if (modules.get(module) !== null) return modules.get(module)?.[view](...names);
+  return empty('This page could not be loaded', button(() => location.reload(), 'Try again'));
+};
+
+const redirect = place => (...names) => {
+  const address = place(...names);
+  queueMicrotask(() => go(address, true));
+};
+
+/** An evaluation or a deployment is a line in its job's history. */
+const toHistory = kind => id => loaded(load(path`${kind}/${id}`),
+  redirect(found => jobLink({ID: found.JobID, Namespace: found.Namespace}, 'evaluations')));
+
+function shellAddress(job, group, task) {
+  const allocation = parameter('allocation');
+  return allocation ? allocationLink(allocation, 'shell', {task}) : jobLink(qualified(job));
+}
+
+/** `:` stands for one segment and `*` for all the rest; the view gets those. The first match counts. */
+const ROUTES = [
+  ['', overview],
+  ['jobs', jobs],
+  ['jobs/run/*', page('run')],
+  ['jobs/:/edit', page('run', 'edit')],
+  ['jobs/:/services/:', redirect((job, name) => link(path`services/${name}@${qualified(job).Namespace}`))],
+  ['jobs/:/*', page('job')],
+  ['allocations', redirect(() => link('jobs'))],
+  ['allocations/:/fs/*', (id, ...rest) => page('allocation')(id, 'fs', ...rest)],
+  ['allocations/:/:/logs', redirect((id, task) => allocationLink(id, 'logs', {task}))],
+  ['allocations/:/:/fs/*', redirect((id, ...rest) => allocationLink(id, `fs/${joined(rest)}`))],
+  ['allocations/:/*', page('allocation')],
+  ['exec/:/*', redirect(shellAddress)],
+  ['evaluations', () => parameter('currentEval') ? toHistory('evaluation')(parameter('currentEval')) : jobs()],
+  ['evaluations/:', toHistory('evaluation')],
+  ['deployments/:', toHistory('deployment')],
+  ['clients', nodes],
+  ['topology', nodes],
+  ['clients/:/*', page('node')],
+  ['servers/*', page('servers')],
+  ['services', page('services')],
+  ['services/:', page('services', 'service')],
+  ['variables/var/:/*', page('variables', 'variable')],
+  ['variables/path/*', redirect((...names) => link('variables', {search: names.join('/')}))],
+  ['variables/*', page('variables')],
+  ['storage/volumes/dynamic/:', page('volumes', 'volume')],
+  ['storage/*', page('volumes')],
+  ['csi/*', page('volumes')],
+  ['settings/*', account],
+];
+
+/** The segments that the pattern leaves open, or null if it does not match. */
+function match(pattern, names) {
+  const parts = pattern.split('/').filter(Boolean), isOpen = parts.at(-1) === '*';
+  if (isOpen) parts.pop();
+  if (isOpen ? names.length < parts.length : names.length !== parts.length) return null;
+  if (parts.some((part, index) => part !== ':' && part !== names[index])) return null;
+  return names.filter((_, index) => index >= parts.length || parts[index] === ':');
+}
+
+export function currentPage() {
+  for (const [pattern, view] of ROUTES) {
+    const names = match(pattern, segments());
+    if (names) return view(...names);
+  }
+  return [
+    heading({title: 'No such page'}),
+    empty('There is nothing at this address', h('p', 'Policies, roles and tokens are managed with nomad acl.'),
+      linkButton(link(), 'Go to the overview')),
+  ];
+}
