@@ -166,7 +166,7 @@ public struct ClientMachine: Sendable {
     core.allocations.handle(report, of: id, at: core.clock, &effects)
     switch report {
     // A job decides how many of these come, so all of one turn are settled together.
-    case .checked, .hook(.answered), .hook(.readFromConsul): core.allocations.settlesAt = now
+    case .checked, .hook(.answered), .hook(.readFromConsul), .hook(.synchronised): core.allocations.settlesAt = now
     default: settle(&effects)
     }
   }
