@@ -206,7 +206,7 @@ extension AgentMachine {
   }
 
   mutating func releaseInputs() {
-    let held = heldInputs.filter(isBehind)
+    let held = heldInputs.filter { isBehind($0) }
     for id in heldInputs where !held.contains(id) { effects.outbox.resumeReading(id.connection) }
     heldInputs = held
   }
