@@ -11,6 +11,8 @@ public enum APICall: Hashable, Sendable {
   case ownClient(APIRPC)
   /// A streaming RPC, passed on like `.rpc`. It lasts until either side ends it.
   case stream(APIStream)
+  /// nomadd only: the overview, or a job's merged logs. The agent answers by itself, without an `APIAnswer`.
+  case watch(APIWatch)
   /// `.agentSelf`
   case agentSelf
   /// Gossip join; `.join`. Addresses without a port use the local gossip port.
@@ -49,7 +51,7 @@ extension APICall {
   /// Whether a server or a client gets it as an RPC with the caller's token, and checks that itself.
   var isPassedOn: Bool {
     switch self {
-    case .rpc, .stream: true
+    case .rpc, .stream, .watch: true
     default: false
     }
   }

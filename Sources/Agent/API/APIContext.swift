@@ -7,11 +7,14 @@ public struct APIContext: Sendable {
   let projection: Projection
   /// Of the route, if it is an RPC.
   var method: RPCMethod?
-  let isPretty: Bool
+  /// Whether JSON is to be indented.
+  public let isPretty: Bool
   /// Whether gossip keys are shown in full instead of as digests.
   public let mayShowKeys: Bool
   /// The address of the caller.
   public let host: IPAddress
+  /// Whether the caller may change things, as far as that does not depend on ACLs.
+  public var isOperator = false
 
   /// For failures, and other answers that need no conversion.
   public static let plain = APIContext(projection: .local, isPretty: false, mayShowKeys: false, host: .loopback)

@@ -89,7 +89,7 @@ extension APISettings {
 
   /// Whether the caller may change things: with an `operator_token`, callers that know it; without one, callers with
   /// a certificate, on this machine, on a server, or in `trusted_networks`.
-  private func isOperator(_ request: HTTPRequest, _ sender: Sender) -> Bool {
+  func isOperator(_ request: HTTPRequest, _ sender: Sender) -> Bool {
     guard operatorToken.isEmpty else {
       return Self.areEqual(sender.token, operatorToken)
     }

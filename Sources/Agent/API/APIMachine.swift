@@ -39,12 +39,13 @@ public struct APIMachine: Sendable {
       switch route.answerer {
       case .refusal(let failure): throw failure
       case .rpc(_, let function), .stream(_, let function), .agent(_, let function): handler = function
-      case .upgrade(_, let function):
+      case .upgrade(let method, let function):
         guard request.webSocketKey != nil else { throw APIFailure("websocket connection not found in context") }
         try settings.refuseForeignPages(request)
-        if request.query.first("ws_handshake").flatMap(Bool.init(word:)) == true, !sender.hasShakenHands {
-          return .awaitHandshake
-        }
+        // Nomad's only WebSocket has its handshake on request.
+        let shakesHands =
+          method != .allocationsExec || request.query.first("ws_handshake").flatMap(Bool.init(word:)) == true
+        if shakesHands, !sender.hasShakenHands { return .awaitHandshake }
         handler = function
       }
       try settings.admit(request, from: sender, to: route)
@@ -57,7 +58,7 @@ public struct APIMachine: Sendable {
       let context = APIContext(
         projection: plan.projection, method: route.answerer.method, isPretty: isPretty(request),
         mayShowKeys: settings.mayShowKeys(request, sender),
-        host: request.remote.host)
+        host: request.remote.host, isOperator: settings.hasACLs || settings.isOperator(request, sender))
       if case .call(let call) = plan.action, call.isPassedOn { return .call(call, context) }
       guard try isAllowed(route, request, sender) else { return .identify }
       switch plan.action {

@@ -18,6 +18,7 @@ enum RouteTable {
     ("Nodes", APIRequest.nodeRoutes),
     ("Clients: tasks, files and logs", APIRequest.clientRoutes),
     ("Volumes", APIRequest.volumeRoutes),
+    ("The overview", APIRequest.overviewRoutes),
     ("The region", APIRequest.clusterRoutes),
     ("The agent", APIRequest.agentRoutes),
     ("Operating the servers", APIRequest.operatorRoutes),

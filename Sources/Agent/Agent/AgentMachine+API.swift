@@ -26,11 +26,9 @@ extension AgentMachine {
         unlogged[id] = nil
         acceptingGzip.remove(id)
         if let call = calls.removeValue(forKey: id) {
-          if let forward = waiting.removeValue(forKey: call)?.forward, forwards.removeValue(forKey: forward) != nil {
-            client?.cancel(forward, at: now.instant, effects: &effects)
-          }
-          server?.cancel(call, effects: &effects)
+          cancel(call, forward: waiting.removeValue(forKey: call)?.forward)
         }
+        dashboard.handleAbandoned(id, at: now)
         closeStream(of: id)
       }
     }
@@ -104,6 +102,7 @@ extension AgentMachine {
     case .rpc(let rpc): start(rpc.method, rpc.body, expect(id, context))
     case .ownClient(let rpc): askOwnClient(rpc, expect(id, context))
     case .stream(let stream): open(stream, id, context)
+    case .watch(let watch): dashboard.handleRequest(id, watch, context, at: now)
     case .agentSelf: respond(id, context, .agentSelf(agentSelf))
     case .join(let texts): events.append(.resolve(.join(expect(id, context), texts)))
     case .forceLeave(let node, let prune): forceLeave(node, prune: prune, id, context)
@@ -200,7 +199,7 @@ extension AgentMachine {
   }
 
   /// An RPC of this agent: to the local server, or through the client to one it knows.
-  private mutating func start(_ method: RPCMethod, _ body: [UInt8], _ call: LocalCallID) {
+  mutating func start(_ method: RPCMethod, _ body: [UInt8], _ call: LocalCallID) {
     if server != nil {
       server?.call(call, method.name, body, at: now, effects: &effects)
     } else if let id = client?.forward(
@@ -211,6 +210,14 @@ extension AgentMachine {
       // A write runs its course. A blocking query would keep its place for minutes after its caller has gone.
       if Self.isBlocking(body) { waiting[call]?.forward = id }
     }
+  }
+
+  /// `forward`: under which this agent's client has passed it on, if that is to end too.
+  mutating func cancel(_ call: LocalCallID, forward: ForwardID?) {
+    if let forward, forwards.removeValue(forKey: forward) != nil {
+      client?.cancel(forward, at: now.instant, effects: &effects)
+    }
+    server?.cancel(call, effects: &effects)
   }
 
   private static func isBlocking(_ request: [UInt8]) -> Bool {
@@ -230,6 +237,9 @@ extension AgentMachine {
 
   mutating func finish(_ call: LocalCallID, _ result: Result<[UInt8], RPCErrorMessage>) {
     if ownCalls.remove(call) != nil { return events.append(.answered(call, result)) }
+    if let ticket = dashboardLinks.remove(.call(call)) {
+      return dashboard.handleAnswer(ticket, result.mapError { APIFailure(rpcError: $0.text) }, at: now)
+    }
     guard let request = waiting.removeValue(forKey: call) else { return }
     calls[request.request] = nil
     switch request.kind {

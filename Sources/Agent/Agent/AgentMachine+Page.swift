@@ -1,5 +1,28 @@
+import API
 import Dashboard
 import HTTP
+import Region
+import Server
+import Wire
+
+/// The calls and streams that are under way for the dashboard.
+struct DashboardLinks {
+  enum Link: Hashable {
+    case call(LocalCallID)
+    case stream(HTTPStream.Source)
+  }
+
+  private(set) var tickets: [Link: DashboardTicket] = [:]
+  private(set) var links: [DashboardTicket: Link] = [:]
+
+  mutating func add(_ link: Link, for ticket: DashboardTicket) { (tickets[link], links[ticket]) = (ticket, link) }
+
+  mutating func remove(_ link: Link) -> DashboardTicket? {
+    guard let ticket = tickets.removeValue(forKey: link) else { return nil }
+    links[ticket] = nil
+    return ticket
+  }
+}
 
 /// Joins the parts of `Dashboard` to HTTP, and to the server or the client.
 extension AgentMachine {
@@ -8,6 +31,40 @@ extension AgentMachine {
     case .respond(let response): send(id, response)
     case .load(let library): events.append(.work(.library(library, settings.readFile)))
     case .wait: break
+    }
+  }
+
+  /// False if there were no directives.
+  mutating func drainDashboard() -> Bool {
+    let directives = dashboard.takeDirectives()
+    for directive in directives { carryOut(directive) }
+    return !directives.isEmpty
+  }
+
+  private mutating func carryOut(_ directive: DashboardDirective) {
+    switch directive {
+    case .call(let ticket, let method, let request):
+      let call = makeCallID(for: ticket.host)
+      dashboardLinks.add(.call(call), for: ticket)
+      start(method, request, call)
+    case .open(let ticket, let method, let request):
+      guard let source = openSource(method, request, input: [], for: ticket.host) else { return }
+      dashboardLinks.add(.stream(source), for: ticket)
+    case .cancel(let ticket):
+      guard let link = dashboardLinks.links[ticket] else { return }
+      _ = dashboardLinks.remove(link)
+      switch link {
+      case .call(let call): cancel(call, forward: forwards.first { $0.value == call }?.key)
+      case .stream(let source): close(source)
+      }
+    case .pause(let ticket, let isPaused):
+      if case .stream(let source)? = dashboardLinks.links[ticket] { pause(source, isPaused) }
+    case .send(let id, let message):
+      fedConnections.insert(id.connection)
+      http.stream(id, message, at: now.instant, effects: &effects)
+    case .respond(let id, let json): respond(id, .plain, .text(json, contentType: "application/json"))
+    case .refuse(let id, let failure): respond(id, .plain, .failure(failure))
+    case .work(let work): events.append(.work(.dashboard(work)))
     }
   }
 }

@@ -45,7 +45,8 @@ extension AgentMachine {
     case .monitorEnded(let id): unfollow(.server(id))
     case .lookUp(let lookup): events.append(.lookUp(lookup))
     case .storeCommitMark(let mark): events.append(.storeCommitMark(mark))
-    case .leadership, .leaderChanged: break
+    case .leaderChanged: dashboard.handleServersChanged(at: now)
+    case .leadership: break
     }
   }
 
@@ -60,7 +61,9 @@ extension AgentMachine {
       answer(id, Self.answer(result, showingKeys: waiting[id]?.context.mayShowKeys ?? false))
     case .keyringChanged(let keys): events.append(.storeKeyring(keys))
     case .configurationCommitted(let configuration): events.append(.configurationCommitted(configuration))
-    case .status(let text): say(text)
+    case .status(let text):
+      say(text)
+      dashboard.handleServersChanged(at: now)
     case .left(let clean): end(status: clean ? 0 : 1)
     case .fatal(let text): fail(text)
     // Handled inside the server.

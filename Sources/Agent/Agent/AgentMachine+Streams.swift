@@ -31,32 +31,39 @@ struct HTTPStream {
 /// Files, logs, events, programs in tasks and snapshots over HTTP, by streaming RPCs to whoever answers them.
 extension AgentMachine {
   mutating func open(_ stream: APIStream, _ id: HTTPRequestID, _ context: APIContext) {
-    let (method, request, input) = (stream.method, stream.request, stream.input)
-    let source: HTTPStream.Source
-    if server != nil, client?.serves(method, request: request) != true {
-      let local = LocalStreamID(number: nextCall, host: context.host)
-      nextCall += 1
-      source = .server(local)
-      server?.openStream(local, method, request: request, input: input, at: now, effects: &effects)
-    } else if let refusal = settings.streams.refusal(
-      open: 0, ofAddress: streams.values.count { $0.context.host == context.host })
+    if server == nil || client?.serves(stream.method, request: stream.request) == true,
+      let refusal = settings.streams.refusal(
+        open: 0, ofAddress: streams.values.count { $0.context.host == context.host })
     {
       return respond(id, context, .failure(APIFailure(refusal, status: 429)))
-    } else if let forward = client?.openStream(
-      method, request: request, input: input, at: now.instant, effects: &effects)
-    {
-      source = .client(forward)
-    } else {
-      return
     }
-    streams[id] = HTTPStream(source: source, method: method, form: stream.form, context: context)
+    guard let source = openSource(stream.method, stream.request, input: stream.input, for: context.host) else { return }
+    streams[id] = HTTPStream(source: source, method: stream.method, form: stream.form, context: context)
     streamRequests[source] = id
+  }
+
+  /// Begins a streaming RPC at this agent's client if it is about that, else at its server, else through its client.
+  mutating func openSource(_ method: RPCMethod, _ request: [UInt8], input: [UInt8], for host: IPAddress) -> HTTPStream
+    .Source?
+  {
+    guard server != nil, client?.serves(method, request: request) != true else {
+      let forward = client?.openStream(method, request: request, input: input, at: now.instant, effects: &effects)
+      return forward.map(HTTPStream.Source.client)
+    }
+    let local = LocalStreamID(number: nextCall, host: host)
+    nextCall += 1
+    server?.openStream(local, method, request: request, input: input, at: now, effects: &effects)
+    return .server(local)
   }
 
   /// Stops the source of an answer, because its reader has gone or has been given its end.
   mutating func closeStream(of id: HTTPRequestID) {
     guard let source = streams.removeValue(forKey: id)?.source else { return }
     streamRequests[source] = nil
+    close(source)
+  }
+
+  mutating func close(_ source: HTTPStream.Source) {
     switch source {
     case .server(let id): server?.closeStream(id, at: now, effects: &effects)
     case .client(let id): client?.closeStream(id, at: now.instant, effects: &effects)
@@ -73,6 +80,7 @@ extension AgentMachine {
   // MARK: What comes back
 
   mutating func received(_ source: HTTPStream.Source, _ bytes: [UInt8]) {
+    if let ticket = dashboardLinks.tickets[.stream(source)] { return dashboard.handleStream(ticket, bytes, at: now) }
     guard let id = streamRequests[source] else { return }
     streams[id]?.bytes += bytes
     switch streams[id]?.form {
@@ -86,6 +94,7 @@ extension AgentMachine {
   }
 
   mutating func ended(_ source: HTTPStream.Source, _ text: String?) {
+    if let ticket = dashboardLinks.remove(.stream(source)) { return dashboard.handleStreamEnd(ticket, text, at: now) }
     if let id = streamRequests[source] { end(id, text.map { .init(text: $0) }) }
   }
 
@@ -225,7 +234,7 @@ extension AgentMachine {
   private static let maximumInput = 256 << 10
 
   /// Whether the shell must report backlogs.
-  public var hasFollowers: Bool { !followers.isEmpty || !streams.isEmpty }
+  public var hasFollowers: Bool { !followers.isEmpty || !streams.isEmpty || dashboard.hasViewers }
 
   /// Connections that streams have written to since the last call, or whose backlog may have shrunk: `noteBacklog` for
   /// each of them. Idle streams cost nothing.
@@ -251,11 +260,16 @@ extension AgentMachine {
   private mutating func pauseStreams(of connection: ConnectionID, _ isPaused: Bool) {
     for id in streams.filter({ $0.key.connection == connection && $0.value.isPaused != isPaused }).keys.sorted() {
       streams[id]?.isPaused = isPaused
-      switch streams[id]?.source {
-      case .server(let id): server?.pauseStream(id, isPaused, at: now, effects: &effects)
-      case .client(let id): client?.pauseStream(id, isPaused, at: now.instant, effects: &effects)
-      case nil: break
-      }
+      if let source = streams[id]?.source { pause(source, isPaused) }
+    }
+    dashboard.handleBacklog(of: connection, isFull: isPaused, at: now)
+    _ = drainDashboard()
+  }
+
+  mutating func pause(_ source: HTTPStream.Source, _ isPaused: Bool) {
+    switch source {
+    case .server(let id): server?.pauseStream(id, isPaused, at: now, effects: &effects)
+    case .client(let id): client?.pauseStream(id, isPaused, at: now.instant, effects: &effects)
     }
   }
 }

@@ -31,6 +31,8 @@ public struct AgentMachine: ~Copyable {
   var http: HTTPMachine
   let api: APIMachine
   var pageFiles = PageFiles()
+  var dashboard: DashboardMachine
+  var dashboardLinks = DashboardLinks()
   var now: Moment
   let startedAt: Instant
   /// What the shell must do; drained by it.
@@ -106,6 +108,7 @@ public struct AgentMachine: ~Copyable {
     startedAt = now.instant
     http = HTTPMachine(limits: settings.http)
     api = APIMachine(settings: settings.api)
+    dashboard = DashboardMachine(settings.api)
     // One for each port, so that neither starves the other.
     self.budget = budget
     self.server?.budget = budget
@@ -186,13 +189,14 @@ public struct AgentMachine: ~Copyable {
       client?.handleTimeout(at: now.instant, effects: &effects)
     }
     if membership.deadline.map({ $0 <= now.instant }) ?? false { joiningTimedOut() }
+    if dashboard.deadline.map({ $0 <= now.instant }) ?? false { dashboard.handleTimeout(at: now) }
     if http.deadline.map({ $0 <= now.instant }) ?? false { http.handleTimeout(at: now.instant, effects: &effects) }
   }
 
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
     guard requests.isEmpty else { return now.instant }
-    let machines = earliest(readServer { $0.deadline } ?? nil, client?.deadline)
+    let machines = earliest(earliest(readServer { $0.deadline } ?? nil, client?.deadline), dashboard.deadline)
     return earliest(earliest(machines, membership.deadline), earliest(http.deadline, followersDue))
   }
 
@@ -215,7 +219,7 @@ public struct AgentMachine: ~Copyable {
   /// Routes events between the machines until none are left.
   public mutating func endTurn(at now: Moment) {
     self.now = now
-    while drainServer() || drainClient() || drainJoining() || drainHTTP() || serveNextRequest() {}
+    while drainServer() || drainClient() || drainJoining() || drainHTTP() || drainDashboard() || serveNextRequest() {}
     if !heldInputs.isEmpty { releaseInputs() }
     if !gossipLines.isEmpty {
       events.append(.appendGossip(gossipLines))

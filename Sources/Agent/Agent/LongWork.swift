@@ -27,6 +27,7 @@ public indirect enum LongWork: Sendable {
   case events(EventWork)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
   case library(LibraryFile, LibraryFile.Reader)
+  case dashboard(DashboardWork)
 
   /// What `carryOut` gives, to be handed back to the agent on its own thread.
   public indirect enum Outcome: Sendable {
@@ -42,6 +43,7 @@ public indirect enum LongWork: Sendable {
     case events(EventWork.Outcome)
     case parsed(LocalCallID, APIAnswer)
     case library(LibraryFile, PageFile?)
+    case dashboard(DashboardWork.Outcome)
   }
 
   /// Does the work on the calling thread, which may take long. Failures are part of the outcome.
@@ -62,6 +64,7 @@ public indirect enum LongWork: Sendable {
     case .events(let work): .events(work.carryOut(json: EventLine.json))
     case .parse(let call, let file, let seed): .parsed(call, Self.parse(file, seed: seed))
     case .library(let library, let reader): .library(library, library.read(with: reader))
+    case .dashboard(let work): .dashboard(work.carryOut())
     }
   }
 
@@ -144,6 +147,7 @@ extension AgentMachine {
       send(id, response)
     case .events(let outcome): server?.eventsEncoded(outcome, at: now, effects: &effects)
     case .parsed(let call, let answer): self.answer(call, answer)
+    case .dashboard(let outcome): dashboard.handleFinished(outcome, at: now)
     case .library(let library, let file): for (id, response) in pageFiles.loaded(library, file) { send(id, response) }
     }
   }

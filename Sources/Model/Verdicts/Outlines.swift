@@ -13,7 +13,8 @@ public struct JobOutline: Record, Sendable {
     let stableVersion: UInt64?
   }
 
-  var key = JobKey()
+  /// Its namespace and ID.
+  public internal(set) var key = JobKey()
   var name = "", parentID = ""
   var type = JobType.service
   var isStopped = false, isPeriodic = false, isParameterized = false

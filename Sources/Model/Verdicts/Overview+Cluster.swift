@@ -171,8 +171,9 @@ extension Overview {
 
   /// What the caller may do, so that the page offers no button that would be refused.
   public struct Grants: Record, Hashable, Sendable {
-    /// `unchecked` without ACLs; else `anonymous`, `token`, or `other` for a node or a task.
-    public var identity = "anonymous"
+    /// `unchecked` without ACLs; else `anonymous`, `token`, `other` for a node or a task, or `unknown`
+    /// while no server can tell.
+    public var identity = "unknown"
     /// Of the token.
     public var name = ""
     /// When the token ends.

@@ -69,9 +69,10 @@ public struct Survey {
     tally.services.append(service)
   }
 
-  /// All but `index`, `asOf` and `grants`. `allocation` finds one that was added.
+  /// All but `index`, `asOf` and `grants`. `allocation` finds one that was added. Without `withNodes` the caller could
+  /// not learn of any, so that their absence says nothing.
   public func finish(
-    _ cluster: Overview.Cluster, allocation: @escaping (AllocationID) -> Allocation?
+    _ cluster: Overview.Cluster, withNodes: Bool = true, allocation: @escaping (AllocationID) -> Allocation?
   ) -> Overview {
     let all = jobs.values.sorted { $0.job.key < $1.job.key }
     let top = all.filter { tally in
@@ -86,7 +87,7 @@ public struct Survey {
 
     var verdicts = top.filter(isReadable).flatMap { JobVerdicts(tally: $0, now: now).all }
     // Without a leader no node can join, and an empty state may only be one that has not been read yet.
-    if rights.allows(.read, on: .node), cluster.state == .ready || !nodes.isEmpty {
+    if withNodes, rights.allows(.read, on: .node), cluster.state == .ready || !nodes.isEmpty {
       verdicts = NodeTally.verdicts(on: nodes) + verdicts
     }
     verdicts.sort { ($0.severity.rank, $0.subject) < ($1.severity.rank, $1.subject) }

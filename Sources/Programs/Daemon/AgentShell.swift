@@ -111,8 +111,13 @@ final class AgentShell: LoopDelegate {
     agent.handleTimeout(at: now)
     notify { notifier throws(ServiceNotifier.Failure) in try notifier.handleTimeout(at: now.instant) }
     if directoriesCheckedNext.map({ $0 <= now.instant }) ?? false { checkDirectories() }
+    if nextSample.map({ $0 <= now.instant }) ?? false {
+      host.sample(directory: clientStorage.map(configuration.allocationsDirectory), at: now)
+    }
     if reloadDue.map({ $0 <= now.instant }) ?? false { reload() }
   }
+
+  private var nextSample: Instant? { configuration.isClient ? host.history.deadline : nil }
 
   func signal(_ signal: LoopSignal) {
     switch signal {
@@ -139,7 +144,7 @@ final class AgentShell: LoopDelegate {
     startDiskWork()
     agent.outputSent(at: Loop.monotonicNow())
     feedFollowers()
-    var deadline = earliest(agent.deadline, notifier?.deadline)
+    var deadline = earliest(earliest(agent.deadline, notifier?.deadline), nextSample)
     deadline = earliest(deadline, earliest(directoriesCheckedNext, reloadDue))
     loop.setDeadline(deadline)
     agent.beginTurn()

@@ -1,11 +1,13 @@
 import Base
+import Dashboard
 import Glibc
 import Metrics
 import Reactor
+import Verdicts
 import Wire
 
-/// What this machine is doing, in the fields of Nomad's `HostStats`: read from `/proc` when asked, so that a client
-/// nobody asks pays nothing.
+/// What this machine is doing, in the fields of Nomad's `HostStats`: read from `/proc` when asked, and every
+/// few seconds for its history.
 struct HostStatistics {
   /// Minimum interval between CPU samples; earlier requests get the previous sample.
   private static let spacing = Interval.seconds(1)
@@ -37,6 +39,21 @@ struct HostStatistics {
   private var ticks: [String: Ticks] = [:]
   private var shares: [Share] = []
   private var takenAt: Instant?
+  private(set) var history = UsageHistory()
+
+  /// Adds a sample to `history`. `directory` is where the agent's data is stored, if anywhere.
+  mutating func sample(directory: String?, at now: Moment) {
+    refreshShares(at: now.instant)
+    let memory = Self.memory().first { $0.0 == "Used" }?.1 ?? 0
+    let disk = directory.flatMap { Self.disk(device: "", mountPoint: $0) }?.used ?? 0
+    history.add(
+      Overview.Amounts(cpu: Int64(megahertz), memoryMB: Int64(memory >> 20), diskMB: Int64(disk >> 20)), at: now)
+  }
+
+  /// What all processors together have used.
+  private var megahertz: Double {
+    shares.reduce(0) { $0 + ($1.user + $1.system) * Double(HostDescription.megahertz) / 100 }
+  }
 
   /// Appends the reply of `ClientStats.Stats`. `directory` is where the agent's data is stored, if anywhere.
   mutating func pack(directory: String?, at now: Moment, into reply: inout [UInt8]) {
@@ -51,7 +68,7 @@ struct HostStatistics {
     out.packArrayHeader(shares.count)
     for share in shares { Self.pack(share, into: &out) }
     out.pack("CPUTicksConsumed" as StaticString)
-    out.pack(shares.reduce(0) { $0 + ($1.user + $1.system) * Double(HostDescription.megahertz) / 100 })
+    out.pack(megahertz)
     out.pack("DeviceStats" as StaticString)
     out.packNil()
     out.pack("DiskStats" as StaticString)
@@ -63,7 +80,9 @@ struct HostStatistics {
     out.pack(signed: now.wall.unixNanoseconds)
     out.pack("Uptime" as StaticString)
     out.pack(unsigned: Self.uptime)
-    EncodedFields("HostStats", Encoded<Untyped>(bytes: out)).pack(with: QueryMeta(), into: &reply)
+    var fields = EncodedFields("HostStats", Encoded<Untyped>(bytes: out))
+    fields.append("History", history.samples)
+    fields.pack(with: QueryMeta(), into: &reply)
   }
 
   mutating func report(_ labels: Metrics.Labels, into metrics: inout Metrics) {

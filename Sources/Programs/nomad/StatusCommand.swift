@@ -6,7 +6,8 @@ enum StatusCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["status"], synopsis: "Display the status output for a resource", usage: "[options] <identifier>",
-      help: "Finds the object with this ID and shows its status. Without an ID it lists the jobs.",
+      help: "Finds the object with this ID and shows its status. Without an ID it says what needs attention, and "
+        + "lists the jobs.",
       options: [JobCommands.verbose, JobCommands.json], run: run)
   }
 
@@ -18,7 +19,11 @@ enum StatusCommand {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
-    guard let id = call.arguments.last else { return JobStatusCommand.list(client, call) }
+    guard let id = call.arguments.last else {
+      // The list would only fail, after waiting for a leader.
+      if !call.wantsData, !VerdictReport.print(client, call) { return 1 }
+      return JobStatusCommand.list(client, call)
+    }
     do throws(ClientError) {
       guard let match = try find(id, client, call) else { return 1 }
       guard let command = commands[match.context] else { return call.fail("Unable to resolve ID: \"\(id)\"") }

@@ -7,6 +7,7 @@ import Wire
 extension APIRequest {
   static let clientRoutes: [Route] = [
     Route(.any, "/v1/client/stats", .rpc(.clientStatsStats, statistics), "Shows what a node uses."),
+    Route(.get, "/v1/client/usage", .rpc(.clientStatsStats, usage), "Its last 15 minutes of that (nomadd only)."),
     Route(
       .any, "/v1/client/gc", .rpc(.clientAllocationsCollectAll, collectAll),
       "Removes the directories of a node's ended allocations."),
@@ -52,9 +53,12 @@ extension APIRequest {
     return node
   }
 
-  private func statistics() throws(APIFailure) -> RouteAction {
+  private func statistics() throws(APIFailure) -> RouteAction { try statistics("HostStats", .any) }
+  private func usage() throws(APIFailure) -> RouteAction { try statistics("History", .rows(.any)) }
+
+  private func statistics(_ member: StaticString, _ shape: Shape) throws(APIFailure) -> RouteAction {
     let node = try node()
-    return try read(.member("HostStats", .any, .none, missing: nil), ofNode: node) { $0.add("NodeID", node) }
+    return try read(.member(member, shape, .none, missing: nil), ofNode: node) { $0.add("NodeID", node) }
   }
 
   private func collectAll() throws(APIFailure) -> RouteAction {

@@ -48,6 +48,8 @@ struct ReadRow {
     static let steersTasks = Traits(rawValue: 2)
     /// The leader first makes the region's root key, if there is none yet.
     static let needsRootKey = Traits(rawValue: 4)
+    /// A server that `isBlind` answers as if there were no token, since it would refuse even a good one.
+    static let explainsOutage = Traits(rawValue: 8)
   }
 }
 

@@ -20,7 +20,7 @@ extension RPCMethod {
     case .nomaddBootstrap: .everyServer { $0.status.passBootstrap($1, &$0.core, &$2) }
     case .nomaddCheckState: .everyServer { try $0.checks.serve($1, &$0.core, &$2) }
     case .nomaddUseJoinToken: .leader(needsRootKey: true, JoinService.record)
-    case .nomaddOverview: .anyReplica(ReadRow(prepare: OverviewReads.overview))
+    case .nomaddOverview: .anyReplica(ReadRow(traits: .explainsOutage, prepare: OverviewReads.overview))
     case .agentHost: .agent { try $0.describeHost($1, &$2) }
     case .agentMonitor: .stream(.pieces) { $0.monitor($1, &$2, &$3) }
     case .eventStream: .stream(.pieces) { $0.subscribe($1, &$2, &$3) }

@@ -35,6 +35,9 @@ extension ServerCore {
     return (text == parsedLeader?.text ? parsedLeader?.address : SocketAddress(text)).map { .leader($0) } ?? .nobody
   }
 
+  /// It has not applied its log since it started, and has no leader to ask.
+  var isBlind: Bool { !route.isOpen && !replica.hasCaughtUp && !region.raft.hasCaughtUp }
+
   var noLeaderText: String {
     region.raft.role == .leader ? "Not ready to serve consistent reads" : "No cluster leader"
   }

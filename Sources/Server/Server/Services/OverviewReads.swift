@@ -12,13 +12,17 @@ enum OverviewReads {
   /// token. As a stale read it works without a leader, and then says why there is none.
   static func overview(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
     let query = StateQuery(request, core)
-    let (state, cluster) = (query.state, core.region.cluster)
+    let (state, isBlind) = (query.state, core.isBlind && core.replica.recalled == nil)
+    var cluster = core.region.cluster
+    if isBlind, cluster.state == .ready { cluster.state = .leaderless }
     let lastContact = core.region.raft.lastContact(at: core.now.instant).flatMap { $0 > .zero ? query.now - $0 : nil }
     let counts = state.workCounts
     let size = state.nodeCount + counts.jobs + counts.evaluations + counts.allocations
     // A survey decodes parts of many records, so less of it than of a list fits into a turn.
-    var reading = Reading(.everything, index: max(1, state.lastIndex), isLong: size > 200) {
+    var reading = Reading(isBlind ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {
+      [cluster] in
       var overview = survey(query, cluster)
+      if isBlind, query.caller.identity != .unchecked { overview.grants.identity = "unknown" }
       if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.activity.first?.at ?? 0 }
       return EncodedFields("Overview", overview)
     }

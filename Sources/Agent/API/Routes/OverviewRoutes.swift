@@ -1,0 +1,86 @@
+import Base
+import HTTP
+import Wire
+
+/// What the web page and `nomad status` need beyond Nomad's API (docs/internals/page.md).
+extension APIRequest {
+  static let overviewRoutes: [Route] = [
+    Route(
+      .get, "/v1/overview", .rpc(.nomaddOverview, overview),
+      "Says what needs attention, why, and what helps; sums up jobs and nodes (nomadd only)."),
+    Route(.get, "/v1/overview/live", .upgrade(.nomaddOverview, liveOverview), "Follows the same (nomadd only)."),
+    Route(
+      .get, "/v1/logs/*id", .upgrade(.fileSystemLogs, mergedLogs),
+      "Follows the output of all tasks of a job (nomadd only)."),
+  ]
+
+  private func overview() throws(APIFailure) -> RouteAction { try watch(.overview(isLive: false)) }
+  private func liveOverview() throws(APIFailure) -> RouteAction { try watch(.overview(isLive: true)) }
+
+  private func mergedLogs() throws(APIFailure) -> RouteAction {
+    var logs = APIWatch.Logs(job: id)
+    (logs.group, logs.task) = (query.first("group") ?? "", query.first("task") ?? "")
+    logs.allocation = query.first("allocation") ?? ""
+    logs.includesEnded = query.first("ended").flatMap(Bool.init(word:)) ?? false
+    if let type = query.first("type"), !type.isEmpty {
+      guard logs.streams.contains(type) else { throw APIFailure("type must be stdout or stderr", status: 400) }
+      logs.streams = [type]
+    }
+    if let text = query.first("tail"), !text.isEmpty {
+      guard let tail = Int64(text), (0...1 << 20).contains(tail) else {
+        throw APIFailure("tail must be a number of bytes, at most \(1 << 20)", status: 400)
+      }
+      logs.tail = tail
+    }
+    return try watch(.logs(logs))
+  }
+
+  private func watch(_ subject: APIWatch.Subject) throws(APIFailure) -> RouteAction {
+    let given = try parameters()
+    var options = QueryOptions(region: given.region, allowStale: true)
+    // Without ACLs all callers see the same, and so they share one overview.
+    (options.namespace, options.authToken) = (given.namespace, settings.hasACLs ? token : "")
+    return .call(.watch(APIWatch(subject: subject, options: options)))
+  }
+}
+
+/// A request that the agent answers by making many RPCs, each with the caller's token.
+public struct APIWatch: Hashable, Sendable {
+  /// What is asked for.
+  public enum Subject: Hashable, Sendable {
+    /// Once, or over a WebSocket.
+    case overview(isLive: Bool)
+    /// Over a WebSocket.
+    case logs(Logs)
+  }
+
+  /// Which output of a job is wanted.
+  public struct Logs: Hashable, Sendable {
+    public var job: String
+    /// Empty for all.
+    public var group = "", task = "", allocation = ""
+    public var streams = ["stdout", "stderr"]
+    /// How many bytes before its end each source begins.
+    public var tail: Int64 = 16 << 10
+    /// Whether allocations that have ended are shown even while others run.
+    public var includesEnded = false
+
+    public init(job: String) { self.job = job }
+  }
+
+  public var subject: Subject
+  /// Region, namespace and token.
+  public var options: QueryOptions
+
+  public init(subject: Subject, options: QueryOptions) { (self.subject, self.options) = (subject, options) }
+}
+
+extension Record {
+  /// The record as the API shows it. Throws if it is nested more deeply than replies may be.
+  public func json(pretty: Bool = false) throws(WireError) -> [UInt8] {
+    let bytes = packed
+    var converter = ReplyConverter(pretty: pretty, reserving: bytes.count * 2)
+    try converter.convert(bytes.bytes, at: 0, as: Self.shape)
+    return converter.finish()
+  }
+}

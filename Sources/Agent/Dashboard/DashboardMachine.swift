@@ -1,0 +1,174 @@
+import API
+import Base
+import HTTP
+import Wire
+
+/// Serves the overview and the merged logs of jobs (docs/internals/page.md). It is a caller like any other: all that it
+/// shows comes from RPCs with the viewer's own token, so it works on any agent and decides nothing about access.
+///
+/// Calling order: pass what happened to the `handle...` methods, then carry out `takeDirectives()`. Call
+/// `handleTimeout` at `deadline`.
+public struct DashboardMachine {
+  private var port: DashboardPort
+  private var sessions: [SessionNumber: any DashboardSession] = [:]
+  private var feeds: [OverviewFeed.Key: OverviewFeed] = [:]
+  private var viewers: [ConnectionID: [HTTPRequestID: SessionNumber]] = [:]
+  private let greeting: Greeting
+
+  /// Feeds and log sessions, of which one address may have a quarter.
+  static let maximumSessions = 512
+  /// Feeds that nobody watches are kept, for a page that is loaded again during an outage.
+  static let maximumDormant = 8
+
+  public init(_ settings: APISettings) {
+    (greeting, port) = (Greeting(settings), DashboardPort(hasACLs: settings.hasACLs))
+  }
+
+  /// When to call `handleTimeout`.
+  public var deadline: Instant? { port.deadline }
+  /// Whether anybody is being served.
+  public var hasViewers: Bool { !viewers.isEmpty }
+
+  /// What to do, in order.
+  public mutating func takeDirectives() -> [DashboardDirective] {
+    guard !port.directives.isEmpty else { return [] }
+    defer { port.directives = [] }
+    return port.directives
+  }
+
+  // MARK: Viewers
+
+  /// A request has arrived; for a WebSocket, with its handshake. It ends with `.respond` or `.refuse`, or is abandoned.
+  public mutating func handleRequest(_ id: HTTPRequestID, _ watch: APIWatch, _ context: APIContext, at now: Moment) {
+    port.now = now
+    let key = OverviewFeed.Key(region: watch.options.region, token: watch.options.authToken)
+    let session: any DashboardSession
+    switch watch.subject {
+    case .overview(let isLive):
+      guard let feed = feeds[key] ?? admit(id, context).map({ OverviewFeed($0, key) }) else { return }
+      (feeds[key], session) = (feed, feed)
+      if isLive {
+        var greeting = greeting
+        greeting.isOperator = context.isOperator
+        port.send(greeting, to: id)
+      }
+      feed.add(id, context, isLive: isLive, &port)
+    case .logs(let wanted):
+      guard let owner = admit(id, context) else { return }
+      session = LogSession(owner, id, wanted, watch.options, at: now.instant)
+    }
+    sessions[session.owner.number] = session
+    viewers[id.connection, default: [:]][id] = session.owner.number
+    advance(session)
+  }
+
+  private mutating func admit(_ id: HTTPRequestID, _ context: APIContext) -> SessionOwner? {
+    let ofAddress = sessions.values.count { $0.owner.host.network == context.host.network }
+    guard sessions.count < Self.maximumSessions, ofAddress < Self.maximumSessions / 4 else {
+      port.directives.append(.refuse(id, APIFailure("too many overviews and logs are being followed; try again")))
+      return nil
+    }
+    return SessionOwner(number: port.makeNumber(), host: context.host)
+  }
+
+  /// The viewer has gone. Unknown requests are ignored.
+  public mutating func handleAbandoned(_ id: HTTPRequestID, at now: Moment) {
+    guard let number = viewers[id.connection]?[id] else { return }
+    forget(id)
+    change(number, at: now) { $0.remove(id, &$1) }
+  }
+
+  /// The connection has too much that is unsent, or has room again.
+  public mutating func handleBacklog(of connection: ConnectionID, isFull: Bool, at now: Moment) {
+    for (id, number) in (viewers[connection] ?? [:]).sorted(by: { $0.key < $1.key }) {
+      change(number, at: now) { $0.pause(id, isFull, &$1) }
+    }
+  }
+
+  private mutating func forget(_ id: HTTPRequestID) {
+    viewers[id.connection]?[id] = nil
+    if viewers[id.connection]?.isEmpty == true { viewers[id.connection] = nil }
+  }
+
+  // MARK: Answers
+
+  /// The answer to `.call`; a failure is the RPC's error.
+  public mutating func handleAnswer(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, at now: Moment) {
+    change(ticket.owner.number, at: now) { $0.answered(ticket, result, &$1) }
+  }
+
+  /// Bytes of a stream of `.open`, in any chunks.
+  public mutating func handleStream(_ ticket: DashboardTicket, _ bytes: [UInt8], at now: Moment) {
+    change(ticket.owner.number, at: now) { $0.received(ticket, .bytes(bytes), &$1) }
+  }
+
+  /// That stream has ended, with an error of the transport or none.
+  public mutating func handleStreamEnd(_ ticket: DashboardTicket, _ error: String?, at now: Moment) {
+    change(ticket.owner.number, at: now) { $0.received(ticket, .end(error), &$1) }
+  }
+
+  /// The outcome of `.work`.
+  public mutating func handleFinished(_ outcome: DashboardWork.Outcome, at now: Moment) {
+    change(outcome.session, at: now) { $0.finished(outcome.product, &$1) }
+  }
+
+  /// This agent's server has learnt something about the other servers, which no entry of the log would tell.
+  public mutating func handleServersChanged(at now: Moment) {
+    for number in feeds.values.map(\.owner.number).sorted() {
+      change(number, at: now) { ($0 as? OverviewFeed)?.askAgain(&$1) }
+    }
+  }
+
+  /// Does what is due. Harmless if nothing is.
+  public mutating func handleTimeout(at now: Moment) {
+    port.deadline = nil
+    for number in sessions.keys.sorted() { change(number, at: now) { _, _ in } }
+  }
+
+  private mutating func change(
+    _ number: SessionNumber, at now: Moment, _ body: (any DashboardSession, inout DashboardPort) -> Void
+  ) {
+    guard let session = sessions[number] else { return }
+    port.now = now
+    body(session, &port)
+    advance(session)
+  }
+
+  private mutating func advance(_ session: any DashboardSession) {
+    session.advance(&port)
+    for id in port.takeDismissed() { forget(id) }
+    if session.isOver { return drop(session) }
+    guard (session as? OverviewFeed)?.dormantSince != nil else { return }
+    let dormant = feeds.values.compactMap { feed in feed.dormantSince.map { (since: $0, feed: feed) } }
+    guard dormant.count > Self.maximumDormant,
+      let oldest = dormant.min(by: { ($0.since, $0.feed.owner.number) < ($1.since, $1.feed.owner.number) })
+    else { return }
+    drop(oldest.feed)
+  }
+
+  private mutating func drop(_ session: any DashboardSession) {
+    sessions[session.owner.number] = nil
+    if let feed = session as? OverviewFeed { feeds[feed.key] = nil }
+  }
+}
+
+/// The first message of `/v1/overview/live`.
+private struct Greeting: Record {
+  var settings = APISettings(region: "", isServer: false, isClient: false)
+  var isOperator = false
+
+  init() {}
+  init(_ settings: APISettings) { self.settings = settings }
+
+  mutating func declare(_ field: inout Fields) {
+    field.derived("Type", "hello")
+    field("Agent", &settings.name)
+    field.derived("Access", settings.hasACLs ? "acl" : settings.operatorToken.isEmpty ? "open" : "operator_token")
+    field("IsOperator", &isOperator)
+    field.group("Label") { field in
+      field("Text", &settings.page.label)
+      field("BackgroundColor", &settings.page.labelBackground)
+      field("TextColor", &settings.page.labelColor)
+    }
+  }
+}

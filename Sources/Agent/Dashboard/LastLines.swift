@@ -1,0 +1,123 @@
+import ACL
+import API
+import Base
+import Verdicts
+import Wire
+
+/// The last lines of the tasks that verdicts are about: of standard error or, if that is empty, of standard output.
+struct LastLines {
+  private struct Fetch {
+    /// `Verdict.run`
+    let run: String
+    var request: LogRequest
+    var stream: LogStream?
+    var lines: [String] = []
+    /// When an open stream is given up, or else when the next may be opened.
+    var until: Instant
+    /// 0 after a success.
+    var triesLeft = 3
+  }
+
+  /// By `Verdict.key`. Those of a task's earlier run stay until the new ones are here.
+  private(set) var byVerdict: [String: [String]] = [:]
+  private var fetches: [String: Fetch] = [:]
+  private let owner: SessionOwner
+  private let options: QueryOptions
+
+  private static let maximumVerdicts = 20
+  private static let maximumLines = 5
+  private static let tail: Int64 = 4096
+  private static let patience = Interval.seconds(5)
+  /// Between two readings for one verdict, however fast its task crashes.
+  private static let rest = Interval.seconds(1)
+
+  init(_ owner: SessionOwner, _ options: QueryOptions) { (self.owner, self.options) = (owner, options) }
+
+  var isWaiting: Bool { fetches.values.contains { $0.stream != nil } }
+
+  mutating func advance(_ overview: Overview, _ port: inout DashboardPort) {
+    let wanted =
+      overview.verdicts.lazy.filter { !$0.run.isEmpty && overview.grants.mayReadLogs(in: $0.namespace) }
+      .prefix(Self.maximumVerdicts).map { (key: $0.key, verdict: $0) } as [(key: String, verdict: Verdict)]
+    for key in fetches.keys.sorted() where !wanted.contains(where: { $0.key == key }) {
+      port.cancel(fetches.removeValue(forKey: key)?.stream?.ticket)
+      byVerdict[key] = nil
+    }
+    for (key, verdict) in wanted {
+      let request = LogRequest(allocation: verdict.allocationID, task: verdict.task, stream: "stderr", tail: Self.tail)
+      var fetch = fetches[key] ?? Fetch(run: verdict.run, request: request, until: .start)
+      if fetch.stream == nil, fetch.run != verdict.run {
+        fetch = Fetch(run: verdict.run, request: request, until: fetch.until)
+      }
+      if fetch.stream != nil || fetch.triesLeft > 0, port.isDue(fetch.until) {
+        port.cancel(fetch.stream?.ticket)
+        (fetch.stream, fetch.request) = (nil, request)
+        if fetch.triesLeft > 0 {
+          fetch.triesLeft -= 1
+          open(&fetch, &port)
+        }
+      }
+      fetches[key] = fetch
+    }
+  }
+
+  private func open(_ fetch: inout Fetch, _ port: inout DashboardPort) {
+    (fetch.stream, fetch.lines) = (LogStream(fetch.request, options, for: owner, &port), [])
+    fetch.until = port.now.instant + Self.patience
+    _ = port.isDue(fetch.until)
+  }
+
+  /// True if there are new lines.
+  mutating func received(_ ticket: DashboardTicket, _ news: StreamNews, _ port: inout DashboardPort) -> Bool {
+    guard let key = fetches.first(where: { $0.value.stream?.ticket == ticket })?.key, var fetch = fetches[key] else {
+      return false
+    }
+    defer { fetches[key] = fetch }
+    for line in (fetch.stream?.take(news) ?? []).suffix(100).map(Self.plain) where line.contains(where: { $0 != " " }) {
+      // A task that is restarted says the same each time.
+      fetch.lines = (fetch.lines.filter { $0 != line } + [line]).suffix(Self.maximumLines)
+    }
+    guard fetch.stream?.ending != nil else { return false }
+    port.cancel(ticket)
+    (fetch.stream, fetch.until) = (nil, port.now.instant + Self.rest)
+    guard fetch.lines.isEmpty else {
+      (byVerdict[key], fetch.triesLeft) = (fetch.lines, 0)
+      return true
+    }
+    if fetch.request.stream == "stderr" {
+      fetch.request.stream = "stdout"
+      open(&fetch, &port)
+    }
+    return false
+  }
+
+  mutating func stop(_ port: inout DashboardPort) {
+    for key in fetches.keys.sorted() {
+      port.cancel(fetches[key]?.stream?.ticket)
+      fetches[key]?.stream = nil
+    }
+  }
+
+  /// Without colours and other control characters, and at most 300 characters long.
+  static func plain(_ line: String) -> String {
+    var text = String.UnicodeScalarView()
+    var rest = line.unicodeScalars.prefix(1000)
+    while let scalar = rest.popFirst() {
+      if scalar == "\u{1B}", rest.first == "[" {
+        rest = rest.dropFirst().drop { $0.value < 0x40 }.dropFirst()
+      } else if scalar == "\t" || scalar.properties.generalCategory != .control {
+        text.append(scalar == "\t" ? " " : scalar)
+      }
+    }
+    return text.count > 300 ? String(text.prefix(300)) + "…" : String(text)
+  }
+}
+
+extension Overview.Grants {
+  fileprivate func mayReadLogs(in namespace: String) -> Bool {
+    let names = namespaces[namespace] ?? []
+    return Self.forLogs.contains(where: names.contains)
+  }
+
+  private static let forLogs = [NamespaceCapability.readLogs.name, NamespaceCapability.readFs.name]
+}

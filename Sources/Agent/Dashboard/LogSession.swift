@@ -1,0 +1,307 @@
+import API
+import Base
+import HTTP
+import Wire
+import Workload
+
+/// A task whose output may be followed.
+struct LoggedTask: Hashable, Sendable {
+  let allocation: String, task: String
+  let name: String, node: String
+  let status: ClientStatus
+  let hasEnded: Bool
+
+  /// The tasks of a job that have started and are wanted, the most interesting first.
+  struct Listing: Sendable {
+    var index: UInt64 = 0
+    /// What a viewer wants to see now.
+    var wanted: [LoggedTask] = []
+    var wantedCount = 0
+    /// Those of `current` that are not `wanted` any more, but still exist.
+    var former: [LoggedTask] = []
+  }
+
+  var id: [String] { [allocation, task] }
+
+  private struct Reply: Record {
+    var allocations: [Allocation] = []
+    var meta = QueryMeta()
+
+    mutating func declare(_ field: inout Fields) {
+      field("Allocations", &allocations)
+      field.embed(&meta)
+    }
+  }
+
+  /// From the reply of `Job.Allocations`. Tasks that are followed already, `current`, keep their place.
+  static func list(_ reply: [UInt8], _ request: APIWatch.Logs, current: Set<[String]>) throws(WireError) -> Listing {
+    let reply = try Reply(decoding: reply.bytes)
+    let all = reply.allocations.filter {
+      (request.group.isEmpty || $0.groupName == request.group)
+        && (request.allocation.isEmpty || "\($0.id)".hasPrefix(request.allocation))
+    }.sorted { $0.createIndex > $1.createIndex }
+    var (failing, running, ended) = ([LoggedTask](), [LoggedTask](), [LoggedTask]())
+    for one in all {
+      let isPresent =
+        !one.clientStatus.hasEnded
+        || (one.clientStatus == .failed && one.nextAllocation == nil && one.desiredStatus == .run)
+      for (name, state) in one.taskStates() where !state.startedAt.isZero {
+        guard request.task.isEmpty || name == request.task else { continue }
+        let task = LoggedTask(
+          allocation: "\(one.id)", task: name, name: one.name, node: one.nodeName, status: one.clientStatus,
+          hasEnded: state.state == .dead || one.clientStatus.hasEnded)
+        if !isPresent {
+          ended.append(task)
+        } else if state.hasFailed || state.state == .pending {
+          failing.append(task)
+        } else {
+          running.append(task)
+        }
+      }
+    }
+    var wanted = failing + running.filter { current.contains($0.id) } + running.filter { !current.contains($0.id) }
+    let shownEnded = request.includesEnded ? ended.count : wanted.isEmpty ? min(ended.count, 8) : 0
+    wanted += ended.prefix(shownEnded)
+    return Listing(
+      index: reply.meta.index, wanted: Array(wanted.prefix(LogSession.maximumTasks)), wantedCount: wanted.count,
+      former: ended.dropFirst(shownEnded).filter { current.contains($0.id) })
+  }
+}
+
+/// The output of a job's tasks, merged for one WebSocket. A blocking query follows the job's allocations, and with them
+/// the viewer's right to read the job.
+final class LogSession: DashboardSession {
+  /// One stream of one task.
+  private struct Source {
+    let number: UInt64
+    var task: LoggedTask
+    let streamName: String
+    var stream: LogStream?
+    /// When to open it; nil while it is open, and after its end.
+    var openAt: Instant?
+    /// When to give up waiting for the end of a line.
+    var flushAt: Instant?
+    var hasShownLines = false
+    /// The last that was sent, so that it is not repeated with each try.
+    var problem = ""
+  }
+
+  let owner: SessionOwner
+  private(set) var isOver = false
+  private let viewer: HTTPRequestID
+  private let request: APIWatch.Logs
+  private var options: QueryOptions
+  private var sources: [Source] = []
+  private var announced: SourcesMessage?
+  private var query: DashboardTicket?
+  /// When to ask for the allocations; nil while that, or decoding them, is under way.
+  private var askAt: Instant?
+  private var rest = Interval.zero
+  private var problem = ""
+  private var isPaused = false
+  private var sentAt: Instant
+
+  static let maximumTasks = 32
+  private static let retry = Interval.seconds(2)
+  private static let linePatience = Interval.milliseconds(500)
+
+  init(
+    _ owner: SessionOwner, _ viewer: HTTPRequestID, _ request: APIWatch.Logs, _ options: QueryOptions, at now: Instant
+  ) {
+    (self.owner, self.viewer, self.request, self.options) = (owner, viewer, request, options)
+    (askAt, sentAt) = (now, now)
+  }
+
+  func advance(_ port: inout DashboardPort) {
+    guard !isOver else { return }
+    if let askAt, port.isDue(askAt) {
+      self.askAt = nil
+      var blocking = options
+      // So long may a revoked token go on, if the job is quiet.
+      blocking.maximumQueryTime = max(.seconds(5), rest * 4)
+      query = port.call(.jobAllocations, JobRequest(id: request.job).packed(with: blocking), for: owner)
+    }
+    for position in sources.indices {
+      if let time = sources[position].openAt, !isPaused, port.isDue(time) { open(&sources[position], &port) }
+      guard let time = sources[position].flushAt, port.isDue(time) else { continue }
+      sources[position].flushAt = nil
+      if !isPaused { send(sources[position].stream?.flush() ?? [], of: position, &port) }
+    }
+    if port.isDue(sentAt + DashboardPort.keepAlive) {
+      if !isPaused { port.directives.append(.send(viewer, DashboardPort.alive)) }
+      sentAt = port.now.instant
+      _ = port.isDue(sentAt + DashboardPort.keepAlive)
+    }
+  }
+
+  private func open(_ source: inout Source, _ port: inout DashboardPort) {
+    let wanted = LogRequest(
+      allocation: source.task.allocation, task: source.task.task, stream: source.streamName,
+      tail: source.hasShownLines ? 0 : request.tail, follows: !source.task.hasEnded)
+    var plain = options
+    plain.minimumQueryIndex = 0
+    (source.stream, source.openAt) = (LogStream(wanted, plain, for: owner, &port), nil)
+  }
+
+  func remove(_ viewer: HTTPRequestID, _ port: inout DashboardPort) {
+    port.cancel(query)
+    for source in sources { port.cancel(source.stream?.ticket) }
+    (query, sources, isOver) = (nil, [], true)
+  }
+
+  func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardPort) {
+    guard isPaused != self.isPaused else { return }
+    self.isPaused = isPaused
+    for ticket in sources.compactMap(\.stream?.ticket) { port.directives.append(.pause(ticket, isPaused)) }
+  }
+
+  private func end(_ failure: APIFailure, _ port: inout DashboardPort) {
+    remove(viewer, &port)
+    port.dismiss(viewer, .failure(failure))
+  }
+
+  // MARK: Which tasks there are
+
+  func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardPort) {
+    guard ticket == query else { return }
+    query = nil
+    switch result {
+    case .failure(let failure): fail(failure, &port)
+    case .success(let reply):
+      // A list of thousands is worth asking for less often.
+      rest = .milliseconds(100) + .microseconds(Int64(reply.count))
+      let current = Set(sources.map(\.task.id))
+      port.work(for: owner) { [request] in
+        .tasks(Result { () throws(WireError) in try LoggedTask.list(reply, request, current: current) })
+      }
+    }
+  }
+
+  private func fail(_ failure: APIFailure, _ port: inout DashboardPort) {
+    if failure.isDenial { return end(failure.asDenial, &port) }
+    (askAt, options.minimumQueryIndex) = (port.now.instant + Self.retry, 0)
+    if failure.text != problem { port.send(ProblemMessage(source: 0, text: failure.text), to: viewer) }
+    problem = failure.text
+  }
+
+  func finished(_ product: DashboardWork.Product, _ port: inout DashboardPort) {
+    guard case .tasks(let result) = product else { return }
+    switch result {
+    case .failure(let error): fail(APIFailure("cannot read the job's allocations: \(error)"), &port)
+    case .success(let listing):
+      (askAt, options.minimumQueryIndex, problem) = (port.now.instant + rest, listing.index, "")
+      follow(listing, &port)
+    }
+  }
+
+  private func follow(_ listing: LoggedTask.Listing, _ port: inout DashboardPort) {
+    // A task that has ended stays while there is room, or its last words could be lost.
+    let tasks = (listing.wanted + listing.former).prefix(Self.maximumTasks)
+    for source in sources where !tasks.contains(where: { $0.id == source.task.id }) {
+      port.cancel(source.stream?.ticket)
+    }
+    sources = tasks.flatMap { task in
+      request.streams.map { name in
+        var source =
+          sources.first { $0.task.id == task.id && $0.streamName == name }
+          ?? Source(number: port.makeNumber(), task: task, streamName: name, openAt: port.now.instant)
+        source.task = task
+        return source
+      }
+    }
+    let message = SourcesMessage(
+      omitted: listing.wantedCount - listing.wanted.count,
+      sources: sources.sorted { $0.number < $1.number }.map { .init(number: $0.number, $0.task, stream: $0.streamName) }
+    )
+    if message != announced { port.send(message, to: viewer) }
+    announced = message
+  }
+
+  // MARK: Their output
+
+  func received(_ ticket: DashboardTicket, _ news: StreamNews, _ port: inout DashboardPort) {
+    guard let position = sources.firstIndex(where: { $0.stream?.ticket == ticket }) else { return }
+    send(sources[position].stream?.take(news) ?? [], of: position, &port)
+    let now = port.now.instant
+    sources[position].flushAt = sources[position].stream?.hasPartialLine == true ? now + Self.linePatience : nil
+    guard let ending = sources[position].stream?.ending else { return }
+    port.cancel(ticket)
+    sources[position].stream = nil
+    // Its client may have been restarted, or a server between us.
+    if !sources[position].task.hasEnded { sources[position].openAt = now + Self.retry }
+    guard case .failure(let failure) = ending else { return }
+    if failure.isDenial { return end(failure.asDenial, &port) }
+    guard failure.text != sources[position].problem else { return }
+    sources[position].problem = failure.text
+    port.send(ProblemMessage(source: sources[position].number, text: failure.text), to: viewer)
+  }
+
+  private func send(_ lines: [String], of position: Int, _ port: inout DashboardPort) {
+    guard !lines.isEmpty else { return }
+    (sources[position].hasShownLines, sources[position].problem, sentAt) = (true, "", port.now.instant)
+    port.send(LinesMessage(source: sources[position].number, lines: lines), to: viewer)
+  }
+}
+
+extension LogSession {
+  /// The request of `Job.Allocations`.
+  private struct JobRequest: Record {
+    var id = ""
+
+    mutating func declare(_ field: inout Fields) { field("JobID", &id) }
+  }
+
+  private struct SourcesMessage: Record, Equatable {
+    struct Entry: Record, Equatable {
+      var number: UInt64 = 0
+      var task: LoggedTask?
+      var stream = ""
+
+      init() {}
+      init(number: UInt64, _ task: LoggedTask, stream: String) {
+        (self.number, self.task, self.stream) = (number, task, stream)
+      }
+
+      mutating func declare(_ field: inout Fields) {
+        field("Source", &number)
+        field.derived("AllocationID", task?.allocation ?? "")
+        field.derived("Name", task?.name ?? "")
+        field.derived("Task", task?.task ?? "")
+        field.derived("Node", task?.node ?? "")
+        field("Stream", &stream)
+        field.derived("Status", task?.status)
+      }
+    }
+
+    var omitted = 0
+    var sources: [Entry] = []
+
+    mutating func declare(_ field: inout Fields) {
+      field.derived("Type", "sources")
+      field("Omitted", &omitted)
+      field("Sources", &sources, .neverNil)
+    }
+  }
+
+  private struct LinesMessage: Record {
+    var source: UInt64 = 0
+    var lines: [String] = []
+
+    mutating func declare(_ field: inout Fields) {
+      field.derived("Type", "lines")
+      field("Source", &source)
+      field("Lines", &lines)
+    }
+  }
+
+  private struct ProblemMessage: Record {
+    var source: UInt64 = 0
+    var text = ""
+
+    mutating func declare(_ field: inout Fields) {
+      field.derived("Type", "problem")
+      field("Source", &source)
+      field("Text", &text)
+    }
+  }
+}

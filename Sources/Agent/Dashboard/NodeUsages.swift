@@ -1,0 +1,83 @@
+import API
+import Base
+import Verdicts
+import Wire
+import Workload
+
+/// What the nodes of an overview use. Only they know it, so they are asked in turn.
+struct NodeUsages {
+  /// By node ID.
+  private(set) var byNode: [String: Overview.Amounts] = [:]
+  private var asking: [DashboardTicket: String] = [:]
+  /// When each ready node was last asked.
+  private var askedAt: [String: Instant] = [:]
+  private var roundAt = Instant.start
+  private var readyCount = 0
+  private let owner: SessionOwner
+  private let options: QueryOptions
+
+  private static let period = Interval.seconds(5)
+  private static let nodesPerRound = 50
+
+  init(_ owner: SessionOwner, _ options: QueryOptions) { (self.owner, self.options) = (owner, options) }
+
+  var isWaiting: Bool { !asking.isEmpty }
+
+  /// True if a figure was dropped, because its node is not ready any more.
+  mutating func advance(_ overview: Overview, _ port: inout DashboardPort) -> Bool {
+    // In a small cluster a node that comes or goes need not wait for the next round.
+    let isEarly = overview.totals.readyNodes != readyCount && overview.totals.nodes <= Self.nodesPerRound
+    guard isEarly || port.isDue(roundAt) else { return false }
+    stop(&port)
+    (roundAt, readyCount) = (port.now.instant + Self.period, overview.totals.readyNodes)
+    _ = port.isDue(roundAt)
+    let ready = overview.nodes.filter { $0.status == Node.ready }.map { (id: $0.id, askedAt: askedAt[$0.id] ?? .start) }
+    askedAt = Dictionary(ready.map { ($0.id, $0.askedAt) }) { first, _ in first }
+    for (id, _) in ready.sorted(by: { $0.askedAt < $1.askedAt }).prefix(Self.nodesPerRound) {
+      askedAt[id] = port.now.instant
+      asking[port.call(.clientStatsStats, Request(node: id).packed(with: options), for: owner)] = id
+    }
+    let known = byNode.count
+    byNode = byNode.filter { askedAt[$0.key] != nil }
+    return byNode.count != known
+  }
+
+  /// False if the call was not one of ours. A node that does not answer shows no usage.
+  mutating func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>) -> Bool {
+    guard let id = asking.removeValue(forKey: ticket) else { return false }
+    let reply = (try? result.get()) ?? []
+    byNode[id] = (try? Reply(decoding: reply.bytes))?.amounts
+    return true
+  }
+
+  mutating func stop(_ port: inout DashboardPort) {
+    for ticket in asking.keys.sorted(by: { $0.number < $1.number }) { port.cancel(ticket) }
+    asking = [:]
+  }
+
+  /// Of `ClientStats.Stats`.
+  private struct Request: Record {
+    var node = ""
+
+    mutating func declare(_ field: inout Fields) { field("NodeID", &node) }
+  }
+
+  private struct Reply: Record {
+    var megahertz = 0.0
+    var memoryBytes: UInt64 = 0, diskBytes: UInt64 = 0
+
+    mutating func declare(_ field: inout Fields) {
+      field.group("HostStats") { field in
+        field.group("AllocDirStats") { $0("Used", &diskBytes) }
+        field("CPUTicksConsumed", &megahertz)
+        field.group("Memory") { $0("Used", &memoryBytes) }
+      }
+    }
+
+    var amounts: Overview.Amounts {
+      Overview.Amounts(
+        cpu: Int64(exactly: megahertz.rounded()) ?? 0, memoryMB: Int64(memoryBytes >> 20),
+        diskMB: Int64(diskBytes >> 20))
+    }
+  }
+}

@@ -1,0 +1,124 @@
+import ACL
+import ACLRecords
+import API
+import Base
+import Verdicts
+import Wire
+import Workload
+
+/// An overview from the lists that Nomad's servers offer. They lack the jobs themselves, and the scheduler's sentences.
+struct NomadLists: Sendable {
+  private var replies: [RPCMethod: [UInt8]] = [:]
+
+  /// What a list is to include; each method knows some of it.
+  private struct Extras: Record {
+    mutating func declare(_ field: inout Fields) {
+      field.group("Fields") { field in
+        field.derived("Resources", true)
+        field.derived("TaskStates", true)
+      }
+    }
+  }
+
+  static func requests(_ options: QueryOptions) -> [(RPCMethod, [UInt8])] {
+    var everywhere = options
+    everywhere.namespace = "*"
+    let request = Extras().packed(with: everywhere)
+    let lists: [RPCMethod] = [
+      .statusLeader, .statusMembers, .nodeList, .jobList, .deploymentList, .evalList, .allocationList,
+    ]
+    return (lists + [.aclWhoAmI]).map { ($0, request) }
+  }
+
+  /// Returns the failure, unless the overview can do without this answer.
+  mutating func add(_ result: Result<[UInt8], APIFailure>, of method: RPCMethod) -> APIFailure? {
+    switch result {
+    case .success(let reply): replies[method] = reply
+    // Only that call tells a bad token from one that allows little. Old servers do not know it.
+    case .failure(let failure) where method == .aclWhoAmI: return failure.isDenial ? failure : nil
+    case .failure(let failure): return failure.isDenial ? nil : failure
+    }
+    return nil
+  }
+
+  private func list<Element: WireValue>(_ method: RPCMethod, _ name: StaticString) throws(WireError) -> [Element] {
+    guard let reply = replies[method] else { return [] }
+    return try reply.bytes.field(name, or: [])
+  }
+
+  func overview(of region: String, hasACLs: Bool, at now: WallTime) throws(WireError) -> Overview {
+    let jobs: [JobOutline] = try list(.jobList, "Jobs")
+    let allocations: [Allocation] = try list(.allocationList, "Allocations")
+    // The servers have already left out what the token may not see.
+    let seesNodes = replies[.nodeList] != nil
+    var survey = Survey(rights: .management, at: now)
+    for node in try list(.nodeList, "Nodes") as [NodeOutline] { survey.add(node) }
+    for job in jobs { survey.add(job) }
+    for deployment in try list(.deploymentList, "Deployments") as [Deployment] { survey.add(deployment) }
+    for evaluation in try list(.evalList, "Evaluations") as [Evaluation] { survey.add(evaluation) }
+    for allocation in allocations { survey.add(allocation) }
+    let byID = Dictionary(allocations.map { ($0.id, $0) }) { first, _ in first }
+    var overview = survey.finish(try cluster(of: region), withNodes: seesNodes) { byID[$0] }
+    for method in [RPCMethod.nodeList, .jobList, .deploymentList, .evalList, .allocationList] {
+      guard let reply = replies[method] else { continue }
+      overview.index = max(overview.index, try QueryMeta(decoding: reply.bytes).index)
+    }
+    // What else the token allows is not known here, so the page offers all, and the servers refuse what they must.
+    let caller = Caller(address: .any4, identity: hasACLs ? .token(accessorID: "") : .unchecked, rights: .management)
+    overview.grants = Overview.Grants(of: caller, in: ["default"] + jobs.map(\.key.namespace))
+    if !seesNodes { (overview.grants.node, overview.grants.agent) = ("", "") }
+    if hasACLs {
+      let token = try replies[.aclWhoAmI].map { reply throws(WireError) in try Holder(decoding: reply.bytes) }?.token
+      (overview.grants.name, overview.grants.isManagement) = (token?.name ?? "", token?.isManagement ?? false)
+      if token == nil || token?.accessorID == ACLToken.anonymous.accessorID { overview.grants.identity = "anonymous" }
+    }
+    overview.limits = "The servers are Nomad's, so this is read every second or two, and some causes are less exact."
+    return overview
+  }
+
+  /// The reply of `ACL.WhoAmI`.
+  private struct Holder: Record {
+    var token: ACLToken?
+
+    mutating func declare(_ field: inout Fields) { field.group("Identity") { $0("ACLToken", &token) } }
+  }
+
+  /// One of the reply of `Status.Members`.
+  private struct Member: Record {
+    var name = "", status = ""
+    var tags: NameMap<String> = [:]
+
+    mutating func declare(_ field: inout Fields) {
+      field("Name", &name)
+      field("Status", &status)
+      field("Tags", &tags)
+    }
+  }
+
+  private func cluster(of region: String) throws(WireError) -> Overview.Cluster {
+    let reply = replies[.statusLeader] ?? "".packed
+    let leader = try String(decoding: reply.bytes)
+    var cluster = Overview.Cluster()
+    (cluster.state, cluster.region) = (leader.isEmpty ? .leaderless : .ready, region)
+    for member in try list(.statusMembers, "Members") as [Member] {
+      guard member.tags["region"] == region, member.status != "left" else { continue }
+      var server = Overview.Cluster.Server()
+      let host = member.tags["rpc_addr"] ?? ""
+      server.address = (host.contains(":") ? "[\(host)]" : host) + ":" + (member.tags["port"] ?? "")
+      (server.name, server.status) = (Overview.Cluster.name(member.name, in: region), member.status)
+      (server.isVoter, server.isLeader) = (member.tags["nonvoter"] == nil, server.address == leader)
+      server.isReachable = member.status == "alive"
+      cluster.servers.append(server)
+      cluster.expected = max(cluster.expected, Int(member.tags["expect"] ?? "") ?? 0)
+    }
+    cluster.servers.sort { $0.name < $1.name }
+    cluster.leader = cluster.servers.first(where: \.isLeader)?.name ?? leader
+    cluster.present = cluster.servers.count(where: \.isReachable)
+    // Gossip is slow to notice a failure, so without a leader its counts would only mislead.
+    guard !leader.isEmpty, !cluster.servers.isEmpty else { return cluster }
+    cluster.voters = cluster.servers.count(where: \.isVoter)
+    cluster.reachableVoters = cluster.servers.count { $0.isVoter && $0.isReachable }
+    cluster.needed = cluster.voters / 2 + 1
+    return cluster
+  }
+}

@@ -1,0 +1,230 @@
+import API
+import Base
+import HTTP
+import Verdicts
+import Wire
+
+/// The overview for one token, made once for all who watch it.
+final class OverviewFeed: DashboardSession {
+  struct Key: Hashable {
+    let region: String
+    let token: String
+  }
+
+  private struct Viewer {
+    let id: HTTPRequestID
+    let isLive: Bool
+    let isPretty: Bool
+    /// It is new, or has missed a change while it was paused.
+    var needsWhole = true
+    var isPaused = false
+    var sentAt: Instant
+  }
+
+  let owner: SessionOwner
+  let key: Key
+  private(set) var isOver = false
+  /// Nil while it has viewers.
+  private(set) var dormantSince: Instant?
+  private var viewers: [Viewer] = []
+
+  private var source: OverviewSource
+  private var lines: LastLines
+  private var usage: NodeUsages
+  /// The last that the servers said. Kept while they are silent.
+  private var latest: Overview?
+  /// Whether `latest` was asked for since the feed has viewers again.
+  private var isFresh = false
+  /// When `latest` was last known to be current, in Unix milliseconds.
+  private var currentAt: Int64?
+  /// A request that is answered once waits until then for lines and usage.
+  private var detailsDue = Instant.start
+
+  private var shown: OverviewRendering?
+  private var isRendering = false
+  /// Whether what is being rendered has the details that a single answer waits for.
+  private var isComplete = false
+  /// When what has changed is to be sent; nil if nothing has.
+  private var renderAt: Instant?
+
+  private static let dormancy = Interval.minutes(30)
+  private static let detailPatience = Interval.milliseconds(500)
+
+  init(_ owner: SessionOwner, _ key: Key) {
+    (self.owner, self.key) = (owner, key)
+    var options = QueryOptions(region: key.region, allowStale: true)
+    options.authToken = key.token
+    source = OverviewSource(owner, options)
+    (lines, usage) = (LastLines(owner, options), NodeUsages(owner, options))
+  }
+
+  // MARK: Viewers
+
+  func add(_ id: HTTPRequestID, _ context: APIContext, isLive: Bool, _ port: inout DashboardPort) {
+    viewers.append(Viewer(id: id, isLive: isLive, isPretty: context.isPretty, sentAt: port.now.instant))
+    dormantSince = nil
+  }
+
+  func remove(_ viewer: HTTPRequestID, _ port: inout DashboardPort) { viewers.removeAll { $0.id == viewer } }
+
+  func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardPort) {
+    if let position = viewers.firstIndex(where: { $0.id == viewer }) { viewers[position].isPaused = isPaused }
+  }
+
+  private func end(_ failure: APIFailure, _ port: inout DashboardPort) {
+    for viewer in viewers { port.dismiss(viewer.id, .failure(failure)) }
+    viewers = []
+    stop(&port)
+    isOver = true
+  }
+
+  private func stop(_ port: inout DashboardPort) {
+    source.stop(&port)
+    lines.stop(&port)
+    usage.stop(&port)
+    isFresh = false
+  }
+
+  // MARK: What arrives
+
+  func askAgain(_ port: inout DashboardPort) { source.interrupt(&port) }
+
+  func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardPort) {
+    // The answers of many nodes go out as one change.
+    if usage.answered(ticket, result) { return changed(by: port.now.instant + .milliseconds(100)) }
+    if let failure = source.answered(ticket, result, &port) { fail(failure, &port) }
+  }
+
+  func received(_ ticket: DashboardTicket, _ news: StreamNews, _ port: inout DashboardPort) {
+    if lines.received(ticket, news, &port) { changed(by: port.now.instant) }
+  }
+
+  func finished(_ product: DashboardWork.Product, _ port: inout DashboardPort) {
+    switch product {
+    case .overview(let result):
+      switch source.decoded(result, &port) {
+      case .success(let overview)?: take(overview, &port)
+      case .failure(let failure)?: fail(failure, &port)
+      case nil: break
+      }
+    case .rendering(.success(let rendering)): publish(rendering, &port)
+    case .rendering(.failure(let error)): end(APIFailure("cannot encode the overview: \(error)"), &port)
+    case .tasks: break
+    }
+  }
+
+  private func take(_ new: Overview, _ port: inout DashboardPort) {
+    var overview = new
+    if new.cluster.state == .ready {
+      currentAt = port.now.wall.unixMilliseconds
+    } else {
+      // A server that has just started, or was cut off first, may know less than we have seen.
+      if let latest, latest.index > new.index {
+        overview = latest
+        overview.set(new.cluster)
+      }
+      overview.asOf = latest.flatMap { $0.asOf > 0 ? $0.asOf : nil } ?? (isFresh ? currentAt : nil) ?? new.asOf
+      if overview.asOf == 0, new.cluster.state != .forming { overview.asOf = port.now.wall.unixMilliseconds }
+    }
+    adopt(overview, &port)
+  }
+
+  private func fail(_ failure: APIFailure, _ port: inout DashboardPort) {
+    if failure.isDenial { return end(failure.asDenial, &port) }
+    var overview = latest ?? Overview()
+    var cluster = overview.cluster
+    (cluster.state, cluster.region, cluster.leader) = (.unreachable, key.region, "")
+    // It names addresses, which are not for whoever has shown no token that allows them.
+    cluster.cause = overview.grants.showsServers || !port.hasACLs ? failure.text : ""
+    overview.set(cluster)
+    if overview.asOf == 0 { overview.asOf = currentAt ?? 0 }
+    adopt(overview, &port)
+  }
+
+  private func adopt(_ overview: Overview, _ port: inout DashboardPort) {
+    if !isFresh { detailsDue = port.now.instant + Self.detailPatience }
+    (latest, isFresh) = (overview, true)
+    changed(by: port.now.instant)
+  }
+
+  private func changed(by time: Instant) { renderAt = earliest(renderAt, time) }
+
+  // MARK: What leaves
+
+  func advance(_ port: inout DashboardPort) {
+    guard !isOver else { return }
+    if !viewers.isEmpty { serve(&port) }
+    guard viewers.isEmpty, !isOver else { return }
+    if dormantSince == nil { stop(&port) }
+    let since = dormantSince ?? port.now.instant
+    dormantSince = since
+    isOver = latest == nil || port.isDue(since + Self.dormancy)
+  }
+
+  private func serve(_ port: inout DashboardPort) {
+    if let failure = source.advance(&port) { fail(failure, &port) }
+    if let latest, isFresh {
+      // The servers say so too, but they may be silent.
+      if latest.grants.expiresAt > 0, latest.grants.expiresAt < port.now.wall.unixMilliseconds {
+        return end(APIFailure("ACL token expired", status: 403), &port)
+      }
+      lines.advance(latest, &port)
+      if usage.advance(latest, &port) { changed(by: port.now.instant) }
+      render(latest, &port)
+    }
+    for position in viewers.indices where viewers[position].isLive {
+      guard port.isDue(viewers[position].sentAt + DashboardPort.keepAlive) else { continue }
+      if !viewers[position].isPaused { port.directives.append(.send(viewers[position].id, DashboardPort.alive)) }
+      viewers[position].sentAt = port.now.instant
+      _ = port.isDue(port.now.instant + DashboardPort.keepAlive)
+    }
+  }
+
+  private func hasDetails(_ port: inout DashboardPort) -> Bool {
+    !(lines.isWaiting || usage.isWaiting) || port.isDue(detailsDue)
+  }
+
+  private func render(_ latest: Overview, _ port: inout DashboardPort) {
+    guard !isRendering else { return }
+    let hasDetails = hasDetails(&port)
+    let withWhole = viewers.contains { $0.isLive ? $0.needsWhole && !$0.isPaused : hasDetails }
+    guard withWhole || (viewers.contains(where: \.isLive) && renderAt.map { port.isDue($0) } == true) else { return }
+    (isRendering, renderAt, isComplete) = (true, nil, hasDetails)
+    let (before, now, lines, used) = (shown?.overview, port.now.wall.unixMilliseconds, lines.byVerdict, usage.byNode)
+    let withPretty = withWhole && viewers.contains(where: \.isPretty)
+    port.work(for: owner) {
+      var overview = latest
+      overview.now = now
+      for (position, verdict) in latest.verdicts.enumerated() {
+        overview.verdicts[position].lines = lines[verdict.key] ?? []
+      }
+      for (position, node) in latest.nodes.enumerated() { overview.nodes[position].used = used[node.id] }
+      return .rendering(
+        Result { () throws(WireError) in
+          try OverviewRendering(overview, after: before, withWhole: withWhole, withPretty: withPretty)
+        })
+    }
+  }
+
+  private func publish(_ rendering: OverviewRendering, _ port: inout DashboardPort) {
+    (isRendering, shown) = (false, rendering)
+    guard isFresh else { return }
+    let replacement = viewers.contains { $0.isLive && $0.needsWhole } ? rendering.replacement : nil
+    for position in viewers.indices where viewers[position].isLive {
+      let viewer = viewers[position]
+      guard let message = viewer.needsWhole ? replacement : rendering.change else { continue }
+      // A slow reader gets no changes, and all at once when it has caught up.
+      viewers[position].needsWhole = viewer.isPaused
+      guard !viewer.isPaused else { continue }
+      port.directives.append(.send(viewer.id, message))
+      viewers[position].sentAt = port.now.instant
+    }
+    viewers.removeAll { viewer in
+      guard !viewer.isLive, isComplete, let json = viewer.isPretty ? rendering.pretty : rendering.whole else {
+        return false
+      }
+      port.dismiss(viewer.id, .success(json))
+      return true
+    }
+  }
+}

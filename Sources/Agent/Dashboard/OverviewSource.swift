@@ -1,0 +1,143 @@
+import API
+import Base
+import Verdicts
+import Wire
+
+/// Asks the servers for one overview after the other. Nomad's servers make none, so their lists are surveyed here.
+struct OverviewSource {
+  private enum Phase {
+    /// Next: `asking`.
+    case resting(until: Instant)
+    /// Next: `decoding`, or `resting` after a failure.
+    case asking([DashboardTicket: RPCMethod], until: Instant)
+    /// Next: `resting`.
+    case decoding
+  }
+
+  private let owner: SessionOwner
+  private let options: QueryOptions
+  private var phase = Phase.resting(until: .start)
+  /// Of the last overview, which the next waits to be overtaken; 0 for one at once.
+  private var index: UInt64 = 0
+  /// The pause between two overviews. It grows with their cost, so that they take a small share of the servers' time.
+  private var rest = Self.shortestRest
+  private var answeredAt = Instant.start
+  /// Until then the servers are taken for Nomad's.
+  private var foreignUntil = Instant.start
+  private var lists = NomadLists()
+
+  private static let shortestRest = Interval.milliseconds(40)
+  private static let restPerRecord = Interval.microseconds(3)
+  /// Without a change, verdicts still come and go with time, and servers fail.
+  private static let refresh = Interval.seconds(2)
+  private static let retry = Interval.milliseconds(500)
+  private static let patience = Interval.seconds(6)
+
+  init(_ owner: SessionOwner, _ options: QueryOptions) { (self.owner, self.options) = (owner, options) }
+
+  /// Returns a failure if the servers have been silent for too long.
+  mutating func advance(_ port: inout DashboardPort) -> APIFailure? {
+    switch phase {
+    case .resting(let until):
+      guard port.isDue(until) else { return nil }
+      ask(&port)
+    case .asking(_, let until):
+      guard port.isDue(until) else { return nil }
+      // It may also be busy with a large state, so the next try gets more time.
+      rest = min(max(rest * 2, .milliseconds(500)), .seconds(5))
+      return fail(APIFailure("the server that was asked has not answered"), &port)
+    case .decoding: return nil
+    }
+    return advance(&port)
+  }
+
+  private mutating func ask(_ port: inout DashboardPort) {
+    var calls: [DashboardTicket: RPCMethod] = [:]
+    var wait = Interval.zero
+    if port.now.instant < foreignUntil {
+      lists = NomadLists()
+      for (method, request) in NomadLists.requests(options) { calls[port.call(method, request, for: owner)] = method }
+    } else {
+      var blocking = options
+      wait = index > 0 ? max(Self.refresh, rest * 5) : .zero
+      (blocking.minimumQueryIndex, blocking.maximumQueryTime) = (index, wait)
+      calls[port.call(.nomaddOverview, blocking.packed, for: owner)] = .nomaddOverview
+    }
+    phase = .asking(calls, until: port.now.instant + wait + Self.patience + rest * 10)
+  }
+
+  /// The next overview is made without waiting for a change, though not before the servers have had their rest.
+  mutating func interrupt(_ port: inout DashboardPort) {
+    if case .asking = phase, index == 0 { return }
+    stop(&port)
+  }
+
+  /// Ends its calls. `advance` begins anew.
+  mutating func stop(_ port: inout DashboardPort) {
+    index = 0
+    guard case .asking(let calls, _) = phase else { return }
+    for ticket in calls.keys.sorted(by: { $0.number < $1.number }) { port.cancel(ticket) }
+    phase = .resting(until: answeredAt + rest)
+  }
+
+  private mutating func fail(_ failure: APIFailure, _ port: inout DashboardPort) -> APIFailure {
+    stop(&port)
+    phase = .resting(until: port.now.instant + Self.retry)
+    _ = port.isDue(port.now.instant + Self.retry)
+    return failure
+  }
+
+  /// Returns the failure, if that is what the answer comes to.
+  mutating func answered(
+    _ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardPort
+  ) -> APIFailure? {
+    guard case .asking(var calls, let until) = phase, let method = calls.removeValue(forKey: ticket) else { return nil }
+    phase = .asking(calls, until: until)
+    switch (method, result) {
+    case (.nomaddOverview, .success(let reply)):
+      phase = .decoding
+      port.work(for: owner) {
+        .overview(Result { () throws(WireError) in try reply.bytes.field("Overview", or: Overview()) })
+      }
+    case (.nomaddOverview, .failure(let failure)) where failure.httpStatus == 501: turnToLists(&port)
+    case (.nomaddOverview, .failure(let failure)): return fail(failure, &port)
+    default:
+      if let failure = lists.add(result, of: method) { return fail(failure, &port) }
+      guard calls.isEmpty else { return nil }
+      phase = .decoding
+      let (replies, region, now, hasACLs) = (lists, options.region, port.now.wall, port.hasACLs)
+      lists = NomadLists()
+      port.work(for: owner) {
+        .overview(Result { () throws(WireError) in try replies.overview(of: region, hasACLs: hasACLs, at: now) })
+      }
+    }
+    return nil
+  }
+
+  private mutating func turnToLists(_ port: inout DashboardPort) {
+    (foreignUntil, phase) = (port.now.instant + .minutes(1), .resting(until: port.now.instant))
+  }
+
+  /// Returns what is to be shown; nil if there is nothing yet.
+  mutating func decoded(_ result: Result<Overview, WireError>, _ port: inout DashboardPort) -> Result<
+    Overview, APIFailure
+  >? {
+    switch result {
+    case .failure(let error): return .failure(fail(APIFailure("cannot read the servers' answer: \(error)"), &port))
+    case .success(let overview) where overview.isForeign:
+      turnToLists(&port)
+      return nil
+    case .success(let overview):
+      answeredAt = port.now.instant
+      rest = max(Self.shortestRest, Self.restPerRecord * min(max(0, overview.effort), 10_000_000))
+      // Such a server may answer at once, again and again.
+      if overview.cluster.state != .ready { rest = max(rest, .milliseconds(200)) }
+      // Lists are sent whole, and there is no one thing to wait for.
+      let isForeign = answeredAt < foreignUntil
+      (index, phase) = (
+        max(1, overview.index), .resting(until: answeredAt + (isForeign ? max(.seconds(1), rest * 10) : rest))
+      )
+      return .success(overview)
+    }
+  }
+}
