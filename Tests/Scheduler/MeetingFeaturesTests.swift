@@ -158,6 +158,13 @@ import Workload
     #expect(versions == [away == "A" ? "B1" : "A1"])
   }
 
+  @Test func `a change in place does not repeat sysbatch work that an operator has stopped`() throws {
+    try run("sysbatch")
+    try player.play(["stop_copy": "j.g[0]"])
+    try run("sysbatch", ["RestartPolicy": ["Attempts": 7]])
+    #expect(live.map { $0.job?.version } == [1])
+  }
+
   @Test func `the secrets directory takes memory`() throws {
     player.cluster.settings.allowsMemoryOversubscription = true
     try run("service", ["Count": 2], resources: ["CPU": 10, "MemoryMB": 1500, "MemoryMaxMB": 2000, "SecretsMB": 1000])

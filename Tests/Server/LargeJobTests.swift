@@ -59,6 +59,17 @@ import Workload
     #expect(server.state.children(of: JobKey(id: "web")).count == (isStopped ? 0 : 1))
   }
 
+  @Test func `of two scalings from the same index, one succeeds`() throws {
+    _ = try server.call(.jobRegister, registration("web", large))
+    let index = JSONValue.unsigned(try #require(web).jobModifyIndex)
+    let answers = server.together(
+      (2...3).map {
+        (.jobScale, ["JobID": "web", "Target": ["Group": "g"], "Count": .integer($0), "JobModifyIndex": index])
+      }
+    )
+    #expect(answers.count { "\($0)".contains("conflicting job modify index") } == 1 && web?.version == 1)
+  }
+
   @Test func `a small request about a large job leaves the loop too`() throws {
     _ = try server.call(.jobRegister, registration("web", large))
     let call = server.withSlowDrafts {

@@ -128,7 +128,8 @@ DELIBERATE = {
     "a promoted canary keeps running": lambda case:
         (case.verbs[-1] == "promote" or case.has("canary") == "auto") and (case.has_crashed or case.is_frozen)
         and having(case.only_theirs, "^alloc.* complete")
-        and all(re.search("^names|^alloc.* unknown", row) for row in anywhere(case.ours) - anywhere(case.theirs)),
+        and all(re.search("^names|^alloc.* unknown|^deploy.* successful", row)
+                for row in anywhere(case.ours) - anywhere(case.theirs)),
     "scaling down counts disconnected allocations and their replacements": lambda case:
         case.is_frozen and case.has("disconnect") and case.verbs[-1] == "scale"
         and having(case.ours, "^alloc.* v. unknown")

@@ -159,14 +159,15 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     return work
   }
 
-  /// A sysbatch job runs once on each node, unless it is lost or evicted. It runs again when its tasks change, or if it
-  /// was stopped before its end and has a new version.
+  /// A sysbatch job runs once on each node, unless it is lost or evicted. It runs again when its tasks change, or if
+  /// the job was stopped before its end and has a new version.
   private func hasHadItsRun(_ allocation: Allocation) -> Bool {
     guard job.type == .sysbatch, allocation.clientStatus != .lost, allocation.desiredStatus != .evict else {
       return false
     }
+    let wasWanted = allocation.desiredStatus == .run || allocation.transition.migrates == true
     return classifier.runsCurrentVersion(allocation)
-      || (allocation.desiredStatus == .run && classifier.changes.change(of: allocation) == .inPlace)
+      || (wasWanted && classifier.changes.change(of: allocation) == .inPlace)
   }
 
   /// Of two allocations on one node, keeps the one of the newer version, or else the older one.

@@ -132,6 +132,11 @@ struct JobDrafter: Sendable {
   mutating func scale(_ request: JobRequest) throws(JobRejection) -> Result {
     let job = try stored(request.key, orElse: "job \"\(request.key.id)\" not found")
     let wanted = try ScalingRequest(request.action, job: request.key.id)
+    if request.modifyIndex > 0,
+      let text = StoredJob.refusal(of: request.modifyIndex, stored: state.job(request.key)?.jobModifyIndex)
+    {
+      throw JobRejection(text)
+    }
     let count = wanted.count ?? 0
     let scaled = try job.scaled(group: wanted.group, to: count)
     // Scaling down is always allowed.
