@@ -99,9 +99,14 @@ public struct Rights: Sendable {
   public func allowsSearchingVariables(in namespace: String) -> Bool {
     if isManagement { return true }
     if namespace == "*" { return task != nil || RuleTable.allowSomewhere(.all, by: tables.map(\.variables)) }
-    return task?.namespace == namespace
+    return task?.namespace == namespace || allowsSomeVariable(anyOf: .all, in: namespace)
+  }
+
+  /// Whether a policy grants one of `capabilities` on some path of `namespace`.
+  public func allowsSomeVariable(anyOf capabilities: CapabilitySet<VariableCapability>, in namespace: String) -> Bool {
+    isManagement
       || tables.lazy.flatMap(\.variableNamespaces).contains {
-        RuleTable.granted(for: namespace, by: [$0]).allowAny(of: .all)
+        RuleTable.granted(for: namespace, by: [$0]).allowAny(of: capabilities)
       }
   }
 

@@ -102,7 +102,10 @@ struct JobVerdicts {
       all == 1 ? "" : count == all ? "All \(all) instances are affected." : "This affects \(count) of \(all) instances."
     verdict.cause = sentences(trouble.detail, history(of: trouble), spread)
     switch trouble.phase {
-    case .restarting(let time): verdict.expect("Next try", at: time)
+    case .restarting(let time):
+      verdict.expect("Next try", at: time)
+      let restart = verdict.command("alloc restart", verdict.allocationID.shortID, trouble.task)
+      verdict.actions.append(Verdict.Action(.restart, "Try now", restart))
     case .failed where trouble.allocation.nextAllocation == nil:
       verdict.expect("Next try", at: tally.nextAttempt)
       verdict.actions.append(

@@ -66,13 +66,17 @@ struct NodeTally {
     }
   }
 
+  private var isDrained: Bool {
+    !row.isEligible && row.allocations == 0 && (try? node.lastDrain.decoded())?.status == "complete"
+  }
+
   private var verdict: Verdict? {
     let id = row.id.shortID
     var verdict: Verdict
     if row.status == Node.down || row.status == Node.disconnected {
       let isDown = row.status == Node.down
       // One that was drained first was most likely switched off on purpose.
-      let severity: Verdict.Severity = stranded > 0 ? .error : row.isEligible ? .warning : .notice
+      let severity: Verdict.Severity = stranded > 0 ? .error : isDrained ? .notice : .warning
       verdict = Verdict(.nodeDown, severity, row.name, isDown ? "The node is down." : "The node is disconnected.")
       let were = "\(counted(stranded, "instance")) \(stranded == 1 ? "was" : "were")"
       verdict.cause = sentences(
@@ -92,7 +96,6 @@ struct NodeTally {
       verdict.actions = [Verdict.Action(.stopDrain, "Stop drain", "nomad node drain -disable \(id)")]
     } else if !row.isEligible {
       verdict = Verdict(.nodeIneligible, .notice, row.name, "The node takes no new work.")
-      let isDrained = (try? node.lastDrain.decoded())?.status == "complete" && row.allocations == 0
       verdict.cause = isDrained ? "It has been drained." : "It is marked as ineligible."
       verdict.remedy = "Make it eligible when it is ready for work again."
       verdict.actions = [Verdict.Action(.enable, "Make eligible", "nomad node eligibility -enable \(id)")]

@@ -181,7 +181,8 @@ extension Overview {
     public var isManagement = false
     /// `read`, `write` or empty.
     public var node = "", agent = "", operating = ""
-    /// The names of capabilities, for each namespace in which there are any. `variables` stands for all of that kind.
+    /// The names of capabilities, for each namespace in which there are any. `variables`,
+    /// `variables-write` and `variables-destroy` say what is allowed on some path.
     public var namespaces: NameMap<[String]> = [:]
 
     /// Nothing.
@@ -203,6 +204,10 @@ extension Overview {
       for namespace in existing {
         var names = Self.capabilities.filter { rights.allows($0.value, in: namespace) }.map(\.name)
         if rights.allowsSearchingVariables(in: namespace) { names.append("variables") }
+        for change in [VariableCapability.write, .destroy]
+        where rights.allowsSomeVariable(anyOf: [change], in: namespace) {
+          names.append("variables-" + change.name)
+        }
         if !names.isEmpty { namespaces[namespace] = names }
       }
     }
@@ -211,11 +216,6 @@ extension Overview {
 
     /// Whether the caller may know the names and addresses of servers, as from `agent/members` or `operator/quorum`.
     public var showsServers: Bool { !node.isEmpty || !agent.isEmpty }
-
-    /// Whether `capability` is granted in a namespace that exists.
-    public func allows(_ capability: NamespaceCapability, in namespace: String) -> Bool {
-      namespaces[namespace]?.contains(capability.name) == true
-    }
 
     public static var fieldOptions: FieldOptions { .neverNil }
 
