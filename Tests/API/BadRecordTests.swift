@@ -9,7 +9,7 @@ import Wire
   @Test func `a value of the wrong type does not fail its list`() throws {
     let bad: JSONValue = ["JobVersion": .unsigned(1 << 63), "TaskStates": ["t": ["Events": [["Time": "soon"], 5]]]]
     var bytes: [UInt8] = []
-    bytes.pack(json: [bad, ["ID": "good"]])
+    JSONValue.array([bad, ["ID": "good"]]).pack(into: &bytes)
     var converter = ReplyConverter(pretty: false, reserving: 64)
     try converter.convert(bytes.bytes, at: 0, as: .rows(Shapes.allocationStub))
     let list = try #require(try JSONValue(parsing: converter.finish()).array)

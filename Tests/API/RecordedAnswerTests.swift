@@ -110,7 +110,7 @@ extension [UInt8] {
         pack(member.name)
         packReply(member.value, named: member.name)
       }
-    default: pack(json: value)
+    default: value.pack(into: &self)
     }
   }
 }

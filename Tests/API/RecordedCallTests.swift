@@ -15,6 +15,17 @@ import Wire
     return nil
   }
 
+  /// Go reads an absent field as its zero value, so those are left out. A job is compared as it is.
+  func asDecoded(_ value: JSONValue) -> JSONValue {
+    if let elements = value.array { return .array(elements.map(asDecoded)) }
+    guard var object = value.object else { return value }
+    object.members.removeAll { [nil, false, 0, ""].contains($0.value) }
+    for index in object.members.indices where object.members[index].name != "Job" {
+      object.members[index].value = asDecoded(object.members[index].value)
+    }
+    return .object(object)
+  }
+
   @Test func `requests become the same calls as in Nomad`() throws {
     let results = try Corpus.lines("requests.jsonl").map { entry in
       let line = entry["request"]?.string ?? ""
@@ -26,11 +37,9 @@ import Wire
         expected[name] = nil
         found[name] = nil
       }
-      // Sent only when it is set, for older servers.
-      if expected["Filter"] == nil { found["Filter"] = nil }
-      // A note for nomadd's leaders, which Nomad skips.
-      found["LacksPriority"] = nil
-      var problems = Corpus.differences(.object(expected), .object(found))
+      // Notes for nomadd's leaders, which Nomad skips.
+      (found["LacksPriority"], found["NomaddMerged"]) = (nil, nil)
+      var problems = Corpus.differences(asDecoded(.object(expected)), asDecoded(.object(found)))
       let method = entry["method"]?.string ?? ""
       if rpc.method.name != method, rpc.method.name != "Client" + method { problems.append("calls \(rpc.method.name)") }
       return (line, problems)

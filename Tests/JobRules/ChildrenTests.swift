@@ -13,7 +13,8 @@ import Testing
       var random = RandomSource(seed: 1)
       var child: JSONObject
       if let body = entry["request"]?.object {
-        let request = DispatchRequest(body, idempotencyToken: entry["token"]?.string ?? "")
+        var request = try DispatchRequest(json: body)
+        request.idempotencyToken = entry["token"]?.string ?? ""
         child = try parent.dispatched(request, now: Self.now, using: &random).tree
       } else {
         child = parent.launched(at: 1_797_496_692, now: Self.now).tree
@@ -35,7 +36,7 @@ import Testing
 
   static func dispatch(_ body: JSONObject, to parent: StoredJob) throws -> JSONObject {
     var random = RandomSource(seed: 7)
-    return try parent.dispatched(DispatchRequest(body), now: now, using: &random).tree
+    return try parent.dispatched(DispatchRequest(json: body), now: now, using: &random).tree
   }
 
   @Test func `a child's ID consists of its parent, a prefix, the time and a random suffix`() throws {

@@ -41,10 +41,9 @@ import Testing
   }
 
   @Test func `requests without a usable job are refused`() {
-    func text(_ job: JSONObject?, _ name: String? = nil) -> String? {
-      Admission.refusal(ofRegistering: job, at: name)?.text
+    func text(_ job: JSONObject, _ name: String? = nil) -> String? {
+      Admission.refusal(ofRegistering: JobDefinition(job), at: name)
     }
-    #expect(text(nil) == "Job must be specified")
     #expect(text([:]) == "Job ID hasn't been provided")
     #expect(text(["ID": "a"], "b") == "Job ID does not match name")
     #expect(text(["ID": "a"], "a") == nil)

@@ -31,7 +31,7 @@ import Testing
       (["Error": true, "Target": ["Group": "g"]], nil),
     ]
     for (body, text) in cases {
-      #expect(try Self.refusal { _ = try ScalingRequest(body, job: "web") } == text)
+      #expect(try Self.refusal { try ScalingRequest(json: body).check(job: "web") } == text)
     }
   }
 
@@ -51,7 +51,7 @@ import Testing
   }
 
   @Test func `autoscaler messages become events`() throws {
-    let request = try ScalingRequest(["Message": "bad", "Error": true, "Target": ["Group": "g"]], job: "web")
+    let request = try ScalingRequest(json: ["Message": "bad", "Error": true, "Target": ["Group": "g"]])
     let event = request.event(previousCount: 3, evaluation: nil, now: WallTime(unixNanoseconds: 5))
     #expect(
       event == [

@@ -122,7 +122,7 @@ struct Player {
     do {
       var random = RandomSource(seed: 1)
       _ = try StoredJob(parent.definition).dispatched(
-        DispatchRequest(["Meta": meta ?? .null]), now: cluster.now, using: &random)
+        DispatchRequest(json: ["Meta": meta ?? .null]), now: cluster.now, using: &random)
     } catch {
       throw Refusal(status: error.status, text: error.text)
     }

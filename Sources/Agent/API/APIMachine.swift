@@ -3,6 +3,7 @@ import Base
 import HTTP
 import JobRules
 import Wire
+import Workload
 
 /// The endpoints of the HTTP API. A request becomes an immediate answer or an `APICall` for the agent, whose answer
 /// becomes JSON. Stateless; status codes and messages match Nomad's API.
@@ -140,7 +141,7 @@ public struct APIMachine: Sendable {
       let isHealthy = health.server?.isHealthy != false && health.client?.isHealthy != false
       let body = json(health.json, context)
       return isHealthy ? jsonResponse(body) : HTTPResponse(status: 500, text: String(decoding: body, as: UTF8.self))
-    case .agentSelf(let answer): return jsonResponse(json(answer.json, context))
+    case .agentSelf(let answer): return jsonResponse(json(try answer.json(), context))
     case .join(let answer): return jsonResponse(json(answer.json, context))
     case .keyring(let answer): return jsonResponse(json(answer.json, context))
     case .servers(let servers): return jsonResponse(json(.array(servers.sorted().map { .string($0) }), context))
@@ -205,12 +206,8 @@ public struct APIMachine: Sendable {
       let headers = try ReplyMeta(span, .all).headers + [HTTPHeader("Cache-Control", "max-age=900")]
       return jsonResponse(json(content, context), document == .keySet ? headers : [])
     case .serverHealth:
-      try converter.convert(span, at: 0, as: Shapes.serverHealth)
-      var isHealthy = false
-      if let offset = try offset(of: "Healthy", in: span) {
-        var reader = MessagePackReader(span, at: offset)
-        isHealthy = try reader.readBool()
-      }
+      try converter.convert(span, at: 0, as: ClusterHealthReply.shape)
+      let isHealthy = try ClusterHealthReply(decoding: span).isHealthy
       var response = jsonResponse(converter.finish())
       if !isHealthy { response.status = 429 }
       return response
@@ -224,12 +221,7 @@ public struct APIMachine: Sendable {
     _ reply: RawSpan, isDeletion: Bool, _ converter: consuming ReplyConverter
   ) throws(WireError) -> HTTPResponse {
     let meta = try ReplyMeta(reply, .index).headers
-    var result = ""
-    if let offset = try offset(of: "Result", in: reply) {
-      var reader = MessagePackReader(reply, at: offset)
-      result = try reader.readString()
-    }
-    let isConflict = result.hasPrefix("conflict")
+    let isConflict = try reply.field("Result", or: "").hasPrefix("conflict")
     if isDeletion, !isConflict { return HTTPResponse(status: 204, headers: meta) }
     if let offset = try offset(of: isConflict ? "Conflict" : "Output", in: reply) {
       try converter.convert(reply, at: offset, as: Shapes.variable)
@@ -336,27 +328,11 @@ private struct ReplyMeta {
 
   init(_ bytes: RawSpan, _ kind: MetaHeaders) throws(WireError) {
     if case .none = kind { return }
-    var index: UInt64 = 0
-    var isLeaderKnown = false
-    var lastContact = Interval.zero
-    var nextToken = ""
-    var reader = MessagePackReader(bytes)
-    if try reader.peekKind() == .map {
-      for _ in 0..<(try reader.readMapHeader()) {
-        switch try reader.readString() {
-        case "Index": index = try reader.readUInt64()
-        case "KnownLeader": isLeaderKnown = try reader.readBool()
-        case "LastContact": lastContact = .nanoseconds(try reader.readInt64())
-        case "NextToken": nextToken = try reader.readString()
-        default: try reader.skip()
-        }
-      }
-    }
-    headers.append(HTTPHeader("X-Nomad-Index", String(index)))
-    if case .all = kind {
-      headers.append(HTTPHeader("X-Nomad-KnownLeader", isLeaderKnown ? "true" : "false"))
-      headers.append(HTTPHeader("X-Nomad-LastContact", String(lastContact.nanoseconds / 1_000_000)))
-      if !nextToken.isEmpty { headers.append(HTTPHeader("X-Nomad-NextToken", nextToken)) }
-    }
+    let meta = try MessagePackReader(bytes).peekKind() == .map ? QueryMeta(decoding: bytes) : QueryMeta()
+    headers.append(HTTPHeader("X-Nomad-Index", String(meta.index)))
+    guard case .all = kind else { return }
+    headers.append(HTTPHeader("X-Nomad-KnownLeader", String(meta.knownLeader)))
+    headers.append(HTTPHeader("X-Nomad-LastContact", String(meta.lastContact.nanoseconds / 1_000_000)))
+    if !meta.nextToken.isEmpty { headers.append(HTTPHeader("X-Nomad-NextToken", meta.nextToken)) }
   }
 }

@@ -6,24 +6,10 @@ import HTTP
 import Logging
 import Membership
 import Server
+import Workload
 
 /// What the agent says about itself, from local knowledge alone.
 extension AgentMachine {
-  private static func answer(_ member: Member) -> MemberAnswer {
-    var tags: [String: String] = [:]
-    for tag in member.tags.tags { tags[tag.key] = tag.value }
-    var answer = MemberAnswer(
-      name: member.name, address: "\(member.address.host)", port: member.address.port,
-      status: "\(member.status)", tags: tags)
-    answer.protocolMin = member.versions.protocolMin
-    answer.protocolMax = member.versions.protocolMax
-    answer.protocolCurrent = member.versions.protocolCurrent
-    answer.delegateMin = member.versions.delegateMin
-    answer.delegateMax = member.versions.delegateMax
-    answer.delegateCurrent = member.versions.delegateCurrent
-    return answer
-  }
-
   var agentSelf: AgentSelfAnswer {
     var description = settings.description
     // As gossip has it: beside Nomad servers it follows theirs.
@@ -32,7 +18,7 @@ extension AgentMachine {
       "Revision": "", "Version": .string(version), "VersionMetadata": "", "VersionPrerelease": "",
     ]
     return AgentSelfAnswer(
-      configuration: .object(description), member: readServer { Self.answer($0.region.membership.local) },
+      configuration: .object(description), member: readServer { ServerMember($0.region.membership.local) },
       stats: statistics)
   }
 

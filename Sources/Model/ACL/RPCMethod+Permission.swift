@@ -38,7 +38,8 @@ extension RPCMethod {
     case .nodePoolDeleteNodePools: .nodePool(.delete, of: .content)
 
     // Operators.
-    case .operatorAutopilotGetConfiguration, .operatorSchedulerGetConfiguration, .operatorServerHealth:
+    case .operatorAutopilotGetConfiguration, .operatorSchedulerGetConfiguration, .operatorServerHealth,
+      .operatorUpgradeCheckVault:
       .level(.read, on: .operator)
     case .operatorAutopilotSetConfiguration, .operatorSchedulerSetConfiguration: .level(.write, on: .operator)
     case .operatorSnapshotSave: .operation(.snapshotSave)

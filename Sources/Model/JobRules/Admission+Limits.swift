@@ -47,13 +47,16 @@ extension Admission {
     var seen: Set<String> = []
     return conditions.filter { $0.operand == "regexp" }.map(\.right).filter { seen.insert($0).inserted }
   }
+}
 
-  /// `BlockSchema.read`, and the limits that must hold before names and outer blocks are copied into inner ones.
-  static func read(_ posted: JSONObject) throws(JobShapeError) -> JobDefinition {
+extension JobDefinition {
+  /// Checks a job from outside: the type of each field, and the limits that must hold before names and outer blocks are
+  /// copied into inner ones. Names may be in any case. What is null is unset.
+  public init(posted: JSONObject) throws(JobShapeError) {
     let job = try JobFields.schema.read(posted)
     var shape = ShapeLimits()
     try shape.check(job, JobFields.schema, at: "Job")
-    return JobDefinition(job)
+    self.init(job)
   }
 }
 

@@ -5,7 +5,8 @@ import JobSchema
 /// Outer blocks are merged into inner ones, then defaults fill what is left. The inner value wins field by field. All
 /// of this works on the output of `BlockSchema.read`, where absent means unset.
 extension Admission {
-  func merged(_ given: JobDefinition) -> JobDefinition {
+  /// With the defaults of the job's own fields, some of which are settings of the leader.
+  func named(_ given: JobDefinition) -> JobDefinition {
     var job = given
     job.fill(\.name, given.id)
     job.fill(\.typeName, "service")
@@ -13,6 +14,11 @@ extension Admission {
     if ["", "global"].contains(job.region) { job.region = settings.region }
     if job.namespace.isEmpty { job.namespace = "default" }
     job.fill(\.nodePool, "")
+    return job
+  }
+
+  func merged(_ given: JobDefinition) -> JobDefinition {
+    var job = named(given)
     // An unknown type is rejected later; until then it is treated like a service.
     let type = JobDefaults(rawValue: job.typeName) ?? .service
 

@@ -3,7 +3,8 @@ import JobSchema
 
 /// What a server does with a submitted job before it stores it. A pure function of the job and the settings.
 ///
-/// Order of use: `canonicalize` what a client sent, call `verdict(on:)`, and store it if there are no errors.
+/// The agent that gets a job reads it (`JobDefinition(posted:)`) and sends `submitted` to the leader. That reads it
+/// too, since it trusts no caller, and stores `admitted` if `verdict(on:in:)` has no errors.
 public struct Admission: Sendable {
   public var settings: AdmissionSettings
 
@@ -12,15 +13,29 @@ public struct Admission: Sendable {
   /// A posted job with the API's defaults applied and outer blocks merged into inner ones, still in API form: what
   /// `/v1/jobs/parse` returns with `Canonicalize`.
   public func canonical(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
-    JobFields.schema.posted(merged(try Self.read(posted)).tree)
+    JobFields.schema.posted(merged(try JobDefinition(posted: posted)).tree)
+  }
+
+  /// Why a registration is rejected before validation; `name` is the identifier in the path, if there is one.
+  public static func refusal(ofRegistering job: JobDefinition, at name: String? = nil) -> String? {
+    guard job.has(\.id) else { return "Job ID hasn't been provided" }
+    if let name, name != job.id { return "Job ID does not match name" }
+    guard job.typeName == "system", job.groups.contains(where: { $0.has(\.scaling) }) else { return nil }
+    return "Task groups with job type system do not support scaling blocks"
+  }
+
+  /// The job as the receiving agent sends it to the leader, which may run HashiCorp Nomad: complete, but without what
+  /// the leader adds.
+  public func submitted(_ job: JobDefinition) -> JobDefinition {
+    prepared(merged(job), isDraft: true).stored(isDraft: true)
   }
 
   /// The job as it is stored and as `GET /v1/job/:id` returns it, except for what only the state knows: indexes,
-  /// version, status and times.
+  /// version, status and times. `isMerged` says that it was submitted or stored before, which saves merging its blocks.
   ///
   /// Idempotent, so it may also be used for jobs that other servers have already prepared.
-  public func canonicalize(_ posted: JSONObject) throws(JobShapeError) -> JobDefinition {
-    var job = prepared(merged(try Self.read(posted))).stored()
+  public func admitted(_ given: JobDefinition, isMerged: Bool = false) -> JobDefinition {
+    var job = prepared(isMerged ? named(given) : merged(given)).stored()
     addConnectSidecars(&job)
     exposeChecks(&job)
     addImpliedConstraints(&job)
@@ -28,9 +43,8 @@ public struct Admission: Sendable {
     return job
   }
 
-  /// The job as the receiving server forwards it to the leader, which may run HashiCorp Nomad: complete, but without
-  /// what the leader adds.
-  public func submitted(_ posted: JSONObject) throws(JobShapeError) -> JobDefinition {
-    prepared(merged(try Self.read(posted)), isDraft: true).stored(isDraft: true)
+  /// Reads and admits a job in one step, for those who check one without a server.
+  public func canonicalize(_ posted: JSONObject) throws(JobShapeError) -> JobDefinition {
+    admitted(try JobDefinition(posted: posted))
   }
 }

@@ -49,16 +49,8 @@ struct Place {
   let path: String
 
   func refusal(of value: JSONValue, wanted type: String) -> JobShapeError {
-    let found =
-      switch value {
-      case .null: "null"
-      case .bool: "bool"
-      case .integer, .unsigned, .number: "number"
-      case .string: "string"
-      case .array: "array"
-      case .object: "object"
-      }
-    return JobShapeError(text: "json: cannot unmarshal \(found) into Go struct field \(schema).\(path) of type \(type)")
+    JobShapeError(
+      text: "json: cannot unmarshal \(value.kindName) into Go struct field \(schema).\(path) of type \(type)")
   }
 }
 
@@ -163,6 +155,18 @@ extension FieldDeclaration.Kind {
 }
 
 extension JSONValue {
+  /// What Go's errors call this kind of value.
+  public var kindName: String {
+    switch self {
+    case .null: "null"
+    case .bool: "bool"
+    case .integer, .unsigned, .number: "number"
+    case .string: "string"
+    case .array: "array"
+    case .object: "object"
+    }
+  }
+
   /// The same tree with all of its numbers as floats.
   public var withFloats: JSONValue {
     switch self {

@@ -1,6 +1,7 @@
 import Base
 import JSON
 import JobSchema
+import Records
 
 extension StoredJob {
   /// What a revert registers: a copy of an earlier version. The caller looks it up and passes `nil` if it is not
@@ -41,36 +42,58 @@ extension StoredJob {
   }
 }
 
-/// A request to change a group's count, or only to record a message, as autoscalers do.
-public struct ScalingRequest: Sendable {
-  /// The group's name.
-  public let group: String
-  /// If `nil`, only the message is recorded.
-  public let count: Int64?
-  private let body: JSONObject
+/// `Job.Scale`: changes a group's count, or only records a message, as autoscalers do.
+public struct ScalingRequest: Record, Sendable {
+  public var jobID = ""
+  /// The `Job` and its `Group`.
+  public var target: NameMap<String> = [:]
+  /// If nil, only the message is recorded.
+  public var count: Int64?
+  public var message = ""
+  /// The message reports a failure.
+  public var isError = false
+  /// Anything that the caller wants recorded.
+  public var meta: JSONValue = nil
+  /// The job must have `modifyIndex`. nomadd demands that of any index above 0.
+  public var enforcesIndex = false
+  public var modifyIndex: UInt64 = 0
+  /// For Nomad Enterprise.
+  public var overridesPolicies = false
 
-  /// The body of `/v1/job/:id/scale`.
-  public init(_ body: JSONObject, job id: String) throws(JobRejection) {
-    self.body = body
-    let target = body["Target"]
-    group = target?["Group"]?.string ?? ""
-    count = body["Count"]?.integer
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Count", &count)
+    field("EnforceIndex", &enforcesIndex)
+    field("Error", &isError)
+    field("JobID", &jobID)
+    field("JobModifyIndex", &modifyIndex)
+    field("Message", &message)
+    field("Meta", &meta)
+    field("PolicyOverride", &overridesPolicies)
+    field("Target", &target)
+  }
+
+  /// The group's name.
+  public var group: String { target["Group"] ?? "" }
+
+  /// Throws unless it makes sense as a request about the job `id`.
+  public func check(job id: String) throws(JobRejection) {
     func refusal(_ text: String) -> JobRejection { JobRejection(text, status: 400) }
-    let job = target?["Job"]?.string ?? ""
-    if !job.isEmpty, job != id { throw refusal("job ID in payload did not match URL") }
+    guard ["", id].contains(target["Job"] ?? "") else { throw refusal("job ID in payload did not match URL") }
     if group.isEmpty { throw refusal("missing task group name for scaling action") }
+    guard meta.isNull || meta.object != nil else { throw refusal("the Meta of a scaling action must be an object") }
     guard let count else { return }
     if count < 0 { throw refusal("scaling action count can't be negative") }
-    if body["Error"] == true { throw refusal("scaling action should not contain count if error is true") }
+    if isError { throw refusal("scaling action should not contain count if error is true") }
   }
 
   /// The scaling event to store; the state fills in `CreateIndex`.
   public func event(previousCount: Int64, evaluation: String?, now: WallTime) -> JSONObject {
     [
-      "Count": count.map { .integer($0) } ?? nil, "CreateIndex": 0, "Error": .bool(body["Error"] == true),
-      "EvalID": evaluation.map { .string($0) } ?? nil, "Message": .string(body["Message"]?.string ?? ""),
-      "Meta": (body["Meta"] ?? nil).withFloats, "PreviousCount": .integer(previousCount),
-      "Time": .integer(now.unixNanoseconds),
+      "Count": count.map { .integer($0) } ?? nil, "CreateIndex": 0, "Error": .bool(isError),
+      "EvalID": evaluation.map { .string($0) } ?? nil, "Message": .string(message), "Meta": meta.withFloats,
+      "PreviousCount": .integer(previousCount), "Time": .integer(now.unixNanoseconds),
     ]
   }
 }

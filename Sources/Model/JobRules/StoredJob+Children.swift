@@ -2,12 +2,15 @@ import Base
 import JSON
 import JobSchema
 import MessagePack
+import Records
 
-/// What a client sends to start a child of a parameterized job.
-public struct DispatchRequest: Sendable {
-  /// Base64-encoded.
-  public var payload = ""
+/// `Job.Dispatch`: starts a child of a parameterized job.
+public struct DispatchRequest: Record, Sendable {
+  /// The parent.
+  public var jobID = ""
+  public var payload: [UInt8] = []
   public var meta: [String: String] = [:]
+  /// Becomes part of the child's ID.
   public var prefix = ""
   /// 0 means the parent's priority.
   public var priority: Int64 = 0
@@ -20,18 +23,13 @@ public struct DispatchRequest: Sendable {
 
   public init() {}
 
-  /// The body of `/v1/job/:id/dispatch`.
-  public init(_ body: JSONObject, idempotencyToken: String = "") {
-    payload = body["Payload"]?.string ?? ""
-    for member in body["Meta"]?.object?.members ?? [] { meta[member.name] = member.value.string ?? "" }
-    prefix = body["IdPrefixTemplate"]?.string ?? ""
-    priority = body["Priority"]?.integer ?? 0
-    self.idempotencyToken = idempotencyToken
-  }
-
-  fileprivate var payloadBytes: Int {
-    let characters = payload.utf8.count - payload.utf8.reversed().prefix { $0 == 0x3D }.count
-    return characters * 3 / 4
+  public mutating func declare(_ field: inout Fields) {
+    field("IdPrefixTemplate", &prefix)
+    field("IdempotencyToken", &idempotencyToken, .sparse)
+    field("JobID", &jobID)
+    field("Meta", &meta)
+    field("Payload", &payload)
+    field("Priority", &priority)
   }
 }
 
@@ -61,8 +59,7 @@ extension StoredJob {
     child.isDispatched = true
     child.idempotencyToken = request.idempotencyToken
     if !request.payload.isEmpty {
-      guard let plain = try? Base64.decode(request.payload) else { throw JobRejection("Payload is not valid base64") }
-      let stored = Snappy.wrap(plain)
+      let stored = Snappy.wrap(request.payload)
       child.storedPayload = Base64.encode(stored.bytes)
     }
     if request.priority != 0 { child[json: \.priority] = .integer(request.priority) }
@@ -81,7 +78,7 @@ extension StoredJob {
       throw JobRejection("Payload provided but forbidden by parameterized job")
     default: break
     }
-    let size = request.payloadBytes
+    let size = request.payload.count
     let largest = DispatchRequest.payloadBytesMax
     if size > largest { throw JobRejection("Payload exceeds maximum size; \(size) > \(largest)") }
     for (name, text) in [("IdPrefixTemplate", request.prefix), ("idempotency token", request.idempotencyToken)]

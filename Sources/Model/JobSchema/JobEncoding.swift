@@ -1,6 +1,7 @@
 import Base
 import JSON
 import MessagePack
+import Records
 
 /// Jobs and the requests about them travel between servers as MessagePack with the same names as in JSON. Only the
 /// `Payload` of a job or a request differs: bytes there, base64 here.
@@ -64,7 +65,30 @@ extension JSONObject.Member {
   }
 }
 
-extension JSONValue {
+extension JobBlock: WireValue {
+  /// Reads the members of a map, and checks none of them.
+  public init(_ reader: inout MessagePackReader) throws(WireError) { self.init(try JSONObject(encodedJob: &reader)) }
+  public func pack(into out: inout [UInt8]) { tree.packJob(into: &out) }
+  public static var shape: Shape { .any }
+}
+
+extension Record {
+  /// Reads a part of a job, or something that the rules about jobs have made. Names must be spelled exactly.
+  public init(json: JSONObject) throws(WireError) {
+    var bytes: [UInt8] = []
+    json.packJob(into: &bytes)
+    try self.init(decoding: bytes.bytes)
+  }
+}
+
+/// Go's `any`, for a field whose content is the user's.
+extension JSONValue: WireValue {
+  /// Reads any value; bytes become a string.
+  public init(_ reader: inout MessagePackReader) throws(WireError) { try self.init(&reader, depth: 1) }
+  public func pack(into out: inout [UInt8]) { pack(into: &out, depth: 1) }
+  public var isEmptyValue: Bool { isNull }
+  public static var shape: Shape { .any }
+
   fileprivate init(_ reader: inout MessagePackReader, depth: Int, mayHavePayload: Bool = false) throws(WireError) {
     guard depth < MessagePack.maximumDepth else { throw .tooDeep }
     switch try reader.peekKind() {

@@ -53,6 +53,7 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case operatorSchedulerGetConfiguration = "Operator.SchedulerGetConfiguration"
   case operatorSchedulerSetConfiguration = "Operator.SchedulerSetConfiguration"
   case operatorTransferLeadershipToPeer = "Operator.TransferLeadershipToPeer"
+  case operatorUpgradeCheckVault = "Operator.UpgradeCheckVaultWorkloadIdentity"
   case systemGarbageCollect = "System.GarbageCollect"
   case systemReconcileJobSummaries = "System.ReconcileJobSummaries"
 

@@ -4,6 +4,7 @@ import RPC
 import Region
 import State
 import Wire
+import Workload
 
 /// Request dispatch: the method table decides whether a request is served, forwarded or held.
 extension ServerMachine {
@@ -54,10 +55,10 @@ extension ServerMachine {
       try handler(&self, request, &effects)
     case .client(let method):
       try core.authorize(&request)
-      try callClient(method, of: request.body.text(at: "NodeID"), request, &effects)
+      try callClient(method, of: request.body.text(at: .nodeID), request, &effects)
     case .clientOfAllocation(let method):
       try core.authorize(&request)
-      let node = try core.replica.state.node(ofAllocation: request.body.text(at: "AllocID"))
+      let node = try core.replica.state.node(ofAllocation: request.body.text(at: .allocationID))
       try callClient(method, of: "\(node)", request, &effects)
     case .nomad, .stream, .nobody: try refuseUnlessLed(&request, &effects)
     }
@@ -138,7 +139,8 @@ extension ServerMachine {
 
   /// `Agent.Host`, for a node, a server or `leader`.
   mutating func describeHost(_ request: borrowing Request, _ effects: inout Effects) throws {
-    let (node, name) = (request.body.text(at: "NodeID"), request.body.text(at: "ServerID"))
+    let wanted: AgentRequest = try request.decoded()
+    let (node, name) = (wanted.nodeID, wanted.serverID)
     if !node.isEmpty { return try callClient(.agentHost, of: node, request, &effects) }
     let own = core.configuration.region.gossipName
     if name == "leader" {

@@ -97,12 +97,4 @@ extension StateStore {
     if let node = nodes[id], node.secretID != request.secretID { throw .secretMismatch }
     return id
   }
-
-  /// `Fields` of a `Node.List` request.
-  public static func stubFields(of body: RawSpan) throws(RequestError) -> NodeStubFields {
-    var fields = NodeStubFields()
-    var reader = MessagePackReader(body)
-    do throws(WireError) { try Fields.read(&reader) { $0("Fields", &fields) } } catch { throw .undecodable(error) }
-    return fields
-  }
 }

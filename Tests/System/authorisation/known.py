@@ -5,7 +5,6 @@ import re
 DIFFERENCES = [
     (r"\w+ /v1/(volume/|volumes/|volumes$)", "", "no CSI or dynamic host volumes: 501 for everybody"),
     ("PUT /v1/acl/oidc/", "", "no login by OIDC: 501 for everybody"),
-    ("GET /v1/operator/upgrade-check/", "", "no Vault: 404 for everybody"),
     ("(PUT /v1/acl/token/onetime|GET /v1/acl/role)", "none|node-jwt|workload", "refused with 403, not with 500"),
 ]
 

@@ -1,4 +1,7 @@
+import Base
 import HTTP
+import Wire
+import Workload
 
 private func texts(_ map: [String: String]) -> JSONValue {
   .object(
@@ -6,29 +9,19 @@ private func texts(_ map: [String: String]) -> JSONValue {
       members: map.sorted { $0.key < $1.key }.map { JSONObject.Member(name: $0.key, value: .string($0.value)) }))
 }
 
-extension MemberAnswer {
-  var json: JSONValue {
-    [
-      "Addr": .string(address), "DelegateCur": .integer(Int64(delegateCurrent)),
-      "DelegateMax": .integer(Int64(delegateMax)), "DelegateMin": .integer(Int64(delegateMin)),
-      "Name": .string(name), "Port": .integer(Int64(port)), "ProtocolCur": .integer(Int64(protocolCurrent)),
-      "ProtocolMax": .integer(Int64(protocolMax)), "ProtocolMin": .integer(Int64(protocolMin)),
-      "Status": .string(status), "Tags": texts(tags),
-    ]
-  }
-
-  /// Shown by a client-only agent, which has no member.
-  static let none: JSONValue = [
-    "Addr": nil, "DelegateCur": 0, "DelegateMax": 0, "DelegateMin": 0, "Name": "", "Port": 0, "ProtocolCur": 0,
-    "ProtocolMax": 0, "ProtocolMin": 0, "Status": "none", "Tags": nil,
-  ]
-}
-
 extension AgentSelfAnswer {
-  var json: JSONValue {
+  func json() throws(APIFailure) -> JSONValue {
+    var converter = ReplyConverter(pretty: false, reserving: 512)
+    let shown: JSONValue
+    do {
+      try converter.convert(member.bytes.bytes, at: 0, as: ServerMember.shape)
+      shown = try JSONValue(parsing: converter.finish())
+    } catch {
+      throw APIFailure("this agent's member cannot be shown: \(error)")
+    }
     let sections = stats.sorted { $0.key < $1.key }
     return [
-      "config": configuration, "member": member?.json ?? MemberAnswer.none,
+      "config": configuration, "member": shown,
       "stats": .object(
         JSONObject(members: sections.map { JSONObject.Member(name: $0.key, value: texts($0.value)) })),
     ]

@@ -1,5 +1,7 @@
 import Base
 import HTTP
+import Wire
+import Workload
 
 /// The agent's answer to an `APICall`.
 public enum APIAnswer: Hashable, Sendable {
@@ -56,52 +58,18 @@ public struct APIFailure: Error, Hashable, Sendable {
   }
 }
 
-/// One member of the gossip pool.
-public struct MemberAnswer: Hashable, Sendable {
-  /// `<node>.<region>`
-  public var name: String
-  /// Gossip IP address.
-  public var address: String
-  /// The gossip port.
-  public var port: UInt16
-  /// `alive`, `leaving`, `left`, `failed`, `none`
-  public var status: String
-  /// What the member gossips about itself, such as its region and datacenter.
-  public var tags: [String: String]
-  /// The oldest version of the memberlist protocol that it understands.
-  public var protocolMin: UInt8 = 1
-  /// The newest version of the memberlist protocol that it understands.
-  public var protocolMax: UInt8 = 5
-  /// The version of the memberlist protocol that it speaks.
-  public var protocolCurrent: UInt8 = 2
-  /// The oldest version of the Serf protocol that it understands.
-  public var delegateMin: UInt8 = 2
-  /// The newest version of the Serf protocol that it understands.
-  public var delegateMax: UInt8 = 5
-  /// The version of the Serf protocol that it speaks.
-  public var delegateCurrent: UInt8 = 4
-
-  public init(name: String, address: String, port: UInt16, status: String, tags: [String: String]) {
-    self.name = name
-    self.address = address
-    self.port = port
-    self.status = status
-    self.tags = tags
-  }
-}
-
 /// `GET /v1/agent/self`
 public struct AgentSelfAnswer: Hashable, Sendable {
   /// The effective configuration, under Nomad's names.
   public var configuration: JSONValue
-  /// This server; `nil` on a client-only agent.
-  public var member: MemberAnswer?
+  /// This server; empty on a client-only agent.
+  public var member: Encoded<ServerMember>
   /// Section -> key -> value: `nomad`, `raft`, `serf`, `runtime`, `client`.
   public var stats: [String: [String: String]]
 
-  public init(configuration: JSONValue, member: MemberAnswer?, stats: [String: [String: String]]) {
+  public init(configuration: JSONValue, member: ServerMember?, stats: [String: [String: String]]) {
     self.configuration = configuration
-    self.member = member
+    self.member = Encoded(member ?? ServerMember())
     self.stats = stats
   }
 }

@@ -1,3 +1,4 @@
+import Base
 import HTTP
 import Wire
 
@@ -58,74 +59,102 @@ struct APIRequest: Sendable {
   /// Whether a `node_id` means this agent; an empty one does.
   func isOwn(node: String) -> Bool { node.isEmpty || node == ownNode }
 
-  /// A boolean parameter; missing or empty is false.
-  func flag(_ name: String) throws(APIFailure) -> Bool { try optionalFlag(name) ?? false }
+  /// A parameter; empty if it is missing.
+  func text(_ name: String) -> String { query.first(name) ?? "" }
 
-  func optionalFlag(_ name: String) throws(APIFailure) -> Bool? {
-    guard let text = query.first(name), !text.isEmpty else { return nil }
-    guard let value = Bool(word: text) else { throw parseFailure(name, text, "bool", "ParseBool") }
-    return value
+  /// A parameter that is a flag or a number; nil if it is missing or empty. An error has `status`, and `complaint`
+  /// before the words of Go's parser.
+  func value<Value: QueryValue>(
+    _ name: String, _ complaint: String? = nil, status: Int? = nil
+  ) throws(APIFailure) -> Value? {
+    let text = text(name)
+    if text.isEmpty { return nil }
+    if let value = Value(parameter: text) { return value }
+    let start = complaint ?? "Failed to parse value of \(name.goQuoted) (\(text)) as a \(Value.go.type)"
+    throw APIFailure("\(start): strconv.\(Value.go.parser): parsing \(text.goQuoted): invalid syntax", status: status)
   }
 
-  func parseFailure(_ name: String, _ text: String, _ type: String, _ function: String) -> APIFailure {
-    APIFailure(
-      "Failed to parse value of \(name.goQuoted) (\(text)) as a \(type): "
-        + "strconv.\(function): parsing \(text.goQuoted): invalid syntax")
+  /// A boolean parameter; missing or empty is false.
+  func flag(_ name: String, _ complaint: String? = nil, status: Int? = nil) throws(APIFailure) -> Bool {
+    try value(name, complaint, status: status) ?? false
   }
 
   func parameters() throws(APIFailure) -> QueryOptions {
     try QueryOptions(query, token: token, region: settings.region)
   }
 
-  /// Plans the route's RPC as a read. `add` writes the fields other than the query options, and `given` replaces the
-  /// parameters of the request. If `node` is this agent's own, its client answers without a server.
+  /// Plans the route's RPC as a read. `given` replaces the parameters of the request. If `node` is this agent's own,
+  /// its client answers without a server.
   func read(
-    _ projection: Projection, with given: QueryOptions? = nil, ofNode node: String? = nil,
-    _ add: (inout Fields) -> Void = { _ in }
+    _ projection: Projection, _ request: some Record = EncodedFields(), with given: QueryOptions? = nil,
+    ofNode node: String? = nil
   ) throws(APIFailure) -> RouteAction {
-    let rpc = APIRPC(method: method, body: try readRequest(with: given, add))
+    let rpc = APIRPC(method: method, body: try readRequest(request, with: given))
     return .call(node.map(isOwn) == true ? .ownClient(rpc) : .rpc(rpc), projection)
   }
 
   /// Plans a read that returns one list of the reply.
   func list(
-    _ member: StaticString, of shape: Shape = .any, _ add: (inout Fields) -> Void = { _ in }
+    _ member: StaticString, of shape: Shape = .any, _ request: some Record = EncodedFields()
   ) throws(APIFailure) -> RouteAction {
-    try read(.member(member, .rows(shape), .all, missing: nil), add)
+    try read(.member(member, .rows(shape), .all, missing: nil), request)
   }
 
   /// Plans the route's RPC as a write. `given` replaces the parameters of the request.
   func write(
-    _ projection: Projection, with given: QueryOptions? = nil, _ add: (inout Fields) -> Void = { _ in }
+    _ projection: Projection, _ request: some Record = EncodedFields(), with given: QueryOptions? = nil
   ) throws(APIFailure) -> RouteAction {
-    .call(.rpc(APIRPC(method: method, body: try writeRequest(with: given, add))), projection)
+    .call(.rpc(APIRPC(method: method, body: try writeRequest(request, with: given))), projection)
   }
 
   /// Plans the route's streaming RPC. `given` replaces the parameters of the request.
-  func stream(_ form: APIStream.Form, with given: QueryOptions? = nil, _ add: (inout Fields) -> Void = { _ in })
-    throws(APIFailure) -> RouteAction
-  {
-    .call(.stream(APIStream(method: method, request: try readRequest(with: given, add), form: form)))
+  func stream(
+    _ form: APIStream.Form, _ request: some Record = EncodedFields(), with given: QueryOptions? = nil
+  ) throws(APIFailure) -> RouteAction {
+    .call(.stream(APIStream(method: method, request: try readRequest(request, with: given), form: form)))
   }
 
-  /// The fields of `add`, and those that every read carries.
-  func readRequest(with given: QueryOptions? = nil, _ add: (inout Fields) -> Void) throws(APIFailure) -> [UInt8] {
-    var options = if let given { given } else { try parameters() }
-    return Fields.packed {
-      add(&$0)
-      $0.embed(&options)
-    }
+  /// The request with the fields that every read carries.
+  func readRequest(_ request: some Record, with given: QueryOptions? = nil) throws(APIFailure) -> [UInt8] {
+    let options = if let given { given } else { try parameters() }
+    return try pack(request, with: options)
   }
 
-  /// The fields of `add`, and those that every write carries.
-  func writeRequest(with given: QueryOptions? = nil, _ add: (inout Fields) -> Void) throws(APIFailure) -> [UInt8] {
+  /// The request with the fields that every write carries.
+  func writeRequest(_ request: some Record, with given: QueryOptions? = nil) throws(APIFailure) -> [UInt8] {
     let shared = if let given { given } else { try parameters() }
     var options = WriteRequest(region: shared.region)
     (options.namespace, options.authToken) = (shared.namespace, token)
-    options.idempotencyToken = query.first("idempotency_token") ?? ""
-    return Fields.packed {
-      add(&$0)
-      $0.embed(&options)
+    options.idempotencyToken = text("idempotency_token")
+    return try pack(request, with: options)
+  }
+
+  /// The options replace fields of the same name, so a posted body cannot say whose token or namespace it is.
+  private func pack(_ request: some Record, with options: some Record) throws(APIFailure) -> [UInt8] {
+    let own = request.packed
+    do { return try options.packed(over: own.bytes) } catch {
+      throw APIFailure(
+        "the request is nested more than \(MessagePack.maximumWrittenDepth) levels deep; flatten it", status: 400)
     }
   }
 }
+
+/// What a parameter can be besides text.
+protocol QueryValue {
+  init?(parameter: String)
+  /// Go's names for the type and for the function that parses it, which Nomad's errors contain.
+  static var go: (type: String, parser: String) { get }
+}
+
+extension Bool: QueryValue {
+  init?(parameter: String) { self.init(word: parameter) }
+  static let go = (type: "bool", parser: "ParseBool")
+}
+
+extension QueryValue where Self: FixedWidthInteger {
+  init?(parameter: String) { self.init(parameter, radix: 10) }
+}
+
+extension Int: QueryValue { static let go = (type: "int", parser: "Atoi") }
+extension Int64: QueryValue { static let go = (type: "int64", parser: "ParseInt") }
+extension UInt64: QueryValue { static let go = (type: "uint64", parser: "ParseUint") }

@@ -39,22 +39,3 @@ extension QueryOptions {
 extension HTTPQuery {
   var namespace: String { first("namespace").flatMap { $0.isEmpty ? nil : $0 } ?? "default" }
 }
-
-extension Fields {
-  /// One field of a request.
-  mutating func add(_ name: StaticString, _ value: some WireValue) { derived(name, value, .neverNil) }
-
-  /// One field that is passed on as it was posted.
-  @_disfavoredOverload mutating func add(_ name: StaticString, _ value: JSONValue) {
-    var bytes: [UInt8] = []
-    bytes.pack(json: value)
-    derived(name, Encoded<Untyped>(bytes: bytes))
-  }
-
-  /// One MessagePack map.
-  static func packed(_ declare: (inout Fields) -> Void) -> [UInt8] {
-    var bytes: [UInt8] = []
-    write(into: &bytes, [], declare)
-    return bytes
-  }
-}

@@ -3,6 +3,7 @@ import ACLRecords
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// Tokens, policies, roles, and logging in.
 extension APIRequest {
@@ -87,17 +88,16 @@ extension APIRequest {
 
   private func bootstrapACLs() throws(APIFailure) -> RouteAction {
     try requireACLs()
-    let secret = http.body.isEmpty ? "" : try ACLBootstrap(posted: http.body).secret
-    return try write(.first(of: ACLToken.self)) { $0.add("BootstrapSecret", secret) }
+    var request = ACLBootstrap()
+    request.secret = try postedOrEmpty(ACLBootstrap.self).secret
+    return try write(.first(of: ACLToken.self), request)
   }
 
   /// Tools also ask for it to learn whether ACLs are on.
   private func ownToken() throws(APIFailure) -> RouteAction {
     guard settings.hasACLs else {
-      let reply = Fields.packed {
-        $0.add("Token", ACLToken.disabled)
-        $0.add("KnownLeader", true)
-      }
+      var reply: [UInt8] = []
+      EncodedFields("Token", ACLToken.disabled).pack(with: QueryMeta(index: 0, knownLeader: true), into: &reply)
       return RouteAction(
         action: .answer(.reply(reply)), projection: .member("Token", ACLToken.shape, .all, missing: nil))
     }
@@ -115,7 +115,7 @@ extension APIRequest {
     guard token.contains(".") else { return try Self.aclPolicies.list(self)() }
     // Only this method tells the holder of a workload identity its policies, also if a Nomad server answers.
     return .call(
-      .rpc(APIRPC(method: .aclGetClaimPolicies, body: try readRequest { _ in })),
+      .rpc(APIRPC(method: .aclGetClaimPolicies, body: try readRequest(EncodedFields()))),
       .picked([ACLStub<ACLPolicy>].shape, .all, missing: nil) { reply throws(WireError) in
         let policies = try ACLReply<ACLPolicy, NameMap<ACLPolicy>>(decoding: reply.bytes).content?.values ?? []
         return policies.isEmpty ? nil : policies.map(ACLStub.init).packed
@@ -129,31 +129,18 @@ extension APIRequest {
 
   private func exchange() throws(APIFailure) -> RouteAction {
     try requireACLs()
-    let secret = try OneTimeToken(posted: http.body).secretID
-    return try write(.whole(.fields(["Index": .unsigned, "Token": ACLToken.shape]), .index)) {
-      $0.add("OneTimeSecretID", secret)
-    }
+    var request = OneTimeToken()
+    request.secretID = try posted(OneTimeToken.self).secretID
+    return try write(.whole(.fields(["Index": .unsigned, "Token": ACLToken.shape]), .index), request)
   }
 
   private func introduce() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "ACLCreateClientIntroductionTokenRequest")
-    var lifetime = body.any("TTL").integer
-    if lifetime == nil { lifetime = try body.duration("TTL").nanoseconds }
-    let (name, pool) = (try body.string("NodeName"), try body.string("NodePool"))
-    return try write(.whole(.any, .none)) {
-      $0.add("NodeName", name)
-      $0.add("NodePool", pool)
-      $0.add("TTL", JSONValue.integer(lifetime ?? 0))
-    }
+    try write(.whole(.any, .none), posted(NodeIntroduction.self, as: "ACLCreateClientIntroductionTokenRequest"))
   }
 
   private func login() throws(APIFailure) -> RouteAction {
     try requireACLs()
-    let login = try LoginRequest(posted: http.body)
-    return try write(.member("ACLToken", ACLToken.shape, .index, missing: nil)) {
-      $0.add("AuthMethodName", login.method)
-      $0.add("LoginToken", login.token)
-    }
+    return try write(.member("ACLToken", ACLToken.shape, .index, missing: nil), posted(LoginRequest.self))
   }
 }
 
@@ -168,15 +155,15 @@ private struct ACLEndpoints<Object: ACLObject> {
 
   var show: Route.Handler {
     handler { request throws(APIFailure) in
-      try request.read(.member(Object.names.one, Object.shape, .all, missing: "ACL \(noun) not found")) {
-        if request.id.isEmpty { $0.add("RoleName", request["name"]) } else { $0.add(Object.names.key, request.id) }
-      }
+      var wanted = ACLQuery<Object>()
+      (wanted.key, wanted.roleName) = (request.id, request["name"])
+      return try request.read(.member(Object.names.one, Object.shape, .all, missing: "ACL \(noun) not found"), wanted)
     }
   }
 
   var set: Route.Handler {
     handler { request throws(APIFailure) in
-      var object = try Object(posted: request.http.body)
+      var object = try request.posted(Object.self)
       if var rule = object as? BindingRule, rule.id.isEmpty {
         rule.id = request.id
         object = rule as? Object ?? object
@@ -184,15 +171,13 @@ private struct ACLEndpoints<Object: ACLObject> {
       guard request.id.isEmpty || request.id == object.key else {
         throw APIFailure("ACL \(noun) \(keyNoun) does not match request path", status: 400)
       }
-      return try request.write(object is ACLPolicy ? .nothing(.index) : .first(of: Object.self)) {
-        $0.add(Object.names.many, [object])
-      }
+      return try request.write(object is ACLPolicy ? .nothing(.index) : .first(of: Object.self), ACLUpsert([object]))
     }
   }
 
   var delete: Route.Handler {
     handler { request throws(APIFailure) in
-      try request.write(.nothing(.index)) { $0.add(Object.names.deletedKeys, [request.id]) }
+      try request.write(.nothing(.index), ACLDeletion<Object>([request.id]))
     }
   }
 }

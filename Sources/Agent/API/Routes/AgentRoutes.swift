@@ -2,6 +2,7 @@ import ACL
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// The agent that got the request. Most of this works without a leader.
 extension APIRequest {
@@ -51,7 +52,7 @@ extension APIRequest {
   private func reload() throws(APIFailure) -> RouteAction { .call(.reload) }
   private func bootstrap() throws(APIFailure) -> RouteAction { .call(.bootstrap) }
   private func servers() throws(APIFailure) -> RouteAction { .call(.servers) }
-  private func members() throws(APIFailure) -> RouteAction { try read(.whole(Shapes.members, .none)) }
+  private func members() throws(APIFailure) -> RouteAction { try read(.whole(MemberList.shape, .none)) }
 
   private func leave() throws(APIFailure) -> RouteAction { .call(.leave(isForced: try option("force", "force"))) }
 
@@ -62,10 +63,8 @@ extension APIRequest {
   }
 
   private func detach() throws(APIFailure) -> RouteAction {
-    guard let region = query.first("from"), !region.isEmpty else {
-      throw APIFailure("missing region to detach from: ?from=<name>", status: 400)
-    }
-    return .call(.detach(region: region, undo: try option("undo", "undo")))
+    if text("from").isEmpty { throw APIFailure("missing region to detach from: ?from=<name>", status: 400) }
+    return .call(.detach(region: text("from"), undo: try option("undo", "undo")))
   }
 
   private func schedulers() throws(APIFailure) -> RouteAction {
@@ -125,39 +124,31 @@ extension APIRequest {
   private func host() throws(APIFailure) -> RouteAction {
     try requireDebugging()
     try settings.refuseForeignPages(http)
-    let node = query.first("node_id") ?? ""
-    let server = query.first("server_id") ?? ""
-    if !node.isEmpty, !server.isEmpty {
+    var request = AgentRequest()
+    (request.nodeID, request.serverID) = (text("node_id"), text("server_id"))
+    if request.nodeID.isEmpty, request.serverID.isEmpty { return .call(.host, .whole(.any, .none)) }
+    guard request.nodeID.isEmpty || request.serverID.isEmpty else {
       throw APIFailure("Can only forward to either client node or server", status: 400)
     }
-    if node.isEmpty, server.isEmpty { return .call(.host, .whole(.any, .none)) }
-    return try read(.whole(.any, .none), ofNode: node.isEmpty ? nil : node) {
-      $0.add("NodeID", node)
-      $0.add("ServerID", server)
-    }
+    return try read(.whole(.any, .none), request, ofNode: request.nodeID.isEmpty ? nil : request.nodeID)
   }
 
   private func monitor() throws(APIFailure) -> RouteAction {
-    let name = query.first("log_level") ?? ""
-    guard LogLevel(requested: name) != nil else { throw APIFailure("Unknown log level: \(name)", status: 400) }
-    let isJSON = try option("log_json", "log json")
-    let isPlain = try option("plain", "plain")
-    let node = query.first("node_id") ?? ""
-    let server = query.first("server_id") ?? ""
-    if !node.isEmpty, !server.isEmpty {
+    var request = MonitorRequest()
+    request.logLevel = text("log_level").isEmpty ? "info" : text("log_level")
+    guard request.level != nil else { throw APIFailure("Unknown log level: \(request.logLevel)", status: 400) }
+    (request.isJSON, request.isPlain) = (try option("log_json", "log json"), try option("plain", "plain"))
+    (request.nodeID, request.serverID) = (text("node_id"), text("server_id"))
+    guard request.nodeID.isEmpty || request.serverID.isEmpty else {
       throw APIFailure("Cannot target node and server simultaneously", status: 400)
     }
     var parameters = try parameters()
-    let isOwnLog = node.isEmpty && server.isEmpty
-    if isOwnLog { parameters.region = settings.region }
-    let headers = [HTTPHeader("Content-Type", isPlain ? "text/plain" : "application/json")]
-    return try stream(.body(headers, .verbatim), with: parameters) {
-      $0.add("LogJSON", isJSON)
-      $0.add("LogLevel", name.isEmpty ? "info" : name)
-      $0.add("NodeID", isOwnLog && !settings.isServer ? ownNode ?? "" : node)
-      $0.add("PlainText", isPlain)
-      $0.add("ServerID", server)
+    if request.nodeID.isEmpty, request.serverID.isEmpty {
+      parameters.region = settings.region
+      if !settings.isServer { request.nodeID = ownNode ?? "" }
     }
+    let headers = [HTTPHeader("Content-Type", request.isPlain ? "text/plain" : "application/json")]
+    return try stream(.body(headers, .verbatim), request, with: parameters)
   }
 
   /// With ACLs, the caller's token decides instead.
@@ -166,12 +157,7 @@ extension APIRequest {
   }
 
   private func option(_ parameter: String, _ name: String) throws(APIFailure) -> Bool {
-    guard let text = query.first(parameter), !text.isEmpty else { return false }
-    guard let flag = Bool(word: text) else {
-      throw APIFailure(
-        "Unknown option for \(name): strconv.ParseBool: parsing \(text.goQuoted): invalid syntax", status: 400)
-    }
-    return flag
+    try flag(parameter, "Unknown option for \(name)", status: 400)
   }
 
   // MARK: Keyring, profiles
@@ -185,18 +171,14 @@ extension APIRequest {
   private func useKey() throws(APIFailure) -> RouteAction { .call(.keyring(.use(try postedKey()))) }
   private func removeKey() throws(APIFailure) -> RouteAction { .call(.keyring(.remove(try postedKey()))) }
 
+  private struct KeyringRequest: Record {
+    var key: [UInt8] = []
+
+    mutating func declare(_ field: inout Fields) { field("Key", &key) }
+  }
+
   private func postedKey() throws(APIFailure) -> [UInt8] {
-    let text: String
-    do throws(APIFailure) {
-      text = try RequestBody(http.body, type: "KeyringRequest").string("Key")
-    } catch {
-      throw APIFailure(error.text, status: 500)
-    }
-    do throws(Base64Error) {
-      return try Base64.decode(text)
-    } catch {
-      throw APIFailure("illegal base64 data at input byte \(error.offset)")
-    }
+    do { return try posted(KeyringRequest.self).key } catch { throw APIFailure(error.text, status: 500) }
   }
 
   /// There are no Go profiles here; `operator debug` records the failure and continues.

@@ -37,7 +37,7 @@ extension APIRequest {
 
   /// Rejects a `prefix` that cannot match any ID. Unlike in Nomad, it may have an odd number of digits.
   func checkIDPrefix(_ context: String) throws(APIFailure) {
-    let text = query.first("prefix") ?? ""
+    let text = self.text("prefix")
     if text.utf8.count > 36 {
       throw try lookupFailure(context, "Invalid UUID length. UUID have 36 characters; got \(text.utf8.count)")
     }
@@ -54,39 +54,33 @@ extension APIRequest {
 
   private func allocations() throws(APIFailure) -> RouteAction {
     try checkIDPrefix("alloc lookup failed: ")
-    let resources = try optionalFlag("resources")
-    let states = try optionalFlag("task_states")
-    return try list("Allocations", of: Shapes.allocationStub) {
-      guard resources != nil || states != nil else { return $0.add("Fields", JSONValue.null) }
-      $0.add("Fields", ["Resources": .bool(resources ?? false), "TaskStates": .bool(states ?? true)] as JSONValue)
-    }
+    let (resources, states): (Bool?, Bool?) = (try value("resources"), try value("task_states"))
+    var (request, extras) = (AllocationListRequest(), AllocationStubFields())
+    (extras.resources, extras.taskStates) = (resources ?? false, states ?? true)
+    if resources != nil || states != nil { request.extras = extras }
+    return try list("Allocations", of: Shapes.allocationStub, request)
   }
 
   private func allocation() throws(APIFailure) -> RouteAction {
     try checkAllocationID()
-    return try read(.member("Alloc", Shapes.allocation, .all, missing: "alloc not found")) { $0.add("AllocID", id) }
+    return try read(.member("Alloc", Shapes.allocation, .all, missing: "alloc not found"), AllocationRequest(id))
   }
 
   private func stop() throws(APIFailure) -> RouteAction {
-    let skipsDelay = try flag("no_shutdown_delay")
-    let reschedules = try flag("reschedule")
+    var request = AllocationStopRequest()
+    (request.id, request.skipsShutdownDelay) = (id, try flag("no_shutdown_delay"))
+    request.reschedules = try flag("reschedule")
     try checkAllocationID()
-    return try write(.whole(AllocationStopReply.shape, .index)) {
-      $0.add("AllocID", id)
-      $0.add("NoShutdownDelay", skipsDelay)
-      $0.add("Reschedule", reschedules)
-    }
+    return try write(.whole(AllocationStopReply.shape, .index), request)
   }
 
   private func allocationServices() throws(APIFailure) -> RouteAction {
-    try read(.member("Services", .any, .all, missing: "allocation not found")) { $0.add("AllocID", id) }
+    try read(.member("Services", .any, .all, missing: "allocation not found"), AllocationRequest(id))
   }
 
   /// Health checks, known only to the client that runs them.
   func checks() throws(APIFailure) -> RouteAction {
-    return try read(.member("Results", .any, .none, missing: nil)) {
-      $0.add("AllocID", id)
-    }
+    try read(.member("Results", .any, .none, missing: nil), AllocationRequest(id))
   }
 
   // MARK: Evaluations
@@ -98,41 +92,32 @@ extension APIRequest {
 
   private func evaluations() throws(APIFailure) -> RouteAction {
     try checkIDPrefix("eval lookup failed: ")
-    let job = query.first("job") ?? ""
-    let status = query.first("status") ?? ""
-    if !job.isEmpty || !status.isEmpty, query.first("filter")?.isEmpty == false {
+    var request = EvaluationListRequest()
+    (request.jobID, request.status) = (text("job"), text("status"))
+    if !request.jobID.isEmpty || !request.status.isEmpty, !text("filter").isEmpty {
       throw APIFailure("Filter expression cannot be used with other filter parameters", status: 400)
     }
-    return try list("Evaluations", of: Shapes.evaluation) {
-      $0.add("FilterJobID", job)
-      $0.add("FilterEvalStatus", status)
-    }
+    return try list("Evaluations", of: Shapes.evaluation, request)
   }
 
   private func deleteEvaluations() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "EvalDeleteRequest")
-    let ids = try body.texts("EvalIDs")
-    let filter = try body.string("Filter")
-    let hasIDs = ids?.isEmpty == false
-    if !hasIDs, filter.isEmpty { throw APIFailure("evals must be deleted by either ID or filter", status: 400) }
-    if hasIDs, !filter.isEmpty { throw APIFailure("evals cannot be deleted by both ID and filter", status: 400) }
-    return try write(.whole(EvaluationDeletionReply.shape, .index)) {
-      $0.add("EvalIDs", ids)
-      $0.add("Filter", filter)
+    let request: EvalDeleteRequest = try posted()
+    guard request.ids.isEmpty != request.filter.isEmpty else {
+      let rule = request.ids.isEmpty ? "must be deleted by either ID or" : "cannot be deleted by both ID and"
+      throw APIFailure("evals \(rule) filter", status: 400)
     }
+    return try write(.whole(EvaluationDeletionReply.shape, .index), request)
   }
 
   private func evaluationAllocations() throws(APIFailure) -> RouteAction {
     try checkID("")
-    return try list("Allocations", of: Shapes.allocationStub) { $0.add("EvalID", id) }
+    return try list("Allocations", of: Shapes.allocationStub, EncodedFields(.evaluationID, id))
   }
 
   private func evaluation() throws(APIFailure) -> RouteAction {
     try checkID("failed to lookup eval: eval lookup failed: ")
-    let includesRelated = query.first("related") == "true"
-    return try read(.member("Eval", Shapes.evaluation, .all, missing: "eval not found")) {
-      $0.add("EvalID", id)
-      $0.add("IncludeRelated", includesRelated)
-    }
+    var request = EvaluationQuery()
+    (request.id, request.withRelated) = (id, text("related") == "true")
+    return try read(.member("Eval", Shapes.evaluation, .all, missing: "eval not found"), request)
   }
 }

@@ -1,6 +1,7 @@
 import ACL
 import HTTP
 import Wire
+import Workload
 
 /// Services, scaling policies and volumes. Reads are always RPCs, because the leader of a mixed region, or another
 /// region, may know more.
@@ -37,23 +38,21 @@ extension APIRequest {
   private func services() throws(APIFailure) -> RouteAction { try list("Services") }
 
   private func service() throws(APIFailure) -> RouteAction {
-    try list("Services") {
-      $0.add("ServiceName", self["name"])
-      $0.add("Choose", query.first("choose") ?? "")
-    }
+    var request = ServiceQuery()
+    (request.name, request.choice) = (self["name"], text("choose"))
+    return try list("Services", request)
   }
 
-  private func deleteService() throws(APIFailure) -> RouteAction { try write(.nothing(.index)) { $0.add("ID", id) } }
+  private func deleteService() throws(APIFailure) -> RouteAction { try write(.nothing(.index), EncodedFields(.id, id)) }
 
   private func scalingPolicies() throws(APIFailure) -> RouteAction {
-    try list("Policies") {
-      $0.add("Job", query.first("job") ?? "")
-      $0.add("Type", query.first("type") ?? "")
-    }
+    var request = ScalingPolicyListRequest()
+    (request.jobID, request.type) = (text("job"), text("type"))
+    return try list("Policies", request)
   }
 
   private func scalingPolicy() throws(APIFailure) -> RouteAction {
-    try read(.member("Policy", .any, .all, missing: "policy not found")) { $0.add("ID", id) }
+    try read(.member("Policy", .any, .all, missing: "policy not found"), EncodedFields(.id, id))
   }
 
   private func plugins() throws(APIFailure) -> RouteAction { try list("Plugins") }

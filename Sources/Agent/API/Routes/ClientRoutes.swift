@@ -2,6 +2,7 @@ import ACL
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// What a client agent answers: its node, and the tasks, files and logs of its allocations. Servers pass these on.
 extension APIRequest {
@@ -53,54 +54,46 @@ extension APIRequest {
     return node
   }
 
-  private func statistics() throws(APIFailure) -> RouteAction { try statistics("HostStats", .any) }
-  private func usage() throws(APIFailure) -> RouteAction { try statistics("History", .rows(.any)) }
-
-  private func statistics(_ member: StaticString, _ shape: Shape) throws(APIFailure) -> RouteAction {
-    let node = try node()
-    return try read(.member(member, shape, .none, missing: nil), ofNode: node) { $0.add("NodeID", node) }
+  private func ask(_ node: String, _ projection: Projection = .whole(.any, .none)) throws(APIFailure) -> RouteAction {
+    try read(projection, NodeRequest(node), ofNode: node)
   }
 
-  private func collectAll() throws(APIFailure) -> RouteAction {
-    let node = try node()
-    return try read(.nothing(.none), ofNode: node) {
-      $0.add("NodeID", node)
-      $0.add("SecretID", "")
-    }
+  private func collectAll() throws(APIFailure) -> RouteAction { try ask(node(), .nothing(.none)) }
+  private func describeNode() throws(APIFailure) -> RouteAction { try ask(node()) }
+
+  private func statistics() throws(APIFailure) -> RouteAction {
+    try ask(node(), .member("HostStats", .any, .none, missing: nil))
   }
 
-  private func describeNode() throws(APIFailure) -> RouteAction {
-    let node = try node()
-    return try read(.whole(.any, .none), ofNode: node) { $0.add("NodeID", node) }
+  private func usage() throws(APIFailure) -> RouteAction {
+    try ask(node(), .member("History", .rows(.any), .none, missing: nil))
   }
 
   private func renewIdentity() throws(APIFailure) -> RouteAction {
-    let named = http.body.isEmpty ? "" : try RequestBody(http.body, type: "NodeIdentityRenewReq").string("NodeID")
-    let node = try node(or: named)
-    return try read(.whole(.any, .none), ofNode: node) { $0.add("NodeID", node) }
+    try ask(node(or: postedOrEmpty(NodeRequest.self).nodeID))
   }
 
   private func applyMeta() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "NodeMetaApplyRequest")
-    let changes = try body.object("Meta", goType: "map[string]*string") ?? JSONObject()
-    guard changes.members.allSatisfy({ $0.value.isNull || $0.value.string != nil }) else {
-      throw APIFailure("the values of Meta must be strings or null", status: 400)
-    }
-    let node = try node(or: try body.string("NodeID"))
-    return try read(.whole(.any, .none), ofNode: node) {
-      $0.add("NodeID", node)
-      if !changes.members.isEmpty { $0.add("Meta", .object(changes)) }
-    }
+    var request: NodeMetaApplyRequest = try posted()
+    request.nodeID = try node(or: request.nodeID)
+    return try read(.whole(.any, .none), request, ofNode: request.nodeID)
   }
 
   // MARK: Allocations
 
-  private func allocationStatistics() throws(APIFailure) -> RouteAction {
+  /// A request about the allocation in the path.
+  private func ofAllocation() throws(APIFailure) -> AllocationRequest {
     try checkAllocationID()
-    return try read(.member("Stats", .any, .none, missing: nil)) {
-      $0.add("AllocID", id)
-      $0.add("Task", query.first("task") ?? "")
-    }
+    return AllocationRequest(id)
+  }
+
+  private func collect() throws(APIFailure) -> RouteAction { try read(.nothing(.none), ofAllocation()) }
+  private func exec() throws(APIFailure) -> RouteAction { try run(ofAllocation()) }
+
+  private func allocationStatistics() throws(APIFailure) -> RouteAction {
+    var request = try ofAllocation()
+    request.task = text("task")
+    return try read(.member("Stats", .any, .none, missing: nil), request)
   }
 
   private func clientChecks() throws(APIFailure) -> RouteAction {
@@ -109,61 +102,31 @@ extension APIRequest {
   }
 
   private func restart() throws(APIFailure) -> RouteAction {
-    try checkAllocationID()
-    let body = http.body.isEmpty ? nil : try RequestBody(http.body, type: "AllocRestartRequest")
-    let task = try body?.string("TaskName") ?? ""
-    let isAll = try body?.bool("AllTasks") ?? false
-    return try read(.whole(Shapes.index, .none)) {
-      $0.add("AllocID", id)
-      $0.add("TaskName", task)
-      $0.add("AllTasks", isAll)
-    }
+    var request = try ofAllocation()
+    let body: AllocationRequest = try postedOrEmpty()
+    (request.taskName, request.isAllTasks) = (body.taskName, body.isAllTasks)
+    return try read(.whole(Shapes.index, .none), request)
   }
 
   private func signal() throws(APIFailure) -> RouteAction {
-    try checkAllocationID()
-    let signal: String
-    let task: String
-    do throws(APIFailure) {
-      let body = try RequestBody(http.body, type: "AllocSignalRequest")
-      signal = try body.string("Signal")
-      task = try body.string("Task")
-    } catch {
-      throw APIFailure("Failed to decode body: " + error.text, status: 400)
-    }
-    return try read(.whole(Shapes.index, .none)) {
-      $0.add("AllocID", id)
-      $0.add("Signal", signal)
-      $0.add("Task", task)
-    }
+    var request = try ofAllocation()
+    let body: AllocationRequest = try posted(as: "AllocSignalRequest", context: "Failed to decode body: ")
+    (request.task, request.signal) = (body.task, body.signal)
+    return try read(.whole(Shapes.index, .none), request)
   }
 
-  private func collect() throws(APIFailure) -> RouteAction {
-    try checkAllocationID()
-    return try read(.nothing(.none)) { $0.add("AllocID", id) }
-  }
-
-  private func exec() throws(APIFailure) -> RouteAction {
-    try checkAllocationID()
-    return try run(inAllocation: id)
-  }
-
-  /// Plans a program in a task. `add` writes what only a job's action has.
-  func run(inAllocation id: String, _ add: (inout Fields) -> Void = { _ in }) throws(APIFailure) -> RouteAction {
-    let command = query.first("command").flatMap { try? JSONValue(parsing: Array($0.utf8)) }
-    return try stream(.webSocket) {
-      add(&$0)
-      $0.add("AllocID", id)
-      $0.add("Cmd", JSONValue((command?.array ?? []).compactMap(\.string)))
-      $0.add("Task", query.first("task") ?? "")
-      $0.add("Tty", query.first("tty").flatMap(Bool.init(word:)) ?? false)
-    }
+  /// Plans a program in a task.
+  func run(_ request: AllocationRequest) throws(APIFailure) -> RouteAction {
+    var request = request
+    request.command = (try? JSONValue(parsing: Array(text("command").utf8)))?.array?.compactMap(\.string) ?? []
+    (request.task, request.hasTerminal) = (text("task"), Bool(word: text("tty")) ?? false)
+    return try stream(.webSocket, request)
   }
 
   private func pause() throws(APIFailure) -> RouteAction {
     try checkAllocationID()
     if http.method != .get {
-      let state = try RequestBody(http.body, type: "AllocPauseRequest").string("ScheduleState")
+      let state = try PostedBody(http.body, type: "AllocPauseRequest").object.member(ignoringCase: "ScheduleState")
       guard ["pause", "run", "scheduled"].contains(state) else {
         throw APIFailure("Not a valid task schedule state", status: 400)
       }
@@ -172,13 +135,10 @@ extension APIRequest {
   }
 
   private func diskSnapshot() throws(APIFailure) -> RouteAction {
-    try checkAllocationID()
+    var request = try ofAllocation()
     guard settings.isClient else { throw APIFailure("node is not running a Nomad Client", status: 400) }
-    return try stream(.body(Self.headers(ofType: "text/plain"))) {
-      $0.add("AllocID", id)
-      $0.add("Path", diskSnapshotPath)
-      $0.add("PlainText", true)
-    }
+    (request.path, request.isPlain) = (diskSnapshotPath, true)
+    return try stream(.body(Self.headers(ofType: "text/plain")), request)
   }
 
   // MARK: Files
@@ -207,7 +167,7 @@ extension APIRequest {
 
   private func listDirectory() throws(APIFailure) -> RouteAction {
     try requireID()
-    let path = query.first("path") ?? ""
+    let path = text("path")
     return try look(at: path.isEmpty ? "/" : path, .member("Files", .rows(Shapes.file), .none, missing: nil))
   }
 
@@ -217,38 +177,21 @@ extension APIRequest {
   }
 
   private func look(at path: String, _ projection: Projection) throws(APIFailure) -> RouteAction {
-    try checkAllocationID()
-    return try read(projection) {
-      $0.add("AllocID", id)
-      $0.add("Path", path)
-    }
+    var request = try ofAllocation()
+    request.path = path
+    return try read(projection, request)
   }
 
   private func number(_ name: String, status: Int? = nil) throws(APIFailure) -> Int64 {
-    let text = query.first(name) ?? ""
-    guard let number = Int64(text) else {
-      throw APIFailure(
-        "error parsing \(name): strconv.ParseInt: parsing \(text.goQuoted): invalid syntax", status: status)
-    }
-    return number
-  }
-
-  private func optionalNumber(_ name: String, status: Int? = nil) throws(APIFailure) -> Int64 {
-    query.first(name)?.isEmpty == false ? try number(name, status: status) : 0
+    try value(name, "error parsing \(name)", status: status) ?? 0
   }
 
   private func option(_ name: String, default initial: Bool) throws(APIFailure) -> Bool {
-    guard let text = query.first(name), !text.isEmpty else { return initial }
-    guard let flag = Bool(word: text) else {
-      throw APIFailure(
-        "failed to parse \(name) field to boolean: strconv.ParseBool: parsing \(text.goQuoted): invalid syntax",
-        status: 400)
-    }
-    return flag
+    try value(name, "failed to parse \(name) field to boolean", status: 400) ?? initial
   }
 
   private func origin() throws(APIFailure) -> String {
-    let origin = query.first("origin") ?? ""
+    let origin = text("origin")
     guard ["", "start", "end"].contains(origin) else { throw APIFailure("origin must be start or end", status: 400) }
     return origin.isEmpty ? "start" : origin
   }
@@ -264,62 +207,40 @@ extension APIRequest {
   }
 
   private func checkedContent(readsAll: Bool) throws(APIFailure) -> RouteAction {
-    let path = try filePath()
-    let offset = readsAll ? 0 : try number("offset")
-    let limit = readsAll ? 0 : try optionalNumber("limit")
+    var request = AllocationRequest(id)
+    (request.path, request.origin, request.isPlain) = (try filePath(), "start", true)
+    if !readsAll {
+      if text("offset").isEmpty {
+        throw APIFailure(#"error parsing offset: strconv.ParseInt: parsing "": invalid syntax"#)
+      }
+      (request.offset, request.limit) = (try number("offset"), try number("limit"))
+    }
     try requireID()
     try checkAllocationID()
-    return try stream(.body(Self.fileHeaders, .asContent)) {
-      $0.add("AllocID", id)
-      $0.add("Path", path)
-      $0.add("Offset", offset)
-      $0.add("Origin", "start")
-      $0.add("Limit", limit)
-      $0.add("PlainText", true)
-      $0.add("Follow", false)
-    }
+    return try stream(.body(Self.fileHeaders, .asContent), request)
   }
 
   private func followFile() throws(APIFailure) -> RouteAction {
     try requireID()
-    let path = try filePath()
-    let offset = try optionalNumber("offset")
-    let origin = try origin()
-    let follows = try option("follow", default: true)
+    var request = AllocationRequest(id)
+    (request.path, request.offset, request.origin) = (try filePath(), try number("offset"), try origin())
+    request.follows = try option("follow", default: true)
     try checkAllocationID()
     // Nomad declares the frames of a log as JSON, but not those of a file.
-    return try stream(.body(Self.headers(ofType: "text/plain; charset=utf-8"))) {
-      $0.add("AllocID", id)
-      $0.add("Path", path)
-      $0.add("Offset", offset)
-      $0.add("Origin", origin)
-      $0.add("Limit", Int64(0))
-      $0.add("PlainText", false)
-      $0.add("Follow", follows)
-    }
+    return try stream(.body(Self.headers(ofType: "text/plain; charset=utf-8")), request)
   }
 
   private func logs() throws(APIFailure) -> RouteAction {
     try requireID()
-    let task = query.first("task") ?? ""
-    if task.isEmpty { throw APIFailure("must provide task name", status: 400) }
-    let follows = try option("follow", default: false)
-    let isPlain = try option("plain", default: false)
-    let type = query.first("type") ?? ""
-    guard ["stdout", "stderr"].contains(type) else {
+    var request = AllocationRequest(id)
+    (request.task, request.logType) = (text("task"), text("type"))
+    if request.task.isEmpty { throw APIFailure("must provide task name", status: 400) }
+    (request.follows, request.isPlain) = (try option("follow", default: false), try option("plain", default: false))
+    guard ["stdout", "stderr"].contains(request.logType) else {
       throw APIFailure("must provide log type (stdout/stderr)", status: 400)
     }
-    let offset = try optionalNumber("offset", status: 400)
-    let origin = try origin()
+    (request.offset, request.origin) = (try number("offset", status: 400), try origin())
     try checkAllocationID()
-    return try stream(.body(Self.headers(ofType: isPlain ? "text/plain" : "application/json"))) {
-      $0.add("AllocID", id)
-      $0.add("Task", task)
-      $0.add("LogType", type)
-      $0.add("Offset", offset)
-      $0.add("Origin", origin)
-      $0.add("PlainText", isPlain)
-      $0.add("Follow", follows)
-    }
+    return try stream(.body(Self.headers(ofType: request.isPlain ? "text/plain" : "application/json")), request)
   }
 }

@@ -1,6 +1,7 @@
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// The region as a whole: status, searches and events.
 extension APIRequest {
@@ -32,31 +33,19 @@ extension APIRequest {
   }
 
   private func prefixSearch() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "SearchRequest")
-    let (context, prefix) = (try body.string("Context"), try body.string("Prefix"))
+    let request: SearchRequest = try posted()
     var parameters = try parameters()
-    parameters.prefix = prefix
-    return try read(.whole(Shapes.search, .all), with: parameters) { $0.add("Context", context) }
+    parameters.prefix = request.prefix
+    return try read(.whole(Shapes.search, .all), request, with: parameters)
   }
 
   private func fuzzySearch() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "FuzzySearchRequest")
-    let (context, text) = (try body.string("Context"), try body.string("Text"))
-    return try read(.whole(Shapes.search, .all)) {
-      $0.add("Text", text)
-      $0.add("Context", context)
-    }
+    try read(.whole(Shapes.search, .all), posted(SearchRequest.self, as: "FuzzySearchRequest"))
   }
 
   private func events() throws(APIFailure) -> RouteAction {
-    var index: UInt64 = 0
-    if let text = query.first("index"), !text.isEmpty {
-      guard let value = UInt64(text) else {
-        throw APIFailure(
-          "Unable to parse index: strconv.Atoi: parsing \(text.goQuoted): invalid syntax", status: 400)
-      }
-      index = value
-    }
+    let index: Int = try value("index", "Unable to parse index", status: 400) ?? 0
+    guard index >= 0 else { throw APIFailure("Unable to parse index: it is negative", status: 400) }
     var keys: [String: [String]] = [:]
     for text in query.all("topic") {
       let parts = text.split(separator: ":", omittingEmptySubsequences: false)
@@ -67,9 +56,8 @@ extension APIRequest {
       keys[String(parts[0]), default: []].append(parts.count == 2 ? String(parts[1]) : "*")
     }
     let headers = [HTTPHeader("Content-Type", "application/json"), HTTPHeader("Cache-Control", "no-cache")]
-    return try stream(.body(headers)) {
-      $0.add("Topics", keys.isEmpty ? ["*": ["*"]] : keys)
-      $0.add("Index", Int64(clamping: index))
-    }
+    var request = EncodedFields("Topics", keys.isEmpty ? ["*": ["*"]] : keys)
+    request.append("Index", index)
+    return try stream(.body(headers), request)
   }
 }

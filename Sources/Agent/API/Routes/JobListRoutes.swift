@@ -15,114 +15,91 @@ extension APIRequest {
     Route(.write, "/v1/validate/job", .rpc(.jobValidate, validate), "Checks a job."),
   ]
 
-  private func jobs() throws(APIFailure) -> RouteAction {
-    let hasMeta = try flag("meta")
-    return try list("Jobs", of: Shapes.jobStub) { $0.add("Fields", ["Meta": .bool(hasMeta)] as JSONValue) }
+  /// Of all jobs, or of the node pool in the path.
+  func jobs() throws(APIFailure) -> RouteAction {
+    var request = JobListRequest()
+    (request.pool, request.withMeta) = (self["name"], try flag("meta"))
+    return try list("Jobs", of: Shapes.jobStub, request)
   }
 
   private func registerPosted() throws(APIFailure) -> RouteAction { try register(at: nil) }
+  private func validate() throws(APIFailure) -> RouteAction { try submit(.whole(JobValidationReply.shape, .none)) }
 
   /// Plans a registration; `name` is the ID in the path, if there is one.
   func register(at name: String?) throws(APIFailure) -> RouteAction {
-    let posted = try PostedJob(self, type: "JobRegisterRequest") { Admission.refusal(ofRegistering: $0, at: name) }
-    let body = posted.body
-    let priority = try body.integer("EvalPriority", goType: "int")
-    try check(priority: priority)
-    let index = try body.unsigned("JobModifyIndex")
-    let flags: [(StaticString, Bool)] = [
-      ("EnforceIndex", try body.bool("EnforceIndex")), ("PolicyOverride", try body.bool("PolicyOverride")),
-      ("PreserveCounts", try body.bool("PreserveCounts")), ("PreserveResources", try body.bool("PreserveResources")),
-    ]
-    let source = try submission(body)
-    return try write(.whole(JobRegistrationReply.shape, .index), with: posted.parameters) {
-      posted.add(to: &$0)
-      for (name, value) in flags { $0.add(name, value) }
-      $0.add("JobModifyIndex", index)
-      $0.add("EvalPriority", priority)
-      $0.add("Submission", source)
-      $0.add("Eval", JSONValue.null)
-      $0.add("Deployment", JSONValue.null)
-    }
-  }
-
-  /// The job's source, stored for later inspection. The leader fills in the rest.
-  private func submission(_ body: RequestBody) throws(APIFailure) -> JSONValue {
-    guard
-      let submission = try body.structure(
-        "Submission", type: "JobRegisterRequest.Submission", goType: "api.JobSubmission")
-    else { return nil }
-    let flags = try submission.strings("VariableFlags")
-    return [
-      "Format": .string(try submission.string("Format")), "JobID": "", "JobModifyIndex": 0, "Namespace": "",
-      "Source": .string(try submission.string("Source")),
-      "VariableFlags": JSONValue(map: flags?.isEmpty == false ? flags : nil),
-      "Variables": .string(try submission.string("Variables")), "Version": 0,
-    ]
-  }
-
-  func check(priority: Int64) throws(APIFailure) {
-    guard priority == 0 || (1...100).contains(priority) else {
-      throw APIFailure("Eval priority must be between 1 and 100 inclusively", status: 400)
-    }
+    try submit(.whole(JobRegistrationReply.shape, .index)) { Admission.refusal(ofRegistering: $0, at: name) }
   }
 
   /// Plans a dry run for the job in the path.
   func plan() throws(APIFailure) -> RouteAction {
-    let posted = try PostedJob(self, type: "JobPlanRequest") { job in
-      guard let job else { return nil }
-      let given = job.member(ignoringCase: "ID")?.string ?? ""
-      if given.isEmpty { return JobRejection("Job must have a valid ID", status: 400) }
-      return given == id ? nil : JobRejection("Job ID does not match", status: 400)
-    }
-    let wantsDiff = try posted.body.bool("Diff")
-    let overrides = try posted.body.bool("PolicyOverride")
-    return try write(.whole(Shapes.plan, .index), with: posted.parameters) {
-      posted.add(to: &$0)
-      $0.add("Diff", wantsDiff)
-      $0.add("PolicyOverride", overrides)
+    try submit(.whole(JobPlanReply.shape, .index)) {
+      $0.id.isEmpty ? "Job must have a valid ID" : $0.id == id ? nil : "Job ID does not match"
     }
   }
 
-  private func validate() throws(APIFailure) -> RouteAction {
-    let posted = try PostedJob(self, type: "JobValidateRequest")
-    return try write(.whole(JobValidationReply.shape, .none), with: posted.parameters) { posted.add(to: &$0) }
+  /// Plans the route's RPC for the job in the body, unless there is a `refusal` of it.
+  private func submit(
+    _ projection: Projection, refusal: (JobDefinition) -> String? = { _ in nil }
+  ) throws(APIFailure) -> RouteAction {
+    var parameters = try parameters()
+    var body = try PostedBody(http.body, type: "JobRegisterRequest")
+    guard let given = body.object.member(ignoringCase: "Job"), !given.isNull else {
+      throw APIFailure("Job must be specified", status: 400)
+    }
+    guard let tree = given.object else { throw body.mismatch(given, at: ["Job"], wanted: "api.Job") }
+    // The job stays the tree that it is; only the rest is read as a record.
+    body.object.members.removeAll { $0.name.equalsIgnoringCase("Job") }
+    var request: JobRegisterRequest = try body.read()
+    let posted: WriteRequest = try body.read()
+    var job: JobDefinition
+    do { job = try JobDefinition(posted: tree) } catch { throw APIFailure(error.text, status: 400) }
+    if let text = refusal(job) { throw APIFailure(text, status: 400) }
+    try check(priority: request.evaluationPriority)
+    _ = try decodeBase64(job.storedPayload)
+
+    // Jobs without a region also have `global`.
+    let region = [text("region"), posted.region, job.region].first { !$0.isEmpty } ?? "global"
+    parameters.region = region == "global" ? settings.region : region
+    parameters.namespace = [text("namespace"), posted.namespace, job.namespace].first { !$0.isEmpty } ?? "default"
+    (job.region, job.namespace) = (parameters.region, parameters.namespace)
+    (request.job, request.isMerged, request.lacksPriority) = (Admission().submitted(job), true, job.priority == 0)
+    return try write(projection, request, with: parameters)
+  }
+
+  func check(priority: Int64) throws(APIFailure) {
+    guard (0...100).contains(priority) else {
+      throw APIFailure("Eval priority must be between 1 and 100 inclusively", status: 400)
+    }
+  }
+
+  private struct JobsParseRequest: Record {
+    var source = ""
+    var variables = ""
+    var isCanonical = false
+
+    mutating func declare(_ field: inout Fields) {
+      field("Canonicalize", &isCanonical)
+      field("JobHCL", &source)
+      field("Variables", &variables)
+    }
   }
 
   private func parse() throws(APIFailure) -> RouteAction {
     _ = try parameters()
-    let body = try RequestBody(http.body, type: "JobsParseRequest")
-    let source = Array(try body.string("JobHCL").utf8)
-    if source.isEmpty { throw APIFailure("Job spec is empty", status: 400) }
-    return .call(
-      .parseJob(APIJobFile(source: source, variables: Array(try body.string("Variables").utf8))),
-      .parsedJob(isCanonical: try body.bool("Canonicalize")))
+    let request: JobsParseRequest = try posted()
+    if request.source.isEmpty { throw APIFailure("Job spec is empty", status: 400) }
+    let file = APIJobFile(source: Array(request.source.utf8), variables: Array(request.variables.utf8))
+    return .call(.parseJob(file), .parsedJob(isCanonical: request.isCanonical))
   }
 
   private func statuses() throws(APIFailure) -> RouteAction {
-    var jobs: JSONValue = nil
-    var includesChildren = false
+    var request = JobStatusesRequest()
     if http.method == .post, !http.body.isEmpty {
-      do throws(APIFailure) {
-        let body = try RequestBody(http.body, type: "JobStatusesRequest")
-        jobs = .array(
-          try body.structures("Jobs", goType: "api.NamespacedID").map { job throws(APIFailure) in
-            ["ID": .string(try job.string("ID")), "Namespace": .string(try job.string("Namespace"))]
-          })
-        includesChildren = try body.bool("IncludeChildren")
-      } catch {
-        throw APIFailure("error decoding request: " + error.text, status: 400)
-      }
-      if jobs.array?.isEmpty != false { throw APIFailure("no jobs in request", status: 400) }
+      request = try posted(context: "error decoding request: ")
+      if request.jobs.isEmpty { throw APIFailure("no jobs in request", status: 400) }
     } else {
-      do throws(APIFailure) {
-        includesChildren = try flag("include_children")
-      } catch {
-        throw APIFailure(error.text, status: 400)
-      }
+      request.includesChildren = try flag("include_children", status: 400)
     }
-    return try read(.member("Jobs", .rows(.any), .all, missing: nil)) {
-      $0.add("Jobs", jobs)
-      $0.add("IncludeChildren", includesChildren)
-    }
+    return try list("Jobs", request)
   }
 }

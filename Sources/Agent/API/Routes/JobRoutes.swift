@@ -38,233 +38,127 @@ extension APIRequest {
     Route(.delete, "/v1/job/*id", .rpc(.jobDeregister, deregister), "Stops it; `purge` also forgets it."),
   ]
 
-  private func jobAllocations() throws(APIFailure) -> RouteAction {
-    try listForJob("Allocations", Shapes.allocationStub)
+  /// With `all`, it includes what belonged to an earlier job with the same ID.
+  private var ofJob: JobQuery {
+    var request = JobQuery(id)
+    request.includesEarlier = Bool(word: text("all")) ?? false
+    return request
   }
-  private func jobEvaluations() throws(APIFailure) -> RouteAction { try listForJob("Evaluations", Shapes.evaluation) }
-  private func jobDeployments() throws(APIFailure) -> RouteAction { try listForJob("Deployments", Shapes.deployment) }
+
+  private func one(_ member: StaticString, of shape: Shape = .any) throws(APIFailure) -> RouteAction {
+    try read(.member(member, shape, .all, missing: "job not found"), ofJob)
+  }
+
+  private func job() throws(APIFailure) -> RouteAction { try one("Job", of: Shapes.job) }
   private func summary() throws(APIFailure) -> RouteAction { try one("JobSummary") }
   private func jobServices() throws(APIFailure) -> RouteAction { try one("Services") }
   private func scaleStatus() throws(APIFailure) -> RouteAction { try one("JobScaleStatus") }
-  private func actions() throws(APIFailure) -> RouteAction { try list("Actions") { $0.add("JobID", id) } }
-  private func job() throws(APIFailure) -> RouteAction { try one("Job", of: Shapes.job) { $0.add("All", false) } }
+  private func actions() throws(APIFailure) -> RouteAction { try list("Actions", ofJob) }
 
-  private func one(
-    _ member: StaticString, of shape: Shape = .any, _ add: (inout Fields) -> Void = { _ in }
-  ) throws(APIFailure) -> RouteAction {
-    try read(.member(member, shape, .all, missing: "job not found")) {
-      $0.add("JobID", id)
-      add(&$0)
-    }
+  private func jobAllocations() throws(APIFailure) -> RouteAction {
+    try list("Allocations", of: Shapes.allocationStub, ofJob)
   }
 
-  /// Whether to include what belonged to an earlier job with the same ID.
-  private var wantsAll: Bool { query.first("all").flatMap(Bool.init(word:)) ?? false }
+  private func jobEvaluations() throws(APIFailure) -> RouteAction {
+    try list("Evaluations", of: Shapes.evaluation, ofJob)
+  }
 
-  private func listForJob(_ member: StaticString, _ shape: Shape) throws(APIFailure) -> RouteAction {
-    try list(member, of: shape) {
-      $0.add("JobID", id)
-      $0.add("All", wantsAll)
-    }
+  private func jobDeployments() throws(APIFailure) -> RouteAction {
+    try list("Deployments", of: Shapes.deployment, ofJob)
   }
 
   private func latestDeployment() throws(APIFailure) -> RouteAction {
-    try read(.member("Deployment", Shapes.deployment, .all, missing: nil)) {
-      $0.add("JobID", id)
-      $0.add("All", wantsAll)
-    }
+    try read(.member("Deployment", Shapes.deployment, .all, missing: nil), ofJob)
   }
 
   private func versions() throws(APIFailure) -> RouteAction {
-    let wantsDiffs = try flag("diffs")
-    var version: JSONValue = nil
-    if let text = query.first("diff_version"), !text.isEmpty {
-      guard let number = UInt64(text) else { throw parseFailure("diff_version", text, "uint64", "ParseUint") }
-      version = .unsigned(number)
-    }
-    return try read(
-      .wholeWith("Versions", Shapes.versions, .all, missing: "job versions not found")
-    ) {
-      $0.add("JobID", id)
-      $0.add("Diffs", wantsDiffs)
-      $0.add("DiffVersion", version)
-      $0.add("DiffTagName", query.first("diff_tag") ?? "")
-    }
+    var request = JobVersionsRequest()
+    (request.jobID, request.wantsDiffs) = (id, try flag("diffs"))
+    (request.baseVersion, request.baseTag) = (try value("diff_version"), text("diff_tag"))
+    return try read(.wholeWith("Versions", Shapes.versions, .all, missing: "job versions not found"), request)
   }
 
   private func submission() throws(APIFailure) -> RouteAction {
-    guard let version = query.first("version").flatMap({ UInt64($0) }) else {
+    guard let version = UInt64(text("version")) else {
       throw APIFailure("Unable to parse job submission version parameter", status: 400)
     }
-    return try read(.member("Submission", .any, .all, missing: "job source not found")) {
-      $0.add("JobID", id)
-      $0.add("Version", version)
-    }
+    var request = JobQuery(id)
+    request.version = version
+    return try read(.member("Submission", .any, .all, missing: "job source not found"), request)
   }
 
   /// The client looks the command up in the job.
   private func action() throws(APIFailure) -> RouteAction {
-    try run(inAllocation: query.first("allocID") ?? "") {
-      $0.add("Action", query.first("action") ?? "")
-      $0.add("JobID", id)
-    }
+    var request = AllocationRequest(text("allocID"))
+    (request.jobID, request.action) = (id, text("action"))
+    return try run(request)
   }
 
   // MARK: Writes
 
   private func registerNamed() throws(APIFailure) -> RouteAction { try register(at: id) }
+  private func launch() throws(APIFailure) -> RouteAction { try write(.whole(EvaluationReply.shape, .index), ofJob) }
+  private func revert() throws(APIFailure) -> RouteAction {
+    try changeVersion(.whole(JobRegistrationReply.shape, .all))
+  }
+  private func markStable() throws(APIFailure) -> RouteAction { try changeVersion(.whole(Shapes.index, .index)) }
 
-  private func launch() throws(APIFailure) -> RouteAction {
-    try write(.whole(EvaluationReply.shape, .index)) { $0.add("JobID", id) }
+  private func changeVersion(_ projection: Projection) throws(APIFailure) -> RouteAction {
+    let request: JobVersionRequest = try posted()
+    if request.jobID.isEmpty { throw APIFailure("JobID must be specified", status: 400) }
+    if request.jobID != id { throw APIFailure("Job ID does not match", status: 400) }
+    return try write(projection, request)
   }
 
   private func deregister() throws(APIFailure) -> RouteAction {
-    let purges = try flag("purge")
-    let isGlobal = try flag("global")
-    var priority: Int64 = 0
-    if let text = query.first("eval_priority"), !text.isEmpty {
-      guard let number = Int64(text) else { throw parseFailure("eval_priority", text, "int", "Atoi") }
-      priority = number
-    }
-    try check(priority: priority)
-    let skipsDelay = try flag("no_shutdown_delay")
-    return try write(.whole(JobDeregistrationReply.shape, .index)) {
-      $0.add("JobID", id)
-      $0.add("Purge", purges)
-      $0.add("Global", isGlobal)
-      $0.add("EvalPriority", priority)
-      $0.add("NoShutdownDelay", skipsDelay)
-      $0.add("SubmitTime", Int64(0))
-      $0.add("Eval", JSONValue.null)
-    }
+    var request = JobDeregisterRequest()
+    (request.jobID, request.purges, request.isGlobal) = (id, try flag("purge"), try flag("global"))
+    request.evaluationPriority = Int64(try value("eval_priority") as Int? ?? 0)
+    try check(priority: request.evaluationPriority)
+    request.skipsShutdownDelay = try flag("no_shutdown_delay")
+    return try write(.whole(JobDeregistrationReply.shape, .index), request)
   }
 
   private func evaluate() throws(APIFailure) -> RouteAction {
-    var isForced = false
-    if !http.body.isEmpty {
-      let body = try RequestBody(http.body, type: "JobEvaluateRequest")
-      let named = try body.string("JobID")
-      if named.isEmpty { throw APIFailure("Job ID must be specified", status: 400) }
-      if named != id { throw APIFailure("JobID not same as job name", status: 400) }
-      let options = try body.structure(
-        "EvalOptions", type: "JobEvaluateRequest.EvalOptions", goType: "api.EvalOptions")
-      isForced = try options?.bool("ForceReschedule") ?? false
-    }
-    return try write(.whole(JobRegistrationReply.shape, .index)) {
-      $0.add("JobID", id)
-      $0.add("EvalOptions", ["ForceReschedule": .bool(isForced)] as JSONValue)
-    }
+    var request = JobEvaluateRequest()
+    if http.body.isEmpty { request.jobID = id } else { request = try posted() }
+    if request.jobID.isEmpty { throw APIFailure("Job ID must be specified", status: 400) }
+    if request.jobID != id { throw APIFailure("JobID not same as job name", status: 400) }
+    return try write(.whole(JobRegistrationReply.shape, .index), request)
   }
 
   private func dispatch() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "JobDispatchRequest")
-    let named = try body.string("JobID")
-    if !named.isEmpty, named != id { throw APIFailure("Job ID does not match", status: 400) }
-    let priority = try body.integer("Priority", goType: "int")
-    let payload = try body.bytes("Payload")
-    let meta = try body.strings("Meta")
-    let prefix = try body.string("IdPrefixTemplate")
-    return try dispatch(payload, meta: meta, prefix: prefix, priority: priority)
+    var request: DispatchRequest = try posted(as: "JobDispatchRequest")
+    guard ["", id].contains(request.jobID) else { throw APIFailure("Job ID does not match", status: 400) }
+    request.jobID = id
+    return try write(.whole(JobDispatchReply.shape, .index), request)
   }
 
   private func dispatchBody() throws(APIFailure) -> RouteAction {
-    try dispatch(http.body, meta: nil, prefix: "", priority: 0)
-  }
-
-  private func dispatch(
-    _ payload: [UInt8]?, meta: [(key: String, value: String)]?, prefix: String, priority: Int64
-  ) throws(APIFailure) -> RouteAction {
-    try write(.whole(JobDispatchReply.shape, .index)) {
-      $0.add("JobID", id)
-      $0.add("Payload", payload)
-      $0.add("Meta", JSONValue(map: meta))
-      $0.add("IdPrefixTemplate", prefix)
-      $0.add("Priority", priority)
-    }
-  }
-
-  /// The body of a request about one version, which must name the job of the path.
-  private func versionBody(type: String) throws(APIFailure) -> (body: RequestBody, version: UInt64) {
-    let body = try RequestBody(http.body, type: type)
-    let named = try body.string("JobID")
-    if named.isEmpty { throw APIFailure("JobID must be specified", status: 400) }
-    if named != id { throw APIFailure("Job ID does not match", status: 400) }
-    return (body, try body.unsigned("JobVersion"))
-  }
-
-  private func revert() throws(APIFailure) -> RouteAction {
-    let (body, version) = try versionBody(type: "JobRevertRequest")
-    let prior: JSONValue = body.has("EnforcePriorVersion") ? .unsigned(try body.unsigned("EnforcePriorVersion")) : nil
-    return try write(.whole(JobRegistrationReply.shape, .all)) {
-      $0.add("JobID", id)
-      $0.add("JobVersion", version)
-      $0.add("EnforcePriorVersion", prior)
-    }
-  }
-
-  private func markStable() throws(APIFailure) -> RouteAction {
-    let (body, version) = try versionBody(type: "JobStabilityRequest")
-    let isStable = try body.bool("Stable")
-    return try write(.whole(Shapes.index, .index)) {
-      $0.add("JobID", id)
-      $0.add("JobVersion", version)
-      $0.add("Stable", isStable)
-    }
+    var request = DispatchRequest()
+    (request.jobID, request.payload) = (id, http.body)
+    return try write(.whole(JobDispatchReply.shape, .index), request)
   }
 
   private func scale() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "ScalingRequest")
-    let count: JSONValue = body.has("Count") ? .integer(try body.integer("Count")) : nil
-    let target = try body.strings("Target") ?? []
-    if let named = target.first(where: { $0.key == "Job" })?.value, !named.isEmpty, named != id {
+    var request: ScalingRequest = try posted()
+    guard ["", id].contains(request.target["Job"] ?? "") else {
       throw APIFailure("job ID in payload did not match URL", status: 400)
     }
-    let index = try body.unsigned("JobModifyIndex")
-    let message = try body.string("Message")
-    let flags: [(StaticString, Bool)] = [
-      ("EnforceIndex", try body.bool("EnforceIndex")), ("Error", try body.bool("Error")),
-      ("PolicyOverride", try body.bool("PolicyOverride")),
-    ]
-    return try write(.whole(JobRegistrationReply.shape, .index)) {
-      $0.add("JobID", id)
-      $0.add("Count", count)
-      $0.add("Target", JSONValue(map: target.filter { $0.key != "Job" } + [("Job", id)]))
-      $0.add("Message", message)
-      // A free-form value, whose numbers are floats in Go.
-      $0.add("Meta", body.any("Meta").withFloats)
-      $0.add("JobModifyIndex", index)
-      for (name, value) in flags { $0.add(name, value) }
-    }
+    // The numbers of a free-form value are floats in Go.
+    (request.jobID, request.target["Job"], request.meta) = (id, id, request.meta.withFloats)
+    return try write(.whole(JobRegistrationReply.shape, .index), request)
   }
 
   private func tag() throws(APIFailure) -> RouteAction {
-    let name = self["name"]
-    var tag: JSONValue = nil
-    var version: UInt64 = 0
-    var isLatest = false
+    var request = VersionTagChange()
     if http.method != .delete {
-      let body = try RequestBody(http.body, type: "TagVersionRequest")
-      version = try body.unsigned("Version")
-      isLatest = try body.bool("Latest")
-      tag = ["Description": .string(try body.string("Description")), "Name": .string(name), "TaggedTime": 0]
+      let body = try PostedBody(http.body, type: "TagVersionRequest")
+      request = try body.read()
+      request.tag = try body.read() as VersionTag
+      request.tag?.name = self["name"]
     }
-    return try write(.whole(.any, .none)) {
-      $0.add("JobID", id)
-      $0.add("Name", name)
-      $0.add("Tag", tag)
-      $0.add("Version", version)
-      $0.add("Latest", isLatest)
-    }
-  }
-}
-
-extension JSONValue {
-  /// Names to strings; `nil` is null.
-  init(map entries: [(key: String, value: String)]?) {
-    guard let entries else {
-      self = .null
-      return
-    }
-    self = .object(JSONObject(members: entries.map { .init(name: $0.key, value: .string($0.value)) }))
+    (request.job.id, request.name) = (id, self["name"])
+    return try write(.whole(.any, .none), request)
   }
 }

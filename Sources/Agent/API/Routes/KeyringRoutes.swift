@@ -1,6 +1,7 @@
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// The root keys, and the public documents used to verify workload identities.
 extension APIRequest {
@@ -20,22 +21,15 @@ extension APIRequest {
   private func discovery() throws(APIFailure) -> RouteAction { try read(.wellKnown(.discovery)) }
 
   private func rotate() throws(APIFailure) -> RouteAction {
-    let text = query.first("publish_time") ?? ""
-    guard let time = text.isEmpty ? 0 : Int64(text) else {
-      throw APIFailure("invalid publish_time \(text.quoted): expected Unix nanoseconds", status: 400)
-    }
-    return try write(.whole(.any, .index)) {
-      $0.add("Algorithm", query.first("algo") ?? "")
-      $0.add("Full", query.first("full") != nil)
-      $0.add("PublishTime", time)
-    }
+    var request = KeyRotation()
+    (request.algorithm, request.isFull) = (text("algo"), query.first("full") != nil)
+    request.publishTime = try value("publish_time", "invalid publish_time, expected Unix nanoseconds", status: 400) ?? 0
+    return try write(.whole(.any, .index), request)
   }
 
   private func deleteKey() throws(APIFailure) -> RouteAction {
-    let isForced = try flag("force")
-    return try write(.whole(Shapes.index, .index)) {
-      $0.add("KeyID", id)
-      $0.add("Force", isForced)
-    }
+    var request = KeyDeletion()
+    (request.keyID, request.isForced) = (id, try flag("force"))
+    return try write(.whole(Shapes.index, .index), request)
   }
 }

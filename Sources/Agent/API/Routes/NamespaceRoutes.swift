@@ -1,6 +1,7 @@
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// Namespaces and node pools.
 extension APIRequest {
@@ -29,38 +30,20 @@ extension APIRequest {
   private func namespaces() throws(APIFailure) -> RouteAction { try list("Namespaces", of: Shapes.namespace) }
 
   private func showNamespace() throws(APIFailure) -> RouteAction {
-    try read(.member("Namespace", Shapes.namespace, .all, missing: "Namespace not found")) { $0.add("Name", name) }
+    try read(.member("Namespace", Shapes.namespace, .all, missing: "Namespace not found"), EncodedFields(.name, name))
   }
 
   private func deleteNamespace() throws(APIFailure) -> RouteAction {
-    try write(.nothing(.index)) { $0.add("Namespaces", [name]) }
+    try write(.nothing(.index), EncodedFields(.namespaceNames, [name]))
   }
 
   private func setNamespace() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "Namespace")
-    let named = try body.string("Name")
-    if !name.isEmpty, !named.isEmpty, named != name {
+    var namespace: Namespace = try postedWhole()
+    if namespace.name.isEmpty { namespace.name = name }
+    guard name.isEmpty || namespace.name == name else {
       throw APIFailure("Namespace name does not match request path", status: 400)
     }
-    let namespace = try Self.namespace(name.isEmpty ? named : name, body)
-    return try write(.nothing(.index)) { $0.add("Namespaces", [namespace]) }
-  }
-
-  private static func namespace(_ name: String, _ body: RequestBody) throws(APIFailure) -> JSONValue {
-    let choice: RequestBody.Layout = ["Allowed": .texts, "Default": .text, "Denied": .texts]
-    let capabilities: RequestBody.Layout = [
-      "DisabledNetworkModes": .texts, "DisabledTaskDrivers": .texts, "EnabledNetworkModes": .texts,
-      "EnabledTaskDrivers": .texts,
-    ]
-    return try body.completed(
-      [
-        "Capabilities": try body.record("Capabilities", capabilities),
-        "ConsulConfiguration": try body.record("ConsulConfiguration", choice), "CreateIndex": 0,
-        "Description": .string(try body.string("Description")), "Hash": nil,
-        "Meta": JSONValue(map: try body.strings("Meta")), "ModifyIndex": 0, "Name": .string(name),
-        "NodePoolConfiguration": try body.record("NodePoolConfiguration", choice),
-        "Quota": .string(try body.string("Quota")), "VaultConfiguration": try body.record("VaultConfiguration", choice),
-      ], optional: ["OptionalExtraClaims": .map, "RequiredExtraClaims": .map])
+    return try write(.nothing(.index), EncodedFields(.namespaces, [namespace]))
   }
 
   // MARK: Node pools
@@ -68,11 +51,11 @@ extension APIRequest {
   private func nodePools() throws(APIFailure) -> RouteAction { try list("NodePools", of: Shapes.nodePool) }
 
   private func nodePool() throws(APIFailure) -> RouteAction {
-    try read(.member("NodePool", Shapes.nodePool, .all, missing: "node pool not found")) { $0.add("Name", name) }
+    try read(.member("NodePool", Shapes.nodePool, .all, missing: "node pool not found"), EncodedFields(.name, name))
   }
 
   private func deleteNodePool() throws(APIFailure) -> RouteAction {
-    try write(.nothing(.index)) { $0.add("Names", [name]) }
+    try write(.nothing(.index), EncodedFields(.poolNames, [name]))
   }
 
   private func refusePrefix() throws(APIFailure) {
@@ -81,32 +64,18 @@ extension APIRequest {
 
   private func poolNodes() throws(APIFailure) -> RouteAction {
     try refusePrefix()
-    return try nodes(inPool: name)
+    return try nodes()
   }
 
   private func poolJobs() throws(APIFailure) -> RouteAction {
     try refusePrefix()
-    let hasMeta = try flag("meta")
-    return try list("Jobs", of: Shapes.jobStub) {
-      $0.add("Name", name)
-      $0.add("Fields", ["Meta": .bool(hasMeta)] as JSONValue)
-    }
+    return try jobs()
   }
 
   private func setNodePool() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "NodePool")
-    let named = try body.string("Name")
-    if !name.isEmpty, named != name { throw APIFailure("Node pool name does not match request path", status: 400) }
-    // The CLI sends a duration string and responses use nanoseconds, so accept both.
-    var lifetime = body.any("NodeIdentityTTL").integer
-    if lifetime == nil { lifetime = try body.duration("NodeIdentityTTL").nanoseconds }
-    let scheduler = try body.record(
-      "SchedulerConfiguration", ["MemoryOversubscriptionEnabled": .flag, "SchedulerAlgorithm": .text])
-    let pool = try body.completed([
-      "CreateIndex": 0, "Description": .string(try body.string("Description")), "Hash": nil,
-      "Meta": JSONValue(map: try body.strings("Meta")), "ModifyIndex": 0, "Name": .string(named),
-      "NodeIdentityTTL": .integer(lifetime ?? 0), "SchedulerConfiguration": scheduler,
-    ])
-    return try write(.nothing(.index)) { $0.add("NodePools", [pool]) }
+    // The command sends a duration and responses have nanoseconds.
+    let pool: NodePool = try postedWhole(shape: Shapes.nodePool.with("NodeIdentityTTL", .duration))
+    if !name.isEmpty, pool.name != name { throw APIFailure("Node pool name does not match request path", status: 400) }
+    return try write(.nothing(.index), EncodedFields(.pools, [pool]))
   }
 }

@@ -1,11 +1,12 @@
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// Nodes. The operation is taken from the end of the path, as in Nomad, so that an ID may contain anything.
 extension APIRequest {
   static let nodeRoutes: [Route] = [
-    Route(.get, "/v1/nodes", .rpc(.nodeList, allNodes), "Lists nodes."),
+    Route(.get, "/v1/nodes", .rpc(.nodeList, nodes), "Lists nodes."),
     Route(.get, "/v1/node/*id/allocations", .rpc(.nodeGetAllocations, nodeAllocations), "Lists a node's allocations."),
     Route(
       .write, "/v1/node/*id/eligibility", .rpc(.nodeUpdateEligibility, eligibility),
@@ -16,83 +17,66 @@ extension APIRequest {
     Route(.get, "/v1/node/*id", .rpc(.nodeGetNode, showNode), "Shows a node."),
   ]
 
-  private func allNodes() throws(APIFailure) -> RouteAction { try nodes(inPool: nil) }
-
-  func nodes(inPool pool: String?) throws(APIFailure) -> RouteAction {
-    let resources: Bool
-    let system: Bool
-    do throws(APIFailure) {
-      resources = try flag("resources")
-      system = try flag("os")
-    } catch {
+  /// Of all nodes, or of the pool in the path.
+  func nodes() throws(APIFailure) -> RouteAction {
+    let fields: NodeStubFields
+    do { fields = NodeStubFields(resources: try flag("resources"), os: try flag("os")) } catch {
       throw APIFailure("Failed to parse node list fields: " + error.text, status: 400)
     }
-    return try list("Nodes", of: Shapes.nodeStub) {
-      if let pool { $0.add("Name", pool) }
-      guard resources || system else { return }
-      $0.group("Fields") {
-        $0.add("Resources", resources)
-        if system { $0.add("OS", true) }
-      }
-    }
+    var request = NodeListRequest()
+    (request.pool, request.fields) = (self["name"], fields == NodeStubFields() ? nil : fields)
+    return try list("Nodes", of: Shapes.nodeStub, request)
   }
 
   private func showNode() throws(APIFailure) -> RouteAction {
     if id.isEmpty { throw APIFailure("missing node ID") }
-    return try readNode(.member("Node", Shapes.node, .all, missing: "node not found"))
+    return try read(.member("Node", Shapes.node, .all, missing: "node not found"), NodeRequest(id))
   }
 
   private func nodeAllocations() throws(APIFailure) -> RouteAction {
-    try readNode(.member("Allocs", .rows(Shapes.embeddedAllocation), .all, missing: nil))
-  }
-
-  private func readNode(_ projection: Projection) throws(APIFailure) -> RouteAction {
-    try read(projection) {
-      $0.add("NodeID", id)
-      $0.add("SecretID", "")
-    }
+    try list("Allocs", of: Shapes.embeddedAllocation, NodeRequest(id))
   }
 
   private func changeNode() throws(APIFailure) -> RouteAction {
-    try write(.whole(Shapes.nodeUpdate, .index)) { $0.add("NodeID", id) }
+    try write(.whole(Shapes.nodeUpdate, .index), NodeRequest(id))
   }
 
   private func eligibility() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "NodeUpdateEligibilityRequest")
-    let eligibility = try body.string("Eligibility")
-    let named = try body.string("NodeID")
-    return try write(.whole(Shapes.nodeChange, .index)) {
-      $0.add("NodeID", named.isEmpty ? id : named)
-      $0.add("Eligibility", eligibility)
-      $0.add("NodeEvent", JSONValue.null)
-      $0.add("UpdatedAt", Int64(0))
-    }
+    let body: NodeEligibilityUpdate = try posted(as: "NodeUpdateEligibilityRequest")
+    let request = NodeEligibilityUpdate(body.nodeID.isEmpty ? id : body.nodeID, eligibility: body.eligibility)
+    return try write(.whole(Shapes.nodeChange, .index), request)
   }
 
   private func drain() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "NodeUpdateDrainRequest")
-    let specification = try body.structure("DrainSpec", type: "DrainSpec.DrainSpec", goType: "api.DrainSpec")
-    let deadline = try specification?.integer("Deadline", goType: "time.Duration") ?? 0
-    let ignoresSystemJobs = try specification?.bool("IgnoreSystemJobs") ?? false
-    let marksEligible = try body.bool("MarkEligible")
-    let meta = try body.strings("Meta")
-    let named = try body.string("NodeID")
-    return try write(.whole(Shapes.nodeChange, .index)) {
-      $0.add("NodeID", named.isEmpty ? id : named)
-      if specification == nil {
-        $0.add("DrainStrategy", JSONValue.null)
-      } else {
-        $0.group("DrainStrategy") {
-          $0.add("Deadline", deadline)
-          $0.add("ForceDeadline", GoTime.zero)
-          $0.add("IgnoreSystemJobs", ignoresSystemJobs)
-          $0.add("StartedAt", GoTime.zero)
-        }
-      }
-      $0.add("MarkEligible", marksEligible)
-      $0.add("NodeEvent", JSONValue.null)
-      $0.add("UpdatedAt", Int64(0))
-      $0.add("Meta", JSONValue(map: meta))
+    let body: NodeUpdateDrainRequest = try posted()
+    var request = NodeDrainUpdate(
+      body.nodeID.isEmpty ? id : body.nodeID, strategy: body.specification?.strategy, marksEligible: body.marksEligible)
+    request.meta = body.meta
+    return try write(.whole(Shapes.nodeChange, .index), request)
+  }
+}
+
+/// A drain as it is posted, which is not as servers get it.
+private struct NodeUpdateDrainRequest: Record {
+  struct Specification: Record {
+    var strategy = DrainStrategy()
+
+    mutating func declare(_ field: inout Fields) {
+      field("Deadline", &strategy.deadline)
+      field.note("time.Duration")
+      field("IgnoreSystemJobs", &strategy.ignoresSystemJobs)
     }
+  }
+
+  var nodeID = ""
+  var specification: Specification?
+  var marksEligible = false
+  var meta: NameMap<String> = [:]
+
+  mutating func declare(_ field: inout Fields) {
+    field("DrainSpec", &specification)
+    field("MarkEligible", &marksEligible)
+    field("Meta", &meta)
+    field(.nodeID, &nodeID)
   }
 }

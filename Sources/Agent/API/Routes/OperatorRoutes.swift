@@ -2,6 +2,7 @@ import ACL
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// What operators ask of the servers: Raft, autopilot, the scheduler's settings and snapshots.
 extension APIRequest {
@@ -39,6 +40,9 @@ extension APIRequest {
       "Changes them."),
     Route(.get, "/v1/operator/snapshot", .stream(.operatorSnapshotSave, saveSnapshot), "Sends the whole state."),
     Route(.write, "/v1/operator/snapshot", .stream(.operatorSnapshotRestore, restoreSnapshot), "Replaces it."),
+    Route(
+      .get, "/v1/operator/upgrade-check/vault-workload-identity", .rpc(.operatorUpgradeCheckVault, checkUpgrade),
+      "Lists the jobs and nodes that cannot log in to Vault with workload identities."),
     Route(.get, "/v1/operator/license", .agent(.anyone, license), "Answers 204: no license is needed."),
     Route(refusing: "/v1/operator/license", .put, with: .enterprise),
     Route(refusing: "/v1/operator/utilization", .post, with: .enterprise),
@@ -47,15 +51,17 @@ extension APIRequest {
   private func quorum() throws(APIFailure) -> RouteAction { .call(.quorumReport) }
   private func license() throws(APIFailure) -> RouteAction { .response(HTTPResponse(status: 204)) }
 
+  private func checkUpgrade() throws(APIFailure) -> RouteAction { try read(.whole(VaultUpgradeReply.shape, .all)) }
+
   // MARK: Raft
 
   private func raftConfiguration() throws(APIFailure) -> RouteAction {
-    try read(.whole(Shapes.raftConfiguration, .none))
+    try read(.whole(RaftConfigurationReply.shape, .none))
   }
 
   private func removeAddress() throws(APIFailure) -> RouteAction {
     guard query.first("id") == nil else { throw APIFailure("Must specify only one of ?id or ?address", status: 400) }
-    return try write(.nothing(.none)) { $0.add("Address", query.first("address") ?? "") }
+    return try write(.nothing(.none), RaftPeer(id: "", address: text("address")))
   }
 
   private func removePeer() throws(APIFailure) -> RouteAction {
@@ -63,7 +69,7 @@ extension APIRequest {
       throw APIFailure(
         "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove", status: 400)
     }
-    return try write(.nothing(.none)) { $0.add("ID", id) }
+    return try write(.nothing(.none), RaftPeer(id: id, address: ""))
   }
 
   private func transferLeadership() throws(APIFailure) -> RouteAction {
@@ -75,10 +81,7 @@ extension APIRequest {
       if values.count > 1 { throw APIFailure("must specify only one \(name)", status: 400) }
       if values[0].isEmpty { throw APIFailure("\(name) must be non-empty", status: 400) }
     }
-    return try write(.whole(Shapes.transfer, .none)) {
-      $0.add("ID", ids.first ?? "")
-      $0.add("Address", addresses.first ?? "")
-    }
+    return try write(.whole(LeadershipTransferReply.shape, .none), RaftPeer(id: text("id"), address: text("address")))
   }
 
   // MARK: Autopilot
@@ -88,39 +91,20 @@ extension APIRequest {
 
   private func setAutopilot() throws(APIFailure) -> RouteAction {
     let check = try checkAndSet()
-    let configuration: JSONValue
+    var configuration: AutopilotConfiguration
     do throws(APIFailure) {
-      let body = try RequestBody(http.body, type: "")
-      configuration = [
-        "CleanupDeadServers": .bool(try body.bool("CleanupDeadServers")),
-        "LastContactThreshold": .integer(try body.duration("LastContactThreshold").nanoseconds),
-        "ServerStabilizationTime": .integer(try body.duration("ServerStabilizationTime").nanoseconds),
-        "MaxTrailingLogs": .unsigned(try body.unsigned("MaxTrailingLogs")),
-        "MinQuorum": .unsigned(try body.unsigned("MinQuorum", goType: "uint")),
-        "EnableRedundancyZones": .bool(try body.bool("EnableRedundancyZones")),
-        "DisableUpgradeMigration": .bool(try body.bool("DisableUpgradeMigration")),
-        "EnableCustomUpgrades": .bool(try body.bool("EnableCustomUpgrades")),
-        "CreateIndex": .unsigned(try body.unsigned("CreateIndex")), "ModifyIndex": .unsigned(check ?? 0),
-      ]
+      var body = try PostedBody(http.body, type: "")
+      body.takesNanoseconds = false
+      configuration = try body.read()
     } catch {
       throw APIFailure("Error parsing autopilot config: " + error.text, status: 400)
     }
-    return try write(.whole(.bool, .none)) {
-      $0.add("Datacenter", "")
-      $0.add("CAS", check != nil)
-      $0.add("Config", configuration)
-    }
+    configuration.modifyIndex = check ?? 0
+    return try write(.whole(.bool, .none), ConfigurationChange(configuration, isChecked: check != nil))
   }
 
   /// Returns the value of `cas`; `nil` when the write is unconditional.
-  private func checkAndSet() throws(APIFailure) -> UInt64? {
-    guard let text = query.first("cas"), !text.isEmpty else { return nil }
-    guard let index = UInt64(text) else {
-      throw APIFailure(
-        "Error parsing cas value: strconv.ParseUint: parsing \(text.goQuoted): invalid syntax", status: 400)
-    }
-    return index
-  }
+  private func checkAndSet() throws(APIFailure) -> UInt64? { try value("cas", "Error parsing cas value", status: 400) }
 
   // MARK: Scheduler configuration
 
@@ -128,35 +112,16 @@ extension APIRequest {
 
   private func setScheduler() throws(APIFailure) -> RouteAction {
     let check = try checkAndSet()
-    let algorithm: String
-    let configuration: JSONValue
-    do throws(APIFailure) {
-      let body = try RequestBody(http.body, type: "SchedulerConfiguration")
-      algorithm = try body.string("SchedulerAlgorithm")
-      let memory = try body.bool("MemoryOversubscriptionEnabled")
-      let preemption = try body.structure(
-        "PreemptionConfig", type: "SchedulerConfiguration.PreemptionConfig", goType: "api.PreemptionConfig")
-      var flags = JSONObject()
-      for name in ["SystemSchedulerEnabled", "BatchSchedulerEnabled", "ServiceSchedulerEnabled"] {
-        flags[name] = .bool(try preemption?.bool(name) ?? false)
-      }
-      configuration = body.addingSimpleMembers(
-        to: [
-          "SchedulerAlgorithm": .string(algorithm), "MemoryOversubscriptionEnabled": .bool(memory),
-          "PreemptionConfig": preemption?.addingSimpleMembers(to: flags, spellings: ["SysBatchSchedulerEnabled"])
-            ?? .object(flags),
-          "CreateIndex": 0, "ModifyIndex": .unsigned(check ?? 0),
-        ], spellings: ["NodeLimitForFeasibilityChecks", "PauseEvalBroker", "RejectJobRegistration"])
-    } catch {
+    var configuration: SchedulerConfiguration
+    do { configuration = try postedWhole() } catch {
       throw APIFailure("Error parsing scheduler config: " + error.text, status: 400)
     }
-    guard ["", "binpack", "spread"].contains(algorithm) else {
-      throw APIFailure("invalid scheduler algorithm: \(algorithm)", status: 400)
+    guard ["", "binpack", "spread"].contains(configuration.algorithm) else {
+      throw APIFailure("invalid scheduler algorithm: \(configuration.algorithm)", status: 400)
     }
-    return try write(.whole(Shapes.schedulerChange, .index)) {
-      $0.add("CAS", check != nil)
-      $0.add("Config", configuration)
-    }
+    (configuration.createIndex, configuration.modifyIndex) = (0, check ?? 0)
+    return try write(
+      .whole(Shapes.schedulerChange, .index), ConfigurationChange(configuration, isChecked: check != nil))
   }
 
   // MARK: Snapshot
@@ -164,7 +129,7 @@ extension APIRequest {
   private func saveSnapshot() throws(APIFailure) -> RouteAction { try stream(.snapshot) }
 
   private func restoreSnapshot() throws(APIFailure) -> RouteAction {
-    let request = try writeRequest { _ in }
+    let request = try writeRequest(EncodedFields())
     var input: [UInt8] = []
     StreamPiece.encode(whole: http.body, into: &input)
     return .call(.stream(APIStream(method: method, request: request, input: input, form: .acknowledgement)))

@@ -1,6 +1,7 @@
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// Variables: small secrets that tasks read.
 extension APIRequest {
@@ -20,65 +21,41 @@ extension APIRequest {
   private func variables() throws(APIFailure) -> RouteAction { try list("Data", of: Shapes.variable) }
 
   private func variable() throws(APIFailure) -> RouteAction {
-    try read(.member("Data", Shapes.variable, .all, missing: "variable not found")) { $0.add("Path", path) }
+    try read(.member("Data", Shapes.variable, .all, missing: "variable not found"), EncodedFields(.path, path))
   }
 
   private func deleteVariable() throws(APIFailure) -> RouteAction {
     let index = try checkedIndex()
-    return try apply(index == nil ? "delete" : "delete-cas", index: index ?? 0, isDeletion: true)
+    return try apply(index == nil ? .delete : .checkedDelete, VariableRecord(), index: index)
   }
 
   /// Returns the value of `cas`; `nil` when the write is unconditional.
-  private func checkedIndex() throws(APIFailure) -> UInt64? {
-    guard let text = query.first("cas"), !text.isEmpty else { return nil }
-    guard let index = UInt64(text) else {
-      throw APIFailure("can not parse cas: strconv.ParseUint: parsing \(text.goQuoted): invalid syntax", status: 400)
-    }
-    return index
-  }
+  private func checkedIndex() throws(APIFailure) -> UInt64? { try value("cas", "can not parse cas", status: 400) }
 
   private func setVariable() throws(APIFailure) -> RouteAction {
-    let body = try RequestBody(http.body, type: "VariableDecrypted")
-    let items = try body.strings("Items")
+    let body: VariableRecord = try posted(as: "VariableDecrypted")
     let operations = ["lock-acquire", "lock-renew", "lock-release"].filter { query.first($0) != nil }
     if operations.count > 1 { throw APIFailure("multiple lock operations", status: 400) }
     let index = try checkedIndex()
     if !operations.isEmpty, index != nil { throw APIFailure("CAS can't be used with lock operations", status: 400) }
-    if operations.isEmpty, items?.isEmpty != false {
+    if operations.isEmpty, body.items?.isEmpty != false {
       throw APIFailure("variable missing required Items object", status: 400)
     }
-    let given = try body.structure("Lock", type: "VariableDecrypted.Lock", goType: "api.VariableLock")
-    let lockID = try given?.string("ID") ?? ""
-    if method == .variablesRenewLock {
-      return try write(.member("VarMeta", Shapes.variable, .none, missing: nil)) {
-        $0.add("Path", path)
-        $0.add("LockID", lockID)
-      }
+    guard method == .variablesRenewLock else {
+      let operation = operations.first.flatMap(VariableOperation.init) ?? (index == nil ? .set : .checkedSet)
+      return try apply(operation, body, index: index)
     }
-    var lock: JSONValue = nil
-    if let given {
-      lock = [
-        "ID": .string(lockID), "LockDelay": .integer(try given.duration("LockDelay").nanoseconds),
-        "TTL": .integer(try given.duration("TTL").nanoseconds),
-      ]
-    }
-    return try apply(
-      operations.first ?? (index == nil ? "set" : "cas"), index: index ?? 0,
-      namespace: try body.string("Namespace"), items: JSONValue(map: items), lock: lock)
+    var request = LockRenewal()
+    (request.path, request.lockID) = (path, body.lock?.id ?? "")
+    return try write(.member("VarMeta", Shapes.variable, .none, missing: nil), request)
   }
 
   private func apply(
-    _ operation: String, index: UInt64, namespace: String = "", items: JSONValue = nil,
-    lock: JSONValue = nil, isDeletion: Bool = false
+    _ operation: VariableOperation, _ posted: VariableRecord, index: UInt64?
   ) throws(APIFailure) -> RouteAction {
-    try write(.variable(isDeletion: isDeletion)) {
-      $0.add("Op", operation)
-      $0.add(
-        "Var",
-        [
-          "CreateIndex": 0, "CreateTime": 0, "Items": items, "Lock": lock, "ModifyIndex": .unsigned(index),
-          "ModifyTime": 0, "Namespace": .string(namespace), "Path": .string(path),
-        ] as JSONValue)
-    }
+    var (request, variable) = (VariableChange(), VariableRecord(ScopedName(path, in: posted.key.namespace)))
+    (variable.items, variable.lock, variable.indexes.modify) = (posted.items, posted.lock, index ?? 0)
+    (request.operation, request.variable) = (operation.rawValue, variable)
+    return try write(.variable(isDeletion: operation.deletes), request)
   }
 }

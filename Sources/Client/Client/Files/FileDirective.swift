@@ -96,50 +96,6 @@ public struct FileRequest: Hashable, Sendable {
   }
 }
 
-/// The fields of all requests about one allocation or this node. Those that a method does not use stay empty.
-struct AllocationRequest: Record, Sendable {
-  var token = ""
-  var node = ""
-  var allocation = ""
-  var task = ""
-  var path = ""
-  var signal = ""
-  var logType = ""
-  var origin = ""
-  var offset: Int64 = 0
-  var limit: Int64 = 0
-  var isPlain = false
-  var follows = false
-  var isAllTasks = false
-  var command: [String] = []
-  var hasTerminal = false
-  var action = ""
-  var logLevel = ""
-  var isJSON = false
-
-  mutating func declare(_ field: inout Fields) {
-    field("Action", &action)
-    field("AllTasks", &isAllTasks)
-    field("AllocID", &allocation)
-    field("AuthToken", &token)
-    field("Cmd", &command)
-    field("Follow", &follows)
-    field("Limit", &limit)
-    field("LogJSON", &isJSON)
-    field("LogLevel", &logLevel)
-    field("LogType", &logType)
-    field("NodeID", &node)
-    field("Offset", &offset)
-    field("Origin", &origin)
-    field("Path", &path)
-    field("PlainText", &isPlain)
-    field("Signal", &signal)
-    field("Task", &task)
-    field("TaskName", &task)
-    field("Tty", &hasTerminal)
-  }
-}
-
 extension RPCMethod {
   /// A non-streaming call from a server about one allocation.
   var isAboutAllocation: Bool {

@@ -6,17 +6,13 @@ import Workload
 
 /// A request about the node as a whole: its metadata, its identity, and garbage collection.
 struct HostRequest: Record {
-  var node = ""
-  /// Nil unsets a key.
-  private var meta: NameMap<String?> = [:]
+  private var request = NodeMetaApplyRequest()
+  var node: String { request.nodeID }
 
   /// Half of the servers' size limit for a registration, so that the node cannot lock itself out.
   private static let maximumMetaBytes = 128 << 10
 
-  mutating func declare(_ field: inout Fields) {
-    field("Meta", &meta)
-    field("NodeID", &node)
-  }
+  mutating func declare(_ field: inout Fields) { field.embed(&request) }
 
   func serve(_ method: RPCMethod, _ heartbeats: inout Heartbeats, _ core: inout ClientCore) -> ForwardAnswer {
     switch method {
@@ -31,9 +27,7 @@ struct HostRequest: Record {
         let text = "this node has no identity and presents its secret; `nomad node identity renew` gives it one"
         return .failure(FileFailure(404, text))
       }
-      var reply: [UInt8] = []
-      (["Claims": claims] as JSONObject).packJob(into: &reply)
-      return .reply(reply)
+      return .fields { $0.derived("Claims", claims) }
     case .nodeMetaRead, .nodeMetaApply:
       do throws(FileFailure) { if method == .nodeMetaApply { try apply(&heartbeats, &core) } } catch {
         return .failure(error)
@@ -50,10 +44,10 @@ struct HostRequest: Record {
   }
 
   private func apply(_ heartbeats: inout Heartbeats, _ core: inout ClientCore) throws(FileFailure) {
-    guard !meta.isEmpty else { throw FileFailure(400, "missing required Meta object") }
+    guard !request.meta.isEmpty else { throw FileFailure(400, "missing required Meta object") }
     var applied = core.persisted.appliedMeta
     let configured = core.configuredMeta
-    for (name, value) in meta {
+    for (name, value) in request.meta {
       let isValid = name.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { part in
         (part.first?.isLetter == true || part.first == "_")
           && part.allSatisfy { $0.isLetter || $0.isNumber || "_-".contains($0) }

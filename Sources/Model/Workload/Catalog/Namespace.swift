@@ -20,18 +20,19 @@ public struct Namespace: Record, Hashable, Sendable {
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
+    var choice: Shape { .optional(.fields(["Allowed": [String].shape, "Default": .string, "Denied": [String].shape])) }
     field("Capabilities", &capabilities, .sparse)
-    field.unread("ConsulConfiguration", Untyped.self)
+    field.unread("ConsulConfiguration", Untyped.self, json: choice)
     field("Description", &description)
     field("Hash", &hash)
     field.embed(&indexes)
     field("Meta", &meta, .sparse)
     field("Name", &name)
-    field.unread("NodePoolConfiguration", Untyped.self)
-    field.unread("OptionalExtraClaims", Untyped.self)
+    field.unread("NodePoolConfiguration", Untyped.self, json: choice)
+    field.unread("OptionalExtraClaims", NameMap<String>.self)
     field("Quota", &quota)
-    field.unread("RequiredExtraClaims", Untyped.self)
-    field.unread("VaultConfiguration", Untyped.self)
+    field.unread("RequiredExtraClaims", NameMap<String>.self)
+    field.unread("VaultConfiguration", Untyped.self, json: choice)
     field.rest(&rest)
   }
 

@@ -25,7 +25,9 @@ public struct NodePool: Record, Hashable, Sendable {
     field("Meta", &meta, .sparse)
     field("Name", &name)
     field("NodeIdentityTTL", &identityLifetime)
-    field.unread("SchedulerConfiguration", Untyped.self)
+    field.unread(
+      "SchedulerConfiguration", Untyped.self,
+      json: .optional(.fields(["MemoryOversubscriptionEnabled": Bool?.shape, "SchedulerAlgorithm": .string])))
     field.rest(&rest)
   }
 

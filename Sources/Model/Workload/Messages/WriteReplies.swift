@@ -1,3 +1,4 @@
+import JSON
 import Wire
 
 /// The reply to a write. It is made when the write is decided, and completed when its log entry has been applied.
@@ -115,6 +116,35 @@ public struct JobValidationReply: Record, Sendable {
     field("Error", &summary)
     field("ValidationErrors", &errors)
     field("Warnings", &warnings)
+  }
+}
+
+/// The reply to `Job.Plan`, which writes nothing.
+public struct JobPlanReply: Record, Sendable {
+  public var annotations = PlanAnnotations()
+  /// Those that the plan would leave for later.
+  public var evaluations: [Evaluation] = []
+  /// A `JobDiff`, if it was asked for.
+  public var diff: JSONValue = nil
+  /// Why allocations could not be placed, by group.
+  public var failedGroups: NameMap<PlacementMetric> = [:]
+  /// Of the stored job; 0 for a new one.
+  public var jobModifyIndex: UInt64 = 0
+  public var nextLaunch: GoTime?
+  /// All warnings as one text; empty for none.
+  public var warnings = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Annotations", &annotations)
+    field("CreatedEvals", &evaluations)
+    field("Diff", &diff)
+    field("FailedTGAllocs", &failedGroups)
+    field("JobModifyIndex", &jobModifyIndex)
+    field("NextPeriodicLaunch", &nextLaunch)
+    field("Warnings", &warnings)
+    field.derived("Index", jobModifyIndex)
   }
 }
 

@@ -12,7 +12,7 @@ public struct NodeStubFields: Record, Hashable, Sendable {
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
-    field("OS", &os)
+    field("OS", &os, .sparse)
     field("Resources", &resources)
   }
 }

@@ -128,7 +128,7 @@ extension ServerCore {
     try Self.requireUnambiguous(body)
     if let caller, try isAllowed(caller, method, options, body) { return caller }
     // As in Nomad, whoever may not read an allocation does not learn that it exists.
-    if method == .allocationGetAllocation, caller != nil { throw .unknownAllocation(body.text(at: "AllocID")) }
+    if method == .allocationGetAllocation, caller != nil { throw .unknownAllocation(body.text(at: .allocationID)) }
     throw .denied
   }
 
@@ -152,21 +152,21 @@ extension ServerCore {
     switch object {
     case .request: break
     case .content: (target.namespace, target.name) = ("*", "*")
-    case .namespace: target.namespace = body.text(at: "Name")
-    case .nodePool: target.name = body.text(at: "Name")
-    case .node: target.node = try? NodeID(body.text(at: "NodeID"))
+    case .namespace: target.namespace = body.text(at: .name)
+    case .nodePool: target.name = body.text(at: .name)
+    case .node: target.node = try? NodeID(body.text(at: .nodeID))
     case .allocation:
-      guard let found = AllocationID(body.text(at: "AllocID")).flatMap(replica.state.allocation) else { return nil }
+      guard let found = AllocationID(body.text(at: .allocationID)).flatMap(replica.state.allocation) else { return nil }
       target.namespace = found.jobKey.namespace
     case .evaluation:
-      let found = EvaluationID(body.text(at: "EvalID")).flatMap(replica.state.evaluation)
+      let found = EvaluationID(body.text(at: .evaluationID)).flatMap(replica.state.evaluation)
       target.namespace = found?.jobKey.namespace ?? asked.namespace
     case .deployment:
-      let found = DeploymentID(body.text(at: "DeploymentID")).flatMap(replica.state.deployment)
+      let found = DeploymentID(body.text(at: .deploymentID)).flatMap(replica.state.deployment)
       target.namespace = found?.jobKey.namespace ?? asked.namespace
     case .service:
       // A client repeats its request until it hears that the service is gone.
-      guard let found = replica.state.service(ScopedName(body.text(at: "ID"), in: asked.namespace)) else { return nil }
+      guard let found = replica.state.service(ScopedName(body.text(at: .id), in: asked.namespace)) else { return nil }
       target.node = try? NodeID(found.nodeID)
     }
     return target

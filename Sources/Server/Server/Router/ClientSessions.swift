@@ -3,6 +3,7 @@ import Base
 import RPC
 import State
 import Wire
+import Workload
 
 /// Which clients are connected to this server: over these sessions they can be called.
 struct ClientSessions: Sendable {
@@ -122,7 +123,7 @@ extension ServerCore {
       [.nodeRegister, .nodeUpdateStatus, .nodeGetClientAllocations].contains(request.method)
     else { return }
     let names = request.method == .nodeRegister ? try? NodeService.Names(ofRegistration: request.body) : nil
-    guard let id = try? NodeID(names?.id ?? request.body.text(at: "NodeID")) else { return }
+    guard let id = try? NodeID(names?.id ?? request.body.text(at: .nodeID)) else { return }
     // The connection will get the node's `alloc exec` sessions, with the tokens of their users.
     if request.method != .nodeUpdateStatus {
       let secret = names?.secret ?? request.body.text(at: "SecretID")

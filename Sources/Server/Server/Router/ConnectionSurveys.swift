@@ -2,6 +2,7 @@ import Base
 import RPC
 import State
 import Wire
+import Workload
 
 struct SurveyID: Hashable, Sendable {
   let number: UInt64
@@ -43,10 +44,6 @@ struct ConnectionSurveys: Sendable {
   static let timeout = Interval.seconds(2)
   /// How long a client may take to answer a ping over its own connection.
   static let pingTimeout = Interval.seconds(1)
-  /// Fields that nomadd servers add to `Status.HasNodeConn` and to its reply: whether the client must answer a ping,
-  /// and its address.
-  static let pingField: StaticString = "NomaddAlive"
-  static let peerField: StaticString = "NomaddPeer"
 
   private var surveys: [SurveyID: Survey] = [:]
   private var next: UInt64 = 0
@@ -101,11 +98,7 @@ extension ServerCore {
       let call = rpc.call(
         .statusHasNodeConnection, to: server.address, deadline: now.instant + ConnectionSurveys.timeout,
         at: now.instant, effects: &effects
-      ) { out in
-        var request = EncodedFields("NodeID", "\(node)")
-        request.append(ConnectionSurveys.pingField, purpose.wantsPing, .sparse)
-        request.pack(with: options, into: &out)
-      }
+      ) { ConnectionQuery(node: "\(node)", wantsPing: purpose.wantsPing).pack(with: options, into: &$0) }
       calls[call] = .survey(id, server: server.address)
       surveys.asked(id)
       hasAsked = true
@@ -119,7 +112,7 @@ extension ServerCore {
     rpc.call(
       .statusPing, overSession: session, deadline: now.instant + ConnectionSurveys.pingTimeout, at: now.instant,
       effects: &effects
-    ) { $0.packMapHeader(0) }
+    ) { EncodedFields().pack(into: &$0) }
   }
 
   private func peerText(_ session: SessionID) -> String { rpc.peer(of: session).map { "\($0)" } ?? "(unknown)" }
@@ -127,12 +120,10 @@ extension ServerCore {
   // MARK: The other side
 
   /// `Status.HasNodeConn`: whether this server can call a client over the client's own connection.
-  mutating func answerNodeConnection(_ request: borrowing Request, _ effects: inout Effects) {
-    let node: NodeID
-    do throws(NodeIDError) { node = try NodeID(request.body.text(at: "NodeID")) } catch {
-      return fail(request.caller, "Must provide the NodeID", &effects)
-    }
-    guard Self.wantsPing(request.body) else {
+  mutating func answerNodeConnection(_ request: borrowing Request, _ effects: inout Effects) throws {
+    let query: ConnectionQuery = try request.decoded()
+    guard let node = try? NodeID(query.node) else { throw RequestError.refused("Must provide the NodeID") }
+    guard query.wantsPing else {
       return respondConnection(request.caller, since: clients.session(of: node)?.since, &effects)
     }
     guard let session = clients.acceptedSession(of: node, except: nil) else {
@@ -141,54 +132,42 @@ extension ServerCore {
     calls[ping(session.id, &effects)] = .ping(for: request.caller, since: session.since, peer: peerText(session.id))
   }
 
-  private static func wantsPing(_ body: RawSpan) -> Bool {
-    var wants = false
-    var reader = MessagePackReader(body)
-    do throws(WireError) {
-      try reader.readPairs { key, values throws(WireError) in
-        if key.equals(ConnectionSurveys.pingField) { wants = try values.readBool() } else { try values.skip() }
-      }
-    } catch {
-      return false
-    }
-    return wants
-  }
-
   /// `peer` is sent to nomadd servers only.
   mutating func respondConnection(_ caller: CallerID, since: WallTime?, peer: String = "", _ effects: inout Effects) {
     let meta = queryMeta
-    let reply = EncodedFields { field in
-      field.derived("Connected", since != nil)
-      field.derived("Established", since.map { GoTime($0) } ?? .zero)
-      field.derived(ConnectionSurveys.peerField, peer, .sparse)
-    }
+    let reply = ConnectionReply(isConnected: since != nil, since: since.map { GoTime($0) } ?? .zero, peer: peer)
     respond(caller, &effects) { reply.pack(with: meta, into: &$0) }
+  }
+}
+
+private struct ConnectionQuery: Record {
+  var node = ""
+  /// nomadd only: the client must answer a ping.
+  var wantsPing = false
+
+  mutating func declare(_ field: inout Fields) {
+    field(.nodeID, &node)
+    field("NomaddAlive", &wantsPing, .sparse)
+  }
+}
+
+private struct ConnectionReply: Record {
+  var isConnected = false
+  var since = GoTime.zero
+  /// nomadd only: the address of a client that has answered the ping.
+  var peer = ""
+
+  mutating func declare(_ field: inout Fields) {
+    field("Connected", &isConnected)
+    field("Established", &since)
+    field("NomaddPeer", &peer, .sparse)
   }
 }
 
 extension ConnectionSurveys.Connection {
   /// Nil unless the reply says that there is a connection.
-  init?(_ reply: RawSpan, server: SocketAddress) {
-    var isConnected = false
-    var since = GoTime.zero
-    var peer = ""
-    var reader = MessagePackReader(reply)
-    do throws(WireError) {
-      try reader.readPairs { key, values throws(WireError) in
-        if key.equals("Connected") {
-          isConnected = try values.readBool()
-        } else if key.equals("Established") {
-          since = try values.readGoTime()
-        } else if key.equals(ConnectionSurveys.peerField) {
-          peer = try values.readString()
-        } else {
-          try values.skip()
-        }
-      }
-    } catch {
-      return nil
-    }
-    guard isConnected else { return nil }
-    self.init(server: server, since: since, peer: peer)
+  init?(_ bytes: RawSpan, server: SocketAddress) {
+    guard let reply = try? ConnectionReply(decoding: bytes), reply.isConnected else { return nil }
+    self.init(server: server, since: reply.since, peer: reply.peer)
   }
 }

@@ -87,11 +87,7 @@ extension Reading {
   }
 
   /// A complete reply that never blocks.
-  init(packing pack: (inout [UInt8]) -> Void) {
-    var reply: [UInt8] = []
-    pack(&reply)
-    self.init { [reply] _ in reply }
-  }
+  init(of reply: some WireValue) { self.init { [bytes = reply.packed] _ in bytes } }
 }
 
 /// A write that becomes one log entry.
@@ -107,13 +103,9 @@ struct Writing {
 
 /// The common forms of rows.
 extension MethodRow {
-  /// Every server answers with what `pack` appends.
-  static func status(_ pack: @escaping (borrowing ServerCore, inout [UInt8]) -> Void) -> MethodRow {
-    .everyServer { server, request, effects in
-      var reply: [UInt8] = []
-      pack(server.core, &reply)
-      server.core.respond(request.caller, &effects) { $0 += reply }
-    }
+  /// Every server answers from its own knowledge.
+  static func status(_ reply: @escaping (borrowing ServerCore) -> some WireValue) -> MethodRow {
+    .everyServer { server, request, effects in server.core.respond(request.caller, &effects, with: reply(server.core)) }
   }
 
   /// The leader answers with a function that needs no service's state.

@@ -9,14 +9,14 @@ extension RPCMethod {
   var row: MethodRow {
     switch self {
     // MARK: Servers
-    case .statusPing: .everyServer { $0.core.respond($1.caller, &$2) { $0.packMapHeader(0) } }
+    case .statusPing: .status { _ in EncodedFields() }
     case .statusLeader: .anyReplica(ReadRow(prepare: StatusService.leader))
     case .statusPeers: .anyReplica(ReadRow(prepare: StatusService.peers))
-    case .statusRaftStats: .status(StatusService.packRaftStatistics)
-    case .statusMembers: .status(StatusService.packMembers)
-    case .statusVersion: .status(StatusService.packVersion)
-    case .statusHasNodeConnection: .everyServer { $0.core.answerNodeConnection($1, &$2) }
-    case .regionList: .status { $1.pack($0.region.directory.regions) }
+    case .statusRaftStats: .status(StatusService.raftStatistics)
+    case .statusMembers: .status(StatusService.members)
+    case .statusVersion: .status(StatusService.version)
+    case .statusHasNodeConnection: .everyServer { try $0.core.answerNodeConnection($1, &$2) }
+    case .regionList: .status { $0.region.directory.regions }
     case .nomaddBootstrap: .everyServer { $0.status.passBootstrap($1, &$0.core, &$2) }
     case .nomaddCheckState: .everyServer { try $0.checks.serve($1, &$0.core, &$2) }
     case .nomaddUseJoinToken: .leader(needsRootKey: true, JoinService.record)
@@ -35,6 +35,7 @@ extension RPCMethod {
     case .operatorSchedulerGetConfiguration: .read(OperatorService.scheduler)
     case .operatorSchedulerSetConfiguration: .leader(OperatorService.setScheduler)
     case .operatorServerHealth: .leader(OperatorService.health)
+    case .operatorUpgradeCheckVault: .read(of: .allocations, OperatorService.checkVaultUpgrade)
     case .operatorSnapshotSave: .stream(.snapshot) { $0.save($1, &$2, &$3) }
     case .operatorSnapshotRestore: .stream(.snapshot) { $0.restore($1, &$2, &$3) }
     case .systemGarbageCollect: .leader { $0.collectGarbage($1, &$2) }
@@ -95,10 +96,10 @@ extension RPCMethod {
     case .allocationGetAllocation: .read(of: .allocations, AllocationReads.allocation)
     case .allocationGetAllocations: .read(of: .allocations, with: .steersTasks, AllocationReads.forClient)
     case .nodeGetAllocations: .read(of: .allocations, AllocationReads.ofNode)
-    case .nodeUpdateAllocation: .leader(AllocationService().report)
-    case .allocationStop: .leader(AllocationService().stop)
+    case .nodeUpdateAllocation: .leader(AllocationService.report)
+    case .allocationStop: .leader(AllocationService.stop)
     case .allocationSignIdentities: .leader(needsRootKey: true, KeyringService.signIdentities)
-    case .nodeDeriveVaultToken, .nodeDeriveSIToken: .leader(AllocationService().refuseToken)
+    case .nodeDeriveVaultToken, .nodeDeriveSIToken: .leader(AllocationService.refuseToken)
     case .fileSystemList, .fileSystemStat: .clientOfAllocation(as: self)
     case .clientAllocationsChecks: .clientOfAllocation(as: .allocationsChecks)
     case .clientAllocationsStats: .clientOfAllocation(as: .allocationsStats)
@@ -118,11 +119,11 @@ extension RPCMethod {
     case .deploymentList: .read(of: .allocations, DeploymentReads.list)
     case .deploymentGetDeployment: .read(of: .allocations, DeploymentReads.deployment)
     case .deploymentAllocations: .read(of: .allocations, AllocationReads.ofDeployment)
-    case .deploymentPromote: .leader(DeploymentService().promote)
-    case .deploymentPause: .leader(DeploymentService().pause)
-    case .deploymentUnblock: .leader(DeploymentService().unblock)
-    case .deploymentFail: .leader(DeploymentService().fail)
-    case .deploymentSetAllocationHealth: .leader(DeploymentService().setHealth)
+    case .deploymentPromote: .leader(DeploymentService.promote)
+    case .deploymentPause: .leader(DeploymentService.pause)
+    case .deploymentUnblock: .leader(DeploymentService.unblock)
+    case .deploymentFail: .leader(DeploymentService.fail)
+    case .deploymentSetAllocationHealth: .leader(DeploymentService.setHealth)
 
     // MARK: Namespaces and search
     case .namespaceListNamespaces: .read(.namespaces) { try NamespaceService(query: $0).list() }

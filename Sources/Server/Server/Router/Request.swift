@@ -3,6 +3,7 @@ import Base
 import RPC
 import Region
 import Wire
+import Workload
 
 /// Where a caller waits for its answer.
 enum CallerID: Hashable, Sendable {
@@ -41,6 +42,8 @@ struct Request: ~Escapable {
 
 extension RawSpan {
   /// One string of an encoded map, for the router, which knows no method's type. Empty if there is no such string.
+  func text(at key: RequestField<String>) -> String { text(at: key.name) }
+
   func text(at key: StaticString) -> String {
     var reader = MessagePackReader(self)
     do throws(WireError) {

@@ -28,13 +28,11 @@ final class StateQuery: Sendable {
     return try Body(decoding: body.bytes)
   }
 
-  /// The one field that a request has besides its options; `fallback` if it is absent.
-  func field<Value: WireValue>(_ name: StaticString, or fallback: Value) throws(WireError) -> Value {
+  /// The one field that a request has besides its options; empty if it is absent.
+  func field<Value: RangeReplaceableCollection>(_ key: RequestField<Value>) throws(WireError) -> Value {
     let body = body
-    return try body.bytes.field(name, or: fallback)
+    return try body.bytes.field(key)
   }
-
-  func text(_ name: StaticString) throws(WireError) -> String { try field(name, or: "") }
 
   var namespace: String { options.namespace.isEmpty ? "default" : options.namespace }
 
@@ -57,7 +55,7 @@ final class StateQuery: Sendable {
     Reading(.catalog(table), index: indexes.map { max(1, $0.modify) } ?? state.index(ofCatalog: table), fields)
   }
 
-  func jobKey() throws(WireError) -> JobKey { JobKey(namespace: namespace, id: try text("JobID")) }
+  func jobKey() throws(WireError) -> JobKey { JobKey(namespace: namespace, id: try field(.jobID)) }
 
   /// Refuses the request if the region holds data in these tables that is missing from the state.
   func require(_ tables: ForeignTables) throws(RequestError) {
@@ -72,6 +70,7 @@ extension RequestError {
     case let error as RequestError: self = error
     case let error as WireError: self = .undecodable(error)
     case let error as NodeIDError: self = .nodeID(error)
+    case let error as JobShapeError: self = .invalid(error.text)
     case let error as JobRejection:
       self = .refused(error.status == 500 ? error.text : RPCErrorText.coded(error.status, error.text))
     default: self = .refused("\(error)")

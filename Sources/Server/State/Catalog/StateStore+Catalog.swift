@@ -12,27 +12,27 @@ extension StateStore {
   ) throws(WireError) -> ApplyResult? {
     switch type {
     case .namespaceUpsert:
-      for record in try body.field("Namespaces", or: [Namespace]()) {
+      for record in try body.field(.namespaces) {
         catalog.namespaces.store(record, at: change.index)
       }
       touch(.namespaces, &change)
     case .namespaceDelete:
-      let names = try body.field("Namespaces", or: [String]())
+      let names = try body.field(.namespaceNames)
       if names.contains(Namespace.standard.name) { return .failed(.defaultNamespace) }
       for name in names { catalog.namespaces.remove(name) }
       touch(.namespaces, &change)
     case .nodePoolUpsert:
-      for record in try body.field("NodePools", or: [NodePool]()) {
+      for record in try body.field(.pools) {
         catalog.nodePools.store(record, at: change.index)
         change.announce(catalog.nodePools[record.key].map(StateEvent.nodePool))
       }
       touch(.nodePools, &change)
     case .nodePoolDelete:
-      for name in try body.field("Names", or: [String]()) {
+      for name in try body.field(.poolNames) {
         change.announce(catalog.nodePools.remove(name).map(StateEvent.nodePool))
       }
       touch(.nodePools, &change)
-    case .serviceUpsert: upsertServices(try body.field("Services", or: []), &change)
+    case .serviceUpsert: upsertServices(try body.field(.services), &change)
     case .serviceDelete: removeServices([try ServiceRegistration(decoding: body).key], &change)
     case .serviceDeleteByNode:
       let node = try NodeRequest(decoding: body).nodeID
@@ -43,7 +43,7 @@ extension StateStore {
     case .rootKeyUpsert, .legacyKeyUpsert:
       upsertRootKey(try RootKeyChange(decoding: body), isLegacy: type == .legacyKeyUpsert, &change)
     case .rootKeyDelete:
-      guard catalog.rootKeys.remove(try body.field("KeyID", or: "")) != nil else { return nil }
+      guard catalog.rootKeys.remove(try body.field(.keyID)) != nil else { return nil }
       rootKeysChanged(&change)
     default: return nil
     }

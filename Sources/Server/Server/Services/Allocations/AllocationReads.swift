@@ -6,24 +6,8 @@ import Workload
 
 /// Queries about allocations.
 enum AllocationReads {
-  struct ListRequest: Record {
-    struct Extras: Record {
-      var resources = false
-      var taskStates = false
-
-      mutating func declare(_ field: inout Fields) {
-        field("Resources", &resources)
-        field("TaskStates", &taskStates)
-      }
-    }
-
-    var extras: Extras?
-
-    mutating func declare(_ field: inout Fields) { field("Fields", &extras) }
-  }
-
   /// `Alloc.List`.
-  static func list(_ request: ListRequest, _ query: StateQuery) -> Reading {
+  static func list(_ request: AllocationListRequest, _ query: StateQuery) -> Reading {
     let (state, prefix) = (query.state, query.options.prefix)
     let isLong = query.isLong(listing: state.workCounts.allocations)
     return Reading(.allocationList, index: max(1, state.allocationsIndex), isLong: isLong) {
@@ -39,16 +23,10 @@ enum AllocationReads {
     }
   }
 
-  struct OneRequest: Record {
-    var id = ""
-
-    mutating func declare(_ field: inout Fields) { field("AllocID", &id) }
-  }
-
   /// `Alloc.GetAlloc`. A node waits with it for the end of an allocation that one of its own replaces. So it may see
   /// how the others of its pool are doing, but not their jobs.
-  static func allocation(_ request: OneRequest, _ query: StateQuery) throws -> Reading {
-    let (state, id) = (query.state, AllocationID(request.id))
+  static func allocation(_ request: AllocationRequest, _ query: StateQuery) throws -> Reading {
+    let (state, id) = (query.state, AllocationID(request.allocation))
     let found = id.flatMap(state.allocation)
     var showsJob = true
     if let found, let node = query.caller.node, found.nodeID.map({ NodeID($0) }) != node {
@@ -58,7 +36,7 @@ enum AllocationReads {
       guard
         pools[0] == pools[1]
           || state.allocations(on: node).contains(where: { $0.previousAllocation == id })
-      else { throw RequestError.unknownAllocation(request.id) }
+      else { throw RequestError.unknownAllocation(request.allocation) }
       showsJob = false
     }
     let topic = id.map(WatchTopic.allocation) ?? .allocationList
@@ -130,7 +108,7 @@ enum AllocationReads {
   }
 
   /// `Deployment.Allocations`.
-  static func ofDeployment(_ request: DeploymentQuery, _ query: StateQuery) -> Reading {
+  static func ofDeployment(_ request: DeploymentRequest, _ query: StateQuery) -> Reading {
     let id = DeploymentID(request.id)
     return stubs(of: id.flatMap(query.state.deployment)?.jobKey, query) { $0.deploymentID == id }
   }

@@ -8,9 +8,9 @@ import Wire
 import Workload
 
 /// Allocation updates from clients, and user operations on single allocations.
-struct AllocationService {
+enum AllocationService {
   /// `Node.UpdateAlloc`. Unknown allocations are skipped: clients repeat their report until it is accepted.
-  func report(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func report(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let (caller, message) = (request.caller, try ClientReport(decoding: request.body))
     guard !message.allocations.isEmpty else { throw RequestError.refused("must update at least one allocation") }
     // A tiny report makes the leader decode the stored one, so repeating it would multiply the work.
@@ -56,27 +56,15 @@ struct AllocationService {
 
   /// Clients before 1.10 ask for Vault and Consul tokens. They would retry a failed call forever; this reply fails the
   /// task instead.
-  func refuseToken(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
+  static func refuseToken(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
     var error = EncodedFields("Err", "nomadd servers cannot derive Vault or Consul tokens")
     error.append("Recoverable", false)
     core.respond(request.caller, &effects) { EncodedFields("Error", error).pack(into: &$0) }
   }
 
-  private struct StopRequest: Record {
-    var id = ""
-    var skipsShutdownDelay = false
-    var reschedules = false
-
-    mutating func declare(_ field: inout Fields) {
-      field("AllocID", &id)
-      field("NoShutdownDelay", &skipsShutdownDelay)
-      field("Reschedule", &reschedules)
-    }
-  }
-
   /// `Alloc.Stop`: stops the allocation and reschedules it.
-  func stop(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
-    let (caller, wanted) = (request.caller, try request.decoded(as: StopRequest.self))
+  static func stop(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let (caller, wanted) = (request.caller, try request.decoded(as: AllocationStopRequest.self))
     guard let id = AllocationID(wanted.id), let allocation = core.replica.state.allocation(id) else {
       return core.fail(caller, RPCErrorText.coded(404, "allocation not found"), &effects)
     }

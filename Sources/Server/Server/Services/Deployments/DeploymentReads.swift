@@ -4,13 +4,6 @@ import State
 import Wire
 import Workload
 
-/// A request about one deployment.
-struct DeploymentQuery: Record {
-  var id = ""
-
-  mutating func declare(_ field: inout Fields) { field("DeploymentID", &id) }
-}
-
 /// Queries about deployments.
 enum DeploymentReads {
   /// `Deployment.List`.
@@ -28,7 +21,7 @@ enum DeploymentReads {
 
   /// `Deployment.GetDeployment`. `job run` learns of a deployment from the leader and at once asks for it with `stale`.
   /// A follower may not have applied it yet, and "not found" would end the command.
-  static func deployment(_ request: DeploymentQuery, _ query: StateQuery) -> Reading {
+  static func deployment(_ request: DeploymentRequest, _ query: StateQuery) -> Reading {
     let id = DeploymentID(request.id)
     let found = id.flatMap(query.state.deployment)
     let topic = id.map(WatchTopic.deployment) ?? .deployments

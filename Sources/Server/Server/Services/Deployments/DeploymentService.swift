@@ -9,27 +9,8 @@ import Wire
 import Workload
 
 /// User operations on deployments.
-struct DeploymentService {
-  /// The fields of all five requests; each has the ID and its own.
-  private struct Order: Record {
-    var id = ""
-    var promotesAll = false
-    var groups: [String] = []
-    var pauses = false
-    var healthy: [String] = []
-    var unhealthy: [String] = []
-
-    mutating func declare(_ field: inout Fields) {
-      field("All", &promotesAll)
-      field("DeploymentID", &id)
-      field("Groups", &groups)
-      field("HealthyAllocationIDs", &healthy)
-      field("Pause", &pauses)
-      field("UnhealthyAllocationIDs", &unhealthy)
-    }
-  }
-
-  func promote(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+enum DeploymentService {
+  static func promote(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try change(request, "promote", .deploymentPromotion, &core, &effects) { order, deployment, change, _ in
       let names = order.promotesAll ? nil : order.groups
       if let text = deployment.promotionError(for: names) { throw JobRejection(text) }
@@ -37,14 +18,14 @@ struct DeploymentService {
     }
   }
 
-  func unblock(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func unblock(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try change(request, "unblock", .deploymentStatus, &core, &effects) { _, _, _, _ in
       throw JobRejection("only multiregion deployments are blocked, and nomadd has none")
     }
   }
 
-  func pause(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
-    let pauses = try request.decoded(as: Order.self).pauses
+  static func pause(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let pauses = try request.decoded(as: DeploymentRequest.self).pauses
     try change(request, pauses ? "pause" : "resume", .deploymentStatus, &core, &effects) { _, deployment, change, _ in
       change.update = DeploymentUpdate(
         deployment.id, pauses ? .paused : .running, pauses ? "Deployment is paused" : deployment.runningDescription)
@@ -52,7 +33,7 @@ struct DeploymentService {
     }
   }
 
-  func fail(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func fail(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let now = core.now.wall
     try change(request, "fail", .deploymentStatus, &core, &effects) { _, deployment, change, state in
       let versions = state.revertibleVersions(of: deployment)
@@ -64,7 +45,7 @@ struct DeploymentService {
     }
   }
 
-  func setHealth(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func setHealth(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let verb = "set health of allocations for a"
     try change(request, verb, .deploymentHealth, &core, &effects) { order, deployment, change, state in
       change.healthy = order.healthy.compactMap { AllocationID($0) }
@@ -82,11 +63,12 @@ struct DeploymentService {
   }
 
   /// Writes what `decide` makes of an active deployment, with an evaluation of its job.
-  private func change(
+  private static func change(
     _ request: borrowing Request, _ verb: String, _ type: MessageType, _ core: inout ServerCore,
-    _ effects: inout Effects, _ decide: (Order, Deployment, inout DeploymentChange, StateStore) throws -> Void
+    _ effects: inout Effects,
+    _ decide: (DeploymentRequest, Deployment, inout DeploymentChange, StateStore) throws -> Void
   ) throws {
-    let (order, state, now) = (try request.decoded(as: Order.self), core.replica.state, core.now.wall)
+    let (order, state, now) = (try request.decoded(as: DeploymentRequest.self), core.replica.state, core.now.wall)
     guard let deployment = DeploymentID(order.id).flatMap(state.deployment) else {
       throw JobRejection("deployment not found")
     }

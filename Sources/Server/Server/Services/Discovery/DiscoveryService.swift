@@ -35,9 +35,10 @@ struct DiscoveryService {
   }
 
   func instances() throws -> EncodedFields {
-    let name = ScopedName(try query.text("ServiceName"), in: query.namespace)
+    let request: ServiceQuery = try query.decoded()
+    let name = ScopedName(request.name, in: query.namespace)
     let page = try Listing.services.page(query.state.services(named: name), query.options)
-    var reply = EncodedFields("Services", try choose(query.text("Choose"), from: page.records), .neverNil)
+    var reply = EncodedFields("Services", try choose(request.choice, from: page.records), .neverNil)
     reply.append("NextToken", page.next, .sparse)
     return reply
   }
@@ -68,7 +69,7 @@ struct DiscoveryService {
   }
 
   func ofAllocation() throws -> EncodedFields {
-    try reply(AllocationID(try query.text("AllocID")).flatMap(query.state.allocation).map { [$0] })
+    try reply(AllocationID(try query.field(.allocationID)).flatMap(query.state.allocation).map { [$0] })
   }
 
   /// Nil tells the caller that the job or allocation does not exist.
@@ -80,7 +81,7 @@ struct DiscoveryService {
   // MARK: Writes
 
   static func upsert(_ query: StateQuery) throws -> Writing {
-    let posted = try query.field("Services", or: [ServiceRegistration]())
+    let posted = try query.field(.services)
     // The allocation may be about to be purged with its job.
     let jobs = posted.map { JobKey(namespace: $0.key.namespace, id: $0.jobID) }
     return Writing(type: .serviceUpsert, needs: jobs.map { .job($0) }, answer: .repeatable) {
@@ -110,11 +111,11 @@ struct DiscoveryService {
       // A terminal allocation's services are removed; a late request must not bring them back.
       if !allocation.clientStatus.hasEnded { accepted.append(new) }
     }
-    return EncodedFields("Services", accepted, .neverNil)
+    return EncodedFields(.services, accepted)
   }
 
   static func delete(_ query: StateQuery) throws -> Writing {
-    let key = ScopedName(try query.text("ID"), in: query.namespace)
+    let key = ScopedName(try query.field(.id), in: query.namespace)
     // Clients stop retrying on this exact message.
     guard query.state.service(key) != nil else { throw RequestError.refused("service registration not found") }
     return Writing(type: .serviceDelete) {

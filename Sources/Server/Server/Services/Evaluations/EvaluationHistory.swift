@@ -58,7 +58,7 @@ extension EvaluationService {
       query.state.forEachEvaluation { if !inUse.contains($0.id) { unused.append($0) } }
       return try Listing.evaluations.filter(unused, query.options).map(\.id)
     }
-    return try Set(query.field("EvalIDs", or: [String]())).sorted().map { text in
+    return try Set(query.decoded(as: EvalDeleteRequest.self).ids).sorted().map { text in
       guard text.utf8.count == 36 else {
         throw RequestError.refused("failed to lookup eval: eval lookup failed: index error: UUID must be 36 characters")
       }

@@ -4,32 +4,10 @@ import State
 import Wire
 import Workload
 
-/// A request about one evaluation.
-struct EvaluationQuery: Record {
-  var id = ""
-  var withRelated = false
-
-  mutating func declare(_ field: inout Fields) {
-    field("EvalID", &id)
-    field("IncludeRelated", &withRelated)
-  }
-}
-
 /// Queries about evaluations.
 enum EvaluationReads {
-  /// Empty fields select all.
-  struct ListRequest: Record {
-    var status = ""
-    var job = ""
-
-    mutating func declare(_ field: inout Fields) {
-      field("FilterEvalStatus", &status)
-      field("FilterJobID", &job)
-    }
-  }
-
   /// `Eval.List`.
-  static func list(_ request: ListRequest, _ query: StateQuery) -> Reading {
+  static func list(_ request: EvaluationListRequest, _ query: StateQuery) -> Reading {
     select(request, query) {
       try Listing.evaluations.reply("Evaluations", pageOf: $0, query.options) { $0 }
     }
@@ -37,20 +15,21 @@ enum EvaluationReads {
 
   /// `Eval.Count`.
   static func count(_ query: StateQuery) -> Reading {
-    select(ListRequest(), query) { all in
+    select(EvaluationListRequest(), query) { all in
       EncodedFields("Count", try Listing.evaluations.filter(all, query.options).count)
     }
   }
 
   private static func select(
-    _ request: ListRequest, _ query: StateQuery, _ reply: @escaping @Sendable ([Evaluation]) throws -> EncodedFields
+    _ request: EvaluationListRequest, _ query: StateQuery,
+    _ reply: @escaping @Sendable ([Evaluation]) throws -> EncodedFields
   ) -> Reading {
     let state = query.state
     let isLong = state.workCounts.evaluations > LongList.length
     return Reading(.evaluations, index: max(1, state.evaluationsIndex), isLong: isLong) {
       var all: [Evaluation] = []
       state.forEachEvaluation {
-        guard request.job.isEmpty || $0.jobKey.id == request.job,
+        guard request.jobID.isEmpty || $0.jobKey.id == request.jobID,
           request.status.isEmpty || $0.status.rawValue == request.status
         else { return }
         if query.shows($0.jobKey.namespace), "\($0.id)".hasPrefix(query.options.prefix) { all.append($0) }

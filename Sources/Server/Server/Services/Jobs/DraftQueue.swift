@@ -9,7 +9,7 @@ import Wire
 /// Drafts jobs: small ones at once, large ones off the loop, from a copy of the state. One of those is drafted at a
 /// time, so that they leave threads for the planner and for snapshots.
 struct DraftQueue {
-  typealias Step = @Sendable (inout JobDrafter, JobRequest) throws -> JobDrafter.Result
+  typealias Step<Body: JobOperation> = @Sendable (inout JobDrafter, JobRequest<Body>) throws -> JobDrafter.Result
 
   /// A draft or a refusal, and what it was decided from.
   private struct Outcome: Sendable {
@@ -30,8 +30,8 @@ struct DraftQueue {
   /// later, or has been refused.
   ///
   /// Nothing is locked while a large job is drafted. If what the draft has read changes meanwhile, it is made again.
-  mutating func draft(
-    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects, _ step: @escaping Step
+  mutating func draft<Body>(
+    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects, _ step: @escaping Step<Body>
   ) throws -> JobDrafter.Result? {
     let state = core.replica.state
     if let outcome = finished.take()?.value {
@@ -41,10 +41,11 @@ struct DraftQueue {
     }
     var drafter = JobDrafter(core, &effects)
     drafter.submitter = JobSubmitter(caller: request.from, permission: request.method.permission)
-    if !JobRequest.isLarge(request.body) {
-      let body = try JobRequest(request.body)
-      if core.defers(request, until: body.subjects(in: state), &effects) { return nil }
-      if !body.readsLargeJob(in: state) { return try step(&drafter, body) }
+    if !Self.isLarge(request.body) {
+      let body = try JobRequest<Body>(request.body)
+      let subjects = body.subjects(in: state)
+      if core.defers(request, until: subjects, &effects) { return nil }
+      if !Self.hasLargeJob(subjects, in: state) { return try step(&drafter, body) }
     }
     let kept = core.keep(request, until: core.now.instant)
     if isBusy { return try wait(kept) }
@@ -61,11 +62,11 @@ struct DraftQueue {
   }
 
   /// Takes a second for 4,000 groups.
-  private static func carryOut(_ step: Step, _ body: [UInt8], _ drafter: JobDrafter) -> Outcome {
+  private static func carryOut<Body>(_ step: Step<Body>, _ body: [UInt8], _ drafter: JobDrafter) -> Outcome {
     var drafter = drafter
     var subjects: [PendingWrites.Subject] = []
     let result = Result {
-      let request = try JobRequest(body.bytes)
+      let request = try JobRequest<Body>(body.bytes)
       subjects = request.subjects(in: drafter.state)
       return try step(&drafter, request)
     }
@@ -85,7 +86,7 @@ struct DraftQueue {
   }
 }
 
-extension JobRequest {
+extension DraftQueue {
   /// Up to these sizes a job is drafted in a few milliseconds.
   static let smallBytesMax = 64 << 10
   private static let smallMapsMax = 512
@@ -97,11 +98,11 @@ extension JobRequest {
       || (0..<body.byteCount).count { body.byte(at: $0) >> 4 == 8 || body.byte(at: $0) >> 1 == 0x6f } > smallMapsMax
   }
 
-  /// Whether a stored job that the request reads is large.
-  fileprivate func readsLargeJob(in state: StateStore) -> Bool {
-    subjects(in: state).contains { subject in
+  /// Whether a stored job among these is large.
+  private static func hasLargeJob(_ subjects: [PendingWrites.Subject], in state: StateStore) -> Bool {
+    subjects.contains { subject in
       guard case .job(let key) = subject else { return false }
-      return state.versions(of: key).contains { $0.byteCount > Self.smallBytesMax }
+      return state.versions(of: key).contains { $0.byteCount > smallBytesMax }
     }
   }
 }

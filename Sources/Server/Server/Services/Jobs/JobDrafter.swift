@@ -68,14 +68,9 @@ struct JobDrafter: Sendable {
 
   // MARK: Posted jobs
 
-  mutating func register(_ request: JobRequest) throws(JobRejection) -> Result {
-    guard let posted = request.job else { throw JobRejection("missing job for registration") }
-    var (job, stored, warnings) = try admit(posted)
-    if request.overridesPolicies { try submitter?.requireOverride(in: job.namespace) }
-    if request.enforcesIndex,
-      let text = StoredJob.refusal(
-        of: request.modifyIndex, stored: state.job(job.key)?.jobModifyIndex)
-    {
+  mutating func register(_ request: JobRegisterRequest) throws(JobRejection) -> Result {
+    var (job, stored, warnings) = try admit(request, orElse: "missing job for registration")
+    if request.enforcesIndex, let text = StoredJob.refusal(of: request.modifyIndex, stored: stored?.jobModifyIndex) {
       throw JobRejection(text)
     }
     if let stored = stored.map(StoredJob.init) {
@@ -84,16 +79,14 @@ struct JobDrafter: Sendable {
       if request.preservesCounts { try checkLimits(of: job) }
     }
     var draft = try draft(job)
-    draft.file = VersionService.submission(request.submission, limit: sourceBytesMax, warnings: &warnings)
+    draft.file = VersionService.submission(request.source, limit: sourceBytesMax, warnings: &warnings)
     draft.warnings = warnings
     draft.priority = request.evaluationPriority
     return .draft(draft)
   }
 
-  mutating func plan(_ request: JobRequest) throws(JobRejection) -> Result {
-    guard let posted = request.job else { throw JobRejection("Job required for plan") }
-    let (job, _, warnings) = try admit(posted)
-    if request.overridesPolicies { try submitter?.requireOverride(in: job.namespace) }
+  mutating func plan(_ request: JobRegisterRequest) throws(JobRejection) -> Result {
+    let (job, _, warnings) = try admit(request, orElse: "Job required for plan")
     var draft = try draft(job)
     draft.warnings = warnings
     draft.wantsDiff = request.wantsDiff
@@ -106,34 +99,34 @@ struct JobDrafter: Sendable {
     return .draft(draft)
   }
 
-  func validate(_ request: JobRequest) throws(JobRejection) -> Result {
+  func validate(_ request: JobRegisterRequest) throws(JobRejection) -> Result {
     guard let posted = request.job else { throw JobRejection("missing job for validation") }
-    let (_, errors, warnings) = try judge(posted)
+    let (_, errors, warnings) = try judge(posted, isMerged: request.isMerged)
     return .verdict(errors: errors, warnings: warnings)
   }
 
   // MARK: Copies of stored jobs
 
-  mutating func revert(_ request: JobRequest) throws(JobRejection) -> Result {
+  mutating func revert(_ request: JobRequest<JobVersionRequest>) throws(JobRejection) -> Result {
     let job = try stored(request.key, orElse: "job \"\(request.key.id)\" not found")
-    let number = request.version ?? 0
+    let number = request.body.version
     let version = state.versions(of: request.key).first { $0.version == number }?.definition
-    var reverted = try job.reverted(to: number, version, enforcing: request.priorVersion)
+    var reverted = try job.reverted(to: number, version, enforcing: request.body.priorVersion)
     // The new version gets the job file of this one.
     reverted.version = number
     // Its namespace or pool may be gone, or a limit lower. A dispatched job could never be submitted as it is.
-    let (_, errors, warnings) = try judge(reverted.tree)
+    let (_, errors, warnings) = try judge(reverted, isMerged: true)
     if !errors.isEmpty, state.job(request.key)?.isDispatched != true { throw JobRejection(RequestError.list(errors)) }
     var draft = try draft(reverted, isCopy: true)
     draft.warnings = warnings
     return .draft(draft)
   }
 
-  mutating func scale(_ request: JobRequest) throws(JobRejection) -> Result {
+  mutating func scale(_ request: JobRequest<ScalingRequest>) throws(JobRejection) -> Result {
     let job = try stored(request.key, orElse: "job \"\(request.key.id)\" not found")
-    let wanted = try ScalingRequest(request.action, job: request.key.id)
-    if request.modifyIndex > 0,
-      let text = StoredJob.refusal(of: request.modifyIndex, stored: state.job(request.key)?.jobModifyIndex)
+    let wanted = request.body
+    if wanted.modifyIndex > 0,
+      let text = StoredJob.refusal(of: wanted.modifyIndex, stored: state.job(request.key)?.jobModifyIndex)
     {
       throw JobRejection(text)
     }
@@ -146,10 +139,10 @@ struct JobDrafter: Sendable {
     return .draft(try draft(scaled, isCopy: true))
   }
 
-  mutating func dispatch(_ request: JobRequest) throws(JobRejection) -> Result {
+  mutating func dispatch(_ request: JobRequest<DispatchRequest>) throws(JobRejection) -> Result {
     let parent = try stored(request.key, orElse: "parameterized job not found")
     let limit = admission.settings.priorityMax
-    let wanted = DispatchRequest(request.action, idempotencyToken: request.idempotencyToken)
+    let wanted = request.body
     guard wanted.priority >= 0, wanted.priority <= limit else {
       throw JobRejection("dispatch job priority must be between [1, \(limit)]")
     }
@@ -158,7 +151,7 @@ struct JobDrafter: Sendable {
     return .draft(try draft(child))
   }
 
-  mutating func force(_ request: JobRequest) throws(JobRejection) -> Result {
+  mutating func force(_ request: JobRequest<JobQuery>) throws(JobRejection) -> Result {
     guard let job = state.job(request.key) else { throw JobRejection("job not found") }
     guard job.isPeriodic else { throw JobRejection("can't force launch non-periodic job") }
     guard !job.isStopped, !job.isParameterized || job.isDispatched, job.periodic?.isEnabled == true else {
@@ -197,11 +190,13 @@ struct JobDrafter: Sendable {
   }
 
   /// A valid job with its defaults applied, and the job that it would replace.
-  private func admit(_ posted: JSONObject) throws(JobRejection) -> (
+  private func admit(_ request: JobRegisterRequest, orElse missing: String) throws(JobRejection) -> (
     JobDefinition, stored: JobDefinition?, warnings: String
   ) {
-    var (job, errors, warnings) = try judge(posted)
+    guard let posted = request.job else { throw JobRejection(missing) }
+    var (job, errors, warnings) = try judge(posted, isMerged: request.isMerged)
     if !errors.isEmpty { throw JobRejection(RequestError.list(errors)) }
+    if request.overridesPolicies { try submitter?.requireOverride(in: job.namespace) }
     let stored = state.job(job.key)?.definition
     StoredJob.setServerFields(of: &job, like: stored)
     return (job, stored, warnings)
@@ -212,11 +207,10 @@ struct JobDrafter: Sendable {
     if let text = admission.exceededLimits(of: job).first { throw JobRejection(text, status: 400) }
   }
 
-  private func judge(_ posted: JSONObject) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
-    let job: JobDefinition
-    do throws(JobShapeError) { job = try admission.canonicalize(posted) } catch {
-      throw JobRejection(error.text, status: 400)
-    }
+  private func judge(
+    _ given: JobDefinition, isMerged: Bool
+  ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
+    let job = admission.admitted(given, isMerged: isMerged)
     try submitter?.requirePermission(in: job.namespace)
     let patternErrors = Pattern.errors(in: Admission.regularExpressions(in: job))
     let surroundings = ValidationContext(

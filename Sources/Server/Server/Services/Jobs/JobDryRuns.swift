@@ -11,16 +11,8 @@ import Workload
 
 /// Dry runs of registrations (`nomad job plan`): planned like any evaluation, and never written.
 struct JobDryRuns {
-  private struct DryRun {
-    var nextLaunch: GoTime?
-    var caller: CallerID
-
-    var warnings: String
-    /// The stored job's index; 0 for a new job.
-    var jobModifyIndex: UInt64
-  }
-
-  private var dryRuns: [UInt64: DryRun] = [:]
+  /// The replies hold what is known before the plan.
+  private var dryRuns: [UInt64: (caller: CallerID, reply: JobPlanReply)] = [:]
   private var next: UInt64 = 1
   /// They share their threads with real plans.
   private static let countMax = 256
@@ -35,7 +27,7 @@ struct JobDryRuns {
     guard count < Self.countMax else {
       throw JobRejection("\(count) job plans are in progress, which is the limit; try again", status: 429)
     }
-    guard case .draft(let draft) = try drafts.draft(request, &core, &effects, { try $0.plan($1) }) else { return }
+    guard case .draft(let draft) = try drafts.draft(request, &core, &effects, { try $0.plan($1.body) }) else { return }
     var job = draft.job
     let stored = core.replica.state.job(job.key)
     if let stored, draft.isUnchanged {
@@ -43,9 +35,10 @@ struct JobDryRuns {
     } else {
       job.createIndex = stored?.createIndex ?? core.replica.state.lastIndex &+ 1
     }
-    dryRuns[next] = DryRun(
-      nextLaunch: draft.nextLaunch, caller: request.caller, warnings: draft.warnings,
-      jobModifyIndex: stored?.jobModifyIndex ?? 0)
+    var reply = JobPlanReply()
+    (reply.nextLaunch, reply.warnings) = (draft.nextLaunch, draft.warnings)
+    reply.jobModifyIndex = stored?.jobModifyIndex ?? 0
+    dryRuns[next] = (request.caller, reply)
     let evaluation = EvaluationCauses.evaluation(
       of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
     PlanningWork(
@@ -58,40 +51,20 @@ struct JobDryRuns {
   mutating func finish(
     _ number: UInt64, _ plan: Plan, _ diff: JobDiff?, _ core: inout ServerCore, _ effects: inout Effects
   ) {
-    guard let dryRun = dryRuns.removeValue(forKey: number) else { return }
+    guard case (let caller, var reply)? = dryRuns.removeValue(forKey: number) else { return }
     var diff = diff
-    var bytes: [UInt8] = []
-    plan.evaluation.pack(into: &bytes)
-    var reader = MessagePackReader(bytes.bytes)
-    guard let evaluation = try? JSONObject(encodedJob: &reader) else {
-      return core.fail(dryRun.caller, "the plan cannot be encoded", &effects)
+    reply.annotations = plan.evaluation.annotations ?? PlanAnnotations()
+    let updates = reply.annotations.desiredUpdates.packed
+    if !reply.annotations.desiredUpdates.isEmpty, let counts = try? JSONValue(decoding: updates.bytes).object {
+      diff?.annotate(with: counts)
     }
-    let updates = evaluation["PlanAnnotations"]?["DesiredTGUpdates"]?.object
-    if let updates { diff?.annotate(with: updates) }
-    var created: [JSONValue] = []
-    for var next in plan.followUps where next.status != .canceled {
+    (reply.diff, reply.failedGroups) = (diff.map { .object($0.json) } ?? nil, plan.evaluation.failedGroups)
+    reply.evaluations = plan.followUps.filter { $0.status != .canceled }.map {
+      var next = $0
       (next.jobModifyIndex, next.snapshotIndex) = (0, 0)
-      var bytes: [UInt8] = []
-      next.pack(into: &bytes)
-      var reader = MessagePackReader(bytes.bytes)
-      if let object = try? JSONObject(encodedJob: &reader) { created.append(.object(object)) }
+      return next
     }
-    let answer: JSONObject = [
-      "Annotations": ["DesiredTGUpdates": updates.map { .object($0) } ?? nil, "PreemptedAllocs": nil],
-      "CreatedEvals": created.isEmpty ? nil : .array(created),
-      "Diff": diff.map { .object($0.json) } ?? nil,
-      "FailedTGAllocs": evaluation["FailedTGAllocs"] ?? .null,
-      "Index": .unsigned(dryRun.jobModifyIndex), "JobModifyIndex": .unsigned(dryRun.jobModifyIndex),
-      "Warnings": .string(dryRun.warnings),
-    ]
-    core.respond(dryRun.caller, &effects) { out in
-      // JSON has no time type, so it is added to the encoded map, whose header is a single byte.
-      let header = out.count
-      answer.packJob(into: &out)
-      out[header] += 1
-      out.pack("NextPeriodicLaunch")
-      if let time = dryRun.nextLaunch { out.pack(time) } else { out.packNil() }
-    }
+    core.respond(caller, &effects, with: reply)
   }
 }
 

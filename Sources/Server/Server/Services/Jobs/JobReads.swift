@@ -4,25 +4,14 @@ import State
 import Wire
 import Workload
 
-/// A request about one job of the request's namespace.
-struct JobQuery: Record {
-  var id = ""
-
-  mutating func declare(_ field: inout Fields) { field("JobID", &id) }
-
-  func key(_ query: StateQuery) -> JobKey { JobKey(namespace: query.namespace, id: id) }
+extension JobQuery {
+  func key(_ query: StateQuery) -> JobKey { JobKey(namespace: query.namespace, id: jobID) }
 }
 
 /// Queries about jobs.
 enum JobReads {
-  struct ListRequest: Record {
-    var withMeta = false
-
-    mutating func declare(_ field: inout Fields) { field.group("Fields") { $0("Meta", &withMeta) } }
-  }
-
   /// `Job.List`.
-  static func list(_ request: ListRequest, _ query: StateQuery) -> Reading {
+  static func list(_ request: JobListRequest, _ query: StateQuery) -> Reading {
     let state = query.state
     return Reading(.jobs, index: max(1, state.jobsIndex), isLong: query.isLong(listing: state.workCounts.jobs)) {
       var jobs: [Job] = []

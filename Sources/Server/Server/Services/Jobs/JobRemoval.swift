@@ -9,18 +9,9 @@ import Workload
 ///
 /// A purge deletes all of the job's allocations, which would stall every server. So a large job is stopped first, and
 /// its allocations are deleted in batches. If the leader fails midway, the job is left stopped.
-struct JobRemoval: Hashable, Sendable {
-  private let key: JobKey
-  private let purges: Bool
-  private let skipsShutdownDelay: Bool
-  private let priority: Int
-
-  init(_ request: JobRequest) {
-    key = request.key
-    purges = request.purges
-    skipsShutdownDelay = request.skipsShutdownDelay
-    priority = Int(clamping: request.evaluationPriority)
-  }
+struct JobRemoval: Sendable {
+  let key: JobKey
+  let request: JobDeregisterRequest
 
   /// Writes the next entry. The caller is answered after the last one.
   func proceed(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) {
@@ -28,7 +19,7 @@ struct JobRemoval: Hashable, Sendable {
       return core.respond(JobDeregistrationReply(), index: 0, to: caller, &effects)
     }
     let limit = core.configuration.allocationsPerWrite
-    let isLast = !purges || !core.replica.state.hasMoreAllocations(than: limit, of: key)
+    let isLast = !request.purges || !core.replica.state.hasMoreAllocations(than: limit, of: key)
     let next = ProposalAnswer.then { proceed(for: caller, &$0.core, &$2) }
     // Other changes to the job wait until the last entry is applied.
     defer { core.noteChange(to: [.job(key)]) }
@@ -38,8 +29,8 @@ struct JobRemoval: Hashable, Sendable {
       return core.propose(data, next, caller, &effects)
     }
     let evaluation = job.isParent ? nil : evaluation(of: job, at: core.now.wall, using: &effects.random)
-    var message = JobDeregistration(key, purges: purges && isLast, evaluation)
-    message.skipsShutdownDelay = skipsShutdownDelay
+    var message = JobDeregistration(key, purges: request.purges && isLast, evaluation)
+    message.skipsShutdownDelay = request.skipsShutdownDelay
     message.submitTime = core.now.wall
     let data = core.workEntry(.jobDeregister, message.pack)
     core.propose(data, isLast ? .reply(JobDeregistrationReply(evaluation?.id)) : next, caller, &effects)
@@ -49,7 +40,7 @@ struct JobRemoval: Hashable, Sendable {
     var evaluation = EvaluationCauses.evaluation(of: job, Trigger.jobDeregister, at: now, using: &random)
     // Whatever the job's type, all its allocations are now surplus.
     evaluation.type = .service
-    if priority > 0 { evaluation.priority = priority }
+    if request.evaluationPriority > 0 { evaluation.priority = Int(clamping: request.evaluationPriority) }
     return evaluation
   }
 }

@@ -1,95 +1,67 @@
 import Base
-import JSON
 import JobRules
 import State
 import Wire
 import Workload
 
-/// The body of a request that writes a job. The methods share it, because they share the drafter; each reads its own
-/// fields.
-struct JobRequest {
-  /// The stored job that it is about.
-  private(set) var key = JobKey(id: "")
-  private(set) var evaluationPriority: Int64 = 0
+/// The body of a request that writes a job.
+protocol JobOperation: Record, Sendable {
+  var jobID: String { get }
+  /// Checks the types of the job that the request carries, if any, and returns it.
+  mutating func checkJob() throws(JobShapeError) -> JobDefinition?
+  /// What the answer depends on besides the job `key` and its namespace.
+  func subjects(of key: JobKey, in state: StateStore) -> [PendingWrites.Subject]
+}
 
-  // Register, Plan and Validate.
-  /// As it was posted: admission reports what is wrong with it.
-  private(set) var job: JSONObject?
-  private(set) var submission: JSONObject?
-  private(set) var overridesPolicies = false
-  private(set) var enforcesIndex = false
-  private(set) var modifyIndex: UInt64 = 0
-  private(set) var preservesCounts = false
-  private(set) var preservesResources = false
-  private(set) var wantsDiff = false
+extension JobOperation {
+  mutating func checkJob() throws(JobShapeError) -> JobDefinition? { nil }
+  func subjects(of key: JobKey, in state: StateStore) -> [PendingWrites.Subject] { [] }
+}
 
-  // Revert and Stable.
-  private(set) var version: UInt64?
-  private(set) var priorVersion: UInt64?
-  private(set) var isStable = false
+extension JobQuery: JobOperation {}
+extension JobDeregisterRequest: JobOperation {}
+extension JobEvaluateRequest: JobOperation {}
+extension ScalingRequest: JobOperation {}
 
-  // Deregister and Evaluate.
-  private(set) var purges = false
-  private(set) var skipsShutdownDelay = false
-  private(set) var forcesReschedule = false
+extension JobVersionRequest: JobOperation {
+  func subjects(of key: JobKey, in state: StateStore) -> [PendingWrites.Subject] {
+    state.versions(of: key).map { .nodePool($0.nodePool) }
+  }
+}
 
-  // Scale and Dispatch.
-  /// The whole request, for `ScalingRequest` and `DispatchRequest`.
-  private(set) var action = JSONObject()
-  private(set) var idempotencyToken = ""
+extension DispatchRequest: JobOperation {
+  func subjects(of key: JobKey, in state: StateStore) -> [PendingWrites.Subject] {
+    [.dispatch(key, token: idempotencyToken)]
+  }
+}
 
-  init(_ body: RawSpan) throws(JobRejection) {
-    var (namespace, id, lacksPriority) = ("", "", false)
-    var (job, submission) = (Encoded<Untyped>(), Encoded<Untyped>())
-    var reader = MessagePackReader(body)
-    do throws(WireError) {
-      try Fields.read(&reader) { field in
-        field("Diff", &wantsDiff)
-        field("EnforceIndex", &enforcesIndex)
-        field("EnforcePriorVersion", &priorVersion)
-        field.group("EvalOptions") { $0("ForceReschedule", &forcesReschedule) }
-        field("EvalPriority", &evaluationPriority)
-        field("IdempotencyToken", &idempotencyToken)
-        field("Job", &job)
-        field("JobID", &id)
-        field("JobModifyIndex", &modifyIndex)
-        field("JobVersion", &version)
-        field("LacksPriority", &lacksPriority)
-        field("Namespace", &namespace)
-        field("NoShutdownDelay", &skipsShutdownDelay)
-        field("PolicyOverride", &overridesPolicies)
-        field("PreserveCounts", &preservesCounts)
-        field("PreserveResources", &preservesResources)
-        field("Purge", &purges)
-        field("Stable", &isStable)
-        field("Submission", &submission)
-      }
-      if !job.isEmptyValue { self.job = try Self.tree(job.bytes.bytes) } else { action = try Self.tree(body) }
-      if !submission.isEmptyValue { self.submission = try Self.tree(submission.bytes.bytes) }
-    } catch {
-      throw JobRejection("msgpack decode error: \(error)")
-    }
-    key = JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: id)
-    // The agent that received the request does not know this region's `job_default_priority`.
-    if lacksPriority { self.job?["Priority"] = 0 }
+extension JobRegisterRequest: JobOperation {
+  var jobID: String { job?.id ?? "" }
+
+  mutating func checkJob() throws(JobShapeError) -> JobDefinition? {
+    if let given = job { job = try JobDefinition(posted: given.tree) }
+    if lacksPriority { job?.priority = 0 }
+    return job
   }
 
-  private static func tree(_ map: RawSpan) throws(WireError) -> JSONObject {
-    var reader = MessagePackReader(map)
-    return try JSONObject(encodedJob: &reader)
+  func subjects(of key: JobKey, in state: StateStore) -> [PendingWrites.Subject] {
+    [.nodePool(job.map(\.nodePool).flatMap { $0.isEmpty ? nil : $0 } ?? "default")]
+  }
+}
+
+/// A request that writes a job, and the job that it is about. A job in it has been checked.
+struct JobRequest<Body: JobOperation>: Sendable {
+  let key: JobKey
+  let body: Body
+
+  init(_ bytes: RawSpan) throws {
+    var body = try Body(decoding: bytes)
+    let namespace = try body.checkJob()?.namespace ?? WriteRequest(decoding: bytes).namespace
+    (key, self.body) = (JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: body.jobID), body)
   }
 
-  /// What a draft for this request depends on.
+  /// What a decision about this request depends on.
   func subjects(in state: StateStore) -> [PendingWrites.Subject] {
-    guard let job else {
-      let pools = version == nil ? [] : state.versions(of: key).map(\.nodePool)
-      return [.job(key), .namespace(key.namespace)] + pools.map { .nodePool($0) }
-    }
-    func name(_ field: String) -> String {
-      let text = job.member(ignoringCase: field)?.string ?? ""
-      return text.isEmpty ? "default" : text
-    }
-    let namespace = name("Namespace")
-    return [.job(JobKey(namespace: namespace, id: name("ID"))), .namespace(namespace), .nodePool(name("NodePool"))]
+    [.job(key), .namespace(key.namespace)] + body.subjects(of: key, in: state)
   }
 }

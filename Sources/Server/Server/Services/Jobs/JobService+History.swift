@@ -11,8 +11,8 @@ import Workload
 extension JobService {
   static func markStable(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let caller = request.caller
-    guard let request = try settled(request, &core, &effects) else { return }
-    let (key, version) = (request.key, request.version ?? 0)
+    guard let request = try settled(request, as: JobVersionRequest.self, &core, &effects) else { return }
+    let (key, version) = (request.key, request.body.version)
     guard core.replica.state.versions(of: key).contains(where: { $0.version == version }) else {
       throw JobRejection("job \(key.id.quoted) in namespace \(key.namespace.quoted) at version \(version) not found")
     }
@@ -22,7 +22,7 @@ extension JobService {
     {
       throw JobRejection("only the current version can be marked while the region has Nomad servers", status: 400)
     }
-    let message = JobStability(key, version: version, isStable: request.isStable)
+    let message = JobStability(key, version: version, isStable: request.body.isStable)
     core.propose([MessageType.jobStability.rawValue] + message.packed, .writeMeta, caller, &effects)
     core.noteChange(to: [.job(key)])
   }
@@ -46,39 +46,25 @@ extension JobService {
     core.write(.scalingEvent, answer, caller, &effects) { message.pack(into: &$1) }
   }
 
-  private struct DiffRequest: Record {
-    var isWanted = false
-    var tag = ""
-    var version: UInt64?
-
-    mutating func declare(_ field: inout Fields) {
-      field("DiffTagName", &tag)
-      field("DiffVersion", &version)
-      field("Diffs", &isWanted)
-    }
-  }
-
   /// Compares each version with the one before it, or with the one that the request names. Nil if not requested.
-  static func differences(_ query: StateQuery) throws -> [EncodedFields]? {
+  static func differences(_ query: StateQuery) throws -> [JSONValue]? {
     let versions = query.state.versions(of: try query.jobKey())
-    let request: DiffRequest = try query.decoded()
-    guard request.isWanted, !versions.isEmpty else { return nil }
+    let request: JobVersionsRequest = try query.decoded()
+    guard request.wantsDiffs, !versions.isEmpty else { return nil }
     var bases = Array(versions.dropFirst())
-    let tag = request.tag
+    let tag = request.baseTag
     if !tag.isEmpty {
       guard let base = versions.first(where: { $0.tagName == tag }) else {
         throw RequestError.refused("tag \(tag.quoted) not found")
       }
       bases = versions.map { _ in base }
-    } else if let number = request.version {
+    } else if let number = request.baseVersion {
       guard let base = versions.first(where: { $0.version == number }) else {
         throw RequestError.refused("version \(number) not found")
       }
       bases = versions.map { _ in base }
     }
     if bases.isEmpty { return nil }
-    return try zip(bases, versions).map {
-      try EncodedFields(json: JobDiff(from: $0.definition, to: $1.definition).json)
-    }
+    return zip(bases, versions).map { .object(JobDiff(from: $0.definition, to: $1.definition).json) }
   }
 }

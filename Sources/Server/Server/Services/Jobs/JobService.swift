@@ -20,7 +20,7 @@ struct JobService {
 
   mutating func register(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try request.from.requireOpenScheduler(core.replica.state)
-    try store(request, &core, &effects) { try $0.register($1) }
+    try store(request, &core, &effects) { try $0.register($1.body) }
   }
 
   mutating func revert(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
@@ -29,27 +29,26 @@ struct JobService {
   }
 
   static func deregister(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
-    guard let body = try settled(request, &core, &effects) else { return }
-    if body.purges {
-      try request.from.require(.namespace([.submitJob, .purgeJob]), on: .init(namespace: body.key.namespace))
+    guard let wanted = try settled(request, as: JobDeregisterRequest.self, &core, &effects) else { return }
+    if wanted.body.purges {
+      try request.from.require(.namespace([.submitJob, .purgeJob]), on: .init(namespace: wanted.key.namespace))
     }
-    JobRemoval(body).proceed(for: request.caller, &core, &effects)
+    JobRemoval(key: wanted.key, request: wanted.body).proceed(for: request.caller, &core, &effects)
   }
 
-  /// The body of a request about a stored job; nil while a change to that job is on its way.
-  static func settled(
-    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRejection) -> JobRequest? {
-    let body = try JobRequest(request.body)
-    var subjects: [PendingWrites.Subject] = [.job(body.key)]
-    if request.method == .jobDispatch { subjects.append(.dispatch(body.key, token: body.idempotencyToken)) }
-    return core.defers(request, until: subjects, &effects) ? nil : body
+  /// A request about a stored job; nil while a change to that job is on its way.
+  static func settled<Body>(
+    _ request: borrowing Request, as _: Body.Type, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws -> JobRequest<Body>? {
+    let wanted = try JobRequest<Body>(request.body)
+    return core.defers(request, until: wanted.subjects(in: core.replica.state), &effects) ? nil : wanted
   }
 
   // MARK: Registration
 
-  private mutating func store(
-    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects, _ step: @escaping DraftQueue.Step
+  private mutating func store<Body>(
+    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects,
+    _ step: @escaping DraftQueue.Step<Body>
   ) throws {
     guard case .draft(let draft) = try drafts.draft(request, &core, &effects, step) else { return }
     try request.from.requireResources(of: draft.job)
@@ -107,7 +106,7 @@ struct JobService {
   mutating func validate(
     _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
-    let result = try drafts.draft(request, &core, &effects) { try $0.validate($1) }
+    let result = try drafts.draft(request, &core, &effects) { try $0.validate($1.body) }
     guard case .verdict(let errors, let warnings) = result else { return }
     var reply = JobValidationReply()
     (reply.summary, reply.errors, reply.warnings) = (errors.isEmpty ? "" : RequestError.list(errors), errors, warnings)
@@ -118,14 +117,14 @@ struct JobService {
 
   static func evaluate(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let caller = request.caller
-    guard let request = try settled(request, &core, &effects) else { return }
+    guard let request = try settled(request, as: JobEvaluateRequest.self, &core, &effects) else { return }
     guard let job = core.replica.state.job(request.key) else { throw JobRejection("job not found") }
     if job.isPeriodic { throw JobRejection("can't evaluate periodic job") }
     if job.isParent { throw JobRejection("can't evaluate parameterized job") }
     let created = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
     let answer = JobRegistrationReply(created.id, jobModifyIndex: job.jobModifyIndex)
     var transitions: [(id: AllocationID, transition: DesiredTransition)] = []
-    if request.forcesReschedule {
+    if request.body.forcesReschedule {
       var forced = DesiredTransition()
       forced.forcesReschedule = true
       for allocation in core.replica.state.allocations(of: job.key)
@@ -141,14 +140,12 @@ struct JobService {
 
   mutating func scale(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try request.from.requireOpenScheduler(core.replica.state)
-    guard let body = try Self.settled(request, &core, &effects) else { return }
-    guard let job = core.replica.state.job(body.key) else {
-      throw JobRejection("job \"\(body.key.id)\" not found", status: 404)
+    guard let asked = try Self.settled(request, as: ScalingRequest.self, &core, &effects) else { return }
+    guard let job = core.replica.state.job(asked.key) else {
+      throw JobRejection("job \"\(asked.key.id)\" not found", status: 404)
     }
-    let wanted = try ScalingRequest(body.action, job: job.key.id)
-    if let meta = body.action["Meta"], !meta.isNull, meta.object == nil {
-      throw JobRejection("the Meta of a scaling action must be an object", status: 400)
-    }
+    let wanted = asked.body
+    try wanted.check(job: job.key.id)
     var event: [UInt8] = []
     wanted.event(previousCount: 0, evaluation: nil, now: core.now.wall).packJob(into: &event)
     guard event.count <= Self.scalingEventBytesMax else {
@@ -171,10 +168,10 @@ struct JobService {
 
   mutating func dispatch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try request.from.requireOpenScheduler(core.replica.state)
-    guard let body = try Self.settled(request, &core, &effects) else { return }
-    let token = body.idempotencyToken
-    if !token.isEmpty, core.replica.state.job(body.key) != nil,
-      let child = core.replica.state.children(of: body.key).first(where: { $0.idempotencyToken == token })
+    guard let asked = try Self.settled(request, as: DispatchRequest.self, &core, &effects) else { return }
+    let token = asked.body.idempotencyToken
+    if !token.isEmpty, core.replica.state.job(asked.key) != nil,
+      let child = core.replica.state.children(of: asked.key).first(where: { $0.idempotencyToken == token })
     {
       let answer = JobDispatchReply(nil, child: child.key.id)
       return core.respond(answer, index: child.createIndex, to: request.caller, &effects)
@@ -184,6 +181,6 @@ struct JobService {
     Self.store(draft, Trigger.jobRegister, for: request.caller, &core, &effects) {
       JobDispatchReply($1, child: draft.job.key.id)
     }
-    if !token.isEmpty { core.noteChange(to: [.dispatch(body.key, token: token)]) }
+    if !token.isEmpty { core.noteChange(to: [.dispatch(asked.key, token: token)]) }
   }
 }

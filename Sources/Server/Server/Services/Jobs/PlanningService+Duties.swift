@@ -171,7 +171,7 @@ extension PlanningService {
       return Result { () throws(JobRejection) in try drafter.child(of: job, at: time) }
     }
     hasJustLaunched = true
-    guard job.byteCount > JobRequest.smallBytesMax else {
+    guard job.byteCount > DraftQueue.smallBytesMax else {
       write(work(), of: key, &core, &effects)
       return true
     }

@@ -53,7 +53,8 @@ struct ScalingService {
   }
 
   func list() throws -> EncodedFields {
-    let (job, type) = (try query.text("Job"), try query.text("Type"))
+    let request: ScalingPolicyListRequest = try query.decoded()
+    let (job, type) = (request.jobID, request.type)
     let stubs = try policies { isListed($0) && (job.isEmpty || $0.id == job) }
       .map { try ScalingPolicyStub(json: $0.tree) }
       .filter { $0.type.hasPrefix(type) && $0.id.hasPrefix(query.options.prefix) }
@@ -61,11 +62,11 @@ struct ScalingService {
   }
 
   func policy() throws -> EncodedFields {
-    let id = try query.text("ID")
+    let id = try query.field(.id)
     let readable = policies {
       query.caller.may(RPCMethod.scalingGetPolicy.permission, on: .init(namespace: $0.namespace))
     }
-    return EncodedFields("Policy", try readable.first { $0.id == id }.map { try EncodedFields(json: $0.tree.sorted) })
+    return EncodedFields("Policy", readable.first { $0.id == id }.map { JSONValue.object($0.tree.sorted) })
   }
 
   /// Whether a list includes the policies of this job.
@@ -95,14 +96,5 @@ struct ScalingPolicyStub: Record {
     field.embed(&indexes)
     field("Target", &target)
     field("Type", &type)
-  }
-}
-
-extension Record {
-  /// Reads a part of a job, or something that the rules about jobs have made.
-  init(json: JSONObject) throws(WireError) {
-    var bytes: [UInt8] = []
-    json.packJob(into: &bytes)
-    try self.init(decoding: bytes.bytes)
   }
 }

@@ -9,22 +9,18 @@ import Workload
 enum VersionService {
   private static let maximumTagBytes = 1000
 
-  static func submission(_ query: StateQuery) throws -> Reading {
-    let version = try query.field("Version", or: UInt64(0))
-    return Reading(.jobs, index: query.state.jobsIndex) {
-      EncodedFields("Submission", query.state.submission(of: try query.jobKey(), version: version))
+  static func submission(_ request: JobQuery, _ query: StateQuery) -> Reading {
+    Reading(.jobs, index: query.state.jobsIndex) {
+      EncodedFields("Submission", query.state.submission(of: request.key(query), version: request.version))
     }
   }
 
-  /// The file of a registration. Only known fields with the right types get into the log.
-  static func submission(_ posted: JSONObject?, limit: Int, warnings: inout String) -> JobSubmission? {
-    guard let posted, limit > 0 else { return nil }
+  /// The file of a registration, unless it is too large.
+  static func submission(_ source: JobSource?, limit: Int, warnings: inout String) -> JobSubmission? {
+    guard let source, limit > 0 else { return nil }
     var file = JobSubmission()
-    (file.source.format, file.source.text) = (posted["Format"]?.string ?? "", posted["Source"]?.string ?? "")
-    file.source.variables = posted["Variables"]?.string ?? ""
-    let flags = posted["VariableFlags"]?.object?.members ?? []
-    file.source.flags = NameMap(flags.map { ($0.name, $0.value.string ?? "") })
-    let encoded = file.source.packed
+    file.source = source
+    let encoded = source.packed
     if encoded.count <= limit { return file }
     warnings += warnings.isEmpty ? "1 warning:\n\n" : "\n"
     warnings += "* job source size of \(encoded.count) B exceeds maximum of \(limit) B and will be discarded"

@@ -5,6 +5,7 @@ import JSON
 import Region
 import State
 import Wire
+import Workload
 
 /// Tells callers who they are, and introduces new nodes.
 enum IdentityService {
@@ -38,20 +39,6 @@ enum IdentityService {
     guard wanted.name.utf8.count <= 256 else { throw RequestError.invalid("a node name is limited to 256 bytes") }
     try core.requireServers(since: NodeService.firstWithIdentities)
     try core.keyOrders.add(.introduction(wanted, request.caller))
-  }
-}
-
-/// The request for an introduction token: which new nodes it admits, and for how long.
-struct NodeIntroduction: Record {
-  /// Empty: any name.
-  var name = ""
-  var pool = ""
-  var lifetime = Interval.zero
-
-  mutating func declare(_ field: inout Fields) {
-    field("NodeName", &name)
-    field("NodePool", &pool)
-    field("TTL", &lifetime)
   }
 }
 

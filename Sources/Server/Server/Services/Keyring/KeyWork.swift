@@ -7,27 +7,12 @@ import Workload
 public struct KeyWork: Sendable {
   enum Task {
     /// The caller is nil for the region's first key.
-    case generate(Rotation, CallerID?)
+    case generate(KeyRotation, CallerID?)
     /// Only for allocations that existed at `checkedAt`, when the request was found to come from their node.
     case identities([IdentityRequest], checkedAt: UInt64, CallerID)
     /// Adds a new identity to the reply to a node that has proved itself.
     case nodeIdentity(Node, reply: [UInt8], CallerID)
     case introduction(NodeIntroduction, CallerID)
-  }
-
-  struct Rotation: Record {
-    /// Empty: the only one.
-    var algorithm = ""
-    /// Re-encrypt all variables.
-    var isFull = false
-    /// Unix nanoseconds at which the key becomes active; 0: immediately.
-    var publishTime: Int64 = 0
-
-    mutating func declare(_ field: inout Fields) {
-      field("Algorithm", &algorithm)
-      field("Full", &isFull)
-      field("PublishTime", &publishTime)
-    }
   }
 
   /// The new keys, replies and failures, one for each task, to be handed back to the server.

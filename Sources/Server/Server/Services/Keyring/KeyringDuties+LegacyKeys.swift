@@ -70,7 +70,7 @@ extension KeyringDuties {
     guard !servers.isEmpty else { return }
     let options = QueryOptions(region: core.configuration.region.name, allowStale: true)
     var body: [UInt8] = []
-    EncodedFields("KeyID", key.key).pack(with: options, into: &body)
+    EncodedFields(.keyID, key.key).pack(with: options, into: &body)
     core.call(.keyringGet, to: servers[copies.attempts % servers.count].address, within: .seconds(5), body, &effects) {
       if case .reply(let reply) = $1 { $0.keyring.legacyKeyFetched(reply.bytes, &$0.core, &$2) }
     }

@@ -65,7 +65,7 @@ struct KeyringDuties: Service {
     defer { publish(&core) }
     guard !awaitsFirstKey else { return }
     _ = try core.entry(.rootKeyUpsert, EncodedFields())
-    try core.keyOrders.add(.generate(KeyWork.Rotation(), nil))
+    try core.keyOrders.add(.generate(KeyRotation(), nil))
     awaitsFirstKey = true
   }
 

@@ -12,7 +12,7 @@ struct KeyringService {
 
   /// `Keyring.Get`, which Nomad servers use to fetch the secret of a legacy key.
   func export() throws -> EncodedFields {
-    let stored = query.state.rootKey(try query.text("KeyID"))
+    let stored = query.state.rootKey(try query.field(.keyID))
     return EncodedFields("Key", try stored.map { try RootKey($0).exported(with: $0.metadata) })
   }
 
@@ -58,7 +58,7 @@ struct KeyringService {
   static func rotate(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let query = StateQuery(request, core)
     try query.require(.secrets)
-    let rotation: KeyWork.Rotation = try query.decoded()
+    let rotation: KeyRotation = try query.decoded()
     guard rotation.algorithm.isEmpty || rotation.algorithm == RootKey.algorithm else {
       throw RequestError.invalid("root keys can only use the algorithm \(RootKey.algorithm)")
     }
@@ -71,18 +71,18 @@ struct KeyringService {
   /// `Keyring.Delete`.
   static func delete(_ query: StateQuery) throws -> Writing {
     Writing(
-      type: .rootKeyDelete, needs: [.rootKeyUse(try query.text("KeyID"))], message: Self(query: query).deletion)
+      type: .rootKeyDelete, needs: [.rootKeyUse(try query.field(.keyID))], message: Self(query: query).deletion)
   }
 
   private func deletion() throws -> EncodedFields {
     try query.require(.all)
-    let id = try query.text("KeyID")
+    let id = try query.field(.keyID)
     guard let key = query.state.rootKey(id) else { throw RequestError.refused("root key not found") }
     if key.isActive { throw RequestError.refused("active root key cannot be deleted - call rotate first") }
-    if try !query.field("Force", or: false) {
+    if try !query.decoded(as: KeyDeletion.self).isForced {
       let isUsed = query.state.hasAllocations(signedWith: id) || query.state.variables.contains { $0.keyID == id }
       if isUsed { throw RequestError.refused("root key in use, cannot delete") }
     }
-    return EncodedFields("KeyID", id)
+    return EncodedFields(.keyID, id)
   }
 }

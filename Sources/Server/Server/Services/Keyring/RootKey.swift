@@ -88,7 +88,7 @@ struct RootKey {
   }
 
   /// The log message that adds this key.
-  func message(_ rotation: KeyWork.Rotation, at now: WallTime) throws(RequestError) -> RootKeyChange {
+  func message(_ rotation: KeyRotation, at now: WallTime) throws(RequestError) -> RootKeyChange {
     var key = WrappedRootKey()
     (key.metadata.id, key.metadata.algorithm, key.metadata.createTime) = (id, Self.algorithm, now)
     key.metadata.state = rotation.publishTime > 0 ? "prepublished" : "active"

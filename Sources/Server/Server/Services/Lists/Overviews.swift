@@ -10,9 +10,9 @@ struct Overviews {
 
   /// `NodePool.ListNodes`, and a filtered `Node.List`, which names no pool.
   static func nodes(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
-    let (query, fields) = (StateQuery(request, core), try StateStore.stubFields(of: request.body))
+    let query = StateQuery(request, core)
     return Reading(.nodes, index: max(1, query.state.nodesIndex), isLong: query.state.nodeCount > LongList.length) {
-      try Overviews(query: query).nodes(fields)
+      try Overviews(query: query).nodes()
     }
   }
 
@@ -35,8 +35,9 @@ struct Overviews {
     }
   }
 
-  private func nodes(_ fields: NodeStubFields) throws -> EncodedFields {
-    let pool = try query.text("Name")
+  private func nodes() throws -> EncodedFields {
+    let request: NodeListRequest = try query.decoded()
+    let (pool, fields) = (request.pool, request.fields ?? NodeStubFields())
     let prefix = try NodeIDPrefix(query.options.prefix)
     var nodes: [Node] = []
     query.state.forEachNode {
@@ -46,8 +47,8 @@ struct Overviews {
   }
 
   private func jobs() throws -> EncodedFields {
-    let pool = try query.text("Name")
-    let withMeta = try query.decoded(as: JobReads.ListRequest.self).withMeta
+    let request: JobListRequest = try query.decoded()
+    let (pool, withMeta) = (request.pool, request.withMeta)
     var jobs: [Job] = []
     query.state.forEachJob {
       if query.shows($0.key.namespace, to: .listJobs), Self.pool(pool, includes: $0.nodePool) { jobs.append($0) }
@@ -86,29 +87,8 @@ struct Overviews {
 
   // MARK: The web UI's job list
 
-  private struct StatusRequest: Record {
-    /// A job without a namespace is in that of the request.
-    var jobs: [JobName] = []
-    var includesChildren = false
-
-    mutating func declare(_ field: inout Fields) {
-      field("IncludeChildren", &includesChildren)
-      field("Jobs", &jobs)
-    }
-  }
-
-  private struct JobName: Record {
-    var id = ""
-    var namespace = ""
-
-    mutating func declare(_ field: inout Fields) {
-      field("ID", &id)
-      field("Namespace", &namespace)
-    }
-  }
-
   private func statuses() throws -> EncodedFields {
-    let request: StatusRequest = try query.decoded()
+    let request: JobStatusesRequest = try query.decoded()
     let (fallback, includesChildren) = (query.namespace == "*" ? "default" : query.namespace, request.includesChildren)
     let named = Set(request.jobs.map { JobKey(namespace: $0.namespace.isEmpty ? fallback : $0.namespace, id: $0.id) })
     var jobs: [Job] = []

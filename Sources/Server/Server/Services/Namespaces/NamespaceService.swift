@@ -18,28 +18,28 @@ struct NamespaceService {
   }
 
   static func namespace(_ query: StateQuery) throws -> Reading {
-    let record = query.state.namespace(try query.text("Name"))
+    let record = query.state.namespace(try query.field(.name))
     return query.reading(record?.indexes, in: .namespaces) { EncodedFields("Namespace", record) }
   }
 
   /// A map by name. With it, Nomad's leaders of other regions copy the namespaces of the authoritative one.
   static func several(_ query: StateQuery) throws -> Reading {
-    let found = Set(try query.field("Namespaces", or: [String]())).compactMap(query.state.namespace)
+    let found = Set(try query.field(.namespaceNames)).compactMap(query.state.namespace)
     return query.reading(nil, in: .namespaces) {
       EncodedFields("Namespaces", NameMap(found.map { ($0.name, $0) }), .neverNil)
     }
   }
 
   static func upsert(_ query: StateQuery) throws -> Writing {
-    let posted = try query.field("Namespaces", or: [Namespace]())
+    let posted = try query.field(.namespaces)
     return Writing(type: .namespaceUpsert, changes: posted.map { .namespace($0.name) }) {
       if posted.isEmpty { throw RequestError.refused("must specify at least one namespace") }
-      return EncodedFields("Namespaces", try posted.map(checked))
+      return EncodedFields(.namespaces, try posted.map(checked))
     }
   }
 
   static func delete(_ query: StateQuery) throws -> Writing {
-    let names = try query.field("Namespaces", or: [String]())
+    let names = try query.field(.namespaceNames)
     return Writing(
       type: .namespaceDelete, needs: names.flatMap { [.namespace($0), .namespaceUse($0)] },
       changes: names.map { .namespace($0) }, message: Self(query: query).deletion)
@@ -68,7 +68,7 @@ struct NamespaceService {
 
   private func deletion() throws -> EncodedFields {
     try query.require([.allocations, .variables, .other])
-    let names = try query.field("Namespaces", or: [String]())
+    let names = try query.field(.namespaceNames)
     if names.isEmpty { throw RequestError.refused("must specify at least one namespace to delete") }
     for name in Set(names).sorted() {
       if name == "default" { throw RequestError.refused("can not delete default namespace") }
@@ -78,7 +78,7 @@ struct NamespaceService {
       }
       guard reasons.isEmpty else { throw RequestError.refused(RequestError.list(reasons)) }
     }
-    return EncodedFields("Namespaces", Set(names).sorted())
+    return EncodedFields(.namespaceNames, Set(names).sorted())
   }
 
   private func contents(of name: String) -> [String] {

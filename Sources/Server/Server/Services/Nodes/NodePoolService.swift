@@ -16,21 +16,21 @@ struct NodePoolService {
   }
 
   static func pool(_ query: StateQuery) throws -> Reading {
-    let record = query.state.nodePool(try query.text("Name"))
+    let record = query.state.nodePool(try query.field(.name))
     return query.reading(record?.indexes, in: .nodePools) { EncodedFields("NodePool", record) }
   }
 
   static func upsert(_ query: StateQuery) throws -> Writing {
-    let posted = try query.field("NodePools", or: [NodePool]())
+    let posted = try query.field(.pools)
     for pool in posted { try query.caller.require(.nodePool(.write), on: .init(name: pool.name)) }
     return Writing(type: .nodePoolUpsert, changes: posted.map { .nodePool($0.name) }) {
       if posted.isEmpty { throw RequestError.invalid("must specify at least one node pool") }
-      return EncodedFields("NodePools", try posted.map(Self(query: query).checked))
+      return EncodedFields(.pools, try posted.map(Self(query: query).checked))
     }
   }
 
   static func delete(_ query: StateQuery) throws -> Writing {
-    let names = try query.field("Names", or: [String]())
+    let names = try query.field(.poolNames)
     for name in names { try query.caller.require(.nodePool(.delete), on: .init(name: name)) }
     return Writing(
       type: .nodePoolDelete, needs: names.flatMap { [.nodePool($0), .nodePoolUse($0)] },
@@ -57,7 +57,7 @@ struct NodePoolService {
   }
 
   private func deletion() throws -> EncodedFields {
-    let names = Set(try query.field("Names", or: [String]())).sorted()
+    let names = Set(try query.field(.poolNames)).sorted()
     if names.isEmpty { throw RequestError.invalid("must specify at least one node pool to delete") }
     for name in names {
       guard query.state.nodePool(name) != nil else { throw RequestError.refused("node pool \(name) not found") }
@@ -67,7 +67,7 @@ struct NodePoolService {
       guard reasons.isEmpty else { throw RequestError.refused(RequestError.list(reasons)) }
       if isBuiltIn(name) { throw RequestError.refused("deleting node pool \(name.quoted) is not allowed") }
     }
-    return EncodedFields("Names", names)
+    return EncodedFields(.poolNames, names)
   }
 
   private func isBuiltIn(_ name: String) -> Bool { NodePool.builtIn.contains { $0.name == name } }

@@ -1,6 +1,7 @@
 import Base
 import State
 import Wire
+import Workload
 
 /// Queries about nodes.
 enum NodeReads {
@@ -12,7 +13,7 @@ enum NodeReads {
     }
     let prefix = try NodeIDPrefix(options.prefix)
     let first = options.nextToken.isEmpty ? nil : try NodeID(options.nextToken)
-    let fields = try StateStore.stubFields(of: request.body)
+    let fields = try request.decoded(as: NodeListRequest.self).fields ?? NodeStubFields()
     return Reading(topic: .nodes, index: state.nodesIndex) { meta in
       var out: [UInt8] = []
       state.packNodeList(prefix, fields: fields, from: first, limit: Int(options.perPage), meta, into: &out)

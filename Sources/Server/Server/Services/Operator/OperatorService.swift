@@ -4,6 +4,7 @@ import Raft
 import Region
 import State
 import Wire
+import Workload
 
 /// Operator commands and queries served by the leader.
 struct OperatorService: Service {
@@ -14,19 +15,8 @@ struct OperatorService: Service {
 
   func deadline(_ core: borrowing ServerCore) -> Instant? { transferDue }
 
-  /// A server of the Raft configuration, by its ID or else by its address.
-  private struct PeerRequest: Record {
-    var address = ""
-    var id = ""
-
-    mutating func declare(_ field: inout Fields) {
-      field("Address", &address)
-      field("ID", &id)
-    }
-  }
-
   static func autopilot(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
-    Reading(packing: { (core.replica.state.autopilot ?? core.configuration.region.autopilot).pack(into: &$0) })
+    Reading(of: core.replica.state.autopilot ?? core.configuration.region.autopilot)
   }
 
   /// The reply is a bare bool: whether the check-and-set succeeded.
@@ -54,38 +44,41 @@ struct OperatorService: Service {
   }
 
   static func raftConfiguration(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
-    Reading(packing: { packRaftConfiguration(core, into: &$0) })
+    var reply = RaftConfigurationReply()
+    for server in core.region.raft.configuration.servers {
+      let entry = core.region.directory.local.first { "\($0.address)" == server.address }
+      var report = RaftServerReport()
+      (report.peer, report.name) = (RaftPeer(server), entry?.gossipName ?? "(unknown)")
+      (report.isLeader, report.isVoter) = (server.address == core.region.raft.leader?.address, server.isVoter)
+      report.raftProtocol = entry.map { "\($0.raftVersion)" } ?? "unknown"
+      reply.servers.append(report)
+    }
+    return Reading(of: reply)
   }
 
-  private static func packRaftConfiguration(_ core: borrowing ServerCore, into out: inout [UInt8]) {
-    let servers = core.region.raft.configuration.servers
-    let leader = core.region.raft.leader
-    out.packMapHeader(2)
-    out.pack("Index" as StaticString)
-    out.pack(unsigned: 0)
-    out.pack("Servers" as StaticString)
-    out.packArrayHeader(servers.count)
-    for server in servers {
-      let entry = core.region.directory.local.first { "\($0.address)" == server.address }
-      out.packMapHeader(6)
-      out.pack("Address" as StaticString)
-      out.pack(server.address)
-      out.pack("ID" as StaticString)
-      out.pack(server.id)
-      out.pack("Leader" as StaticString)
-      out.pack(server.address == leader?.address)
-      out.pack("Node" as StaticString)
-      out.pack(entry?.gossipName ?? "(unknown)")
-      out.pack("RaftProtocol" as StaticString)
-      out.pack(entry.map { "\($0.raftVersion)" } ?? "unknown")
-      out.pack("Voter" as StaticString)
-      out.pack(server.isVoter)
+  /// `Operator.UpgradeCheckVaultWorkloadIdentity`. Nomad's own servers hold no Vault tokens any more, either.
+  static func checkVaultUpgrade(_ query: StateQuery) -> Reading {
+    let state = query.state
+    return Reading(nil, index: max(1, state.lastIndex), isLong: state.hasMuchWork || state.nodeCount > LongList.length)
+    {
+      var reply = VaultUpgradeReply()
+      state.forEachJob { job in
+        let lacksIdentity = job.groups.flatMap(\.tasks).contains { task in
+          task.vault.map { vault in !task.identities.contains { $0.name == "vault_" + vault.cluster } } ?? false
+        }
+        if lacksIdentity { reply.jobs.append(JobStub(job, summary: nil, withMeta: false)) }
+      }
+      state.forEachNode { node in
+        if let version = BuildNumber(node.version), let first = BuildNumber("1.7.0"), version >= first { return }
+        reply.nodes.append(NodeStub(node, NodeStubFields()))
+      }
+      return EncodedFields(of: reply)
     }
   }
 
   /// `Operator.RaftRemovePeerByID` and `RaftRemovePeerByAddress`.
   static func removePeer(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
-    let (caller, peer) = (request.caller, try request.decoded(as: PeerRequest.self))
+    let (caller, peer) = (request.caller, try request.decoded(as: RaftPeer.self))
     let isByID = request.method == .operatorRaftRemovePeerByID
     let known = core.region.raft.configuration.servers.first { isByID ? $0.id == peer.id : $0.address == peer.address }
     guard let known else {
@@ -107,7 +100,7 @@ struct OperatorService: Service {
   mutating func transferLeadership(
     _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
-    let (caller, peer) = (request.caller, try request.decoded(as: PeerRequest.self))
+    let (caller, peer) = (request.caller, try request.decoded(as: RaftPeer.self))
     let (id, address) = (peer.id, peer.address)
     let target = core.region.raft.configuration.servers.first {
       (!id.isEmpty && $0.id == id) || (!address.isEmpty && $0.address == address)
@@ -122,7 +115,7 @@ struct OperatorService: Service {
         caller, RPCErrorText.coded(400, "cannot transfer leadership to \(target.id): not a voter"), &effects)
     }
     if target.id == core.configuration.region.raftID {
-      return Self.respond(caller, to: target, isNoop: true, &core, &effects)
+      return Self.respond(caller, to: target, &core, &effects)
     }
     do throws(RaftError) {
       try core.region.raft.transferLeadership(to: target.id, at: core.now.instant, effects: &effects)
@@ -150,7 +143,7 @@ struct OperatorService: Service {
     guard !transfers.isEmpty, core.region.raft.role != .leader, let leader = core.region.raft.leader else { return }
     for (caller, target) in takeTransfers(&core) {
       if target.address == leader.address {
-        Self.respond(caller, to: target, isNoop: false, &core, &effects)
+        Self.respond(caller, to: target, &core, &effects)
       } else {
         core.fail(caller, "leadership transfer failed: \(leader.address) was elected instead", &effects)
       }
@@ -175,91 +168,35 @@ struct OperatorService: Service {
   }
 
   private static func respond(
-    _ caller: CallerID, to target: RaftServer, isNoop: Bool, _ core: inout ServerCore, _ effects: inout Effects
+    _ caller: CallerID, to target: RaftServer, _ core: inout ServerCore, _ effects: inout Effects
   ) {
-    let configuration = core.configuration.region
-    let own = RaftServer(id: configuration.raftID, address: "\(configuration.raftAddress)")
-    core.respond(caller, &effects) { out in
-      out.packMapHeader(5)
-      for (key, server) in [("From", own), ("To", target)] {
-        out.pack(key)
-        out.packMapHeader(2)
-        out.pack("Address" as StaticString)
-        out.pack(server.address)
-        out.pack("ID" as StaticString)
-        out.pack(server.id)
-      }
-      out.pack("Noop" as StaticString)
-      out.pack(isNoop)
-      out.pack("Err" as StaticString)
-      out.packNil()
-      out.pack("Index" as StaticString)
-      out.pack(unsigned: 0)
-    }
+    var reply = LeadershipTransferReply()
+    reply.from = RaftPeer(id: core.configuration.region.raftID, address: "\(core.configuration.region.raftAddress)")
+    reply.to = RaftPeer(target)
+    core.respond(caller, &effects, with: reply)
   }
 
   // MARK: Health
 
   static func health(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
-    let reply = packedHealth(core)
-    core.respond(request.caller, &effects) { $0 += reply }
-  }
-
-  private static func packedHealth(_ core: borrowing ServerCore) -> [UInt8] {
-    let health = core.region.serverHealth
-    let summary = core.region.autopilotSummary
-    var out: [UInt8] = []
-    out.packMapHeader(5)
-    out.pack("FailureTolerance" as StaticString)
-    out.pack(signed: Int64(summary.failureTolerance))
-    out.pack("Healthy" as StaticString)
-    out.pack(summary.isHealthy)
-    out.pack("Leader" as StaticString)
-    out.pack(core.configuration.region.raftID)
-    out.pack("Servers" as StaticString)
-    out.packArrayHeader(health.count)
-    for one in health { pack(one, lastTerm: core.region.raft.lastLogTerm, at: core.now, into: &out) }
-    out.pack("Voters" as StaticString)
-    out.pack(health.filter(\.server.isVoter).map(\.server.id))
-    return out
-  }
-
-  private static func pack(_ one: ServerHealth, lastTerm: Term, at now: Moment, into out: inout [UInt8]) {
-    let status: Int64
-    switch one.entry?.status {
-    case .alive: status = 1
-    case .leaving: status = 2
-    case .left: status = 3
-    case .failed: status = 4
-    case nil: status = 0
+    let (summary, term, now) = (core.region.autopilotSummary, core.region.raft.lastLogTerm, core.now)
+    var reply = ClusterHealthReply()
+    (reply.isHealthy, reply.failureTolerance) = (summary.isHealthy, summary.failureTolerance)
+    reply.leader = core.configuration.region.raftID
+    reply.servers = core.region.serverHealth.map { one in
+      var report = ServerHealthReport()
+      (report.peer, report.isVoter, report.isLeader) = (RaftPeer(one.server), one.server.isVoter, one.isLeader)
+      (report.name, report.version) = (one.entry?.gossipName ?? "(unknown)", one.entry?.build ?? "")
+      report.status = [nil, .alive, .leaving, .left, .failed].firstIndex(of: one.entry?.status) ?? 0
+      (report.isHealthy, report.lastContact) = (one.isHealthy, one.lastContact)
+      report.stableSince = one.stableSince.map { GoTime(now.wall - (now.instant - $0)) } ?? .zero
+      (report.lastIndex, report.lastTerm) = (one.lastIndex.value, term.value)
+      return report
     }
-    let since = one.stableSince.map {
-      WallTime(unixNanoseconds: now.wall.unixNanoseconds - (now.instant - $0).nanoseconds)
-    }
-    out.packMapHeader(12)
-    out.pack("Address" as StaticString)
-    out.pack(one.server.address)
-    out.pack("Healthy" as StaticString)
-    out.pack(one.isHealthy)
-    out.pack("ID" as StaticString)
-    out.pack(one.server.id)
-    out.pack("LastContact" as StaticString)
-    out.pack(one.lastContact)
-    out.pack("LastIndex" as StaticString)
-    out.pack(unsigned: one.lastIndex.value)
-    out.pack("LastTerm" as StaticString)
-    out.pack(unsigned: lastTerm.value)
-    out.pack("Leader" as StaticString)
-    out.pack(one.isLeader)
-    out.pack("Name" as StaticString)
-    out.pack(one.entry?.gossipName ?? "(unknown)")
-    out.pack("SerfStatus" as StaticString)
-    out.pack(signed: status)
-    out.pack("StableSince" as StaticString)
-    out.pack(since.map { GoTime($0) } ?? .zero)
-    out.pack("Version" as StaticString)
-    out.pack(one.entry?.build ?? "")
-    out.pack("Voter" as StaticString)
-    out.pack(one.server.isVoter)
+    core.respond(request.caller, &effects, with: reply)
   }
+}
+
+extension RaftPeer {
+  fileprivate init(_ server: RaftServer) { self.init(id: server.id, address: server.address) }
 }

@@ -1,8 +1,10 @@
 import Base
+import Membership
 import RPC
 import Raft
 import Region
 import Wire
+import Workload
 
 /// What every server answers for itself.
 struct StatusService {
@@ -13,83 +15,42 @@ struct StatusService {
   var waitingCount: Int { bootstrapCallers.count }
 
   static func leader(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
-    Reading(packing: { $0.pack(core.region.raft.leader?.address ?? "") })
+    Reading(of: core.region.raft.leader?.address ?? "")
   }
 
   static func peers(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
-    Reading(packing: { $0.pack(core.region.statusPeers) })
+    Reading(of: core.region.statusPeers)
   }
 
-  static func packRaftStatistics(_ core: borrowing ServerCore, into out: inout [UInt8]) {
-    let contact: String
-    if core.region.raft.role == .leader {
-      contact = "0"
-    } else if let last = core.region.raft.lastContact(at: core.now.instant) {
-      contact = "\(max(0, last.nanoseconds / 1000))µs"
-    } else {
-      contact = "never"
+  static func raftStatistics(_ core: borrowing ServerCore) -> EncodedFields {
+    let (own, isLeaving) = (core.configuration.region, core.region.isLeaving)
+    let (cluster, index, term) = (core.region.raft.cluster, core.region.raft.lastLogIndex, core.region.raft.lastLogTerm)
+    let silence = core.region.raft.lastContact(at: core.now.instant).map { "\(max(0, $0.nanoseconds / 1000))µs" }
+    let contact = core.region.raft.role == .leader ? "0" : silence ?? "never"
+    return EncodedFields { field in
+      // Nomad's own answer lacks these three: who this is, for a leader that hears of a change.
+      field.derived("Address", isLeaving ? "" : "\(own.raftAddress)")
+      field.derived("Cluster", cluster ?? "")
+      field.derived("ID", own.raftID)
+      field.derived("LastContact", contact)
+      field.derived("LastIndex", index.value)
+      field.derived("LastTerm", term.value)
     }
-    let configuration = core.configuration.region
-    out.packMapHeader(6)
-    // Nomad's own answer lacks these three: who this is, for a leader that hears of a change.
-    out.pack("Cluster" as StaticString)
-    out.pack(core.region.raft.cluster ?? "")
-    out.pack("ID" as StaticString)
-    out.pack(configuration.raftID)
-    out.pack("Address" as StaticString)
-    out.pack(core.region.isLeaving ? "" : "\(configuration.raftAddress)")
-    out.pack("LastContact" as StaticString)
-    out.pack(contact)
-    out.pack("LastIndex" as StaticString)
-    out.pack(unsigned: core.region.raft.lastLogIndex.value)
-    out.pack("LastTerm" as StaticString)
-    out.pack(unsigned: core.region.raft.lastLogTerm.value)
   }
 
-  static func packMembers(_ core: borrowing ServerCore, into out: inout [UInt8]) {
-    out.packMapHeader(4)
-    out.pack("Members" as StaticString)
-    let members = core.region.membership.members
-    out.packArrayHeader(members.count)
-    for member in members {
-      out.packMapHeader(11)
-      out.pack("Name" as StaticString)
-      out.pack(member.name)
-      out.pack("Addr" as StaticString)
-      out.pack(raw: member.address.host.networkBytes)
-      out.pack("Port" as StaticString)
-      out.pack(unsigned: UInt64(member.address.port))
-      out.pack("Tags" as StaticString)
-      out.packMapHeader(member.tags.tags.count)
-      for tag in member.tags.tags {
-        out.pack(tag.key)
-        out.pack(tag.value)
-      }
-      out.pack("Status" as StaticString)
-      out.pack(member.status.description)
-      let versions = member.versions
-      for (key, value) in [
-        ("ProtocolMin", versions.protocolMin), ("ProtocolMax", versions.protocolMax),
-        ("ProtocolCur", versions.protocolCurrent), ("DelegateMin", versions.delegateMin),
-        ("DelegateMax", versions.delegateMax), ("DelegateCur", versions.delegateCurrent),
-      ] {
-        out.pack(key)
-        out.pack(unsigned: UInt64(value))
-      }
-    }
-    let configuration = core.configuration.region
-    out.pack("ServerName" as StaticString)
-    out.pack(configuration.serverName)
-    out.pack("ServerRegion" as StaticString)
-    out.pack(configuration.name)
-    out.pack("ServerDC" as StaticString)
-    out.pack(configuration.datacenter)
+  static func members(_ core: borrowing ServerCore) -> MemberList {
+    var reply = MemberList()
+    let own = core.configuration.region
+    reply.members = core.region.membership.members.map(ServerMember.init)
+    (reply.name, reply.region, reply.datacenter) = (own.serverName, own.name, own.datacenter)
+    return reply
   }
 
-  static func packVersion(_ core: borrowing ServerCore, into out: inout [UInt8]) {
-    var reply = EncodedFields("Build", core.region.build)
+  static func version(_ core: borrowing ServerCore) -> EncodedFields {
+    var reply = EncodedFields(of: core.queryMeta)
+    reply.append("Build", core.region.build)
     reply.append("Versions", ["api.major": 1, "api.minor": 1, "protocol": 1])
-    reply.pack(with: core.queryMeta, into: &out)
+    return reply
   }
 
   // MARK: The first quorum
@@ -115,5 +76,18 @@ struct StatusService {
   ) {
     guard let caller = bootstrapCallers.removeValue(forKey: token) else { return }
     core.respond(caller, &effects) { reply.encode(into: &$0) }
+  }
+}
+
+extension ServerMember {
+  /// A member as the API shows it.
+  public init(_ member: Member) {
+    self.init()
+    let versions = member.versions
+    (name, status) = (member.name, member.status.description)
+    (address, port) = (member.address.host.networkBytes, member.address.port)
+    tags = NameMap(member.tags.tags.map { ($0.key, $0.value) })
+    memberlist = (Int(versions.protocolMin), Int(versions.protocolMax), Int(versions.protocolCurrent))
+    serf = (Int(versions.delegateMin), Int(versions.delegateMax), Int(versions.delegateCurrent))
   }
 }

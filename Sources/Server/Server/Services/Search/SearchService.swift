@@ -82,7 +82,7 @@ struct SearchService {
   func fuzzy() throws -> EncodedFields {
     let settings = query.configuration.search
     guard settings.isEnabled else { throw RequestError.refused("fuzzy search is not enabled") }
-    let text = try query.text("Text").lowercased()
+    let text = try query.decoded(as: SearchRequest.self).text.lowercased()
     guard text.utf8.count >= settings.lengthMin else {
       throw RequestError.refused(
         "fuzzy search query must be at least \(settings.lengthMin) characters, got \(text.utf8.count)")
@@ -122,7 +122,7 @@ struct SearchService {
   }
 
   private func contexts() throws -> [Context] {
-    let name = try query.text("Context")
+    let name = try query.decoded(as: SearchRequest.self).context
     let contexts = Context.allCases.filter { name == "all" || name == $0.rawValue }
     if contexts.isEmpty {
       let names = Context.allCases.map(\.rawValue).joined(separator: " ")

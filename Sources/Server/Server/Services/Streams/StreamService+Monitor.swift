@@ -89,7 +89,7 @@ extension StreamService {
   /// File and log streams of an allocation, served by the client that runs it.
   mutating func relayToAllocation(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
     do throws(RequestError) {
-      let node = try core.replica.state.node(ofAllocation: request.body.bytes.text(at: "AllocID"))
+      let node = try core.replica.state.node(ofAllocation: request.body.bytes.text(at: .allocationID))
       relay(request.id, toClient: node, &core, &effects)
     } catch {
       failStream(request.id, 404, error.text, &core, &effects)
@@ -99,7 +99,7 @@ extension StreamService {
   /// `Allocations.Exec`. A command in a task without isolation is a command on the node.
   mutating func execute(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
     let name = request.body.bytes.text(at: "Task")
-    if let allocation = AllocationID(request.body.bytes.text(at: "AllocID")).flatMap(core.replica.state.allocation),
+    if let allocation = AllocationID(request.body.bytes.text(at: .allocationID)).flatMap(core.replica.state.allocation),
       allocation.group?.tasks.contains(where: { $0.name == name && $0.driver == "raw_exec" }) ?? true,
       !request.from.rights.allows(.allocNodeExec, in: allocation.jobKey.namespace)
     {

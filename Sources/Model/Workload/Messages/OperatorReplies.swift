@@ -1,0 +1,169 @@
+import Base
+import Wire
+
+/// A member of the gossip pool.
+public struct ServerMember: Record, Sendable {
+  /// `NODE.REGION`
+  public var name = ""
+  /// The 4 or 16 bytes of its gossip address.
+  public var address: [UInt8] = []
+  public var port: UInt16 = 0
+  /// `alive`, `leaving`, `left` or `failed`.
+  public var status = "none"
+  public var tags: NameMap<String> = [:]
+  /// The versions of each protocol that it understands, and the one that it speaks.
+  public var memberlist = (oldest: 0, newest: 0, current: 0)
+  public var serf = (oldest: 0, newest: 0, current: 0)
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Addr", &address, json: .optional(.address))
+    field("Name", &name)
+    field("Port", &port)
+    field("Status", &status)
+    field("Tags", &tags)
+    field("DelegateCur", &serf.current)
+    field("DelegateMax", &serf.newest)
+    field("DelegateMin", &serf.oldest)
+    field("ProtocolCur", &memberlist.current)
+    field("ProtocolMax", &memberlist.newest)
+    field("ProtocolMin", &memberlist.oldest)
+  }
+}
+
+/// The reply to `Status.Members`, with the server that answers.
+public struct MemberList: Record, Sendable {
+  public var members: [ServerMember] = []
+  public var name = ""
+  public var region = ""
+  public var datacenter = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Members", &members, .neverNil)
+    field("ServerDC", &datacenter)
+    field("ServerName", &name)
+    field("ServerRegion", &region)
+  }
+}
+
+/// The reply to `Operator.RaftGetConfiguration`.
+public struct RaftConfigurationReply: Record, Sendable {
+  public var servers: [RaftServerReport] = []
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Servers", &servers, .neverNil)
+    field.derived("Index", UInt64(0))
+  }
+}
+
+/// A server in Raft's configuration.
+public struct RaftServerReport: Record, Sendable {
+  public var peer = RaftPeer()
+  /// In gossip.
+  public var name = ""
+  public var isLeader = false
+  public var isVoter = false
+  /// A number, or `unknown`.
+  public var raftProtocol = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field.embed(&peer)
+    field("Leader", &isLeader)
+    field("Node", &name)
+    field("RaftProtocol", &raftProtocol)
+    field("Voter", &isVoter)
+  }
+}
+
+/// The reply to `Operator.TransferLeadershipToPeer`.
+public struct LeadershipTransferReply: Record, Sendable {
+  public var from = RaftPeer()
+  public var to = RaftPeer()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("From", &from)
+    field("To", &to)
+    field.derived("Err", Untyped())
+    field.derived("Noop", from.id == to.id)
+  }
+}
+
+/// The reply to `Operator.ServerHealth`.
+public struct ClusterHealthReply: Record, Sendable {
+  public var isHealthy = false
+  /// How many voters can fail.
+  public var failureTolerance = 0
+  public var servers: [ServerHealthReport] = []
+  /// Its Raft ID.
+  public var leader = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("FailureTolerance", &failureTolerance)
+    field("Healthy", &isHealthy)
+    field("Leader", &leader)
+    field("Servers", &servers, .neverNil)
+    field.derived("Voters", servers.filter(\.isVoter).map(\.peer.id), .neverNil)
+  }
+}
+
+/// A server as the leader sees it.
+public struct ServerHealthReport: Record, Sendable {
+  public var peer = RaftPeer()
+  /// In gossip.
+  public var name = ""
+  public var version = ""
+  /// 1 alive, 2 leaving, 3 left, 4 failed; 0 if gossip does not know it.
+  public var status = 0
+  public var isLeader = false
+  public var isVoter = false
+  public var isHealthy = false
+  /// When `isHealthy` last changed.
+  public var stableSince = GoTime.zero
+  public var lastContact = Interval.zero
+  public var lastIndex: UInt64 = 0
+  public var lastTerm: UInt64 = 0
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field.embed(&peer)
+    field("Healthy", &isHealthy)
+    field("LastContact", &lastContact, json: .duration)
+    field("LastIndex", &lastIndex)
+    field("LastTerm", &lastTerm)
+    field("Leader", &isLeader)
+    field("Name", &name)
+    field("SerfStatus", &status, json: .serfStatus)
+    field("StableSince", &stableSince, json: .time)
+    field("Version", &version)
+    field("Voter", &isVoter)
+  }
+}
+
+/// The reply to `Operator.UpgradeCheckVaultWorkloadIdentity`, without its `QueryMeta`.
+public struct VaultUpgradeReply: Record, Sendable {
+  /// Jobs with a task that uses Vault and has no identity for it.
+  public var jobs: [JobStub] = []
+  /// Nodes from before workload identities for Vault.
+  public var nodes: [NodeStub] = []
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("JobsWithoutVaultIdentity", &jobs, .neverNil)
+    field("OutdatedNodes", &nodes, .neverNil)
+    field.unread(QueryMeta.self)
+    field.derived("VaultTokens", [Untyped]())
+  }
+}

@@ -1,0 +1,106 @@
+import Wire
+
+/// `Alloc.List`.
+public struct AllocationListRequest: Record, Sendable {
+  /// Nil: task states, but no resources.
+  public var extras: AllocationStubFields?
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Fields", &extras)
+  }
+}
+
+/// The optional parts of the allocations in a list.
+public struct AllocationStubFields: Record, Sendable {
+  public var resources = false
+  public var taskStates = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Resources", &resources)
+    field("TaskStates", &taskStates)
+  }
+}
+
+/// `Alloc.Stop`.
+public struct AllocationStopRequest: Record, Sendable {
+  public var id = ""
+  public var skipsShutdownDelay = false
+  /// It counts as a failure for its reschedule policy.
+  public var reschedules = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field(.allocationID, &id)
+    field("NoShutdownDelay", &skipsShutdownDelay)
+    field("Reschedule", &reschedules)
+  }
+}
+
+/// Every request that a client answers about one allocation or its own log. Only the fields that are set are sent.
+public struct AllocationRequest: Record, Sendable {
+  public var token = ""
+  public var node = ""
+  public var allocation = ""
+  /// Empty: all tasks.
+  public var task = ""
+  /// The name under which a restart has `task`.
+  public var taskName = ""
+  /// A restart includes the tasks that have ended.
+  public var isAllTasks = false
+  public var signal = ""
+  /// Below the allocation's directory.
+  public var path = ""
+  /// `stdout` or `stderr`.
+  public var logType = ""
+  /// In bytes from `origin`, which is `start` or `end`.
+  public var offset: Int64 = 0
+  public var origin = ""
+  /// In bytes; 0 for none.
+  public var limit: Int64 = 0
+  /// The content itself is sent, and not frames of JSON.
+  public var isPlain = false
+  public var follows = false
+  /// What to run in the task, unless it is the `action` of the job `jobID`.
+  public var command: [String] = []
+  public var action = ""
+  public var jobID = ""
+  public var hasTerminal = false
+  /// For `Agent.Monitor`.
+  public var logLevel = ""
+  public var isJSON = false
+
+  public init() {}
+  public init(_ allocation: String) { self.allocation = allocation }
+
+  public static var fieldOptions: FieldOptions { .sparse }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Action", &action)
+    field("AllTasks", &isAllTasks)
+    field(.allocationID, &allocation)
+    field("AuthToken", &token)
+    field("Cmd", &command)
+    field("Follow", &follows)
+    field(.jobID, &jobID)
+    field("Limit", &limit)
+    field("LogJSON", &isJSON)
+    field("LogLevel", &logLevel)
+    field("LogType", &logType)
+    field(.nodeID, &node)
+    field("Offset", &offset)
+    field("Origin", &origin)
+    field("Path", &path)
+    field("PlainText", &isPlain)
+    field("Signal", &signal)
+    field("Task", &task)
+    field("TaskName", &taskName)
+    field("Tty", &hasTerminal)
+  }
+
+  public mutating func finishReading() { if task.isEmpty { task = taskName } }
+}

@@ -1,0 +1,150 @@
+import Base
+import Wire
+
+/// `Node.List` and `NodePool.ListNodes`.
+public struct NodeListRequest: Record, Sendable {
+  /// Empty for all.
+  public var pool = ""
+  public var fields: NodeStubFields?
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Fields", &fields, .sparse)
+    field("Name", &pool, .sparse)
+  }
+}
+
+/// `NodeMeta.Apply`.
+public struct NodeMetaApplyRequest: Record, Sendable {
+  public var nodeID = ""
+  /// Nil unsets a key.
+  public var meta: NameMap<String?> = [:]
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Meta", &meta)
+    field(.nodeID, &nodeID)
+  }
+}
+
+/// `Agent.Host`, about a node or a server, which may be named `leader`.
+public struct AgentRequest: Record, Sendable {
+  public var nodeID = ""
+  public var serverID = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field(.nodeID, &nodeID)
+    field("ServerID", &serverID)
+  }
+}
+
+/// `ACL.CreateClientIntroductionToken`: which new nodes the token admits, and for how long.
+public struct NodeIntroduction: Record, Sendable {
+  /// Empty: any name.
+  public var name = ""
+  public var pool = ""
+  /// Zero: the servers' default.
+  public var lifetime = Interval.zero
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("NodeName", &name)
+    field("NodePool", &pool)
+    field("TTL", &lifetime, json: .duration)
+  }
+}
+
+/// A server of Raft's configuration. A request names it by one of these.
+public struct RaftPeer: Record, Sendable {
+  public var id = ""
+  public var address = ""
+
+  public init() {}
+  public init(id: String, address: String) { (self.id, self.address) = (id, address) }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Address", &address)
+    field("ID", &id)
+  }
+}
+
+/// `Search.PrefixSearch` and `Search.FuzzySearch`.
+public struct SearchRequest: Record, Sendable {
+  /// The kind of object, or `all`.
+  public var context = ""
+  public var prefix = ""
+  /// For a fuzzy search.
+  public var text = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Context", &context)
+    field("Prefix", &prefix)
+    field("Text", &text, .sparse)
+  }
+}
+
+/// `ServiceRegistration.GetService`.
+public struct ServiceQuery: Record, Sendable {
+  public var name = ""
+  /// `COUNT|KEY` selects some instances, always the same for one key; empty for all.
+  public var choice = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Choose", &choice)
+    field("ServiceName", &name)
+  }
+}
+
+/// `Variables.RenewLock`.
+public struct LockRenewal: Record, Sendable {
+  public var path = ""
+  public var lockID = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("LockID", &lockID)
+    field(.path, &path)
+  }
+}
+
+/// `Keyring.Rotate`.
+public struct KeyRotation: Record, Sendable {
+  /// Empty: the only one.
+  public var algorithm = ""
+  /// All variables are encrypted again.
+  public var isFull = false
+  /// Unix nanoseconds at which the key becomes active; 0: immediately.
+  public var publishTime: Int64 = 0
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Algorithm", &algorithm)
+    field("Full", &isFull)
+    field("PublishTime", &publishTime)
+  }
+}
+
+/// `Keyring.Delete`.
+public struct KeyDeletion: Record, Sendable {
+  public var keyID = ""
+  /// Even if it is in use.
+  public var isForced = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Force", &isForced)
+    field(.keyID, &keyID)
+  }
+}

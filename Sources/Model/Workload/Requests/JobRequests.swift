@@ -1,0 +1,256 @@
+import Base
+import JSON
+import Wire
+
+// The HTTP API reads these from posted JSON or fills them from parameters, and servers decode the same types. Most are
+// named as in Nomad, because the errors about a posted body name the type.
+
+/// `Job.List` and `NodePool.ListJobs`.
+public struct JobListRequest: Record, Sendable {
+  /// Empty for all.
+  public var pool = ""
+  public var withMeta = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field.group("Fields") { $0("Meta", &withMeta) }
+    field(.name, &pool)
+  }
+}
+
+/// `Job.Statuses`.
+public struct JobStatusesRequest: Record, Sendable {
+  /// Empty for all.
+  public var jobs: [NamespacedID] = []
+  public var includesChildren = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("IncludeChildren", &includesChildren)
+    field("Jobs", &jobs)
+  }
+}
+
+/// A job in a `JobStatusesRequest`.
+public struct NamespacedID: Record, Sendable {
+  public var id = ""
+  /// Empty: that of the request.
+  public var namespace = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("ID", &id)
+    field("Namespace", &namespace)
+  }
+}
+
+/// A read about one job, such as `Job.GetJob`; also `Periodic.Force`.
+public struct JobQuery: Record, Sendable {
+  public var jobID = ""
+  /// Also what belonged to an earlier job with this ID.
+  public var includesEarlier = false
+  /// For `Job.GetJobSubmission`.
+  public var version: UInt64 = 0
+
+  public init() {}
+  public init(_ id: String) { jobID = id }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("All", &includesEarlier)
+    field(.jobID, &jobID)
+    field("Version", &version, .sparse)
+  }
+}
+
+/// `Job.GetJobVersions`.
+public struct JobVersionsRequest: Record, Sendable {
+  public var jobID = ""
+  /// Each version is compared with the one before it, or with the one that has `baseTag` or `baseVersion`.
+  public var wantsDiffs = false
+  public var baseTag = ""
+  public var baseVersion: UInt64?
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("DiffTagName", &baseTag)
+    field("DiffVersion", &baseVersion)
+    field("Diffs", &wantsDiffs)
+    field(.jobID, &jobID)
+  }
+}
+
+/// `Job.Register`, `Job.Plan` and `Job.Validate`.
+public struct JobRegisterRequest: Record, Sendable {
+  /// As it came: its fields are not checked yet.
+  public var job: JobDefinition?
+  public var source: JobSource?
+  /// The stored job must have `modifyIndex`; 0: there must be none.
+  public var enforcesIndex = false
+  public var modifyIndex: UInt64 = 0
+  /// 0: the job's.
+  public var evaluationPriority: Int64 = 0
+  /// For Nomad Enterprise.
+  public var overridesPolicies = false
+  /// Groups keep the counts that they have now.
+  public var preservesCounts = false
+  /// Tasks keep the resources that they have now.
+  public var preservesResources = false
+  /// For `Job.Plan`.
+  public var wantsDiff = false
+  /// nomadd only: the job's priority stands in for the region's default, because old leaders reject a job without.
+  public var lacksPriority = false
+  /// nomadd only: the job comes from `Admission.submitted`.
+  public var isMerged = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Diff", &wantsDiff)
+    field("EnforceIndex", &enforcesIndex)
+    field("EvalPriority", &evaluationPriority)
+    field("Job", &job)
+    field("JobModifyIndex", &modifyIndex)
+    field("LacksPriority", &lacksPriority, .sparse)
+    field("NomaddMerged", &isMerged, .sparse)
+    field("PolicyOverride", &overridesPolicies)
+    field("PreserveCounts", &preservesCounts)
+    field("PreserveResources", &preservesResources)
+    field("Submission", &source)
+  }
+}
+
+/// `Job.Deregister`.
+public struct JobDeregisterRequest: Record, Sendable {
+  public var jobID = ""
+  /// The job is forgotten, and not only stopped.
+  public var purges = false
+  /// In all regions of a multiregion job.
+  public var isGlobal = false
+  public var skipsShutdownDelay = false
+  /// 0: the job's.
+  public var evaluationPriority: Int64 = 0
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("EvalPriority", &evaluationPriority)
+    field("Global", &isGlobal)
+    field(.jobID, &jobID)
+    field("NoShutdownDelay", &skipsShutdownDelay)
+    field("Purge", &purges)
+  }
+}
+
+/// `Job.Evaluate`.
+public struct JobEvaluateRequest: Record, Sendable {
+  public var jobID = ""
+  /// Failed allocations are replaced whatever their policy says.
+  public var forcesReschedule = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field.group("EvalOptions") { $0("ForceReschedule", &forcesReschedule) }
+    field(.jobID, &jobID)
+  }
+}
+
+/// `Job.Revert` and `Job.Stable`.
+public struct JobVersionRequest: Record, Sendable {
+  public var jobID = ""
+  public var version: UInt64 = 0
+  /// A revert is refused unless this is the current version.
+  public var priorVersion: UInt64?
+  public var isStable = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("EnforcePriorVersion", &priorVersion)
+    field(.jobID, &jobID)
+    field("JobVersion", &version)
+    field("Stable", &isStable)
+  }
+}
+
+/// `Scaling.ListPolicies`. Empty fields select all.
+public struct ScalingPolicyListRequest: Record, Sendable {
+  public var jobID = ""
+  /// A prefix.
+  public var type = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Job", &jobID)
+    field("Type", &type)
+  }
+}
+
+/// Every change of a deployment. Each method reads the ID and its own fields.
+public struct DeploymentRequest: Record, Sendable {
+  public var id = ""
+  /// `Deployment.Promote`: all groups, or else `groups`.
+  public var promotesAll = false
+  public var groups: [String] = []
+  /// `Deployment.Pause`: false resumes.
+  public var pauses = false
+  /// `Deployment.SetAllocHealth`: the IDs of allocations.
+  public var healthy: [String] = []
+  public var unhealthy: [String] = []
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("All", &promotesAll)
+    field(.deploymentID, &id)
+    field("Groups", &groups)
+    field("HealthyAllocationIDs", &healthy)
+    field("Pause", &pauses)
+    field("UnhealthyAllocationIDs", &unhealthy)
+  }
+}
+
+/// `Eval.GetEval`.
+public struct EvaluationQuery: Record, Sendable {
+  public var id = ""
+  /// Also those before and after it.
+  public var withRelated = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field(.evaluationID, &id)
+    field("IncludeRelated", &withRelated)
+  }
+}
+
+/// `Eval.List`. Empty fields select all.
+public struct EvaluationListRequest: Record, Sendable {
+  public var jobID = ""
+  public var status = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("FilterEvalStatus", &status)
+    field("FilterJobID", &jobID)
+  }
+}
+
+/// `Eval.Delete`, with either IDs or a filter expression.
+public struct EvalDeleteRequest: Record, Sendable {
+  public var ids: [String] = []
+  public var filter = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("EvalIDs", &ids)
+    field("Filter", &filter)
+  }
+}

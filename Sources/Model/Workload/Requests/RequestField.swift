@@ -1,0 +1,66 @@
+import Wire
+
+/// A field that several requests have, or that is all there is to one. Who sends a request, who checks its permission
+/// and who serves it name the field through this, so they cannot disagree.
+public struct RequestField<Value: WireValue>: Sendable {
+  /// On the wire.
+  public let name: StaticString
+}
+
+extension RequestField<String> {
+  /// In the request's namespace.
+  public static let jobID = Self(name: "JobID")
+  public static let allocationID = Self(name: "AllocID")
+  public static let evaluationID = Self(name: "EvalID")
+  public static let deploymentID = Self(name: "DeploymentID")
+  public static let nodeID = Self(name: "NodeID")
+  /// Of a root key.
+  public static let keyID = Self(name: "KeyID")
+  /// Of a service registration or a scaling policy.
+  public static let id = Self(name: "ID")
+  /// Of a namespace or a node pool.
+  public static let name = Self(name: "Name")
+  /// Of a variable.
+  public static let path = Self(name: "Path")
+}
+
+extension RequestField<[String]> {
+  /// The namespaces to delete or to fetch.
+  public static let namespaceNames = Self(name: "Namespaces")
+  /// The node pools to delete.
+  public static let poolNames = Self(name: "Names")
+}
+
+extension RequestField<[Namespace]> {
+  /// The namespaces to store.
+  public static let namespaces = Self(name: "Namespaces")
+}
+
+extension RequestField<[NodePool]> {
+  /// The node pools to store.
+  public static let pools = Self(name: "NodePools")
+}
+
+extension RequestField<[ServiceRegistration]> {
+  /// The instances to register.
+  public static let services = Self(name: "Services")
+}
+
+extension Fields {
+  /// Declares a stored field under a shared name.
+  public mutating func callAsFunction<Value>(_ key: RequestField<Value>, _ value: inout Value) {
+    self(key.name, &value)
+  }
+}
+
+extension EncodedFields {
+  /// A request, or a log entry, that has only this field.
+  public init<Value>(_ key: RequestField<Value>, _ value: Value) { self.init(key.name, value, .neverNil) }
+}
+
+extension RawSpan {
+  /// One field of the encoded request that these bytes are; empty if it is absent.
+  public func field<Value: RangeReplaceableCollection>(_ key: RequestField<Value>) throws(WireError) -> Value {
+    try field(key.name, or: Value())
+  }
+}
