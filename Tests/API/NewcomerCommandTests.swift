@@ -11,7 +11,7 @@ import Testing
     ("job stauts", 1, #"Unknown command "nomad job stauts"; did you mean "nomad job status"?"#),
     ("job list", 1, #"did you mean "nomad job status"?"#), ("frobnicate", 127, #"Unknown command "nomad frobnicate"."#),
     ("operator debug", 1, #""nomad operator debug" is not available"#),
-    ("volume init", 1, #""nomad volume init" is not available"#),
+    ("volume detach", 1, #""nomad volume detach" is not available"#),
     ("status", 1, "Hint: No agent listens on 127.0.0.1:4646. Start one ('nomadd --dev'"),
     (
       "status -address=http://s1:4647", 1,
@@ -37,7 +37,7 @@ import Testing
     #expect(bench.output.hasPrefix("Usage: nomad job run"))
     #expect(bench.run("help") == 0)
     #expect(
-      bench.output.contains("\n    var ") && !bench.output.contains("\n    ui ") && !bench.output.contains("volume"))
+      bench.output.contains("\n    var ") && !bench.output.contains("\n    ui ") && bench.output.contains("volume"))
   }
 
   private static let report =

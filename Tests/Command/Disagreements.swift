@@ -8,7 +8,6 @@ enum Disagreements {
     ("an unknown command is named", [655]), ("an address needs no scheme", [684, 685]),
     ("the command that it prints works in a shell", [202]),
     ("templates may have brackets after a function", [194]),
-    ("there is no `volume init`: nomadd's servers could not use the example", [520, 521, 522, 523]),
   ]
 
   static let byNumber: [Int: String] = Dictionary(

@@ -31,6 +31,8 @@ final class Cluster: SchedulerSnapshot {
   // MARK: What the scheduler reads
 
   func job(_ key: JobKey) -> Job? { jobs[key] }
+  var claims: [VolumeClaim] = []
+  func volumeClaims(of job: JobKey) -> [VolumeClaim] { claims.filter { $0.job == job } }
   func evaluation(_ id: EvaluationID) -> Evaluation? { evaluations[id] }
   func allocations(of job: JobKey) -> [Allocation] { sorted { $0.jobKey == job } }
   func allocations(on node: RecordID<NodeProfile>) -> [Allocation] { sorted { $0.nodeID == node } }

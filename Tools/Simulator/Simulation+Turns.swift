@@ -84,6 +84,10 @@ extension Simulation {
     case .storeAllocation(let id, let record):
       if let runner = agent.runner { runner.store(id, record) } else { agent.disk.allocations[id] = record }
     case .files: break
+    case .volume(let directive):
+      var volume = directive.volume
+      if directive.action == .create { volume.path = "/volumes/" + volume.id }
+      process.machine.handleVolume(volume.id, .done(volume), at: moment(agent))
     case .storeCertificate, .storeTokenUses: preconditionFailure("simulated agents are given their certificates")
     case .task(let directive): if agent.runner?.perform(directive) != true { carryOut(directive, agent, life) }
     case .work(let work):

@@ -149,5 +149,6 @@ private struct BenchState: SchedulerSnapshot {
   func allocations(of job: JobKey) -> [Allocation] { [] }
   func allocations(on node: RecordID<NodeProfile>) -> [Allocation] { [] }
   func latestDeployment(of job: JobKey) -> Deployment? { nil }
+  func volumeClaims(of job: JobKey) -> [VolumeClaim] { [] }
   func evaluation(_ id: EvaluationID) -> Evaluation? { nil }
 }

@@ -43,6 +43,8 @@ public indirect enum AgentEvent: Sendable {
   case task(TaskDirective)
   /// `answerFiles`, `sendFile` and `endFile`
   case files(FileDirective)
+  /// `handleVolume`
+  case volume(VolumeDirective)
 
   // MARK: Names, the host
 

@@ -42,6 +42,7 @@ extension AgentMachine {
     case .monitorEnded(let handle): unfollow(.client(handle))
     case .identified(let token, let error): identified(token, error: error)
     case .files(let directive): events.append(.files(directive))
+    case .volume(let directive): events.append(.volume(directive))
     case .task(let directive): events.append(.task(directive))
     case .storeAllocation(let id, let record): events.append(.storeAllocation(id, record))
     }
@@ -60,6 +61,18 @@ extension AgentMachine {
   public mutating func handleTask(_ id: TaskID, _ report: TaskReport, at now: Moment) {
     self.now = now
     client?.handleTask(id, report, at: now.instant, effects: &effects)
+  }
+
+  /// What became of a `.volume`.
+  public mutating func handleVolume(_ id: String, _ outcome: VolumeOutcome, at now: Moment) {
+    self.now = now
+    client?.handleVolume(id, outcome, at: now.instant, effects: &effects)
+  }
+
+  /// The shell has asked the plugins for volumes about their versions.
+  public mutating func setVolumePlugins(_ attributes: [NodeAttribute], at now: Moment) {
+    self.now = now
+    client?.setVolumePlugins(attributes, at: now.instant)
   }
 
   /// The reply to a `.files` request.

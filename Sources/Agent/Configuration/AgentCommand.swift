@@ -71,6 +71,10 @@ extension Command {
     "client.network_interface": Option(
       "network-interface", .string, "<name>", "Interface whose address the client node reports."),
     "client.alloc_dir": Option("alloc-dir", .string, "<directory>", "Absolute path of the directory for allocations."),
+    "client.host_volumes_dir": Option(
+      "host-volumes-dir", .string, "<directory>", "Absolute path of the directory for dynamic host volumes."),
+    "client.host_volume_plugin_dir": Option(
+      "host-volume-plugin-dir", .string, "<directory>", "Absolute path of the directory with their plugins."),
     "plugin_dir": Option("plugin-dir", .string, "<directory>", ""),
     "acl.enabled": Option("acl-enabled", help: ""),
   ]
@@ -90,8 +94,7 @@ extension Command {
   private static let ignored: [Option] = {
     let reason = Option.Use.ignored("nomadd does not use this setting")
     let withValue = [
-      "network-speed", "acl-replication-token", "alloc-mounts-dir", "preferred-address-family", "host-volumes-dir",
-      "host-volume-plugin-dir",
+      "network-speed", "acl-replication-token", "alloc-mounts-dir", "preferred-address-family",
       "consul-address", "consul-auth", "consul-ca-file", "consul-cert-file", "consul-key-file",
       "consul-client-service-name", "consul-client-http-check-name", "consul-server-service-name",
       "consul-server-http-check-name", "consul-server-serf-check-name", "consul-server-rpc-check-name", "consul-token",

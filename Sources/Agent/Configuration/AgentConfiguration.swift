@@ -35,6 +35,10 @@ public struct AgentConfiguration: Sendable {
   public var clientDirectory: String?
   /// Absolute. `nil` unless it was given.
   public var allocationDirectory: String?
+  /// `host_volumes_dir`
+  public var volumesDirectory: String?
+  /// `host_volume_plugin_dir`
+  public var volumePluginDirectory: String?
 
   /// By default all IPv4 addresses, on the default ports.
   public var bind = BindAddresses(

@@ -21,6 +21,10 @@ struct ClientCore: Sendable {
   var persisted: ClientPersistedState
   var status: ClientStatistics
   var allocations = AllocationTable()
+  /// Those that the node offers besides the configured ones.
+  var dynamicVolumes: [NodeVolume] = []
+  /// The versions of the operator's plugins for them.
+  var volumePlugins: [NodeAttribute] = []
   var isStopped = false
   var events: [ClientEvent] = []
   /// Both clocks at the input that is being handled.

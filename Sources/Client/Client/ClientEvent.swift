@@ -12,7 +12,7 @@ public enum ClientEvent: Hashable, Sendable {
   /// Another agent uses our node ID, which was created on another machine, so this disk is a copy. Call `adopt` with a
   /// new identity.
   case newIdentityNeeded
-  /// The identity or the node's metadata changed: write `ClientMachine.persisted` to disk.
+  /// The identity, the node's metadata or its volumes changed: write `ClientMachine.persisted` to disk.
   case identityChanged
   /// No server has answered within `joinTimeMax`: exit with this message.
   case gaveUp(String)
@@ -39,6 +39,8 @@ public enum ClientEvent: Hashable, Sendable {
   case files(FileDirective)
   /// Carry this out and answer with `handleTask`.
   case task(TaskDirective)
+  /// Carry this out and answer with `handleVolume`.
+  case volume(VolumeDirective)
   /// Write this record to disk before handling later events; nil removes it. `restore` reads it back.
   case storeAllocation(AllocationID, [UInt8]?)
 }

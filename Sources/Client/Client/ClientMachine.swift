@@ -27,6 +27,7 @@ public struct ClientMachine: Sendable {
   private var streams = ForwardedStreams()
   private var served = ServedStreams()
   private var access = AccessCheck()
+  private var volumes: HostVolumes
   private var batch = RPCEventBatch()
 
   /// The first round is due immediately. Known servers are the configured addresses and the persisted list; the first
@@ -36,6 +37,7 @@ public struct ClientMachine: Sendable {
     effects: inout Effects
   ) {
     core = ClientCore(configuration, persisted, at: now)
+    volumes = HostVolumes(&core)
     heartbeats = Heartbeats(&core, &effects)
   }
 
@@ -73,7 +75,7 @@ public struct ClientMachine: Sendable {
     // A call can fail immediately, and its event must not wait for the next packet.
     if core.rpc.hasEvents { return core.now }
     let due = earliest(core.allocations.deadline, earliest(peerQueries.deadline, watches.deadline))
-    return earliest(due, earliest(restarts.deadline, catalogue.deadline))
+    return earliest(due, earliest(restarts.deadline, earliest(catalogue.deadline, volumes.deadline)))
   }
 
   /// Whether the connection is one of this machine's.
@@ -239,6 +241,7 @@ public struct ClientMachine: Sendable {
     guard enter(at: now) else { return }
     poll.stop(&core, &effects)
     heartbeats.adopt(nodeID: nodeID, secretID: secretID, &core, &effects)
+    volumes = HostVolumes(&core)
   }
 
   /// The machine has another name or other addresses now: registers the node as `node` describes it.
@@ -273,6 +276,20 @@ public struct ClientMachine: Sendable {
     heartbeats.consulAttributes = attributes
     watches.catalogueChanged(&core)
     heartbeats.learn(attributes, &core)
+  }
+
+  /// Handles a new fingerprint of the plugins for volumes. Re-registers the node if anything changed.
+  public mutating func setVolumePlugins(_ attributes: [NodeAttribute], at now: Instant) {
+    guard enter(at: now), attributes != core.volumePlugins else { return }
+    core.volumePlugins = attributes
+    heartbeats.learn(attributes, &core)
+  }
+
+  /// Handles the outcome of a `.volume` directive for the volume with this ID.
+  public mutating func handleVolume(_ id: String, _ outcome: VolumeOutcome, at now: Instant, effects: inout Effects) {
+    guard enter(at: now) else { return }
+    volumes.finish(id, outcome, &core, &effects)
+    settle(&effects)
   }
 
   // MARK: Requests
@@ -401,6 +418,9 @@ public struct ClientMachine: Sendable {
   private mutating func settle(_ effects: inout Effects) {
     if configuration.skipsRestartPauses { core.allocations.skipRestartPauses(at: core.now) }
     core.emit(core.allocations.settle(at: core.clock, &effects))
+    volumes.advance(&core, &effects)
+    if volumes.isChanged { heartbeats.revise(core) }
+    volumes.isChanged = false
     peerQueries.update(&core, &effects)
     catalogue.update(&core, &effects)
     let registering = { [catalogue] in catalogue.registeringAllocations }
@@ -511,6 +531,9 @@ public struct ClientMachine: Sendable {
     case .response(let call, let outcome): finish(call, outcome, batch, &effects)
     case .request(let request, let session, .clientServersChanged, let body):
       heartbeats.takePush(request, session, batch.bytes(body), &core, &effects)
+    case .request(let request, _, let method, let body) where HostVolumes.methods.contains(method) && !core.isStopped:
+      let refusal = volumes.serve(method, batch.bytes(body), as: request, &core)
+      if let refusal { core.answer(request, .error(refusal), &effects) } else { settle(&effects) }
     case .request(let request, _, let method, let body) where isServed(method):
       do throws(WireError) {
         let fields = try AllocationRequest(decoding: batch.bytes(body))

@@ -19,6 +19,8 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
   var joinedThrough: [String] = []
   /// From `node meta apply`: a string, or nil for a configured key that was unset.
   var appliedMeta: NameMap<String?> = [:]
+  /// Its dynamic host volumes, in the order of their IDs.
+  var volumes: [VolumeSite] = []
 
   /// Without an identity; for reading.
   public init() {}
@@ -47,6 +49,7 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
     field("ClusterID", &cluster)
     field("JoinedThrough", &joinedThrough)
     field("Meta", &appliedMeta)
+    field("Volumes", &volumes, .sparse)
   }
 
   /// Throws `.malformed` unless there is an identity.

@@ -87,6 +87,7 @@ extension Permission {
 
   private static let reading: CapabilitySet<NamespaceCapability> = [
     .listJobs, .parseJob, .readJob, .readLogs, .readFs, .listScalingPolicies, .readScalingPolicy, .readJobScaling,
+    .hostVolumeRead,
   ]
 }
 

@@ -12,7 +12,7 @@ extension RPCMethod {
     // Between servers, and from servers to clients.
     case .evalDequeue, .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit,
       .deploymentReap, .keyringGet, .nomaddBootstrap, .nomaddCheckState, .nomaddUseJoinToken, .clientServersChanged,
-      .unrecognized:
+      .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete, .unrecognized:
       .server
 
     // From clients.
@@ -105,6 +105,10 @@ extension RPCMethod {
     case .serviceRegistrationDeleteByID:
       .anyOf([.namespace([.submitJob, .deleteServiceRegistration]), .ownNode(.service)])
     case .variablesList, .variablesRead, .variablesApply, .variablesRenewLock: .variables
+    case .hostVolumeGet, .volumeClaimList: .namespace([.hostVolumeRead])
+    case .hostVolumeCreate: .namespace([.hostVolumeCreate], of: .content)
+    case .hostVolumeRegister: .namespace([.hostVolumeRegister], of: .content)
+    case .hostVolumeDelete, .volumeClaimDelete: .namespace([.hostVolumeDelete])
     case .csiVolumeList: .namespace([.listJobs, .csiListVolume, .csiReadVolume, .csiMountVolume])
     case .csiPluginList: .level(.list, on: .plugin)
 

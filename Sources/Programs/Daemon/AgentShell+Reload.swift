@@ -10,6 +10,7 @@ extension AgentShell {
   /// Reloads for whoever has asked since the last time, by signal or by request.
   func reload() {
     let failure = readAgain()
+    findVolumePlugins()
     let callers = reloadCallers
     reloadCallers = []
     for call in callers { agent.reloaded(call, failure: failure, at: loop.moment) }

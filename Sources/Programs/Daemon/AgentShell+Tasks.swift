@@ -44,9 +44,24 @@ extension AgentShell {
       runner.serveAPI = { [unowned self] in serveAPI(to: $0, at: $1) }
       runner.unclaimed = agent.client?.unclaimedAllocations ?? []
       files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
+      let home = (storage.keepsTasks ? configuration.dataDirectory : nil) ?? storage.taskDirectory
+      volumes = VolumePlugins(
+        volumes: configuration.volumesDirectory ?? home + "/host_volumes",
+        plugins: configuration.volumePluginDirectory ?? (configuration.dataDirectory ?? home) + "/host_volume_plugins",
+        settings, on: loop)
+      findVolumePlugins()
       runner.watchDrivers { [unowned self] in agent.setDrivers($0, at: loop.moment) }
     } catch {
       throw StartFailure(sentence: error.text)
+    }
+  }
+
+  /// At the start and at every reload.
+  func findVolumePlugins() {
+    volumes?.fingerprint { [unowned self] in
+      agent.setVolumePlugins($0, at: loop.moment)
+    } warn: { [unowned self] name, error in
+      agent.effects.log.log(.warn, "client", "a plugin for host volumes is not used", ["plugin": name, "error": error])
     }
   }
 

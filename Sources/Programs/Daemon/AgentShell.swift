@@ -28,6 +28,7 @@ final class AgentShell: LoopDelegate {
   var runner: TaskRunner?
   var taskSocketCount: UInt64 = 0
   var files: AllocationFiles?
+  var volumes: VolumePlugins?
   var names: NameServer?
   /// The machine as the client's node last described it.
   var describedHost: HostFacts?
@@ -194,6 +195,8 @@ final class AgentShell: LoopDelegate {
     case .storeAllocation(let id, let record): runner?.records.store(id, record)
     case .storeCommitMark(let mark): store(mark)
     case .task(let directive): runner?.perform(directive)
+    case .volume(let directive):
+      volumes?.perform(directive) { [unowned self] in agent.handleVolume(directive.volume.id, $0, at: loop.moment) }
     case .files(let directive): files?.perform(directive)
     case .configurationCommitted(let configuration):
       committedConfiguration = configuration

@@ -152,6 +152,7 @@ private struct AgentStart {
     _ = loop.run(shell, within: Self.lastAnswersWithin) { network.closingCount == 0 && !shell.hasUnsentBytes }
     shell.names?.close()
     shell.files?.close()
+    shell.volumes?.close()
     shell.runner?.close(killingTasks: clientStorage?.keepsTasks == false)
     shell.printer.print(&shell.agent.effects.log, at: loop.wall, from: shell.agent.settings.logLevel)
     if let words = shell.exitMessage { printText("nomadd: \(words)", to: STDERR_FILENO) }
@@ -295,7 +296,7 @@ private struct AgentStart {
       &node, on: host, directory: configuration.allocationsDirectory(storage),
       advertising: resolved.advertiseHTTP)
     try configuration.describe(&node, on: host, &effects)
-    node.attributes += configuration.groupNetworks.attributes + [ConsulAgent.substitute]
+    node.attributes += configuration.groupNetworks.attributes + [ConsulAgent.substitute, VolumePlugins.builtIn]
     node.network?.groupModes = configuration.groupNetworks.modes
     var result = configuration.client
     result.node = node

@@ -24,4 +24,6 @@ public struct DryRunSnapshot<Base: SchedulerSnapshot>: SchedulerSnapshot {
   public func latestDeployment(of job: JobKey) -> Deployment? { base.latestDeployment(of: job) }
   /// The stored evaluation, unaffected by the substitution.
   public func evaluation(_ id: EvaluationID) -> Evaluation? { base.evaluation(id) }
+  /// The stored claims, unaffected by the substitution.
+  public func volumeClaims(of job: JobKey) -> [VolumeClaim] { base.volumeClaims(of: job) }
 }

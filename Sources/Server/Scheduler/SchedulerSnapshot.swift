@@ -11,9 +11,11 @@ public protocol SchedulerSnapshot {
   func job(_ key: JobKey) -> Job?
   /// For all versions of the job, including terminal allocations, in any order.
   func allocations(of job: JobKey) -> [Allocation]
-  /// Only called for preemption.
+  /// Only called for preemption, and for volumes with a single writer.
   func allocations(on node: RecordID<NodeProfile>) -> [Allocation]
   /// The one with the highest create index, finished or not.
   func latestDeployment(of job: JobKey) -> Deployment?
   func evaluation(_ id: EvaluationID) -> Evaluation?
+  /// The volumes to which the job's sticky groups are tied.
+  func volumeClaims(of job: JobKey) -> [VolumeClaim]
 }

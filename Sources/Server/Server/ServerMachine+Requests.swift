@@ -27,6 +27,8 @@ extension ServerMachine {
     request.options = try QueryOptions(&reader)
     let own = core.configuration.region.name
     if case .everyServer = row { request.options.region = own }
+    // What a server asks of a client through us has no options.
+    if case .client = row, request.method.permission == .server { request.options.region = own }
     if request.options.region.isEmpty {
       // Go's dispatcher looks for the method before anybody asks for a region.
       if request.method == .unrecognized { return core.reject(request.caller, request.name, &effects) }
@@ -187,7 +189,7 @@ extension ServerMachine {
       return
     }
     let kept = core.keep(request, until: core.now.instant + Self.clientCallTimeout)
-    if !core.survey(id, for: .call(kept), &effects) { core.fail(caller, "No path to node", &effects) }
+    if !core.survey(id, for: .call(kept), &effects) { core.fail(caller, ServerCore.noPathToNode, &effects) }
   }
 
   // MARK: Answers to our own calls
@@ -234,8 +236,9 @@ extension ServerMachine {
     guard let (purpose, found) = core.surveys.answered(id, connection) else { return }
     switch purpose {
     case .call(let kept):
-      guard let server = found?.server else { return core.fail(kept.caller, "No path to node", &effects) }
+      guard let server = found?.server else { return core.fail(kept.caller, ServerCore.noPathToNode, &effects) }
       core.forward(Request(kept.caller, kept.method, kept.name, kept.body.bytes), to: server, &effects)
+    case .then(let finish): finish(&self, found?.server, &effects)
     case .stream(let id): streams.clientSurveyed(id, at: found?.server, &core, &effects)
     case .heartbeat(let id): nodes.heartbeatSurveyed(id, isConnected: found != nil, &core, &effects)
     case .clone(let id):

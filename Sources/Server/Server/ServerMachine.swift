@@ -28,6 +28,7 @@ public struct ServerMachine: ~Copyable {
   var keyring = KeyringDuties()
   var locks = VariableLocks()
   var acl = ACLService()
+  var volumes = VolumeService()
   var backlog = Backlog()
   /// Reused for the events of each turn.
   private var batch = RPCEventBatch()
@@ -191,7 +192,7 @@ public struct ServerMachine: ~Copyable {
         core.region.settle(&effects) || drainRegion(&effects) || drainRaft(&effects) || serveDeferred(&effects)
         || drainRPC(&effects) || jobs.drafts.resumeNext(&core)
         || keyring.takeOrders(&core, &effects) || drainWatches(&effects) || serveFromBacklog(&effects)
-      if worked { continue }
+      if worked || volumes.advance(&planning, &core, &effects) { continue }
       // All requests of this turn are proposed: they travel together.
       if core.region.raft.hasUnsentProposals {
         core.region.raft.sendProposals(at: core.now.instant, effects: &effects)

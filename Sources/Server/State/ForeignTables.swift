@@ -4,7 +4,7 @@ public struct ForeignTables: OptionSet, Hashable, Sendable {
   public init(rawValue: UInt8) { self.rawValue = rawValue }
 
   public static let none: ForeignTables = []
-  /// Volumes and their plugins, and the accessors of Vault and Consul tokens.
+  /// CSI volumes and their plugins, and the accessors of Vault and Consul tokens.
   public static let other = ForeignTables(rawValue: 2)
   /// Allocations in a format that this store cannot read.
   public static let allocations = ForeignTables(rawValue: 4)

@@ -76,6 +76,12 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
   public static let rootKeyUpsert = MessageType(rawValue: 62)
   public static let namespaceUpsert = MessageType(rawValue: 64)
   public static let namespaceDelete = MessageType(rawValue: 65)
+  /// The body has a `HostVolume` as `Volume`.
+  public static let hostVolumeUpsert = MessageType(rawValue: 75)
+  /// The body is a `VolumeDeletion`.
+  public static let hostVolumeDelete = MessageType(rawValue: 76)
+  /// The body is a `VolumeDeletion`.
+  public static let volumeClaimDelete = MessageType(rawValue: 77)
 
   /// "Ignore if unknown": masked off before the type is read.
   public static let ignoreUnknownFlag: UInt8 = 0x80
@@ -96,11 +102,11 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
     switch rawValue {
     case 41...43, 127: .noEffect
     // Deletions.
-    case 12, 34, 36, 40, 52, 76, 77: .shrinks
+    case 12, 34, 36, 40, 52: .shrinks
     // Written by very old plans.
     case 8: .grows(.allocations)
     case 50: .grows(.variables)
-    case 11, 33, 35, 37, 39, 63, 66...75: .grows(.other)
+    case 11, 33, 35, 37, 39, 63, 66...74: .grows(.other)
     default: .unknown
     }
   }

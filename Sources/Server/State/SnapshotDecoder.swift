@@ -94,6 +94,8 @@ public struct SnapshotDecoder: Sendable {
       let index = try Self.read(IndexRecord.self, record.encoded)
       if let submission = try SnapshotError.decoding(index.submission.decoded) {
         state.catalog.submissions.store(submission)
+      } else if let claim = try SnapshotError.decoding(index.claim.decoded) {
+        state.catalog.storage.store(claim)
       } else {
         state.indexes[index.row.key] = index.row.value
       }

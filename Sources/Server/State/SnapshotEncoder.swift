@@ -89,10 +89,12 @@ public struct SnapshotEncoder: Sendable {
   }
 
   private func pack(_ record: [UInt8], of table: CatalogTable, at position: Int, _ out: inout [UInt8]) {
-    if table == .submissions, state.activeRootKey?.isLegacy == true {
-      let row = TableIndexes.Row(key: table.rawValue, value: state.index(ofCatalog: table))
+    if table == .volumeClaims || (table == .submissions && state.activeRootKey?.isLegacy == true) {
+      var carrier = IndexRecord(row: TableIndexes.Row(key: table.rawValue, value: state.index(ofCatalog: table)))
+      if table == .submissions { carrier.submission = Encoded(bytes: record) }
+      if table == .volumeClaims { carrier.claim = Encoded(bytes: record) }
       out.append(SnapshotRecord.index)
-      return IndexRecord(row: row, submission: Encoded(bytes: record)).pack(into: &out)
+      return carrier.pack(into: &out)
     }
     let isLegacyKey = table == .rootKeys && state.catalog.rootKeys[at: position].isLegacy
     out.append(isLegacyKey ? SnapshotRecord.legacyKey : table.snapshotType)
@@ -181,13 +183,15 @@ extension WorkTables {
 }
 
 /// The last index of a table. The Nomad version that a region migrated from may reject a snapshot with job sources,
-/// but ignores unknown fields. So such a record can carry one instead.
+/// but ignores unknown fields. So such a record can carry one instead, or a claim, for which Nomad has no record.
 struct IndexRecord: Record {
   var row = TableIndexes.Row()
   var submission = Encoded<JobSubmission>()
+  var claim = Encoded<VolumeClaim>()
 
   mutating func declare(_ field: inout Fields) {
     field.embed(&row)
+    field("NomaddClaim", &claim, .sparse)
     field("NomaddSubmission", &submission, .sparse)
   }
 }

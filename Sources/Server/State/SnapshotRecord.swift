@@ -36,7 +36,7 @@ public struct SnapshotRecord: Hashable, Sendable {
   var foreignTables: ForeignTables {
     switch type {
     case Self.timeTable: []
-    case 8, 15, 17, 18, 20, 31: .other
+    case 8, 15, 17, 18, 20: .other
     default: .all
     }
   }

@@ -105,6 +105,7 @@ extension StateStore {
     }
     work.removeJob(key)
     removeSubmissions(of: key)
+    removeClaims(volumeClaims(of: key), &change)
     change.announce(.job(job, isDeleted: true))
     work.histories.remove(key)
     work.summaries.remove(key)
@@ -192,6 +193,7 @@ extension StateStore {
       work.summaries.store(summary)
       indexes[TableIndexes.jobSummary] = change.index
     }
+    if old == nil { claimVolumes(for: new, &change) }
     if old == nil, let id = new.previousAllocation, var previous = work.allocations[id] {
       previous.nextAllocation = new.id
       previous.modifyIndex = change.index

@@ -19,7 +19,10 @@ extension StateStore {
     for id in ids where nodes[id] == nil { throw .nodeNotFound }
     for id in ids {
       forgetSecret(of: id)
-      nodes.remove(id)
+      if nodes.remove(id)?.takesVolumesAlong == true {
+        for volume in hostVolumes(on: id) { removeVolume(volume.key, &change) }
+      }
+      reviewVolumes(on: id, &change)
       change.touchNode(id)
     }
     indexes[TableIndexes.nodes] = change.index

@@ -45,6 +45,7 @@ extension StateStore {
     try node.append(message.event, index: change.index)
     indexSecret(of: node)
     store(node, &change)
+    reviewVolumes(on: node.id, &change)
     if message.createsPool { ensureNodePool(node.nodePool, &change) }
     indexes[TableIndexes.csiPlugins] = change.index
   }

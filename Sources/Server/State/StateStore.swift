@@ -189,6 +189,8 @@ public struct StateStore: Hashable, Sendable {
       records.append(.node(id))
     }
 
+    mutating func noteVolumes(of node: NodeID) { records.append(.volumes(node)) }
+
     mutating func touch(_ job: JobKey) {
       jobs.insert(job)
       topics += [.job(job), .jobs]

@@ -181,6 +181,8 @@ extension NodeID {
 /// A change made by an entry, for the leader's planner, drains and deployments.
 public enum RecordChange: Sendable {
   case node(NodeID)
+  /// The record of a volume on this node.
+  case volumes(NodeID)
   case job(JobKey)
   indirect case evaluation(Evaluation)
   indirect case evaluationDeleted(Evaluation)

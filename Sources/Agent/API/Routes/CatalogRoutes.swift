@@ -3,7 +3,7 @@ import HTTP
 import Wire
 import Workload
 
-/// Services, scaling policies and volumes. Reads are always RPCs, because the leader of a mixed region, or another
+/// Services and scaling policies. Reads are always RPCs, because the leader of a mixed region, or another
 /// region, may know more.
 extension APIRequest {
   static let serviceRoutes: [Route] = [
@@ -17,18 +17,6 @@ extension APIRequest {
   static let scalingRoutes: [Route] = [
     Route(.get, "/v1/scaling/policies", .rpc(.scalingListPolicies, scalingPolicies), "Lists scaling policies."),
     Route(.get, "/v1/scaling/policy/*id", .rpc(.scalingGetPolicy, scalingPolicy), "Shows one."),
-  ]
-
-  static let volumeRoutes: [Route] = [
-    Route(.get, "/v1/plugins?type=csi", .rpc(.csiPluginList, plugins), "Lists CSI plugins."),
-    Route(.get, "/v1/plugins", .agent(.anyone, otherPlugins), "Lists nothing."),
-    Route(.get, "/v1/volumes?type=host", .rpc(.hostVolumeList, volumes), "Lists dynamic host volumes."),
-    Route(.get, "/v1/volumes?type=csi", .rpc(.csiVolumeList, volumes), "Lists CSI volumes."),
-    Route(refusing: "/v1/volumes?type", .get, with: .notFound),
-    Route(.get, "/v1/volumes", .rpc(.csiVolumeList, volumesWithoutType), "The same."),
-    Route(refusing: "/v1/volumes", .write, with: .noVolumes),
-    Route(refusing: "/v1/volumes/*rest", with: .noVolumes),
-    Route(refusing: "/v1/volume/*rest", with: .noVolumes),
   ]
 
   static let enterpriseRoutes = ["quota", "quotas", "sentinel", "recommendation", "recommendations"].flatMap { noun in
@@ -54,20 +42,4 @@ extension APIRequest {
   private func scalingPolicy() throws(APIFailure) -> RouteAction {
     try read(.member("Policy", .any, .all, missing: "policy not found"), EncodedFields(.id, id))
   }
-
-  private func plugins() throws(APIFailure) -> RouteAction { try list("Plugins") }
-  private func volumes() throws(APIFailure) -> RouteAction { try list("Volumes") }
-
-  private func otherPlugins() throws(APIFailure) -> RouteAction {
-    query.first("type") == nil ? .json([]) : .response(HTTPResponse(status: 200))
-  }
-
-  /// Nomad sends no query metadata for this one.
-  private func volumesWithoutType() throws(APIFailure) -> RouteAction {
-    try read(.member("Volumes", .rows(.any), .none, missing: nil))
-  }
-}
-
-extension APIFailure {
-  fileprivate static let noVolumes = APIFailure("nomadd does not support CSI or dynamic host volumes", status: 501)
 }

@@ -8,8 +8,8 @@ extension SettingBlock {
     repeats: true, if: \.isClient, node + resources + allocations + networks + clientBlocks,
     silent: ["stats", "no_host_uuid"],
     ignored: [
-      "cpu_disable_dmidecode", "client_min_port", "client_max_port", "gc_parallel_destroys", "gc_volumes_on_node_gc",
-      "host_volumes_dir", "host_volume_plugin_dir", "bridge_network_subnet_ipv6", "cgroup_parent", "alloc_mounts_dir",
+      "cpu_disable_dmidecode", "client_min_port", "client_max_port", "gc_parallel_destroys",
+      "bridge_network_subnet_ipv6", "cgroup_parent", "alloc_mounts_dir",
       "bind_wildcard_default_host_network", "users", "fingerprint", "nomad_service_discovery",
       "disable_allocation_hook_metrics", "common_plugin_dir", "log_file",
     ])
@@ -21,6 +21,15 @@ extension SettingBlock {
       \.servers, "Servers, at their RPC ports. They are kept even when they do not answer."),
     Setting("state_dir", .directory, optional: \.clientDirectory, "Default: `client` in the agent's `data_dir`."),
     Setting("alloc_dir", .directory, optional: \.allocationDirectory, "Default: `alloc` in the agent's `data_dir`."),
+    Setting(
+      "host_volumes_dir", .directory, optional: \.volumesDirectory,
+      "Holds dynamic host volumes. Default: `host_volumes` in the agent's `data_dir`."),
+    Setting(
+      "host_volume_plugin_dir", .directory, optional: \.volumePluginDirectory,
+      "Holds the executables that make them. Default: `host_volume_plugins` in the agent's `data_dir`."),
+    Setting(
+      "gc_volumes_on_node_gc", .boolean, \.client.node.takesVolumesAlong,
+      "The servers forget this node's dynamic host volumes when they forget the node."),
     Setting("node_class", .text, \.client.node.nodeClass, "A name that constraints can ask for."),
     Setting("node_pool", .poolName, \.client.node.nodePool, "Only jobs of this pool run here."),
     Setting("meta", .meta, \.client.node.meta, "Values that constraints and tasks can use."),

@@ -171,7 +171,8 @@ extension AllocationMachine {
       case .starting, .running, .recovering, .delayed, .lost, .dead: continue
       }
       guard mayWork() else { continue }
-      guard prepareNetwork(context.host, into: &out), download(for: index, context.host, at: now, into: &out),
+      guard hasVolumes(on: context.host), prepareNetwork(context.host, into: &out),
+        download(for: index, context.host, at: now, into: &out),
         takeLatestOutput(of: index)
       else {
         if !tasks[index].isDead { tasks[index].phase = .rendering }

@@ -64,7 +64,7 @@ extension TaskPreparation {
       guard request.type != "csi" else {
         throw TaskFailure(.setup, "volumes: \(name.quoted) is a CSI volume, which this client does not support")
       }
-      let source = request.source + (request.isPerAllocation ? "[\(allocation.index ?? 0)]" : "")
+      let source = request.sourceName(forIndex: allocation.index ?? 0)
       guard let volume = host.volumes.first(where: { $0.name == source }) else {
         throw TaskFailure(.setup, "volumes: host volume validation error: missing \(source)")
       }

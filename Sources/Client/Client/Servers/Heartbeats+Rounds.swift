@@ -96,6 +96,8 @@ extension Heartbeats {
     var node = core.configuration.node
     node.attributes.removeAll { own in consulAttributes.contains { $0.name == own.name } }
     node.attributes += consulAttributes
+    node.attributes += core.volumePlugins
+    node.volumes += core.dynamicVolumes
     node.id = core.persisted.nodeID
     node.secretID = core.persisted.secretID
     node.meta = core.meta.map { NodeAttribute($0.name, $0.value) }

@@ -106,6 +106,8 @@ public struct TaskHost: Hashable, Sendable {
   /// The values of `${meta.NAME}`.
   public var meta: NameMap<String> = [:]
   public var volumes: [NodeVolume] = []
+  /// The names of those that a plugin works on, or that could not be restored. No task starts on them.
+  var busyVolumes: Set<String> = []
   public var rules = AllocationRules()
   /// Contains a directory for each allocation.
   public var allocationsDirectory = ""

@@ -186,6 +186,10 @@ extension Validation {
     list.add("volume cannot be per_alloc and sticky at the same time", if: isPerAlloc && volume.isSticky)
     if volume.type == "host" {
       list.add("host volumes cannot have mount options", if: volume.has(\.mountOptions))
+      let mode = volume.accessMode
+      list.add("\(mode) volumes must be read-only", if: mode == "single-node-reader-only" && !volume.isReadOnly)
+      let known = ["reader-only", "writer", "single-writer", "multi-writer"].contains { mode == "single-node-" + $0 }
+      list.add("host volumes cannot be mounted with \(mode) access mode", if: !mode.isEmpty && !known)
     } else {
       list.add("CSI volumes must have an attachment mode", if: volume.attachmentMode.isEmpty)
       list.add("CSI volumes must have an access mode", if: volume.accessMode.isEmpty)

@@ -7,6 +7,12 @@ extension Admission {
     let validation = Validation(settings: settings, context: context, type: job.typeName)
     return ValidationResult(errors: validation.errors(in: job).texts, warnings: validation.warnings(about: job))
   }
+
+  /// What is wrong with a constraint that is not part of a job, as one text; nil if nothing is.
+  public func error(in constraint: Constraint, _ context: ValidationContext) -> String? {
+    let errors = Validation(settings: settings, context: context, type: "").errors(inConstraint: constraint)
+    return errors.isEmpty ? nil : errors.text
+  }
 }
 
 /// The job validation rules. Messages match Nomad's, since users search for them; where none was recorded, the wording

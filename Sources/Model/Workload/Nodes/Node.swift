@@ -29,6 +29,8 @@ public struct Node: Record, Hashable, Sendable {
   public var meta = Encoded<NameMap<String>>()
   var drivers = Encoded<NameMap<DriverReport>>()
   var hostVolumes = Encoded<NameMap<NodeVolume>>()
+  /// Its dynamic volumes are forgotten when it is removed.
+  public var takesVolumesAlong = false
   /// `NodeResources` on the wire.
   public var capacity = Encoded<NodeCapacity>()
   /// `ReservedResources` on the wire.
@@ -72,6 +74,7 @@ public struct Node: Record, Hashable, Sendable {
     field("DrainStrategy", &drainStrategy)
     field("Drivers", &drivers)
     field("Events", &events)
+    field("GCVolumesOnNodeGC", &takesVolumesAlong, .sparse)
     field("HTTPAddr", &httpAddress)
     field("HostVolumes", &hostVolumes, .neverNil)
     field("ID", &spelledID)
@@ -97,6 +100,11 @@ public struct Node: Record, Hashable, Sendable {
   public mutating func finishReading() throws(WireError) {
     id = (try? NodeID(spelledID)) ?? id
     version = try readAttribute("nomad.version") ?? ""
+  }
+
+  /// The IDs of the dynamic volumes that it offers, by their names. Decodes them; empty if that fails.
+  public var volumeIDs: NameMap<String> {
+    NameMap(((try? hostVolumes.decoded()) ?? [:]).filter { !$0.value.id.isEmpty }.map { ($0.name, $0.value.id) })
   }
 
   /// Whether it has a drain strategy.
@@ -169,7 +177,6 @@ struct NodeExtras: Record {
     field.derived("CSIControllerPlugins", Encoded<NameMap<Untyped>>(), .neverNil)
     field.derived("CSINodePlugins", Encoded<NameMap<Untyped>>(), .neverNil)
     field.unread("CgroupParent", String.self)
-    field.unread("GCVolumesOnNodeGC", Bool.self)
     field("HostNetworks", &hostNetworks, .sparse)
     field.unread("IdentitySigningKeyID", String.self)
     field("Links", &links, .neverNil)

@@ -30,6 +30,8 @@ public struct NodeDescription: Hashable, Sendable {
   public var reservableCores: [UInt16]?
   public var reserved = NodeReservation()
   public var volumes: [NodeVolume] = []
+  /// `gc_volumes_on_node_gc`
+  public var takesVolumesAlong = false
   /// Nil: the scheduler's default.
   public var dynamicPorts: ClosedRange<Int>?
   /// 0: no limit.
@@ -62,7 +64,7 @@ public struct NodeDescription: Hashable, Sendable {
     if !drivers.isEmpty { node.drivers = Encoded(NameMap(drivers.map { ($0.name, $0.report) })) }
     if !volumes.isEmpty { node.hostVolumes = Encoded(NameMap(volumes.map { ($0.name, $0) })) }
     extras.hostNetworks = NameMap((network?.named ?? []).map { ($0.name, $0) })
-    node.maximumAllocations = allocationsMax
+    (node.maximumAllocations, node.takesVolumesAlong) = (allocationsMax, takesVolumesAlong)
     node.capacity = Encoded(capacity)
     node.reservation = Encoded(reserved)
     var legacy = LegacyResources(cpu: reserved.cpu, memoryMB: reserved.memoryMB, diskMB: reserved.diskMB)

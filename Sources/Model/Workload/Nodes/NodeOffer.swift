@@ -6,8 +6,12 @@ public struct NodeVolume: Record, Hashable, Sendable {
   /// The directory on the host.
   public var path = ""
   public var isReadOnly = false
+  /// That of a dynamic volume; empty for one from the agent's configuration.
+  public var id = ""
 
-  public init(name: String, path: String, isReadOnly: Bool) {
+  /// `id` is only for a dynamic volume.
+  public init(name: String, path: String, isReadOnly: Bool, id: String = "") {
+    self.id = id
     self.name = name
     self.path = path
     self.isReadOnly = isReadOnly
@@ -16,9 +20,23 @@ public struct NodeVolume: Record, Hashable, Sendable {
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
+    field("ID", &id, .sparse)
     field("Name", &name)
     field("Path", &path)
     field("ReadOnly", &isReadOnly)
+  }
+}
+
+/// Which jobs can use a dynamic volume.
+public struct VolumeOffer: Hashable, Sendable {
+  /// Empty while none can.
+  public private(set) var namespace = ""
+  /// A job must ask for one of them.
+  public private(set) var capabilities: [HostVolume.Capability] = []
+
+  /// Nil: the servers have no record of the volume.
+  public init(_ volume: HostVolume?) {
+    if let volume { (namespace, capabilities) = (volume.site.namespace, volume.capabilities) }
   }
 }
 

@@ -29,6 +29,10 @@ public struct NodeProfile: Hashable, Sendable {
   public var drivers: NameMap<Bool> = [:]
   /// By name: whether the volume is read-only.
   public var hostVolumes: NameMap<Bool> = [:]
+  /// By name, for the dynamic ones among them.
+  public var volumeIDs: NameMap<String> = [:]
+  /// For the same names. The node's record does not have this: `StateStore.profile` fills it in.
+  public var dynamicVolumes: NameMap<VolumeOffer> = [:]
   public var resources = NodeResources()
 
   public init(id: RecordID<NodeProfile>, name: String) {
@@ -54,6 +58,8 @@ extension NodeProfile {
       meta = try node.meta.decoded() ?? [:]
       drivers = try node.drivers.decoded()?.mapValues { $0.isDetected && $0.isHealthy } ?? [:]
       hostVolumes = try node.hostVolumes.decoded()?.mapValues(\.isReadOnly) ?? [:]
+      volumeIDs = node.volumeIDs
+      dynamicVolumes = volumeIDs.mapValues { _ in VolumeOffer(nil) }
       resources = try NodeResources(
         node.capacity.decoded() ?? NodeCapacity(), node.reservation.decoded() ?? NodeReservation())
     } catch {

@@ -142,7 +142,7 @@ struct Dispatcher {
   private static let unavailable: KeyValuePairs<String, String> = [
     "plugin": "", "quota": "", "recommendation": "", "sentinel": "", "license": "",
     "setup": "", "operator client-state": "",
-    "operator utilization": "", "operator snapshot redact": "", "volume init": "", "volume claim": "",
+    "operator utilization": "", "operator snapshot redact": "",
     "volume deregister": "", "volume detach": "", "volume snapshot": "",
     "operator debug": " See 'nomad operator quorum', 'nomad agent-info' and 'nomad monitor'.",
     "operator raft info": " See 'nomad agent-info'.", "operator raft logs": "",
@@ -160,8 +160,8 @@ struct Dispatcher {
         "    " + name + String(repeating: " ", count: width - name.count) + "    " + synopsis([name])
       }.joined(separator: "\n")
     }
-    // `ui` and `volume` work, but only with Nomad's agents.
-    let others = names(after: []).filter { !(common + ["ui", "volume"]).contains($0) }
+    // `ui` works, but only with Nomad's agents.
+    let others = names(after: []).filter { !(common + ["ui"]).contains($0) }
     return "Usage: nomad [-version] [-help] <command> [args]\n\nCommon commands:\n"
       + lines(common) + "\n\nOther commands:\n" + lines(others)
   }
@@ -195,7 +195,8 @@ struct Dispatcher {
     "operator autopilot": "Provides tools for modifying Autopilot configuration",
     "operator root": "Provides access to root encryption keys", "operator root keyring": "Manages root encryption keys",
     "operator snapshot": "Saves, restores and inspects snapshots of the cluster state",
-    "volume": "Interact with the dynamic host volumes of Nomad's servers", "config": "Interact with configurations",
+    "volume": "Interact with dynamic host volumes", "volume claim": "Interact with the claims of sticky groups",
+    "config": "Interact with configurations",
     "tls": "Create a CA and certificates", "tls ca": "Manage certificate authorities",
     "tls cert": "Manage certificates",
     "operator gossip": "Manages gossip encryption keys",

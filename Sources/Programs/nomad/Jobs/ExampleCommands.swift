@@ -72,7 +72,7 @@ enum ExampleCommands {
     return save(text, as: name, noun: "job file", call)
   }
 
-  private static func save(_ text: String, as name: String, noun: String, _ call: Invocation) -> Int32 {
+  static func save(_ text: String, as name: String, noun: String, _ call: Invocation) -> Int32 {
     guard call.arguments.count <= 1 else { return call.misuse("This command takes either no arguments or one: <file>") }
     do throws(SystemError) { try writeFile(call.system.absolute(name), Array(text.utf8)) } catch {
       return call.fail("Failed to write \(name.goQuoted): \(error.text)")

@@ -8,15 +8,17 @@ enum SettingsFile {
     var text: String
   }
 
-  /// Reads the file with this name, or standard input for `-`: JSON with `-json`.
-  static func content(_ name: String, _ call: Invocation) throws(Failure) -> JSONValue {
+  /// Reads the file with this name, or standard input for `-`: JSON with `-json`, or with `guessesJSON` if it
+  /// begins with a brace.
+  static func content(_ name: String, _ call: Invocation, guessesJSON: Bool = false) throws(Failure) -> JSONValue {
     let bytes: [UInt8]
     do throws(SystemError) {
       bytes = name == "-" ? call.system.standardInput() : try call.system.read(name)
     } catch {
       throw Failure(text: "Failed to read file \(name.goQuoted): \(error.text)")
     }
-    guard call.flags.bool("json") else { return try read(bytes, name: name) }
+    let isJSON = call.flags.bool("json") || (guessesJSON && bytes.first { $0 > 0x20 } == UInt8(ascii: "{"))
+    guard isJSON else { return try read(bytes, name: name) }
     guard let value = try? JSONValue(parsing: bytes) else { throw Failure(text: "\(name) is not JSON") }
     return value
   }

@@ -2,27 +2,39 @@ import Base
 import Flags
 import HTTP
 
-/// The subcommands of `nomad volume`, for Nomad's agents. CSI volumes are only shown.
+/// The subcommands of `nomad volume`. CSI volumes are only shown.
 enum VolumeCommands {
   static var all: [Subcommand] {
-    let note = "\nDynamic host volumes require Nomad servers."
-    return [
+    let shared: [Option] = [
+      .init("id", .string, "<prefix>", "Update the volume that has this ID."),
+      Option("policy-override", .switch, "", "", use: .ignored("there are no Sentinel policies")),
+    ]
+    return VolumeClaimCommands.all + [
       VolumeStatusCommand.make(),
       Subcommand(
         words: ["volume", "create"], synopsis: "Create a dynamic host volume", usage: "[options] <input>",
-        help: "Creates the volume described in a file, using its plugin. Use - to read from standard input." + note,
-        options: [.init("detach", help: "Do not wait for the volume to be ready."), JobCommands.verbose]
+        help: "Creates the volume described in a file, using its plugin. Use - to read from standard input.",
+        options: [.init("detach", help: "Do not wait for the volume to be ready."), JobCommands.verbose] + shared
       ) { submit(isNew: true, $0) },
       Subcommand(
         words: ["volume", "register"], synopsis: "Register a directory as a dynamic host volume",
         usage: "[options] <input>",
-        help: "Registers the volume described in a file. Use - to read from standard input." + note
+        help: "Registers the volume described in a file. Use - to read from standard input.", options: shared
       ) { submit(isNew: false, $0) },
       Subcommand(
         words: ["volume", "delete"], synopsis: "Delete a dynamic host volume", usage: "-type host [options] <vol id>",
-        help: "Deletes a volume and its data." + note,
-        options: [.init("type", .choice(["host", "csi"]), "<type>", default: "csi", "Only host is supported.")],
-        run: delete),
+        help: "Deletes a volume and its data, unless an allocation uses it. A registered directory stays.",
+        options: [
+          .init("type", .choice(["host", "csi"]), "<type>", default: "csi", "Only host is supported."),
+          .init("force", help: "Forget the volume even if its node is gone or cannot be reached."),
+        ], run: delete),
+      Subcommand(
+        words: ["volume", "init"], synopsis: "Create an example volume specification file", usage: "[options] [<file>]",
+        help: "Writes an example specification of a host volume, by default volume.hcl.",
+        options: [
+          .init("json", help: "Write JSON."),
+          .init("type", .choice(["host"]), "<type>", default: "host", "Only host is supported."),
+        ], usesAPI: false, run: writeExample),
     ]
   }
 
@@ -30,9 +42,9 @@ enum VolumeCommands {
 
   private static func submit(isNew: Bool, _ call: Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <input>") }
-    let wanted: JSONValue
+    var wanted: JSONObject
     do throws(SettingsFile.Failure) {
-      let file = try SettingsFile.content(call.arguments[0], call)
+      let file = try SettingsFile.content(call.arguments[0], call, guessesJSON: true)
       guard file.text("type") == "host" else { return call.fail(unsupportedType) }
       wanted = try fields(of: file.without("type"), names: volumeFields)
     } catch {
@@ -40,7 +52,12 @@ enum VolumeCommands {
     }
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
-      let (path, body) = ("/v1/volume/host/" + (isNew ? "create" : "register"), JSONValue.object(["Volume": wanted]))
+      if call.flags.isGiven("id") {
+        guard let (id, _) = try VolumeKind.host.find(call.flags.string("id"), client, call) else { return 1 }
+        wanted["ID"] = .string(id)
+      }
+      let path = "/v1/volume/host/" + (isNew ? "create" : "register")
+      let body = JSONValue.object(["Volume": .object(wanted)])
       let response = try client.sendAny("PUT", path, body: Array(body.text().utf8))
       if response.status == 404, response.body.isEmpty {
         throw ClientError(text: "this agent has no dynamic host volumes; use host_volume in a client's configuration")
@@ -81,10 +98,13 @@ enum VolumeCommands {
     guard let client = call.client(), let kind = VolumeKind(rawValue: call.flags.string("type")) else { return 1 }
     var failure = "Could not find existing \(kind.adjective) volume to delete"
     do throws(ClientError) {
-      guard let (id, client) = try kind.find(call.arguments[0], client, call) else { return 1 }
+      // A volume that only its node knows is in no list.
+      let isWhole = kind == .host && client.namespace != "*" && Self.isUUID(call.arguments[0])
+      let found = isWhole ? (call.arguments[0], client) : try kind.find(call.arguments[0], client, call)
+      guard let (id, client) = found else { return 1 }
       guard kind == .host else { return call.fail(unsupportedType) }
       failure = "Error deleting volume"
-      try client.delete(kind.path(id), [])
+      try client.delete(kind.path(id), call.flags.bool("force") ? [("force", "true")] : [])
       call.console.print("Successfully deleted volume \(id.goQuoted)!")
       return 0
     } catch {
@@ -92,7 +112,38 @@ enum VolumeCommands {
     }
   }
 
+  private static func isUUID(_ text: String) -> Bool {
+    text.split(separator: "-").map { $0.count(where: \.isHexDigit) } == [8, 4, 4, 4, 12] && text.count == 36
+  }
+
   // MARK: The file
+
+  private static func writeExample(_ call: inout Invocation) -> Int32 {
+    let isJSON = call.flags.bool("json")
+    let name = call.arguments.first ?? (isJSON ? "volume.json" : "volume.hcl")
+    if call.system.exists(name) { return call.fail("Volume specification \(name.goQuoted) already exists") }
+    let json: JSONValue = ["type": "host", "name": "data", "plugin_id": "mkdir", "parameters": ["mode": "0755"]]
+    return ExampleCommands.save(
+      isJSON ? json.text(pretty: true) : example, as: name, noun: "volume specification", call)
+  }
+
+  private static let example = """
+    type      = "host"
+    name      = "data"  # what jobs give as the source of a volume
+    plugin_id = "mkdir" # makes a directory in the client's data_dir
+
+    # Without node_id, node_pool or constraint blocks, any node is chosen.
+
+    capability {
+      access_mode     = "single-node-writer"
+      attachment_mode = "file-system"
+    }
+
+    parameters {
+      mode = "0755" # also: uid, gid
+    }
+
+    """
 
   /// Maps HCL keys to API field names.
   private static let volumeFields = [
@@ -106,13 +157,19 @@ enum VolumeCommands {
     "constraint": ["attribute": "LTarget", "operator": "Operand", "value": "RTarget"],
   ]
 
-  private static func fields(of block: JSONValue, names: [String: String]) throws(SettingsFile.Failure) -> JSONValue {
+  private static func fields(of block: JSONValue, names: [String: String]) throws(SettingsFile.Failure) -> JSONObject {
     var result: JSONObject = names["operator"] == nil ? [:] : ["Operand": "="]
     for key in block.object?.members.map(\.name) ?? [] {
+      if names["operator"] != nil, ["version", "semver", "regexp", "set_contains"].contains(key) {
+        (result["Operand"], result["RTarget"]) = (.string(key), .string(block.text(key)))
+        continue
+      }
       guard let name = names[key] else { throw SettingsFile.Failure(text: "unknown setting \(key.goQuoted)") }
       if let inner = blockFields[key] {
         var blocks: [JSONValue] = []
-        for one in block[key]?.array ?? [block[key] ?? .null] { blocks.append(try fields(of: one, names: inner)) }
+        for one in block[key]?.array ?? [block[key] ?? .null] {
+          blocks.append(.object(try fields(of: one, names: inner)))
+        }
         result[name] = .array(blocks)
       } else if let map = block.block(key) {
         let texts = map.members.map {
@@ -123,7 +180,7 @@ enum VolumeCommands {
         result[name] = name.hasSuffix("Bytes") ? .integer(try bytes(block.text(key))) : .string(block.text(key))
       }
     }
-    return .object(result)
+    return result
   }
 
   /// `10MiB`, `1.5 GB`, `2g` or a number.

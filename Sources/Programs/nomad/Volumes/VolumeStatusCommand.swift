@@ -9,9 +9,15 @@ struct VolumeStatusCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["volume", "status"], synopsis: "Display status information about a volume", usage: "[options] [<id>]",
-      help: "Lists dynamic host volumes and CSI volumes, or shows one. Requires Nomad servers.\n"
+      help: "Lists dynamic host volumes and CSI volumes, or shows one.\n"
         + "'nomad node status' shows the host volumes configured on a client.",
-      options: [.init("type", .string, "<type>", "host or csi. Default: both"), JobCommands.json, JobCommands.verbose]
+      options: [
+        .init("type", .string, "<type>", "host or csi. Default: both"),
+        .init("node", .string, "<id>", "Only the host volumes of the node with this full ID."),
+        .init("node-pool", .string, "<name>", "Only the host volumes in this node pool."),
+        .init("short", help: "Leave out a volume's capabilities and allocations."), JobCommands.json,
+        JobCommands.verbose,
+      ]
     ) { call in
       guard call.arguments.count <= 1 else { return call.misuse("This command takes either no arguments or one: <id>") }
       let type = call.flags.string("type")
@@ -31,7 +37,10 @@ struct VolumeStatusCommand {
         call.console.print((kind == kinds.first ? "" : "\n") + call.console.styled(title, .bold))
       }
       do throws(ClientError) {
-        let volumes = try kind.list(client)
+        let place: [Parameter] = [
+          ("node_id", call.flags.string("node")), ("node_pool", call.flags.string("node-pool")),
+        ]
+        let volumes = try kind.list(client, place.filter { kind == .host && !$0.1.isEmpty })
         if volumes.isEmpty {
           call.console.error(kind == .host ? "No dynamic host volumes" : "No CSI volumes")
         } else if call.wantsData {
@@ -69,6 +78,7 @@ struct VolumeStatusCommand {
       pairs.append(("Host Path", volume.text("HostPath")))
     }
     call.console.print(keyValues(pairs))
+    if call.flags.bool("short") { return }
     let modes = volume.rows("RequestedCapabilities").map { [$0.text("AccessMode"), $0.text("AttachmentMode")] }
     call.console.section("Capabilities", table([["Access Mode", "Attachment Mode"]] + modes))
     let (allocations, isVerbose) = (volume.rows("Allocations"), call.flags.bool("verbose"))

@@ -12,6 +12,7 @@ struct Requirements {
   private let devices: [DeviceDemand]
   private let datacenters: [String]
   private let pool: String
+  private let namespace: String
   private let canLackConsul: Bool
   /// Some volumes are per allocation, so the result for one allocation does not apply to the others.
   let dependsOnNameIndex: Bool
@@ -31,7 +32,7 @@ struct Requirements {
     networkMode = network.map { $0.mode.isEmpty ? "host" : $0.mode } ?? ""
     ports = network?.ports.map(PortRequest.init) ?? []
     devices = group.tasks.flatMap(\.resources.devices).map(DeviceDemand.init)
-    datacenters = job.datacenters
+    (datacenters, namespace) = (job.datacenters, job.key.namespace)
     canLackConsul = ConsulSubstitute.serves(group)
     pool = job.nodePool.isEmpty ? "default" : job.nodePool
   }
@@ -83,10 +84,16 @@ struct Requirements {
     let storage = volumes.filter { $0.type == "csi" }.map(\.source)
     if !storage.isEmpty { return .storage(storage) }
     for volume in volumes where volume.type == "host" {
-      let name = volume.isPerAllocation ? "\(volume.source)[\(allocation)]" : volume.source
+      let name = volume.sourceName(forIndex: allocation)
       guard let isReadOnly = kind.hostVolumes[name], volume.isReadOnly || !isReadOnly else {
         return .hostVolume(name)
       }
+      guard let offer = kind.dynamicVolumes[name] else { continue }
+      if offer.namespace != namespace {
+        return .dynamicVolume(name, offer.namespace.isEmpty ? .notReady : .otherNamespace)
+      }
+      let wanted = HostVolume.Capability(volume)
+      if !offer.capabilities.contains(wanted) { return .dynamicVolume(name, .lacks(wanted)) }
     }
     return nil
   }

@@ -25,8 +25,8 @@ struct NearestNode {
     demand = Demand(group, settings)
   }
 
-  /// `presence` is needed for the distinct constraints.
-  func reason(_ presence: Presence) -> PlacementFailure.Reason {
+  /// `presence` is needed for the distinct constraints. `wish` is that of the allocation that failed.
+  func reason(_ presence: Presence, _ wish: VolumeWish) -> PlacementFailure.Reason {
     let fleet = draft.fleet
     var distinct = DistinctRules(group, of: job)
     distinct.update(presence, in: fleet)
@@ -38,10 +38,10 @@ struct NearestNode {
       if fleet.statuses[slot] == .down || fleet.statuses[slot] == .disconnected { continue }
       let node = fleet.details(at: slot)
       let obstacle =
-        requirements.obstacle(on: kind) ?? requirements.obstacle(on: node, kind)
-        ?? distinct.obstacle(at: slot, presence, in: fleet)
-        ?? demand.shortage(at: slot, in: draft).map { .shortage($0) }
-      let (distance, reason) = assess(obstacle, at: slot, node)
+        requirements.obstacle(on: kind, allocation: wish.index) ?? requirements.obstacle(on: node, kind)
+        ?? wish.exclusions[slot] ?? distinct.obstacle(at: slot, presence, in: fleet)
+      let shortage = demand.shortage(at: slot, in: draft).map { Obstacle.shortage($0) }
+      let (distance, reason) = assess(obstacle ?? shortage, at: slot, node)
       if let best, (best.distance, best.name) <= (distance, node.name) { continue }
       best = (distance, node.name, reason)
     }

@@ -7,6 +7,7 @@ public enum Obstacle: Hashable, Sendable {
   case networkMode(String)
   case hostNetwork(String, port: String)
   case hostVolume(String)
+  case dynamicVolume(String, VolumeProblem)
   /// CSI volumes, which this server does not attach.
   case storage([String])
   /// Another allocation is there, and the job requires distinct hosts.
@@ -25,7 +26,7 @@ public enum Obstacle: Hashable, Sendable {
     case .device: "missing devices"
     case .networkMode: "missing network"
     case .hostNetwork(let name, let port): "missing host network \"\(name)\" for port \"\(port)\""
-    case .hostVolume: "missing compatible host volumes"
+    case .hostVolume, .dynamicVolume: "missing compatible host volumes"
     case .storage(let names): "missing CSI volume(s) \(names.joined(separator: ", "))"
     case .otherAllocation: "distinct_hosts"
     case .sameProperty(let name, let value, let allocations):
@@ -43,7 +44,7 @@ public enum Obstacle: Hashable, Sendable {
     case .condition: 0
     case .driver: 1
     case .device, .networkMode, .hostNetwork, .hostVolume, .storage: 2
-    case .missingProperty, .sameProperty, .otherAllocation: 3
+    case .missingProperty, .sameProperty, .otherAllocation, .dynamicVolume: 3
     case .shortage(.cpu), .shortage(.memory), .shortage(.disk): 5
     case .shortage: 4
     }

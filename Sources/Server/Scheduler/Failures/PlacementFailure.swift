@@ -95,12 +95,24 @@ extension PlacementFailure.Reason: CustomStringConvertible {
       return "port \"\(port)\" needs the host network \"\(name)\", \(nearest) does not have it"
     case .hostVolume(let name):
       return "needs the host volume \"\(name)\", which \(nearest) lacks or offers read-only"
+    case .dynamicVolume(let name, let problem):
+      return "needs the host volume \"\(name)\", which on \(nearest) \(text(problem))"
     case .storage(let names): return "needs storage volumes, which are not supported: \(names.joined(separator: ", "))"
     case .otherAllocation: return "needs distinct hosts, and every suitable machine already has an allocation"
     case .sameProperty(let name, let value, let allocations):
       return "needs distinct values of \(name), and \(allocations) allocations run where it is \"\(value)\""
     case .missingProperty(let name): return "needs distinct values of \(name), and \(nearest) does not have it"
     case .shortage(let shortage): return text(shortage, nearest)
+    }
+  }
+
+  private static func text(_ problem: VolumeProblem) -> String {
+    switch problem {
+    case .notReady: "is not ready; see 'nomad volume status'"
+    case .otherNamespace: "belongs to another namespace"
+    case .lacks(let wanted): "lacks the capability \(wanted.accessMode) with \(wanted.attachmentMode)"
+    case .hasWriter: "already has a writer"
+    case .notClaimed: "is not one that the sticky group has claimed or can claim; see 'nomad volume claim list'"
     }
   }
 

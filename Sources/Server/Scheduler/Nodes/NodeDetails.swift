@@ -15,6 +15,8 @@ final class NodeDetails: Sendable {
   /// Cores that tasks can reserve.
   let cores: [UInt16]
   let devices: [NodeResources.Devices]
+  /// Of its dynamic volumes, by name.
+  let volumeIDs: NameMap<String>
 
   init(_ profile: NodeProfile) {
     let resources = profile.resources
@@ -31,6 +33,7 @@ final class NodeDetails: Sendable {
     megabits = resources.megabits
     cores = resources.cores.filter { !resources.reservedCores.contains($0) }
     devices = resources.devices
+    volumeIDs = profile.volumeIDs
   }
 
   /// Whether the port is reserved on any address.

@@ -13,6 +13,7 @@ struct NodeKind: Hashable, Sendable {
   var drivers: [String]
   /// By name: whether the volume is read-only.
   var hostVolumes: NameMap<Bool>
+  var dynamicVolumes: NameMap<VolumeOffer>
   var networkModes: [String]
   var addressAliases: [String]
   /// Without instance IDs.
@@ -35,7 +36,7 @@ struct NodeKind: Hashable, Sendable {
     attributes = profile.attributes.filtered { !$0.hasPrefix(Target.uniquePrefix) }
     meta = profile.meta.filtered { !$0.hasPrefix(Target.uniquePrefix) }
     drivers = profile.drivers.filter(\.value).map(\.name)
-    hostVolumes = profile.hostVolumes
+    (hostVolumes, dynamicVolumes) = (profile.hostVolumes, profile.dynamicVolumes)
     networkModes = profile.resources.networkModes.sorted()
     addressAliases = Set(profile.resources.addresses.map(\.alias)).sorted()
     devices = profile.resources.devices.map {

@@ -109,7 +109,9 @@ extension PlanDraft {
     let wanted = job.type.runsEverywhere ? missing + plan.placed.count { $0.groupName == group.name } : group.count
     let reason =
       oversized.contains(group.name)
-      ? .tooLarge(allocations: missing) : NearestNode(group, of: job, in: fleet, snapshot.settings).reason(presence)
+      ? .tooLarge(allocations: missing)
+      : NearestNode(group, of: job, in: fleet, snapshot.settings)
+        .reason(presence, failedWishes[group.name] ?? VolumeWish())
     plan.answers.append(
       PlacementFailure(group: group.name, wanted: wanted, placed: max(0, wanted - missing), reason: reason))
   }

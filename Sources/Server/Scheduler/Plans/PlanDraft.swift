@@ -30,17 +30,14 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   /// The groups whose allocations exceed the budget.
   private(set) var oversized: Set<String> = []
 
-  /// Replacements may use an older job version, and some volumes are per allocation.
+  private var volumeRules = VolumeRules()
+  /// By group: that of its first allocation that found no node.
+  private(set) var failedWishes: [String: VolumeWish] = [:]
+
+  /// Replacements may use an older job version.
   private struct SearchKey: Hashable {
     let version: UInt64
-    let allocation: Int
-
-    init(_ request: PlacementRequest, _ group: JobGroup) {
-      version = request.job.version
-      // Not a key path: in a generic type, Swift builds that anew for every call.
-      let isPerAllocation = group.volumes.contains { $0.value.isPerAllocation }
-      allocation = isPerAllocation ? Allocation.index(in: request.name) ?? 0 : 0
-    }
+    let wish: VolumeWish
   }
 
   init(_ evaluation: Evaluation, _ job: Job?, on snapshot: Snapshot, at now: WallTime, using random: RandomSource) {
@@ -179,7 +176,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   /// Places an allocation and records the result. Returns false if no node has capacity.
   mutating func place(_ request: PlacementRequest, of group: JobGroup) -> Bool {
     let replaced: Allocation? = if case .replaces = request.succession { request.previous } else { nil }
-    let key = SearchKey(request, group)
+    let wish = volumeRules.wish(for: request, of: group, plan, on: snapshot)
+    let key = SearchKey(version: request.job.version, wish: wish)
     let isOversized = !oversized.isEmpty && oversized.contains(group.name)
     if isOversized || (replaced == nil && request.slot == nil && exhausted.contains(key)) {
       failures[group.name]?.coalescedFailures += 1
@@ -188,8 +186,9 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     // Removed from the dictionary so that mutating it does not copy it.
     var search =
       searches.removeValue(forKey: key)
-      ?? Search(group, of: request.job, allocation: key.allocation, in: fleet, presence, snapshot.settings)
-    defer { searches[key] = search }
+      ?? Search(group, of: request.job, wish, in: fleet, presence, snapshot.settings)
+    // Every search that is kept has to follow all later placements.
+    defer { if wish == VolumeWish() { searches[key] = search } }
     if let replaced { release(replaced, &search) }
     var victims: [Allocation] = []
     let choice = choose(request, group, search) ?? evict(for: request, group, &search, &victims)
@@ -198,6 +197,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
       if let replaced, !replaced.clientStatus.hasEnded, let slot = slot(of: replaced) {
         take(replaced.claim, group.name, at: slot, &search)
       }
+      if failedWishes[group.name] == nil { failedWishes[group.name] = wish }
       if request.slot == nil { exhausted.insert(key) }
       return false
     }

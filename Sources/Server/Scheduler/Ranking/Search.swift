@@ -33,7 +33,7 @@ struct Search {
   var metric = PlacementMetric()
 
   init(
-    _ group: JobGroup, of job: Job, allocation: Int = 0, in draft: DraftFleet, _ presence: Presence,
+    _ group: JobGroup, of job: Job, _ wish: VolumeWish = VolumeWish(), in draft: DraftFleet, _ presence: Presence,
     _ settings: SchedulerSettings
   ) {
     self.group = group
@@ -44,7 +44,7 @@ struct Search {
     let weights = allSpreads.reduce(0) { $0 + $1.weight }
     spreads = allSpreads.map { SpreadScore($0, weights: weights, allocations: group.count) }
     metric.nodePool = job.nodePool.isEmpty ? "default" : job.nodePool
-    findCandidates(Requirements(group, of: job), allocation, in: draft.fleet)
+    findCandidates(Requirements(group, of: job), wish, in: draft.fleet)
     let wanted = job.affinities + group.affinities + group.tasks.flatMap(\.affinities)
     if !wanted.isEmpty {
       let score = AffinityScore(wanted)
@@ -57,7 +57,7 @@ struct Search {
     }
   }
 
-  private mutating func findCandidates(_ requirements: Requirements, _ allocation: Int, in fleet: Fleet) {
+  private mutating func findCandidates(_ requirements: Requirements, _ wish: VolumeWish, in fleet: Fleet) {
     struct Finding {
       var obstacle: Obstacle?
       var isInScope = false
@@ -66,7 +66,7 @@ struct Search {
     }
     var findings = fleet.kinds.map { kind in
       guard let kind, requirements.isInScope(kind.value) else { return Finding() }
-      let obstacle = requirements.obstacle(on: kind.value, allocation: allocation)
+      let obstacle = requirements.obstacle(on: kind.value, allocation: wish.index)
       return Finding(obstacle: obstacle, isInScope: true, fits: obstacle == nil)
     }
     slots.reserveCapacity(fleet.count)
@@ -79,6 +79,8 @@ struct Search {
         let obstacle = requirements.obstacle(on: fleet.details(at: slot), kind)
       {
         metric.note(obstacle, kind.nodeClass, 1)
+      } else if !wish.exclusions.isEmpty, let obstacle = wish.exclusions[slot] {
+        metric.note(obstacle, fleet.kind(at: slot)?.nodeClass ?? "", 1)
       } else {
         slots.append(slot)
       }

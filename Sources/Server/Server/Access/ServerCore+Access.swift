@@ -84,8 +84,7 @@ extension ServerCore {
   }
 
   private static let servicesWithTokens = [
-    "ACL.", "Agent.", "CSIPlugin.", "CSIVolume.", "ClientAllocations.", "HostVolume.", "Operator.",
-    "TaskGroupHostVolumeClaim.",
+    "ACL.", "Agent.", "CSIPlugin.", "CSIVolume.", "ClientAllocations.", "Operator.",
   ]
 
   // MARK: The token

@@ -1,5 +1,6 @@
 import Base
 import RPC
+import Region
 import State
 import Wire
 import Workload
@@ -18,9 +19,16 @@ struct ConnectionSurveys: Sendable {
     case heartbeat(NodeID)
     /// Another agent registers with its ID. Only a client that answers a ping counts.
     case clone(NodeID)
+    /// This server itself has a call for the client. The newest connection is used.
+    case then(Continuation<SocketAddress?>)
 
     /// The first connection settles it; otherwise the newest of all counts.
-    var takesFirst: Bool { if case .call = self { false } else { true } }
+    var takesFirst: Bool {
+      switch self {
+      case .call, .then: false
+      case .stream, .heartbeat, .clone: true
+      }
+    }
     var wantsPing: Bool { if case .clone = self { true } else { false } }
   }
 
@@ -80,6 +88,30 @@ struct ConnectionSurveys: Sendable {
 }
 
 extension ServerCore {
+  static let noPathToNode = "No path to node"
+
+  /// Calls a client on this server's own account: over its connection here, or else through the server that has one,
+  /// where the method has `Client` before its name. False if there is no way, and then `finish` does not run.
+  mutating func call(
+    client node: NodeID, _ method: RPCMethod, _ body: [UInt8], _ effects: inout Effects,
+    then finish: @escaping Continuation<PeerAnswer>
+  ) -> Bool {
+    guard let relayed = RPCMethod(rawValue: "Client" + method.name) else { return false }
+    let limit = .seconds(15) + relayed.extraTime
+    if let session = clients.session(of: node) {
+      let id = rpc.call(
+        method, overSession: session.id, deadline: now.instant + limit, at: now.instant, effects: &effects
+      ) { $0 += body }
+      calls[id] = .then(finish)
+      return true
+    }
+    let relay: Continuation<SocketAddress?> = { server, address, effects in
+      guard let address else { return finish(&server, .none(Self.noPathToNode), &effects) }
+      server.core.call(relayed, to: address, within: limit, body, &effects, then: finish)
+    }
+    return survey(node, for: .then(relay), &effects)
+  }
+
   /// Asks every other server of the region about a client. False: there was nobody to ask. A survey that wants a ping
   /// also tries the client's connection to this server, unless it is `session`.
   mutating func survey(

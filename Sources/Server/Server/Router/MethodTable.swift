@@ -198,8 +198,18 @@ extension RPCMethod {
     case .aclGetBindingRule: .read(ACLReads<BindingRule>.one)
     case .aclGetBindingRules: .read(ACLReads<BindingRule>.several)
 
+    // MARK: Volumes
+    case .hostVolumeList: .read(of: .allocations, VolumeReads.list)
+    case .hostVolumeGet: .read(of: .allocations, VolumeReads.volume)
+    case .hostVolumeCreate, .hostVolumeRegister: .leader { try $0.volumes.store($1, &$0.planning, &$0.core, &$2) }
+    case .hostVolumeDelete: .leader { try $0.volumes.delete($1, &$0.planning, &$0.core, &$2) }
+    case .clientHostVolumeCreate: .client(as: .hostVolumeCreate)
+    case .clientHostVolumeRegister: .client(as: .hostVolumeRegister)
+    case .clientHostVolumeDelete: .client(as: .hostVolumeDelete)
+    case .volumeClaimList: .read(of: .allocations, VolumeReads.claims)
+    case .volumeClaimDelete: .write(VolumeService.deleteClaim)
+
     // MARK: Not served
-    case .hostVolumeList: .empty("Volumes", index: 1)
     case .csiVolumeList: .empty("Volumes", index: 0)
     case .csiPluginList: .empty("Plugins", index: 0)
     case .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit, .deploymentReap,

@@ -50,6 +50,7 @@ extension ServerMachine {
     acl.handle(event, &core, &effects)
     nodes.handle(event, &core, &effects)
     planning.handle(event, &core, &effects)
+    volumes.handle(event, &core, &effects)
     operators.handle(event, &core, &effects)
     evaluations.handle(event, &core, &effects)
   }

@@ -11,6 +11,8 @@ public enum CatalogTable: String, CaseIterable, Sendable {
   case rootKeys = "root_keys"
   case scalingEvents = "scaling_event"
   case submissions = "job_submission"
+  case hostVolumes = "host_volumes"
+  case volumeClaims = "task_volume"
 
   var snapshotType: UInt8 {
     switch self {
@@ -21,7 +23,10 @@ public enum CatalogTable: String, CaseIterable, Sendable {
     case .nodePools: 28
     case .submissions: 29
     case .rootKeys: 30
+    case .hostVolumes: 31
     case .namespaces: 64
+    // Nomad's snapshots lack them.
+    case .volumeClaims: SnapshotRecord.index
     }
   }
 }
@@ -36,6 +41,7 @@ struct CatalogTables: Hashable, Sendable {
   var rootKeys = Table<WrappedRootKey>()
   var scalingEvents = Table<JobScalingEvents>()
   var submissions = Table<JobSubmission>()
+  var storage = VolumeTables()
   private(set) var services = Table<ServiceRegistration>()
   private(set) var servicesByName = GroupIndex<ScopedName, ScopedName>()
   private(set) var servicesOfAllocation = GroupIndex<AllocationID, ScopedName>()
@@ -69,6 +75,8 @@ struct CatalogTables: Hashable, Sendable {
     case .scalingEvents: pick(scalingEvents)
     case .services: pick(services)
     case .submissions: pick(submissions)
+    case .hostVolumes: pick(storage.volumes)
+    case .volumeClaims: pick(storage.claims)
     }
   }
 }
@@ -134,6 +142,8 @@ extension StateStore {
     case .services: catalog.store(try ServiceRegistration(&reader))
     case .submissions: catalog.submissions.store(try JobSubmission(&reader))
     case .variables: catalog.variables.store(try VariableRecord(&reader))
+    case .hostVolumes: catalog.storage.store(try HostVolume(&reader))
+    case .volumeClaims: return false
     case .rootKeys:
       var key = try WrappedRootKey(&reader)
       key.isLegacy = isLegacyKey

@@ -45,12 +45,22 @@ extension StateStore {
     case .rootKeyDelete:
       guard catalog.rootKeys.remove(try body.field(.keyID)) != nil else { return nil }
       rootKeysChanged(&change)
+    case .hostVolumeUpsert: return upsertVolume(try body.field("Volume", or: HostVolume()), &change)
+    case .hostVolumeDelete:
+      let message = try VolumeDeletion(decoding: body)
+      removeVolume(ScopedName(message.volumeID, in: message.namespace), &change)
+    case .volumeClaimDelete:
+      let message = try VolumeDeletion(decoding: body)
+      guard let claim = volumeClaim(ScopedName(message.claimID, in: message.namespace)) else {
+        return .failed(.refused("Task group volume claim does not exist"))
+      }
+      removeClaims([claim], &change)
     default: return nil
     }
     return .done
   }
 
-  private mutating func touch(_ table: CatalogTable, _ change: inout Change) {
+  mutating func touch(_ table: CatalogTable, _ change: inout Change) {
     indexes[table.rawValue] = change.index
     change.touch(.catalog(table))
   }

@@ -12,6 +12,7 @@ public indirect enum StateEvent: Sendable {
   case deployment(Deployment)
   case service(ServiceRegistration)
   case variable(VariableRecord, isDeleted: Bool)
+  case hostVolume(HostVolume)
   case access(any StoredACLObject)
 
   /// The fields that subscribers filter on.
@@ -41,6 +42,10 @@ public indirect enum StateEvent: Sendable {
     case .service(let one):
       part("Service", one.key.name, of: JobKey(namespace: one.key.namespace, id: one.jobID), one.service.name)
     case .variable(let one, _): Subject(topic: "Variable", key: one.key.name, namespace: one.key.namespace)
+    case .hostVolume(let one):
+      Subject(
+        topic: "HostVolume", key: one.site.id, namespace: one.site.namespace,
+        filterKeys: [one.site.id, one.site.name, one.site.plugin])
     case .access(let one): one.subject
     }
   }
@@ -61,6 +66,7 @@ public indirect enum StateEvent: Sendable {
       case .variable(let one, let isDeleted):
         field.derived("Deleted", isDeleted)
         field.derived("Metadata", one.metadata.withoutLock)
+      case .hostVolume(let one): field.derived("Volume", one)
       case .access(let one):
         field.derived(type(of: one).storage.payload, Encoded<Untyped>(bytes: one.withoutSecrets.packed))
       }

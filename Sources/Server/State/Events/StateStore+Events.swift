@@ -19,7 +19,7 @@ extension StateStore {
         if old == nil, let previous = new.previousAllocation { replaced.insert(previous) }
         events.append(.allocation(new))
         if message == .allocationClientUpdate, let node = new.nodeID { nodeIDs.insert(NodeID(node)) }
-      case .allocation, .job, .evaluationDeleted: break
+      case .allocation, .job, .evaluationDeleted, .volumes: break
       }
     }
     if !replaced.isEmpty {
@@ -63,6 +63,8 @@ extension MessageType {
     case .deploymentHealth: "DeploymentAllocHealth"
     case .serviceUpsert: "ServiceRegistration"
     case .serviceDelete, .serviceDeleteByNode: "ServiceDeregistration"
+    case .hostVolumeUpsert: "HostVolumeRegistered"
+    case .hostVolumeDelete: "HostVolumeDeleted"
     case .variable: "VariableUpdated"
     default: accessObjects.map { $0.storage.topic + (self == $0.storage.upsert ? "Upserted" : "Deleted") }
     }

@@ -222,6 +222,7 @@ struct JobDrafter: Sendable {
     if let namespace = state.namespace(job.key.namespace) {
       errors += namespace.capabilities?.violations(to: job, in: namespace.name) ?? []
     }
+    if errors.isEmpty, let text = SpecialNeed.refusal(of: job, in: state) { errors = [text] }
     return (job, errors, verdict.warningText)
   }
 }

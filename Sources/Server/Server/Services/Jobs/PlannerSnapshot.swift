@@ -32,13 +32,14 @@ struct PlannerSnapshot: SchedulerSnapshot, Sendable {
   func allocations(on node: RecordID<NodeProfile>) -> [Allocation] { state.allocations(on: NodeID(node)) }
   func latestDeployment(of job: JobKey) -> Deployment? { state.latestDeployment(of: job) }
   func evaluation(_ id: EvaluationID) -> Evaluation? { state.evaluation(id) }
+  func volumeClaims(of job: JobKey) -> [VolumeClaim] { state.volumeClaims(of: job) }
 }
 
 extension Fleet {
   /// Adds, updates or removes a node, and returns its profile.
   @discardableResult
-  mutating func refresh(_ id: NodeID, from state: StateStore) -> NodeProfile? {
-    let profile = state.node(id).flatMap { NodeProfile($0) }
+  mutating func refresh(_ id: NodeID, from state: StateStore, withholding: Set<String> = []) -> NodeProfile? {
+    let profile = state.profile(of: id, withholding: withholding)
     if let profile { set(profile, allocations: state.allocations(on: id)) } else { remove(id.record) }
     return profile
   }

@@ -50,6 +50,9 @@ struct PlanningService: Service {
   var isCollectionForced = false
   /// Capacity was freed after the current plan got its copy of the state.
   private var hasMissedCapacity = false
+  /// The IDs of volumes that are being changed or deleted.
+  private var withheldVolumes: Set<String> = []
+  private var batchCount: UInt64 = 0
   private static let evaluationsPerBatch = 64
   private var deadline: Instant?
 
@@ -64,6 +67,25 @@ struct PlanningService: Service {
   ) throws {
     let snapshot = PlannerSnapshot(core.replica.state, fleet, staleNodes: staleNodes)
     try dryRuns.begin(request, snapshot, &drafts, &core, &effects)
+  }
+
+  // MARK: Volumes
+
+  /// The number of the batch of plans that is being made or written; nil if there is none.
+  var openBatch: UInt64? { busyJobs.isEmpty ? nil : batchCount }
+
+  /// While a volume is withheld, no batch after `openBatch` places anything on it.
+  mutating func withhold(_ volume: HostVolume, _ isWithheld: Bool, _ core: inout ServerCore, _ effects: inout Effects) {
+    if isWithheld { withheldVolumes.insert(volume.site.id) } else { withheldVolumes.remove(volume.site.id) }
+    guard let node = volume.node, core.replica.state.node(node) != nil else { return }
+    write(noteNode(node, core, &effects.random), &core, &effects)
+    step(&core, &effects)
+  }
+
+  /// With every node as it is now.
+  mutating func currentFleet(_ state: StateStore) -> Fleet {
+    for id in staleNodes.sorted() { refresh(id, state) }
+    return fleet
   }
 
   // MARK: Leadership
@@ -130,7 +152,7 @@ struct PlanningService: Service {
     var nodes: [NodeID] = []
     for change in core.replica.watches.takeChanges() {
       switch change {
-      case .node(let id): nodes.append(id)
+      case .node(let id), .volumes(let id): nodes.append(id)
       case .job(let key):
         launches[key] = nil
 
@@ -235,7 +257,7 @@ struct PlanningService: Service {
 
   private mutating func refresh(_ id: NodeID, _ state: StateStore) {
     staleNodes.remove(id)
-    let profile = fleet.refresh(id, from: state)
+    let profile = fleet.refresh(id, from: state, withholding: withheldVolumes)
     profiles[id] = profile
     if state.node(id)?.expectsIdentities == true { needsRootKey = true }
     if profile?.drain != nil { draining.insert(id) } else { draining.remove(id) }
@@ -318,6 +340,7 @@ struct PlanningService: Service {
       }
     }
     guard !evaluations.isEmpty else { return false }
+    batchCount += 1
     write(covered, &core, &effects)
     for evaluation in evaluations.reversed() { core.activity.planBegan(evaluation, at: core.now) }
     let seed = effects.random.next()

@@ -62,6 +62,8 @@ public struct PlanningWork: Sendable {
       batch.unplanned.removeFirst()
       batch.add(signer.preparing(plan, hasACLs: hasACLs, storesTokens: storesIdentities), at: now)
       guard plan.evicted.isEmpty, batch.allocations < batch.limit, !batch.unplanned.isEmpty else { return }
+      // The next plan would not see that a volume has got a writer.
+      if !plan.placed.isEmpty, plan.job?.groups.contains(where: { !$0.volumes.isEmpty }) == true { return }
       for new in plan.placed { snapshot.fleet.note(new, replacing: nil) }
       for new in plan.updated { snapshot.fleet.note(new, replacing: snapshot.state.allocation(new.id)) }
     }

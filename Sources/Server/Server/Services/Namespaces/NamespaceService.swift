@@ -90,6 +90,8 @@ struct NamespaceService {
     if query.state.variables.contains(where: { $0.key.namespace == name }) {
       contents.append("variables associated with it")
     }
+    // Nomad lets it go, and keeps volumes that no job can use.
+    if query.state.hostVolumes.contains(where: { $0.site.namespace == name }) { contents.append("host volumes") }
     return contents
   }
 }

@@ -33,9 +33,9 @@ struct SearchService {
     var foreignTables: ForeignTables {
       switch self {
       case .nodes, .nodePools, .namespaces: []
-      case .allocations, .jobs, .evaluations, .deployment, .scalingPolicy: .allocations
+      case .allocations, .jobs, .evaluations, .deployment, .scalingPolicy, .hostVolumes: .allocations
       case .variables: .secrets
-      case .plugins, .volumes, .hostVolumes: .other
+      case .plugins, .volumes: .other
       }
     }
 
@@ -174,8 +174,12 @@ struct SearchService {
     case .scalingPolicy:
       let scaling = ScalingService(query: query)
       for policy in scaling.policies(where: scaling.isListed) { body(policy.id, "", nil) }
+    case .hostVolumes:
+      for one in state.hostVolumes where query.shows(one.site.namespace, to: .hostVolumeRead) {
+        body(one.site.id, "", nil)
+      }
     // `contexts` has verified that the region has none.
-    case .plugins, .volumes, .hostVolumes: break
+    case .plugins, .volumes: break
     }
   }
 

@@ -1,0 +1,86 @@
+import ACL
+import HTTP
+import Wire
+import Workload
+
+/// Dynamic host volumes, and empty lists for CSI.
+extension APIRequest {
+  static let volumeRoutes: [Route] = [
+    Route(.get, "/v1/volumes?type=host", .rpc(.hostVolumeList, hostVolumes), "Lists dynamic host volumes."),
+    Route(.write, "/v1/volume/host/create", .rpc(.hostVolumeCreate, setVolume), "Creates one with a plugin."),
+    Route(.write, "/v1/volume/host/register", .rpc(.hostVolumeRegister, setVolume), "Makes one of a directory."),
+    Route(refusing: "/v1/volume/host/", with: .notFound),
+    Route(.get, "/v1/volume/host/:id", .rpc(.hostVolumeGet, hostVolume), "Shows one.", otherVerbs: .notFound),
+    Route(.delete, "/v1/volume/host/:id", .rpc(.hostVolumeDelete, deleteVolume), "Deletes it with its data."),
+    Route(.any, "/v1/volumes/claims", .rpc(.volumeClaimList, volumeClaims), "Lists the claims of sticky groups."),
+    Route(.delete, "/v1/volumes/claim/:id", .rpc(.volumeClaimDelete, deleteClaim), "Frees a group of one."),
+    Route(.get, "/v1/plugins?type=csi", .rpc(.csiPluginList, plugins), "Lists CSI plugins."),
+    Route(.get, "/v1/plugins", .agent(.anyone, otherPlugins), "Lists nothing."),
+    Route(.get, "/v1/volumes?type=csi", .rpc(.csiVolumeList, storageVolumes), "Lists CSI volumes."),
+    Route(refusing: "/v1/volumes?type", .get, with: .notFound),
+    Route(.get, "/v1/volumes", .rpc(.csiVolumeList, volumesWithoutType), "The same."),
+    Route(refusing: "/v1/volumes", .write, with: .noCSI),
+    Route(refusing: "/v1/volumes/external", with: .noCSI),
+    Route(refusing: "/v1/volumes/snapshot", with: .noCSI),
+    Route(refusing: "/v1/volume/csi/*rest", with: .noCSI),
+  ]
+
+  private struct PostedVolume: Record {
+    var volume: HostVolume?
+
+    mutating func declare(_ field: inout Fields) { field("Volume", &volume) }
+  }
+
+  private static let volumeShape = HostVolume.shape
+
+  private func hostVolumes() throws(APIFailure) -> RouteAction {
+    try list("Volumes", of: HostVolumeStub.shape) {
+      $0.add("NodeID", query.first("node_id") ?? "")
+      $0.add("NodePool", query.first("node_pool") ?? "")
+    }
+  }
+
+  private func hostVolume() throws(APIFailure) -> RouteAction {
+    try read(.member("Volume", Self.volumeShape, .all, missing: "volume not found")) { $0.add("ID", id) }
+  }
+
+  private func setVolume() throws(APIFailure) -> RouteAction {
+    var posted = try PostedVolume(posted: http.body)
+    let reply = Shapes.index.with("Volume", Self.volumeShape).with("Warnings", .string)
+    return try write(.whole(reply, .index)) { $0.embed(&posted) }
+  }
+
+  private func deleteVolume() throws(APIFailure) -> RouteAction {
+    let isForced = try flag("force")
+    return try write(.whole(Shapes.index, .index)) {
+      $0.add("Force", isForced)
+      $0.add("VolumeID", id)
+    }
+  }
+
+  private func volumeClaims() throws(APIFailure) -> RouteAction {
+    try list("Claims", of: VolumeClaim.shape) {
+      $0.add("JobID", query.first("job_id") ?? "")
+      $0.add("TaskGroup", query.first("task_group") ?? "")
+      $0.add("VolumeName", query.first("volume_name") ?? "")
+    }
+  }
+
+  private func deleteClaim() throws(APIFailure) -> RouteAction { try write(.nothing(.index)) { $0.add("ClaimID", id) } }
+
+  private func plugins() throws(APIFailure) -> RouteAction { try list("Plugins") }
+  private func storageVolumes() throws(APIFailure) -> RouteAction { try list("Volumes") }
+
+  private func otherPlugins() throws(APIFailure) -> RouteAction {
+    query.first("type") == nil ? .json([]) : .response(HTTPResponse(status: 200))
+  }
+
+  /// Nomad sends no query metadata for this one.
+  private func volumesWithoutType() throws(APIFailure) -> RouteAction {
+    try read(.member("Volumes", .rows(.any), .none, missing: nil))
+  }
+}
+
+extension APIFailure {
+  fileprivate static let noCSI = APIFailure("nomadd does not support CSI; use dynamic host volumes", status: 501)
+}

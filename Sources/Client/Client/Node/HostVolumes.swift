@@ -1,0 +1,172 @@
+import Base
+import RPC
+import Wire
+import Workload
+
+/// What a client wants done about a dynamic host volume. The answer is `ClientMachine.handleVolume`.
+public struct VolumeDirective: Hashable, Sendable {
+  /// The raw values are the plugins' words.
+  public enum Action: String, Sendable {
+    case create, delete
+    /// See that the path exists.
+    case check
+  }
+
+  /// What to do.
+  public let action: Action
+  /// Its ID is a UUID.
+  public let volume: VolumeSite
+  /// That of this node.
+  public let pool: String
+}
+
+/// The dynamic host volumes of this node. It serves the servers' calls, one at a time for each volume, and has every
+/// volume made again when the agent starts. The records are in `ClientPersistedState`.
+struct HostVolumes: Sendable {
+  private struct Operation {
+    /// Nil for a restoration.
+    let request: RequestID?
+    let action: VolumeDirective.Action
+    let volume: VolumeSite
+    /// Until when a deletion waits for tasks to end; when a failed restoration is repeated. Nil while it runs.
+    var due: Instant?
+  }
+
+  /// By the volume's ID.
+  private var operations: [String: Operation] = [:]
+  /// The IDs of those that could not be restored. The node does not offer them.
+  private var broken: Set<String> = []
+  /// The registration of the node has to be revised.
+  var isChanged = false
+
+  static let methods: [RPCMethod] = [.hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete]
+  /// The tasks of a purged job are still stopping when the servers have forgotten them.
+  private static let userWait = Interval.seconds(20)
+  private static let retryInterval = Interval.seconds(15)
+  private static let operationsMax = 64
+  /// Of the list in the node's registration, whose size the servers limit.
+  private static let offeredBytesMax = 96 << 10
+
+  /// The node goes on offering its volumes while they are restored, but no task starts on them.
+  init(_ core: inout ClientCore) {
+    for volume in core.persisted.volumes {
+      let action: VolumeDirective.Action = volume.plugin.isEmpty ? .check : .create
+      operations[volume.id] = Operation(request: nil, action: action, volume: volume, due: core.now)
+    }
+    publish(&core)
+    isChanged = false
+  }
+
+  var deadline: Instant? { operations.isEmpty ? nil : operations.values.compactMap(\.due).min() }
+
+  /// `HostVolume.Create`, `Register` or `Delete`. They carry no token: only servers can call a client.
+  mutating func serve(_ method: RPCMethod, _ body: RawSpan, as request: RequestID, _ core: inout ClientCore) -> String?
+  {
+    guard var volume = try? VolumeSite(decoding: body), AllocationID(volume.id) != nil else {
+      return "the request names no volume"
+    }
+    if let other = operations[volume.id], other.request != nil || other.due == nil {
+      return "volume \(volume.id) is being changed or restored; try again"
+    }
+    if operations.values.count(where: { $0.request != nil }) >= Self.operationsMax {
+      return "\(Self.operationsMax) volumes are being changed on this node; try again"
+    }
+    if method == .hostVolumeDelete {
+      operations[volume.id] = Operation(
+        request: request, action: .delete, volume: volume, due: core.now + Self.userWait)
+      return nil
+    }
+    if method == .hostVolumeRegister { volume.plugin = "" }
+    if let text = volume.nameError ?? obstacle(to: volume, core) { return text }
+    let action: VolumeDirective.Action = method == .hostVolumeRegister ? .check : .create
+    operations[volume.id] = Operation(request: request, action: action, volume: volume, due: core.now)
+    return nil
+  }
+
+  private func obstacle(to volume: VolumeSite, _ core: ClientCore) -> String? {
+    let others = (core.persisted.volumes + operations.values.map(\.volume)).filter { $0.id != volume.id }
+    let names = core.configuration.node.volumes.map(\.name) + others.map(\.name)
+    if names.contains(volume.name) { return VolumeSite.nameTaken }
+    let bytes = others.reduce(0) { $0 + 64 + 2 * $1.name.utf8.count + max(64, $1.path.utf8.count) }
+    return bytes < Self.offeredBytesMax ? nil : "this node has no room for more than \(others.count) volumes"
+  }
+
+  /// Starts what is due. Call it when allocations may have ended, and at `deadline`.
+  mutating func advance(_ core: inout ClientCore, _ effects: inout Effects) {
+    guard !operations.isEmpty else { return }
+    for (id, operation) in operations.sorted(by: { $0.key < $1.key }) {
+      guard let due = operation.due else { continue }
+      if operation.action != .delete {
+        if core.now < due { continue }
+      } else if let user = user(of: id, core) {
+        if core.now >= due { finish(id, .failure("volume \(id) in use by allocations: [\(user)]"), &core, &effects) }
+        continue
+      }
+      operations[id]?.due = nil
+      publish(&core)
+      var volume = operation.volume
+      volume.nodeID = core.persisted.nodeID
+      core.emit(
+        .volume(VolumeDirective(action: operation.action, volume: volume, pool: core.allocations.host.nodePool)))
+    }
+  }
+
+  private func user(of id: String, _ core: ClientCore) -> AllocationID? {
+    guard let name = core.persisted.volumes.first(where: { $0.id == id })?.name else { return nil }
+    return core.allocations.machines.filter { !$0.value.hasEnded && $0.value.volumeNames.contains(name) }.keys.min()
+  }
+
+  /// The outcome of a directive.
+  mutating func finish(_ id: String, _ outcome: VolumeOutcome, _ core: inout ClientCore, _ effects: inout Effects) {
+    guard let operation = operations.removeValue(forKey: id) else { return }
+    switch outcome {
+    case .done(let volume):
+      broken.remove(id)
+      var volumes = core.persisted.volumes.filter { $0.id != id }
+      if operation.action != .delete { volumes = (volumes + [volume]).sorted { $0.id < $1.id } }
+      if volumes != core.persisted.volumes {
+        core.persisted.volumes = volumes
+        core.emit(.identityChanged)
+      }
+      if let request = operation.request { core.answer(request, .reply(volume.packed), &effects) }
+    case .failure(let text):
+      effects.log.logSparingly(
+        .error, "client.host_volume_manager", operation.request == nil ? "cannot restore a volume" : "a change failed",
+        ["volume_id": id, "name": operation.volume.name, "error": text], at: core.now)
+      if let request = operation.request { core.answer(request, .error(text), &effects) } else { broken.insert(id) }
+      if broken.contains(id), let volume = core.persisted.volumes.first(where: { $0.id == id }) {
+        let action: VolumeDirective.Action = volume.plugin.isEmpty ? .check : .create
+        operations[id] = Operation(request: nil, action: action, volume: volume, due: core.now + Self.retryInterval)
+      }
+    }
+    publish(&core)
+  }
+
+  private mutating func publish(_ core: inout ClientCore) {
+    let all = core.persisted.volumes.map { NodeVolume(name: $0.name, path: $0.path, isReadOnly: false, id: $0.id) }
+    let offered = all.filter { !broken.contains($0.id) }
+    if offered != core.dynamicVolumes { (core.dynamicVolumes, isChanged) = (offered, true) }
+    core.allocations.host.volumes = core.configuration.node.volumes + all
+    // A deletion that still waits for a task does not keep that task from restarting, or from running its last steps.
+    let busy = all.filter { one in operations[one.id].map { $0.action != .delete || $0.due == nil } ?? false }
+    core.allocations.host.busyVolumes = Set(busy.map(\.name))
+  }
+}
+
+/// How a `VolumeDirective` has ended.
+public enum VolumeOutcome: Hashable, Sendable {
+  /// The volume of the directive; after `create`, with its path and size.
+  case done(VolumeSite)
+  /// A sentence for the caller.
+  case failure(String)
+}
+
+extension AllocationMachine {
+  /// Those of the host volumes that it asks for.
+  var volumeNames: [String] { group.volumes.values.map { $0.sourceName(forIndex: allocation.index ?? 0) } }
+
+  /// Whether its tasks may start as far as volumes go. One that is ending does not wait.
+  func hasVolumes(on host: TaskHost) -> Bool {
+    host.busyVolumes.isEmpty || ending != nil || host.busyVolumes.isDisjoint(with: volumeNames)
+  }
+}

@@ -1,0 +1,220 @@
+import Base
+import Wire
+
+/// A directory of one node that was created or registered through the API. Nomad's `HostVolume`: in the RPCs of that
+/// name, log entries of type 75 and snapshots.
+public struct HostVolume: Record, Hashable, Sendable {
+  /// One way in which jobs may use a volume.
+  public struct Capability: Record, Hashable, Sendable {
+    /// One of `accessModes`.
+    public var accessMode = "single-node-writer"
+    /// `file-system` or `block-device`.
+    public var attachmentMode = "file-system"
+
+    /// The mode in which a job has a volume for itself.
+    public static let singleWriter = "single-node-single-writer"
+    /// The mode of jobs that only read.
+    public static let readerOnly = "single-node-reader-only"
+    /// All that a host volume can have.
+    public static let accessModes = [readerOnly, "single-node-writer", singleWriter, "single-node-multi-writer"]
+
+    /// What a volume has if it names none.
+    public init() {}
+
+    /// What a job's `volume` block asks for, with the defaults for what it leaves out.
+    public init(_ request: VolumeRequest) {
+      if request.isReadOnly { accessMode = Self.readerOnly }
+      if !request.accessMode.isEmpty { accessMode = request.accessMode }
+      if !request.attachmentMode.isEmpty { attachmentMode = request.attachmentMode }
+    }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("AccessMode", &accessMode)
+      field("AttachmentMode", &attachmentMode)
+    }
+  }
+
+  /// A condition for the node on which it is created.
+  public struct NodeCondition: Record, Hashable, Sendable {
+    private var left = ""
+    private var operand = ""
+    private var right = ""
+
+    public init() {}
+
+    public mutating func declare(_ field: inout Fields) {
+      field("LTarget", &left)
+      field("Operand", &operand)
+      field("RTarget", &right)
+    }
+
+    /// As a job would have it.
+    public var constraint: Constraint { Constraint(left: left, operand: operand, right: right) }
+  }
+
+  /// Its node has not reported it yet.
+  public static let pending = "pending"
+  /// Its node offers it.
+  public static let ready = "ready"
+  /// Its node no longer offers it, or is gone.
+  public static let unavailable = "unavailable"
+
+  /// All that its node knows of it.
+  public var site = VolumeSite()
+  /// That of its node; in a request, the pool in which to look for one.
+  public var nodePool = ""
+  /// For choosing a node.
+  public var conditions: [NodeCondition] = []
+  /// Jobs can only ask for one of these.
+  public var capabilities: [Capability] = []
+  /// `pending`, `ready` or `unavailable`.
+  public var state = ""
+  /// By the leader's clock.
+  public var createTime = WallTime(unixNanoseconds: 0)
+  /// By the leader's clock.
+  public var modifyTime = WallTime(unixNanoseconds: 0)
+  public var indexes = RecordIndexes()
+  /// Those that use it. Only in the reply of `HostVolume.Get`.
+  public var allocations = Encoded<[AllocationStub]>()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Allocations", &allocations, .sparseInJSON)
+    field("Constraints", &conditions, .sparseInJSON)
+    field("CreateTime", &createTime)
+    field.embed(&indexes)
+    field.embed(&site)
+    field("ModifyTime", &modifyTime)
+    field("NodePool", &nodePool)
+    field("RequestedCapabilities", &capabilities)
+    field("State", &state)
+  }
+
+  /// Its ID, in its namespace.
+  public var key: ScopedName { ScopedName(site.id, in: site.namespace) }
+  /// Nil if the ID is not valid.
+  public var node: NodeID? { try? NodeID(site.nodeID) }
+}
+
+/// A volume in a list: Nomad's `HostVolumeStub`.
+public struct HostVolumeStub: Record, Sendable {
+  private var whole = HostVolume()
+
+  public init() {}
+  /// Leaves out the path, the parameters and what was requested.
+  public init(_ volume: HostVolume) { whole = volume }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("CapacityBytes", &whole.site.bytes)
+    field("CreateTime", &whole.createTime)
+    field("ID", &whole.site.id)
+    field.embed(&whole.indexes)
+    field("ModifyTime", &whole.modifyTime)
+    field("Name", &whole.site.name)
+    field("Namespace", &whole.site.namespace)
+    field("NodeID", &whole.site.nodeID)
+    field("NodePool", &whole.nodePool)
+    field("PluginID", &whole.site.plugin)
+    field("State", &whole.state)
+  }
+}
+
+/// The part of a volume that concerns its node: the request and the reply when a server calls `HostVolume.Create`,
+/// `Register` or `Delete` on a client, and what the client keeps. Nomad has a subset of these fields in each.
+public struct VolumeSite: Record, Hashable, Sendable {
+  /// A UUID.
+  public var id = ""
+  /// What jobs give as `source`. Unique on the node.
+  public var name = ""
+  /// Only jobs of this namespace can use it.
+  public var namespace = ""
+  /// Empty in a request that leaves the choice to the servers.
+  public var nodeID = ""
+  /// Empty for a registered volume.
+  public var plugin = ""
+  /// For the plugin.
+  public var parameters: NameMap<String> = [:]
+  /// What the plugin is asked for; 0 for any size.
+  public var bytesMin: Int64 = 0
+  /// What the plugin is asked for; 0 for any size.
+  public var bytesMax: Int64 = 0
+  /// The size that the plugin reported; 0 if it is not known.
+  public var bytes: Int64 = 0
+  /// On the host.
+  public var path = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("CapacityBytes", &bytes)
+    field("HostPath", &path)
+    field("ID", &id)
+    field("Name", &name)
+    field("Namespace", &namespace)
+    field("NodeID", &nodeID)
+    field("Parameters", &parameters, .sparseInJSON)
+    field("PluginID", &plugin)
+    field("RequestedCapacityMaxBytes", &bytesMax)
+    field("RequestedCapacityMinBytes", &bytesMin)
+  }
+
+  /// Why the name is refused; nil if it is fine. Plugins put it into paths.
+  public var nameError: String? {
+    if name.isEmpty { return "missing name" }
+    let isPlain = name.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7F && $0 != UInt8(ascii: "/") }
+    if isPlain, name.utf8.count <= 255, name != ".", name != ".." { return nil }
+    return "invalid name \(name.quoted): use at most 255 bytes that could name a file, without control characters"
+  }
+
+  /// The node attribute that has the version of a plugin.
+  public static func attribute(ofPlugin name: String) -> String { "plugins.host_volume.\(name).version" }
+  /// The error for a second volume of one name.
+  public static let nameTaken = "volume name already exists on this node"
+}
+
+/// Ties a group with a `sticky` volume to the volume that one of its allocations got. Nomad's
+/// `TaskGroupHostVolumeClaim`. Every server derives it from the plan.
+public struct VolumeClaim: Record, Hashable, Sendable {
+  /// A UUID.
+  public var id = ""
+  /// Whose claim it is.
+  public var job = JobKey()
+  /// The name of the task group.
+  public var group = ""
+  /// The latest one that was placed on the volume.
+  public var allocationID = ""
+  /// A volume in the job's namespace.
+  public var volumeID = ""
+  /// The `source` in the job.
+  public var volumeName = ""
+  public var indexes = RecordIndexes()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("AllocID", &allocationID)
+    field("ID", &id)
+    field.embed(&indexes)
+    field("JobID", &job.id)
+    field("Namespace", &job.namespace)
+    field("TaskGroupName", &group)
+    field("VolumeID", &volumeID)
+    field("VolumeName", &volumeName)
+  }
+}
+
+extension VolumeRequest {
+  /// The name of the volume for the allocation with this name index.
+  public func sourceName(forIndex index: Int) -> String {
+    self.isPerAllocation ? "\(self.source)[\(index)]" : self.source
+  }
+}
+
+extension Allocation {
+  /// The blocks with which it asks for the host volume of this name; none once it has ended on its client.
+  public func requests(forVolume name: String) -> [VolumeRequest] {
+    guard !clientStatus.hasEnded else { return [] }
+    return group?.volumes.values.filter { $0.type == "host" && $0.sourceName(forIndex: index ?? 0) == name } ?? []
+  }
+}

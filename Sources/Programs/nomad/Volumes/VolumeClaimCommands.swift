@@ -1,0 +1,80 @@
+import Flags
+import HTTP
+
+/// The subcommands of `nomad volume claim`.
+enum VolumeClaimCommands {
+  static var all: [Subcommand] {
+    [
+      Subcommand(
+        words: ["volume", "claim", "list"], synopsis: "List the claims of sticky groups on host volumes",
+        usage: "[options] [<id>]", help: "Lists the volumes to which groups with 'sticky = true' are tied.",
+        options: [
+          .init("job", .string, "<id>", "Only those of this job."),
+          .init("group", .string, "<name>", "Only those of this task group."),
+          .init("volume-name", .string, "<name>", "Only those on volumes of this name."), JobCommands.json,
+          JobCommands.verbose,
+        ], run: list),
+      Subcommand(
+        words: ["volume", "claim", "delete"], synopsis: "Free a sticky group of its host volume",
+        usage: "[options] <id>",
+        help: "Deletes a claim, so that the group's next allocation may get another volume. One that is blocked\n"
+          + "is placed after 'nomad job eval'.",
+        options: [.init("y", help: "Do not ask for confirmation.")], run: delete),
+    ]
+  }
+
+  private static func claims(_ query: [Parameter], _ client: APIClient) throws(ClientError) -> [JSONValue] {
+    try client.get("/v1/volumes/claims", query.filter { !$0.1.isEmpty }).array ?? []
+  }
+
+  private static func rows(_ claims: [JSONValue], _ call: Invocation) -> String {
+    let id = IDLength(isVerbose: call.flags.bool("verbose"))
+    let rows: [[String]] = claims.map {
+      [id($0.text("ID")), $0.text("Namespace"), $0.text("JobID"), id($0.text("VolumeID")), $0.text("VolumeName")]
+    }
+    return table([["ID", "Namespace", "Job ID", "Volume ID", "Volume Name"]] + rows)
+  }
+
+  private static func list(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count <= 1 else { return call.misuse("This command takes either no arguments or one: <id>") }
+    guard let client = call.client() else { return 1 }
+    let query: [Parameter] = [
+      ("job_id", call.flags.string("job")), ("prefix", call.arguments.first ?? ""),
+      ("task_group", call.flags.string("group")), ("volume_name", call.flags.string("volume-name")),
+    ]
+    do throws(ClientError) {
+      let found = try claims(query, client)
+      if call.wantsData { return call.printData(.array(found)) }
+      call.console.print(found.isEmpty ? "No task group host volume claims found" : rows(found, call))
+      return 0
+    } catch {
+      return call.fail("Error listing task group host volume claims: \(error.text)")
+    }
+  }
+
+  private static func delete(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <claim_id>") }
+    guard var client = call.client() else { return 1 }
+    do throws(ClientError) {
+      let found = try claims([("prefix", call.arguments[0])], client)
+      guard let claim = found.first else {
+        return call.fail("No claim(s) with prefix or id \(call.arguments[0].goQuoted) found")
+      }
+      guard found.count == 1 else { return call.fail("Prefix matched multiple claims\n\n" + rows(found, call)) }
+      if !call.flags.bool("y") {
+        guard call.system.terminalSize() != nil else {
+          return call.fail("This command requires -y option when running in non-interactive mode")
+        }
+        call.console.print(
+          "The group may then start on another volume, without its data. Go on? [y/N]", terminator: " ")
+        guard ["y", "yes"].contains(call.console.input()?.trimmed.lowercased() ?? "") else { return 0 }
+      }
+      client.namespace = claim.text("Namespace")
+      try client.delete("/v1/volumes/claim/" + claim.text("ID").percentEncoded(), [])
+      call.console.print("Task group host volume claim \(claim.text("ID")) successfully deleted")
+      return 0
+    } catch {
+      return call.fail("Error deleting claim: \(error.text)")
+    }
+  }
+}

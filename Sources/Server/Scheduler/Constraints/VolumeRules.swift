@@ -1,0 +1,121 @@
+import Workload
+
+/// Why an allocation cannot have a node's dynamic host volume.
+public enum VolumeProblem: Hashable, Sendable {
+  /// It is being created or deleted, or the servers have no record of it.
+  case notReady
+  case otherNamespace
+  /// It lacks the capability that the job asks for.
+  case lacks(HostVolume.Capability)
+  /// The job wants to be the only writer, and there is another.
+  case hasWriter
+  /// The group has claimed the volume of this name on another node.
+  case notClaimed
+}
+
+/// How the volumes of one allocation differ from those of its group's others.
+struct VolumeWish: Hashable {
+  /// Its name index, if the group has volumes per allocation.
+  var index = 0
+  /// By fleet index: the nodes whose volumes it may not have.
+  var exclusions: [Int: Obstacle] = [:]
+}
+
+/// What a placement may not use because of other allocations: volumes that have their one writer, and all but the
+/// claimed ones of a sticky group.
+struct VolumeRules {
+  /// By the volume's name and then by fleet index: the stored allocations that write to it. Filled when needed.
+  private var writers: [String: [Int: [AllocationID]]] = [:]
+
+  /// `plan` is what has been decided so far. O(nodes) for a group with such volumes.
+  mutating func wish(
+    for request: PlacementRequest, of group: JobGroup, _ plan: Plan, on snapshot: some SchedulerSnapshot
+  ) -> VolumeWish {
+    var wish = VolumeWish()
+    for (_, volume) in group.volumes where volume.type == "host" {
+      if volume.isPerAllocation { wish.index = Allocation.index(in: request.name) ?? 0 }
+      let isExclusive = volume.accessMode == HostVolume.Capability.singleWriter
+      guard isExclusive || volume.isSticky else { continue }
+      let name = volume.sourceName(forIndex: wish.index)
+      let fleet = snapshot.fleet
+      let slots = (0..<fleet.count).filter { fleet.kind(at: $0)?.hostVolumes[name] != nil }
+      if isExclusive {
+        let dynamic = slots.filter { fleet.details(at: $0).volumeIDs[name] != nil }
+        for slot in written(name, at: dynamic, replacing: request.previous, plan, snapshot) {
+          wish.exclusions[slot] = .dynamicVolume(name, .hasWriter)
+        }
+      }
+      guard volume.isSticky else { continue }
+      let claimed = Self.claimed(name, for: request, of: group, plan, snapshot)
+      for slot in slots {
+        // A static volume has no ID that could be claimed.
+        let isAllowed = fleet.details(at: slot).volumeIDs[name].map { claimed?.contains($0) ?? true } ?? false
+        if !isAllowed { wish.exclusions[slot] = .dynamicVolume(name, .notClaimed) }
+      }
+    }
+    return wish
+  }
+
+  /// Those of `slots` where the volume has a writer. One that is told to stop counts until it has, unless it is the
+  /// predecessor, for whose end the client waits.
+  private mutating func written(
+    _ name: String, at slots: [Int], replacing previous: Allocation?, _ plan: Plan, _ snapshot: some SchedulerSnapshot
+  ) -> [Int] {
+    func writes(_ allocation: Allocation) -> Bool { allocation.requests(forVolume: name).contains { !$0.isReadOnly } }
+    let ids = snapshot.fleet.ids
+    let stored =
+      writers[name]
+      ?? Dictionary(
+        uniqueKeysWithValues: slots.map { ($0, snapshot.allocations(on: ids[$0]).filter(writes).map(\.id)) })
+    writers[name] = stored
+    let planned = Set(plan.placed.filter(writes).compactMap(\.nodeID))
+    return slots.filter { planned.contains(ids[$0]) || stored[$0]?.contains { $0 != previous?.id } == true }
+  }
+
+  /// The IDs of the volumes to which an allocation of a sticky group is tied; nil if it may claim a new one.
+  private static func claimed(
+    _ name: String, for request: PlacementRequest, of group: JobGroup, _ plan: Plan, _ snapshot: some SchedulerSnapshot
+  ) -> Set<String>? {
+    let claims = snapshot.volumeClaims(of: request.job.key).filter { $0.group == group.name && $0.volumeName == name }
+    guard !claims.isEmpty else { return nil }
+    let (all, fleet) = (Set(claims.map(\.volumeID)), snapshot.fleet)
+    func volume(of allocation: Allocation) -> String? {
+      allocation.nodeID.flatMap(fleet.slot(of:)).flatMap { fleet.details(at: $0).volumeIDs[name] }
+    }
+    if let previous = request.previous {
+      let own = claims.first { $0.allocationID == "\(previous.id)" }?.volumeID ?? volume(of: previous)
+      if let own, all.contains(own) { return [own] }
+    }
+    let stopped = Set(plan.stopped.map(\.id))
+    let others = (snapshot.allocations(of: request.job.key) + plan.placed).filter {
+      $0.groupName == group.name && !$0.isTerminal && !stopped.contains($0.id) && $0.id != request.previous?.id
+    }
+    let unused = all.subtracting(others.compactMap(volume))
+    return !unused.isEmpty ? unused : all.count >= group.count ? all : nil
+  }
+}
+
+extension Fleet {
+  /// The nodes on which a new volume could be created, those with the fewest dynamic volumes first, and how many others
+  /// of its pool have one of that name or are not fit for it.
+  public func nodes(for volume: HostVolume) -> (fit: [RecordID<NodeProfile>], taken: Int, unfit: Int) {
+    let conditions = volume.conditions.map { Condition($0.constraint) }
+    let plugin = VolumeSite.attribute(ofPlugin: volume.site.plugin)
+    var (fit, taken, unfit) = ([Int](), 0, 0)
+    for slot in 0..<count {
+      guard let kind = kind(at: slot), ["", "all", kind.pool].contains(volume.nodePool) else { continue }
+      let node = details(at: slot)
+      if kind.hostVolumes[volume.site.name] != nil {
+        taken += 1
+      } else if isSchedulable[slot], kind.attributes[plugin] != nil,
+        conditions.allSatisfy({ $0.holds(node.value(of: $0.left, kind), node.value(of: $0.right, kind)) })
+      {
+        fit.append(slot)
+      } else {
+        unfit += 1
+      }
+    }
+    fit.sort { (details(at: $0).volumeIDs.count, $0) < (details(at: $1).volumeIDs.count, $1) }
+    return (fit.map { ids[$0] }, taken, unfit)
+  }
+}

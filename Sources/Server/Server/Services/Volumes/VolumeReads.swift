@@ -1,0 +1,61 @@
+import ACL
+import Base
+import State
+import Wire
+import Workload
+
+/// Queries about dynamic host volumes, and the claims on them.
+enum VolumeReads {
+  /// What a query selects by; an empty field selects all.
+  struct Selection: Record {
+    var (id, node, pool, job, group, name) = ("", "", "", "", "", "")
+
+    mutating func declare(_ field: inout Fields) {
+      field("ID", &id)
+      field("JobID", &job)
+      field("NodeID", &node)
+      field("NodePool", &pool)
+      field("TaskGroup", &group)
+      field("VolumeName", &name)
+    }
+  }
+
+  private static let volumeListing = Listing<HostVolume> { PageToken(name: "\($0.key.namespace).\($0.key.name)") }
+  private static let claimListing = Listing<VolumeClaim> { PageToken(name: "\($0.job.namespace).\($0.id)") }
+
+  /// `HostVolume.List`. The prefix is that of the ID or the name.
+  static func list(_ wanted: Selection, _ query: StateQuery) -> Reading {
+    query.reading(nil, in: .hostVolumes) {
+      let prefix = query.options.prefix
+      let all = query.state.hostVolumes.filter { one in
+        let isAsked = ["", one.site.nodeID].contains(wanted.node) && ["", one.nodePool].contains(wanted.pool)
+        let isNamed = one.site.id.hasPrefix(prefix) || one.site.name.hasPrefix(prefix)
+        return isAsked && isNamed && query.shows(one.site.namespace, to: .hostVolumeRead)
+      }
+      return try volumeListing.reply("Volumes", pageOf: all, query.options) { HostVolumeStub($0) }
+    }
+  }
+
+  /// `HostVolume.Get`.
+  static func volume(_ wanted: Selection, _ query: StateQuery) -> Reading {
+    let found = query.state.hostVolume(ScopedName(wanted.id, in: query.namespace))
+    return query.reading(found?.indexes, in: .hostVolumes) {
+      var volume = found
+      let users = found.map(query.state.users) ?? []
+      if !users.isEmpty { volume?.allocations = Encoded(users.map { AllocationStub($0) }) }
+      return EncodedFields("Volume", volume)
+    }
+  }
+
+  /// `TaskGroupHostVolumeClaim.List`.
+  static func claims(_ wanted: Selection, _ query: StateQuery) -> Reading {
+    query.reading(nil, in: .volumeClaims) {
+      let all = query.state.volumeClaims.filter { one in
+        let isOfGroup = ["", one.job.id].contains(wanted.job) && ["", one.group].contains(wanted.group)
+        let isNamed = one.id.hasPrefix(query.options.prefix) && ["", one.volumeName].contains(wanted.name)
+        return isOfGroup && isNamed && query.shows(one.job.namespace, to: .hostVolumeRead)
+      }
+      return try claimListing.reply("Claims", pageOf: all, query.options) { $0 }
+    }
+  }
+}

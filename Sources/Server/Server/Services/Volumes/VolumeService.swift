@@ -1,0 +1,248 @@
+import ACL
+import Base
+import JobRules
+import Raft
+import Region
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// Creates, registers and deletes dynamic host volumes, on the leader: it asks the volume's client, and then writes
+/// what has happened.
+///
+/// A stored volume is only touched while no allocation has it. So it is first withheld from the planner; then the plans
+/// that were already being made are awaited; and only then does the state say whether it is in use.
+struct VolumeService: Service {
+  private struct Operation {
+    enum Stage {
+      /// For this batch of plans to be applied.
+      case waiting(batch: UInt64?)
+      case calling
+      /// For this entry to be applied. Its proposal answers the caller.
+      case writing(LogIndex)
+    }
+
+    let caller: CallerID
+    let method: RPCMethod
+    var volume: HostVolume
+    var isNew = false
+    var isForced = false
+    var stage = Stage.calling
+  }
+
+  private var operations: [UInt64: Operation] = [:]
+  private var count: UInt64 = 0
+  private static let operationsMax = 1024
+
+  // MARK: Requests
+
+  /// `HostVolume.Create` and `HostVolume.Register`.
+  mutating func store(
+    _ request: borrowing Request, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws {
+    let query = StateQuery(request, core)
+    var volume = try VolumeDrafter(query: query, method: request.method).draft(using: &effects.random)
+    let isNew = query.state.hostVolume(volume.key) == nil
+    if volume.site.nodeID.isEmpty {
+      volume.site.nodeID = try place(volume, in: planning.currentFleet(query.state), query.state)
+    } else if isNew, let node = volume.node, let obstacle = obstacle(to: volume, on: node, query.state) {
+      throw RequestError.refused("\(request.method.name) error: \(obstacle)")
+    }
+    if let node = volume.node.flatMap(query.state.node) {
+      (volume.site.nodeID, volume.nodePool) = ("\(node.id)", node.nodePool)
+    }
+    let operation = Operation(caller: request.caller, method: request.method, volume: volume, isNew: isNew)
+    try begin(operation, &planning, &core, &effects)
+  }
+
+  /// `HostVolume.Delete`.
+  mutating func delete(
+    _ request: borrowing Request, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws {
+    let (query, wanted) = (StateQuery(request, core), try request.decoded(as: VolumeDeletion.self))
+    guard let volume = query.state.hostVolume(ScopedName(wanted.volumeID, in: query.namespace)) ?? stray(wanted, query)
+    else { throw RequestError.refused("no such volume: \(wanted.volumeID)") }
+    let operation = Operation(caller: request.caller, method: request.method, volume: volume, isForced: wanted.isForced)
+    try begin(operation, &planning, &core, &effects)
+  }
+
+  /// `TaskGroupHostVolumeClaim.Delete`.
+  static func deleteClaim(_ query: StateQuery) throws -> Writing {
+    var message = VolumeDeletion()
+    (message.namespace, message.claimID) = (query.namespace, try query.decoded(as: VolumeDeletion.self).claimID)
+    return Writing(type: .volumeClaimDelete) {
+      guard query.state.volumeClaim(ScopedName(message.claimID, in: message.namespace)) != nil else {
+        throw RequestError.refused("Task group volume claim does not exist")
+      }
+      return EncodedFields(of: message)
+    }
+  }
+
+  /// A volume that only its node knows: it was deleted by force while the node was away, or a leader died while it was
+  /// created. Nobody knows its namespace or its plugin, so an operator can free its name, and its data stays.
+  private func stray(_ wanted: VolumeDeletion, _ query: StateQuery) -> HostVolume? {
+    guard query.caller.rights.isManagement, !query.state.hostVolumes.contains(where: { $0.site.id == wanted.volumeID })
+    else { return nil }
+    var volume = HostVolume()
+    query.state.forEachNode { node in
+      for (name, id) in node.volumeIDs where id == wanted.volumeID {
+        (volume.site.id, volume.site.name, volume.site.nodeID) = (id, name, "\(node.id)")
+      }
+    }
+    volume.site.namespace = query.namespace
+    return volume.site.id.isEmpty ? nil : volume
+  }
+
+  private func place(_ volume: HostVolume, in fleet: Fleet, _ state: StateStore) throws(RequestError) -> String {
+    let (fit, taken, unfit) = fleet.nodes(for: volume)
+    if let node = fit.first(where: { obstacle(to: volume, on: NodeID($0), state) == nil }) { return "\(node)" }
+    throw .refused(
+      "could not place volume \(volume.site.name.quoted): no node meets constraints: \(taken + fit.count) nodes had "
+        + "existing volume, 0 nodes filtered by node pool governance, \(unfit) nodes were infeasible")
+  }
+
+  /// Why the node cannot have a new volume of this name. Nomad's clients would let it hide a static one.
+  private func obstacle(to volume: HostVolume, on node: NodeID, _ state: StateStore) -> String? {
+    let name = volume.site.name
+    let known = state.hostVolumes(on: node) + operations.values.map(\.volume).filter { $0.node == node }
+    if known.contains(where: { $0.site.name == name }) { return VolumeSite.nameTaken }
+    guard let profile = state.profile(of: node), profile.hostVolumes[name] != nil else { return nil }
+    guard let id = profile.volumeIDs[name] else { return VolumeSite.nameTaken }
+    return "\(VolumeSite.nameTaken), left by a volume that the servers do not know; "
+      + "free it with 'nomad volume delete -type host \(id)'"
+  }
+
+  // MARK: Steps
+
+  private mutating func begin(
+    _ operation: Operation, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws(RequestError) {
+    var operation = operation
+    let id = operation.volume.site.id
+    try core.requireServers(since: "1.10.0")
+    guard operations.count < Self.operationsMax else {
+      throw RequestError(JobRejection("too many volumes are being changed at once; try again", status: 429))
+    }
+    if operations.values.contains(where: { $0.volume.site.id == id }) {
+      throw .refused("volume \(id) is being changed by another request; try again when that has ended")
+    }
+    // What is plainly in use is not withheld, not even for a moment.
+    if let text = Self.refusal(of: operation, core.replica.state) { throw .refused(text) }
+    operation.stage = .waiting(batch: operation.isNew ? nil : planning.openBatch)
+    if !operation.isNew { planning.withhold(operation.volume, true, &core, &effects) }
+    count += 1
+    operations[count] = operation
+  }
+
+  private static func refusal(of operation: Operation, _ state: StateStore) -> String? {
+    let (id, users) = (operation.volume.site.id, state.users(of: operation.volume).map { "\($0.id)" })
+    guard !operation.isNew, !users.isEmpty else { return nil }
+    if operation.method == .hostVolumeDelete {
+      return "volume \(id) in use by allocations: [\(users.joined(separator: " "))]"
+    }
+    let reason = "cannot update a volume in use: claimed by allocs (\(users.joined(separator: ", ")))"
+    return "validating volume \(id.quoted) update failed: \(RequestError.list([reason]))"
+  }
+
+  /// Takes the steps whose wait is over. False if there were none.
+  mutating func advance(_ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+    guard !operations.isEmpty else { return false }
+    let (open, applied) = (planning.openBatch, core.replica.appliedIndex)
+    let due = operations.filter {
+      switch $0.value.stage {
+      case .waiting(let batch): batch == nil || batch != open
+      case .calling: false
+      case .writing(let index): index <= applied
+      }
+    }
+    for (number, operation) in due.sorted(by: { $0.key < $1.key }) {
+      if case .waiting = operation.stage {
+        ask(number, operation, &core, &effects)
+      } else {
+        operations[number] = nil
+        if !operation.isNew { planning.withhold(operation.volume, false, &core, &effects) }
+      }
+    }
+    return !due.isEmpty
+  }
+
+  private mutating func ask(
+    _ number: UInt64, _ operation: Operation, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    if let text = Self.refusal(of: operation, core.replica.state) { return fail(number, text, &core, &effects) }
+    guard let node = operation.volume.node, core.replica.state.node(node) != nil else {
+      if operation.isForced { return write(number, &core, &effects) }
+      return fail(number, "volume cannot be removed from unknown node without force=true", &core, &effects)
+    }
+    operations[number]?.stage = .calling
+    let isSent = core.call(client: node, operation.method, operation.volume.site.packed, &effects) {
+      $0.volumes.answered(number, $1, &$0.core, &$2)
+    }
+    if !isSent { answered(number, .none(ServerCore.noPathToNode), &core, &effects) }
+  }
+
+  private mutating func answered(
+    _ number: UInt64, _ answer: PeerAnswer, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    guard let operation = operations[number] else { return }
+    let name = operation.method.name
+    switch answer {
+    case .reply(let bytes):
+      guard operation.method == .hostVolumeCreate else { break }
+      guard let made = try? VolumeSite(decoding: bytes.bytes), made.path.utf8.count <= 4096 else {
+        return fail(number, "\(name) error: the client's answer cannot be read", &core, &effects)
+      }
+      operations[number]?.volume.site.path = made.path
+      operations[number]?.volume.site.bytes = made.bytes
+    case .none(let text), .refused(let text):
+      // Force is for a node that cannot be reached, not for one that says no.
+      let isUnreachable = answer == .none(text) || text.hasSuffix(ServerCore.noPathToNode)
+      if operation.isForced, isUnreachable { break }
+      let isPlain = text.hasPrefix(name) || text == ServerCore.noPathToNode
+      return fail(number, isPlain ? text : "\(name) error: \(text)", &core, &effects)
+    }
+    write(number, &core, &effects)
+  }
+
+  private mutating func write(_ number: UInt64, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard let operation = operations[number] else { return }
+    let (volume, isDeletion) = (operation.volume, operation.method == .hostVolumeDelete)
+    let namespace = volume.site.namespace
+    if operation.isNew, !core.replica.state.hasNamespace(namespace) || core.pending.contains(.namespace(namespace)) {
+      // A registered directory is not ours to delete.
+      var site = volume.site
+      if operation.method == .hostVolumeRegister { site.plugin = "" }
+      if let node = volume.node { _ = core.call(client: node, .hostVolumeDelete, site.packed, &effects) { _, _, _ in } }
+      return fail(number, "namespace \(namespace.quoted) was changed or deleted meanwhile", &core, &effects)
+    }
+    var deletion = VolumeDeletion()
+    (deletion.namespace, deletion.volumeID, deletion.isForced) = (namespace, volume.site.id, operation.isForced)
+    var reply = EncodedFields("Volume", volume)
+    do throws(RequestError) {
+      let entry = try isDeletion ? core.entry(.hostVolumeDelete, deletion) : core.entry(.hostVolumeUpsert, reply)
+      reply.append("Warnings", "")
+      core.propose(entry, isDeletion ? .writeMeta : .fields(reply), operation.caller, &effects)
+    } catch {
+      return fail(number, error.text, &core, &effects)
+    }
+    core.noteChange(to: [.namespaceUse(namespace)])
+    operations[number]?.stage = .writing(core.region.raft.lastLogIndex)
+  }
+
+  private mutating func fail(_ number: UInt64, _ text: String, _ core: inout ServerCore, _ effects: inout Effects) {
+    if let caller = operations[number]?.caller { core.fail(caller, text, &effects) }
+    operations[number]?.stage = .writing(core.replica.appliedIndex)
+  }
+
+  /// The planner starts anew, and forgets what was withheld.
+  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) { leadershipLost(&core, &effects) }
+
+  mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
+    for (_, operation) in operations.sorted(by: { $0.key < $1.key }) {
+      if case .writing = operation.stage { continue }
+      core.fail(operation.caller, "leadership lost while the volume was being changed; try again", &effects)
+    }
+    operations = [:]
+  }
+}

@@ -1,0 +1,174 @@
+import Base
+import Wire
+import Workload
+
+extension HostVolume: CatalogRecord {}
+extension VolumeClaim: CatalogRecord { var key: ScopedName { ScopedName(id, in: job.namespace) } }
+
+/// Dynamic host volumes and the claims on them, with their indexes.
+struct VolumeTables: Hashable, Sendable {
+  private(set) var volumes = Table<HostVolume>()
+  private(set) var claims = Table<VolumeClaim>()
+  private(set) var volumesOnNode = GroupIndex<NodeID, ScopedName>()
+  private(set) var claimsOfJob = GroupIndex<JobKey, ScopedName>()
+
+  mutating func store(_ volume: HostVolume) {
+    removeVolume(volume.key)
+    volumes.store(volume)
+    if let node = volume.node { volumesOnNode.insert(volume.key, into: node) }
+  }
+
+  mutating func removeVolume(_ key: ScopedName) {
+    if let node = volumes.remove(key)?.node { volumesOnNode.remove(key, from: node) }
+  }
+
+  mutating func store(_ claim: VolumeClaim) {
+    claims.store(claim)
+    claimsOfJob.insert(claim.key, into: claim.job)
+  }
+
+  mutating func remove(_ claim: VolumeClaim) {
+    claims.remove(claim.key)
+    claimsOfJob.remove(claim.key, from: claim.job)
+  }
+}
+
+/// Names a volume or a claim to delete: the request of `HostVolume.Delete` and `TaskGroupHostVolumeClaim.Delete`, and
+/// the log entries of types 76 and 77.
+public struct VolumeDeletion: Record, Sendable {
+  /// Of the volume or claim.
+  public var namespace = ""
+  /// Empty for a claim.
+  public var volumeID = ""
+  /// Empty for a volume.
+  public var claimID = ""
+  /// Forget the volume even if its node cannot be asked to delete it.
+  public var isForced = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("ClaimID", &claimID, .sparse)
+    field("Force", &isForced, .sparse)
+    field("Namespace", &namespace)
+    field("VolumeID", &volumeID, .sparse)
+  }
+}
+
+extension StateStore {
+  // MARK: Queries
+
+  /// Those of all namespaces in the order of their keys, copied into a new array.
+  public var hostVolumes: [HostVolume] { catalog.storage.volumes.all }
+  /// By its ID; nil if there is none.
+  public func hostVolume(_ key: ScopedName) -> HostVolume? { catalog.storage.volumes[key] }
+  /// From an index. The node may be gone.
+  public func hostVolumes(on node: NodeID) -> [HostVolume] {
+    catalog.storage.volumesOnNode[node].compactMap(hostVolume)
+  }
+
+  /// Those of all namespaces in the order of their keys, copied into a new array.
+  public var volumeClaims: [VolumeClaim] { catalog.storage.claims.all }
+  /// By its ID; nil if there is none.
+  public func volumeClaim(_ key: ScopedName) -> VolumeClaim? { catalog.storage.claims[key] }
+  /// From an index.
+  public func volumeClaims(of job: JobKey) -> [VolumeClaim] { catalog.storage.claimsOfJob[job].compactMap(volumeClaim) }
+
+  /// The allocations that have the volume, or will have it when their client starts them.
+  public func users(of volume: HostVolume) -> [Allocation] {
+    (volume.node.map(allocations(on:)) ?? []).filter { !$0.requests(forVolume: volume.site.name).isEmpty }
+  }
+
+  /// The scheduler's view of a node, with what the servers know about its volumes. Those whose IDs are `withheld` fit
+  /// no job. Nil for a node that is unknown or cannot be decoded.
+  public func profile(of id: NodeID, withholding withheld: Set<String> = []) -> NodeProfile? {
+    guard var profile = node(id).flatMap({ NodeProfile($0) }) else { return nil }
+    for volume in hostVolumes(on: id) where !withheld.contains(volume.site.id) {
+      guard profile.volumeIDs[volume.site.name] == volume.site.id else { continue }
+      profile.dynamicVolumes[volume.site.name] = VolumeOffer(volume)
+    }
+    return profile
+  }
+
+  // MARK: Effects
+
+  mutating func upsertVolume(_ posted: HostVolume, _ change: inout Change) -> ApplyResult {
+    var volume = posted
+    guard let node = volume.node.flatMap(node) else {
+      return .failed(.refused("host volume \(volume.site.id) has nonexistent node ID \(volume.site.nodeID)"))
+    }
+    guard hasNamespace(volume.site.namespace) else {
+      return .failed(.refused("host volume \(volume.site.id) is in nonexistent namespace \(volume.site.namespace)"))
+    }
+    (volume.nodePool, volume.allocations) = (node.nodePool, Encoded())
+    volume.state = node.volumeIDs[volume.site.name] == volume.site.id ? HostVolume.ready : HostVolume.pending
+    store(volume, &change)
+    change.noteVolumes(of: node.id)
+    return .done
+  }
+
+  /// Its claims go too, or their groups would wait for it for ever.
+  mutating func removeVolume(_ key: ScopedName, _ change: inout Change) {
+    guard let volume = hostVolume(key) else { return }
+    catalog.storage.removeVolume(key)
+    removeClaims(volumeClaims.filter { $0.volumeID == key.name }, &change)
+    change.announce(.hostVolume(volume))
+    touch(.hostVolumes, &change)
+    if let node = volume.node { change.noteVolumes(of: node) }
+  }
+
+  /// Sets the state of a node's volumes by what it offers now. Call after it has registered or was removed.
+  mutating func reviewVolumes(on id: NodeID, _ change: inout Change) {
+    let volumes = hostVolumes(on: id)
+    guard !volumes.isEmpty else { return }
+    let (offered, pool) = (node(id)?.volumeIDs, node(id)?.nodePool)
+    for old in volumes {
+      var volume = old
+      if offered?[volume.site.name] == volume.site.id {
+        volume.state = HostVolume.ready
+      } else if offered == nil || volume.state == HostVolume.ready {
+        volume.state = HostVolume.unavailable
+      }
+      volume.nodePool = pool ?? volume.nodePool
+      if volume != old { store(volume, &change) }
+    }
+  }
+
+  private mutating func store(_ volume: HostVolume, _ change: inout Change) {
+    var volume = volume
+    volume.indexes = RecordIndexes(at: change.index, replacing: hostVolume(volume.key)?.indexes)
+    catalog.storage.store(volume)
+    change.announce(.hostVolume(volume))
+    touch(.hostVolumes, &change)
+  }
+
+  /// Records the claims of a new allocation.
+  mutating func claimVolumes(for allocation: Allocation, _ change: inout Change) {
+    guard !catalog.storage.volumes.isEmpty, let node = allocation.nodeID else { return }
+    let volumes = hostVolumes(on: NodeID(node))
+    guard !volumes.isEmpty else { return }
+    for request in allocation.group?.volumes.values ?? [] where request.isSticky && request.type == "host" {
+      guard let volume = volumes.first(where: { $0.site.name == request.source })?.site else { continue }
+      let held = volumeClaims(of: allocation.jobKey).filter {
+        $0.group == allocation.groupName && $0.volumeName == volume.name
+      }
+      // Nomad's servers each draw their own IDs for claims, so we miss the deletions of a Nomad leader until now.
+      let previous = allocation.previousAllocation?.description
+      removeClaims(held.filter { $0.allocationID == previous && $0.volumeID != volume.id }, &change)
+      let old = held.first { $0.volumeID == volume.id }
+      let other = AllocationID(volume.id) ?? .zero
+      var claim = VolumeClaim()
+      claim.id = old?.id ?? "\(AllocationID(high: allocation.id.high ^ other.high, low: allocation.id.low ^ other.low))"
+      (claim.job, claim.group, claim.allocationID) = (allocation.jobKey, allocation.groupName, "\(allocation.id)")
+      (claim.volumeID, claim.volumeName) = (volume.id, volume.name)
+      claim.indexes = RecordIndexes(at: change.index, replacing: old?.indexes)
+      catalog.storage.store(claim)
+      touch(.volumeClaims, &change)
+    }
+  }
+
+  mutating func removeClaims(_ claims: [VolumeClaim], _ change: inout Change) {
+    for claim in claims { catalog.storage.remove(claim) }
+    if !claims.isEmpty { touch(.volumeClaims, &change) }
+  }
+}
