@@ -96,11 +96,19 @@ class Replay:
         elif isinstance(wanted, str) and (match := PLACEHOLDER.fullmatch(wanted)):
             self.ids.setdefault(match.groups()[:3], got)
 
+    def chance_matches(self, path):
+        """How many more jobs a filter on IDs selects here, because those of dispatched jobs end in random digits."""
+        test = re.search(r"/jobs\?filter=ID%20(not%20)?contains%20%22(\w+)%22", path)
+        if not test:
+            return 0
+        found = sum("/dispatch-" in job["ID"] and test[2] in job["ID"][-8:] for job in self.cluster.get("/v1/jobs"))
+        return -found if test[1] else found
+
     def compare(self, line, got):
         source = self.lines[line["same_as"] - 1] if "same_as" in line else line
         wanted = source.get("answer", "")
         if "ids" in source:
-            return differences([None] * len(source["ids"]), [None] * len(got))
+            return differences([None] * (len(source["ids"]) + self.chance_matches(line["path"])), [None] * len(got))
         if line["status"] == 409 and isinstance(got, dict):
             wanted = json.loads(wanted)
         if line["path"].endswith("/checks") and isinstance(got, dict):
