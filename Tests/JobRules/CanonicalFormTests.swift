@@ -51,8 +51,8 @@ import Testing
       let admission = Self.admission(for: entry)
       let posted = try #require(entry["posted"]?.object)
       let direct = try admission.canonicalize(posted).tree
-      let sent = admission.submitted(try JobDefinition(posted: posted)).tree
-      let passedOn = admission.admitted(try JobDefinition(posted: sent), isMerged: true).tree
+      let sent = admission.submitted(try Admission.read(posted)).tree
+      let passedOn = admission.admitted(try Admission.read(sent), isMerged: true).tree
       return (entry["name"]?.string ?? "", Corpus.differences(.object(direct), .object(passedOn)))
     }
     for (name, differences) in results { #expect(differences == [], "\(name)") }

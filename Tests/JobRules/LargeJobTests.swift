@@ -14,7 +14,7 @@ import Testing
     let meta = (0..<20_000).map { JSONObject.Member(name: "key\($0)", value: "v") }
     members.append(.init(name: "Meta", value: .object(JSONObject(members: meta))))
     let start = ContinuousClock.now
-    let job = try Admission().submitted(JobDefinition(posted: JSONObject(members: members))).tree
+    let job = try Admission().submitted(Admission.read(JSONObject(members: members))).tree
     #expect(job["Name"] == "n9999")
     #expect(job["Meta"]?.object?.members.count == 20_000)
     // Seconds without optimisation; hours if anything were quadratic.
@@ -23,7 +23,7 @@ import Testing
 
   @Test func `the exact spelling of a field wins`() throws {
     let posted = try JSONValue(parsing: Array(#"{"id":"a","ID":"b","iD":"c","name":"d","NAME":"e"}"#.utf8))
-    let job = try Admission().submitted(JobDefinition(posted: try #require(posted.object))).tree
+    let job = try Admission().submitted(Admission.read(try #require(posted.object))).tree
     #expect(job["ID"] == "b" && job["Name"] == "e")
   }
 }

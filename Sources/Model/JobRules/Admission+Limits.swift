@@ -47,16 +47,14 @@ extension Admission {
     var seen: Set<String> = []
     return conditions.filter { $0.operand == "regexp" }.map(\.right).filter { seen.insert($0).inserted }
   }
-}
 
-extension JobDefinition {
   /// Checks a job from outside: the type of each field, and the limits that must hold before names and outer blocks are
   /// copied into inner ones. Names may be in any case. What is null is unset.
-  public init(posted: JSONObject) throws(JobShapeError) {
+  public static func read(_ posted: JSONObject) throws(JobShapeError) -> JobDefinition {
     let job = try JobFields.schema.read(posted)
     var shape = ShapeLimits()
     try shape.check(job, JobFields.schema, at: "Job")
-    self.init(job)
+    return JobDefinition(job)
   }
 }
 

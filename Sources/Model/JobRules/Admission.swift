@@ -3,7 +3,7 @@ import JobSchema
 
 /// What a server does with a submitted job before it stores it. A pure function of the job and the settings.
 ///
-/// The agent that gets a job reads it (`JobDefinition(posted:)`) and sends `submitted` to the leader. That reads it
+/// The agent that gets a job reads it (`read`) and sends `submitted` to the leader. That reads it
 /// too, since it trusts no caller, and stores `admitted` if `verdict(on:in:)` has no errors.
 public struct Admission: Sendable {
   public var settings: AdmissionSettings
@@ -13,7 +13,7 @@ public struct Admission: Sendable {
   /// A posted job with the API's defaults applied and outer blocks merged into inner ones, still in API form: what
   /// `/v1/jobs/parse` returns with `Canonicalize`.
   public func canonical(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
-    JobFields.schema.posted(merged(try JobDefinition(posted: posted)).tree)
+    JobFields.schema.posted(merged(try Self.read(posted)).tree)
   }
 
   /// Why a registration is rejected before validation; `name` is the identifier in the path, if there is one.
@@ -45,6 +45,6 @@ public struct Admission: Sendable {
 
   /// Reads and admits a job in one step, for those who check one without a server.
   public func canonicalize(_ posted: JSONObject) throws(JobShapeError) -> JobDefinition {
-    admitted(try JobDefinition(posted: posted))
+    admitted(try Self.read(posted))
   }
 }

@@ -52,7 +52,7 @@ extension APIRequest {
     var request: JobRegisterRequest = try body.read()
     let posted: WriteRequest = try body.read()
     var job: JobDefinition
-    do { job = try JobDefinition(posted: tree) } catch { throw APIFailure(error.text, status: 400) }
+    do { job = try Admission.read(tree) } catch { throw APIFailure(error.text, status: 400) }
     if let text = refusal(job) { throw APIFailure(text, status: 400) }
     try check(priority: request.evaluationPriority)
     _ = try decodeBase64(job.storedPayload)

@@ -39,7 +39,7 @@ extension JobRegisterRequest: JobOperation {
   var jobID: String { job?.id ?? "" }
 
   mutating func checkJob() throws(JobShapeError) -> JobDefinition? {
-    if let given = job { job = try JobDefinition(posted: given.tree) }
+    if let given = job { job = try Admission.read(given.tree) }
     if lacksPriority { job?.priority = 0 }
     return job
   }
