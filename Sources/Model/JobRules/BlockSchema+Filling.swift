@@ -21,7 +21,7 @@ extension BlockSchema {
     members.reserveCapacity(fields.count)
     for field in fields where field.stage != .posted {
       let value = field.stored(object[field.name], isDraft: isDraft)
-      if traits.contains(.omitsEmpty), value.isZero { continue }
+      if traits.contains(.omitsEmpty) || field.isOwn, value.isZero { continue }
       members.append(.init(name: field.name, value: value))
     }
     return finished(members, object)

@@ -71,6 +71,12 @@ extension BlockFields {
     JobField(.init(name, fileName, .texts), read: { $0.strings }, write: { JSONValue(strings: $0) })
   }
 
+  static func integers(_ name: String, _ fileName: String) -> JobField<[Int64]> {
+    JobField(
+      .init(name, fileName, .integers), read: { $0.array?.compactMap(\.integer) ?? [] },
+      write: { .array($0.map { .integer($0) }) })
+  }
+
   static func textMap(
     _ name: String, _ fileName: String? = nil, _ syntax: FieldDeclaration.MapSyntax = .block
   ) -> JobField<NameMap<String>> {

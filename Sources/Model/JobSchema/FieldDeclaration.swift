@@ -105,6 +105,8 @@ public struct FieldDeclaration: Sendable {
   public internal(set) var replacesEmpty = false
   /// What a job file that does not set it posts. It does not apply to JSON for the API.
   public internal(set) var preset: JSONValue?
+  /// Nomad does not have it, so a job that does not set it is stored without it.
+  public internal(set) var isOwn = false
   public internal(set) var stage = Stage.always
   public internal(set) var unset = Unset.null
   public internal(set) var duplicates = Duplicates.rejected

@@ -53,6 +53,9 @@ public final class JobField<Value>: DeclaredField {
   /// For blocks that only clients, Consul or Vault understand: servers fill in nothing.
   var passedOn: JobField { with { $0.isPassedOn = true } }
 
+  /// For a field that only nomadd has: a job that does not set it stays exactly as Nomad would post and store it.
+  var own: JobField { omitted.with { $0.isOwn = true } }
+
   // MARK: Job files
 
   /// The command posts an empty string, 0 or false when the field is unset, instead of null.

@@ -10,7 +10,7 @@ extension AllocationMachine {
   /// A task killed by a shutdown has not failed. A run-to-completion task that succeeded stays complete.
   func wasKilledByReboot(_ report: TaskReport, _ run: TaskRun) -> Bool {
     guard hasRebooted, run.phase == .recovering, case .exited(let exit) = report else { return false }
-    return exit.code != 0 || (run.kind == .main ? !job.type.ends : run.isSidecar)
+    return !run.succeeds(with: exit) || (run.kind == .main ? !job.type.ends : run.isSidecar)
   }
 
   /// A short task can start and exit while the agent is down. Its logs are served only if it has a start.

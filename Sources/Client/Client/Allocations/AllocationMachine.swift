@@ -243,7 +243,7 @@ struct AllocationMachine: Sendable {
         tasks[index].note("Killed", "Task successfully killed", at: now)
         return tasks[index].end(at: now)
       }
-      finishRun(index, exit.code == 0 ? .success : .failure, at: now, &effects)
+      finishRun(index, tasks[index].succeeds(with: exit) ? .success : .failure, at: now, &effects)
     case .failed(let failure):
       note(failure, of: index, at: now)
       if tasks[index].stop != nil { return tasks[index].end(at: now) }

@@ -64,6 +64,8 @@ struct TaskRun: Hashable, Sendable {
     tracker = RestartTracker(at: now)
   }
 
+  func succeeds(with exit: TaskExit) -> Bool { exit.code == 0 }
+
   var kind: Kind {
     switch task.lifecycle?.hook ?? .none {
     case .prestart: .prestart

@@ -79,7 +79,7 @@ public final class ProxyFields: BlockFields {
     [
       text("UID", "uid").zero, integer("OutboundPort", "outbound_port").zero,
       texts("ExcludeInboundPorts", "exclude_inbound_ports"),
-      value("ExcludeOutboundPorts", "exclude_outbound_ports", .integers),
+      integers("ExcludeOutboundPorts", "exclude_outbound_ports"),
       texts("ExcludeOutboundCIDRs", "exclude_outbound_cidrs"), texts("ExcludeUIDs", "exclude_uids"),
       flag("NoDNS", "no_dns").zero,
     ])
