@@ -123,6 +123,13 @@ import Workload
     #expect(!service.machine.hasEnded)
   }
 
+  @Test(arguments: [(24, true), (23, false)])
+  func `a task may name exit codes that count as success`(code: Int, isSuccess: Bool) throws {
+    var batch = try AllocationPlayer(TestAllocation(type: "batch", tasks: [("main", [("SuccessExitCodes", [24])])]))
+    batch.exit("main", code)
+    #expect(batch.status.hasPrefix("complete") == isSuccess)
+  }
+
   @Test func `an unrecoverable error is not retried`() throws {
     var player = try AllocationPlayer(TestAllocation())
     player.report("main", .failed(TaskFailure(.driver, "binary \"x\" could not be found")))

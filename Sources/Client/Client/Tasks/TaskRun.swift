@@ -64,7 +64,7 @@ struct TaskRun: Hashable, Sendable {
     tracker = RestartTracker(at: now)
   }
 
-  func succeeds(with exit: TaskExit) -> Bool { exit.code == 0 }
+  func succeeds(with exit: TaskExit) -> Bool { exit.code == 0 || task.successExitCodes.contains(Int64(exit.code)) }
 
   var kind: Kind {
     switch task.lifecycle?.hook ?? .none {

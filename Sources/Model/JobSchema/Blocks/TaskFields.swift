@@ -57,6 +57,8 @@ public final class TaskFields: BlockFields {
   public let shutdownDelay = duration("ShutdownDelay", "shutdown_delay").zero.inPlace
   /// The signal that asks it to stop; by default the driver's.
   public let killSignal = text("KillSignal", "kill_signal").zero.inPlace
+  /// nomadd only: exit codes that count as success besides 0, such as `[24]` for `rsync`.
+  public let successExitCodes = integers("SuccessExitCodes", "success_exit_codes").own
   /// `connect-proxy:NAME` and the like.
   public let kind = text("Kind", "kind").zero.inPlace
   /// Policies for an autoscaler.
