@@ -104,7 +104,7 @@ public struct RaftLimits: Hashable, Sendable {
   /// Durable entries, and their bytes, to keep in memory.
   public var cachedEntries = 512
   /// Size to which the entries in memory are trimmed once they reach twice as much.
-  public var cachedBytes = 4 << 20
+  public var cachedBytes = 1 << 20
   /// Largest snapshot accepted from a leader, in bytes.
   public var snapshotBytes = RaftWire.maximumSnapshotBytes
 

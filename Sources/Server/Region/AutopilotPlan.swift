@@ -123,6 +123,10 @@ extension RegionMachine {
     for position in health.indices {
       let id = health[position].server.id
       health[position].stableSince = health[position].isHealthy ? duties?.healthySince[id] ?? now.instant : nil
+      // Once it votes it may lead, and then nobody would store the identities that it lacks.
+      if facts.hasUnsignedAllocations, !health[position].server.isVoter, health[position].entry?.signsIdentities != true {
+        health[position].stableSince = nil
+      }
       since[id] = health[position].stableSince
     }
     duties?.healthySince = since

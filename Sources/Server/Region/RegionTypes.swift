@@ -21,6 +21,8 @@ public struct RegionFacts: Hashable, Sendable {
   public var cluster: String?
   /// The region holds data that this version does not model.
   public var holdsForeignData: Bool
+  /// Some allocations have identities that are not stored, which only servers that `signsIdentities` can hand out.
+  public var hasUnsignedAllocations = false
 
   public init(autopilot: AutopilotConfiguration? = nil, cluster: String? = nil, holdsForeignData: Bool = false) {
     self.autopilot = autopilot

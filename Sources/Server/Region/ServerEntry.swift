@@ -85,6 +85,9 @@ public struct ServerEntry: Hashable, Sendable {
   /// A Nomad server. They know jobs and all else that a region may hold.
   public var isNomad: Bool { nomaddVersion == 0 }
 
+  /// It signs the default identities of tasks when a client fetches them. Other servers need them in the log.
+  public var signsIdentities: Bool { nomaddVersion >= 3 }
+
   /// The ID in the Raft configuration: `id` from Raft protocol 3 on, and the address before that.
   public var raftID: String { raftVersion >= 3 ? id : "\(address)" }
 

@@ -21,6 +21,8 @@ def run(site):
         site.check(f"on {name}: templates follow", region.change_variable, since=(1, 4))
         site.check(f"on {name}: rolling update", region.roll_out)
         site.check(f"on {name}: kill -9 of the clients", region.undisturbed, region.restart, region.clients)
+        site.check(f"on {name}: identities that the others placed hold", region.change_variable, since=(1, 4))
+        site.check(f"on {name}: new allocations get identities", region.replace_reader, since=(1, 4))
         site.check(f"on {name}: kill -9 of all servers", region.undisturbed, region.restart, region.servers)
     site.check("stopped jobs leave no process and no service", region.stop_jobs)
 

@@ -119,6 +119,12 @@ class Region:
 
     def run_reader(self):
         self.command("var put nomad/jobs/reader word=word0")
+        self.replace_reader()
+
+    def replace_reader(self):
+        if self.running("reader"):
+            self.command("job stop -detach reader")
+            eventually(lambda: expect(self.running("reader"), []))
         self.command("job run -", job_file("reader", "system", template=READER))
         eventually(lambda: expect(len(self.running("reader")), len(self.clients)))
         self.change_variable()

@@ -48,5 +48,6 @@ extension RegionFacts {
     self.init(
       autopilot: state.autopilot, cluster: state.cluster?.clusterID,
       holdsForeignData: state.hasForeignData && !isMendable)
+    hasUnsignedAllocations = state.hasUnsignedAllocations
   }
 }

@@ -85,7 +85,7 @@ extension IdentitySigner {
 
 extension ServerCore {
   /// Whether a server of the region hands out allocations as they are stored: Nomad, or an older nomadd.
-  var storesIdentities: Bool { region.directory.local.contains { $0.nomaddVersion < 3 && $0.status != .left } }
+  var storesIdentities: Bool { region.directory.local.contains { !$0.signsIdentities && $0.status != .left } }
 }
 
 extension Node {
