@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <malloc.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <signal.h>
@@ -266,3 +267,5 @@ int csystem_send_to_unix(const char *name, size_t name_bytes, const void *bytes,
   close(descriptor);
   return error;
 }
+
+void csystem_return_large_blocks(void) { mallopt(M_MMAP_THRESHOLD, 128 << 10); }

@@ -92,6 +92,7 @@ private struct AgentStart {
   }
 
   private mutating func run(_ loop: Loop, _ network: NetworkShell, seed: UInt64) throws(StartFailure) -> Int32 {
+    HostSystem.returnLargeBlocks()
     network.maximumStreams = HostSystem.raiseDescriptorLimit()
     network.maximumTotalQueuedBytes += configuration.agent.streams.snapshotBytes
     let resolved = try ResolvedAddresses(configuration)

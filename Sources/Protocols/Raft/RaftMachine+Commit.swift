@@ -217,7 +217,7 @@ extension RaftMachine {
     guard deliveredIndex < commitIndex, !isHalted else { return }
     var budget = configuration.limits.entriesPerDelivery
     // The owner applies them in one turn of its loop.
-    var bytes = 2 << 20
+    var bytes = 1 << 20
     while deliveredIndex < commitIndex, budget > 0, bytes > 0 {
       let entries = log.entries(from: deliveredIndex.next, through: commitIndex, count: budget, bytes: bytes)
       guard let last = entries.last else {

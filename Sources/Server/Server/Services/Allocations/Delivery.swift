@@ -26,6 +26,7 @@ struct Delivery: Sendable {
   /// The reply with these allocations, as they are.
   static func reply(_ allocations: ArraySlice<Allocation>, _ meta: QueryMeta, _ state: StateStore) -> [UInt8] {
     var (meta, reply) = (meta, [UInt8]())
+    reply.reserveCapacity(allocations.reduce(64) { $0 + $1.byteCount + ($1.job?.byteCount ?? 0) + 768 })
     Fields.write(into: &reply) { field in
       field.derived("Allocs", each: allocations) { allocation in
         var packed: [UInt8] = []
@@ -43,7 +44,7 @@ struct DeliveryQueue {
   /// A client asks for one at a time, and again if that takes too long.
   private static let perNodeMax = 4
   /// Allocations in one batch, unless a single delivery has more. Other work waits for at most one batch.
-  private static let batchLength = 128
+  private static let batchLength = 64
 
   private var waiting: ArraySlice<Delivery> = []
   private var counts: [RecordID<NodeProfile>?: Int] = [:]

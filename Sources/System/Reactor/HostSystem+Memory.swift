@@ -1,0 +1,6 @@
+import CSystem
+
+extension HostSystem {
+  /// From now on, large buffers go back to the system when they are freed, instead of staying with their thread.
+  public static func returnLargeBlocks() { csystem_return_large_blocks() }
+}
