@@ -76,7 +76,7 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
   public static let rootKeyUpsert = MessageType(rawValue: 62)
   public static let namespaceUpsert = MessageType(rawValue: 64)
   public static let namespaceDelete = MessageType(rawValue: 65)
-  /// The body has a `HostVolume` as `Volume`.
+  /// The body is a `VolumeUpsert`.
   public static let hostVolumeUpsert = MessageType(rawValue: 75)
   /// The body is a `VolumeDeletion`.
   public static let hostVolumeDelete = MessageType(rawValue: 76)

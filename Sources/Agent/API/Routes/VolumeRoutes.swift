@@ -25,48 +25,44 @@ extension APIRequest {
     Route(refusing: "/v1/volume/csi/*rest", with: .noCSI),
   ]
 
-  private struct PostedVolume: Record {
-    var volume: HostVolume?
-
-    mutating func declare(_ field: inout Fields) { field("Volume", &volume) }
-  }
-
   private static let volumeShape = HostVolume.shape
 
+  private var volumeSelection: VolumeSelection {
+    var wanted = VolumeSelection()
+    (wanted.node, wanted.pool) = (text("node_id"), text("node_pool"))
+    (wanted.job, wanted.group, wanted.name) = (text("job_id"), text("task_group"), text("volume_name"))
+    return wanted
+  }
+
   private func hostVolumes() throws(APIFailure) -> RouteAction {
-    try list("Volumes", of: HostVolumeStub.shape) {
-      $0.add("NodeID", query.first("node_id") ?? "")
-      $0.add("NodePool", query.first("node_pool") ?? "")
-    }
+    try list("Volumes", of: HostVolumeStub.shape, volumeSelection)
   }
 
   private func hostVolume() throws(APIFailure) -> RouteAction {
-    try read(.member("Volume", Self.volumeShape, .all, missing: "volume not found")) { $0.add("ID", id) }
+    try read(.member("Volume", Self.volumeShape, .all, missing: "volume not found"), EncodedFields(.id, id))
   }
 
   private func setVolume() throws(APIFailure) -> RouteAction {
-    var posted = try PostedVolume(posted: http.body)
     let reply = Shapes.index.with("Volume", Self.volumeShape).with("Warnings", .string)
-    return try write(.whole(reply, .index)) { $0.embed(&posted) }
+    let request: VolumeUpsert = try posted()
+    return try write(.whole(reply, .index), request)
   }
 
   private func deleteVolume() throws(APIFailure) -> RouteAction {
-    let isForced = try flag("force")
-    return try write(.whole(Shapes.index, .index)) {
-      $0.add("Force", isForced)
-      $0.add("VolumeID", id)
-    }
+    var request = VolumeDeletion()
+    (request.volumeID, request.isForced) = (id, try flag("force"))
+    return try write(.whole(Shapes.index, .index), request)
   }
 
   private func volumeClaims() throws(APIFailure) -> RouteAction {
-    try list("Claims", of: VolumeClaim.shape) {
-      $0.add("JobID", query.first("job_id") ?? "")
-      $0.add("TaskGroup", query.first("task_group") ?? "")
-      $0.add("VolumeName", query.first("volume_name") ?? "")
-    }
+    try list("Claims", of: VolumeClaim.shape, volumeSelection)
   }
 
-  private func deleteClaim() throws(APIFailure) -> RouteAction { try write(.nothing(.index)) { $0.add("ClaimID", id) } }
+  private func deleteClaim() throws(APIFailure) -> RouteAction {
+    var request = VolumeDeletion()
+    request.claimID = id
+    return try write(.nothing(.index), request)
+  }
 
   private func plugins() throws(APIFailure) -> RouteAction { try list("Plugins") }
   private func storageVolumes() throws(APIFailure) -> RouteAction { try list("Volumes") }

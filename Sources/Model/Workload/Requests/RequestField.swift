@@ -16,7 +16,7 @@ extension RequestField<String> {
   public static let nodeID = Self(name: "NodeID")
   /// Of a root key.
   public static let keyID = Self(name: "KeyID")
-  /// Of a service registration or a scaling policy.
+  /// Of a service registration, a volume or a scaling policy.
   public static let id = Self(name: "ID")
   /// Of a namespace or a node pool.
   public static let name = Self(name: "Name")

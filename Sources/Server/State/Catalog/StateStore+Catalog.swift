@@ -45,7 +45,7 @@ extension StateStore {
     case .rootKeyDelete:
       guard catalog.rootKeys.remove(try body.field(.keyID)) != nil else { return nil }
       rootKeysChanged(&change)
-    case .hostVolumeUpsert: return upsertVolume(try body.field("Volume", or: HostVolume()), &change)
+    case .hostVolumeUpsert: return upsertVolume(try VolumeUpsert(decoding: body).volume ?? HostVolume(), &change)
     case .hostVolumeDelete:
       let message = try VolumeDeletion(decoding: body)
       removeVolume(ScopedName(message.volumeID, in: message.namespace), &change)

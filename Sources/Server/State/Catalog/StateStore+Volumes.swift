@@ -33,28 +33,6 @@ struct VolumeTables: Hashable, Sendable {
   }
 }
 
-/// Names a volume or a claim to delete: the request of `HostVolume.Delete` and `TaskGroupHostVolumeClaim.Delete`, and
-/// the log entries of types 76 and 77.
-public struct VolumeDeletion: Record, Sendable {
-  /// Of the volume or claim.
-  public var namespace = ""
-  /// Empty for a claim.
-  public var volumeID = ""
-  /// Empty for a volume.
-  public var claimID = ""
-  /// Forget the volume even if its node cannot be asked to delete it.
-  public var isForced = false
-
-  public init() {}
-
-  public mutating func declare(_ field: inout Fields) {
-    field("ClaimID", &claimID, .sparse)
-    field("Force", &isForced, .sparse)
-    field("Namespace", &namespace)
-    field("VolumeID", &volumeID, .sparse)
-  }
-}
-
 extension StateStore {
   // MARK: Queries
 

@@ -14,7 +14,7 @@ struct VolumeDrafter {
 
   /// The posted volume with its ID, times and defaults. Its node is still empty if the caller has left that open.
   func draft(using random: inout RandomSource) throws -> HostVolume {
-    guard var volume = try query.field("Volume", or: HostVolume?.none) else {
+    guard var volume = try query.decoded(as: VolumeUpsert.self).volume else {
       throw refusal("missing volume definition")
     }
     if volume.site.namespace.isEmpty { volume.site.namespace = query.namespace }

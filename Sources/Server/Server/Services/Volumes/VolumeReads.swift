@@ -6,25 +6,11 @@ import Workload
 
 /// Queries about dynamic host volumes, and the claims on them.
 enum VolumeReads {
-  /// What a query selects by; an empty field selects all.
-  struct Selection: Record {
-    var (id, node, pool, job, group, name) = ("", "", "", "", "", "")
-
-    mutating func declare(_ field: inout Fields) {
-      field("ID", &id)
-      field("JobID", &job)
-      field("NodeID", &node)
-      field("NodePool", &pool)
-      field("TaskGroup", &group)
-      field("VolumeName", &name)
-    }
-  }
-
   private static let volumeListing = Listing<HostVolume> { PageToken(name: "\($0.key.namespace).\($0.key.name)") }
   private static let claimListing = Listing<VolumeClaim> { PageToken(name: "\($0.job.namespace).\($0.id)") }
 
   /// `HostVolume.List`. The prefix is that of the ID or the name.
-  static func list(_ wanted: Selection, _ query: StateQuery) -> Reading {
+  static func list(_ wanted: VolumeSelection, _ query: StateQuery) -> Reading {
     query.reading(nil, in: .hostVolumes) {
       let prefix = query.options.prefix
       let all = query.state.hostVolumes.filter { one in
@@ -37,8 +23,8 @@ enum VolumeReads {
   }
 
   /// `HostVolume.Get`.
-  static func volume(_ wanted: Selection, _ query: StateQuery) -> Reading {
-    let found = query.state.hostVolume(ScopedName(wanted.id, in: query.namespace))
+  static func volume(_ query: StateQuery) throws -> Reading {
+    let found = query.state.hostVolume(ScopedName(try query.field(.id), in: query.namespace))
     return query.reading(found?.indexes, in: .hostVolumes) {
       var volume = found
       let users = found.map(query.state.users) ?? []
@@ -48,7 +34,7 @@ enum VolumeReads {
   }
 
   /// `TaskGroupHostVolumeClaim.List`.
-  static func claims(_ wanted: Selection, _ query: StateQuery) -> Reading {
+  static func claims(_ wanted: VolumeSelection, _ query: StateQuery) -> Reading {
     query.reading(nil, in: .volumeClaims) {
       let all = query.state.volumeClaims.filter { one in
         let isOfGroup = ["", one.job.id].contains(wanted.job) && ["", one.group].contains(wanted.group)

@@ -218,7 +218,7 @@ struct VolumeService: Service {
     }
     var deletion = VolumeDeletion()
     (deletion.namespace, deletion.volumeID, deletion.isForced) = (namespace, volume.site.id, operation.isForced)
-    var reply = EncodedFields("Volume", volume)
+    var reply = EncodedFields(of: VolumeUpsert(volume))
     do throws(RequestError) {
       let entry = try isDeletion ? core.entry(.hostVolumeDelete, deletion) : core.entry(.hostVolumeUpsert, reply)
       reply.append("Warnings", "")
