@@ -12,7 +12,10 @@ extension World {
   /// The value of a field in each request of one kind, on all servers.
   func sent(_ field: StaticString, in method: RPCMethod) throws -> [DriverValue] {
     let requests = servers.values.flatMap(\.requests).filter { $0.method == method }.sorted { $0.at < $1.at }
-    return try requests.map { try DriverValue(member: field, of: $0.body.bytes) }
+    return try requests.map {
+      var reader = MessagePackReader($0.body.bytes)
+      return try DriverValue(&reader)["\(field)"]
+    }
   }
 }
 

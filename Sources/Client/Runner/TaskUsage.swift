@@ -116,106 +116,94 @@ extension TaskUsage.Process {
 }
 
 /// The reply of `Allocations.Stats`: Nomad's `AllocResourceUsage`.
-struct UsageReply {
-  private(set) var bytes: [UInt8] = []
-  private let megahertz: Double
-
-  private struct Amount {
+struct UsageReply: Record {
+  /// Nomad's `ResourceUsage`.
+  private struct Amount: Record {
     var user = 0.0
     var system = 0.0
     var memory: UInt64 = 0
     /// What only containers have, by the name of its metric.
     var figures: [String: Double] = [:]
+    /// Of one core.
+    var megahertz = 0.0
+    var isTotal = false
+    var isMeasured = true
+
+    private static let memoryFigures: [(field: StaticString, label: String, name: String)] = [
+      ("Cache", "Cache", "memory.cache"), ("Swap", "Swap", "memory.swap"),
+      ("Usage", "Usage", "memory.usage"), ("MaxUsage", "Max Usage", "memory.max_usage"),
+    ]
+    private static let throttlingFigures: [(field: StaticString, label: String, name: String)] = [
+      ("ThrottledPeriods", "Throttled Periods", "cpu.throttled_periods"),
+      ("ThrottledTime", "Throttled Time", "cpu.throttled_time"),
+    ]
+
+    mutating func declare(_ field: inout Fields) {
+      field.group("CpuStats") { cpu in
+        let throttling = Self.throttlingFigures.filter { figures[$0.name] != nil }.map(\.label)
+        cpu.derived("Measured", isMeasured ? throttling + ["System Mode", "User Mode", "Percent"] : [])
+        cpu.derived("Percent", user + system)
+        cpu("SystemMode", &system)
+        cpu.derived("TotalTicks", (user + system) * megahertz / 100)
+        cpu("UserMode", &user)
+        for figure in Self.throttlingFigures { cpu.derived(figure.field, whole(figure.name)) }
+      }
+      field.derived("DeviceStats", [Untyped](), isTotal ? .neverNil : [])
+      field.group("MemoryStats") { stats in
+        let measured = Self.memoryFigures.filter { figures[$0.name] != nil }.map(\.label)
+        stats.derived("Measured", isMeasured ? ["RSS"] + measured : [])
+        stats("RSS", &memory)
+        for figure in Self.memoryFigures { stats.derived(figure.field, whole(figure.name)) }
+        for name: StaticString in ["KernelMaxUsage", "KernelUsage", "MappedFile"] { stats.derived(name, 0) }
+      }
+    }
+
+    private func whole(_ name: String) -> UInt64 { UInt64(exactly: figures[name] ?? 0) ?? 0 }
   }
 
-  private static let memoryFigures: [(field: String, label: String, name: String)] = [
-    ("Cache", "Cache", "memory.cache"), ("Swap", "Swap", "memory.swap"),
-    ("Usage", "Usage", "memory.usage"), ("MaxUsage", "Max Usage", "memory.max_usage"),
-  ]
-  private static let throttlingFigures: [(field: String, label: String, name: String)] = [
-    ("ThrottledPeriods", "Throttled Periods", "cpu.throttled_periods"),
-    ("ThrottledTime", "Throttled Time", "cpu.throttled_time"),
-  ]
+  private struct OfTask: Record {
+    /// By process ID; nil for a container.
+    var processes: NameMap<Amount>?
+    var amount = Amount()
+    var time = WallTime(unixNanoseconds: 0)
+
+    mutating func declare(_ field: inout Fields) {
+      field("Pids", &processes)
+      field("ResourceUsage", &amount)
+      field("Timestamp", &time)
+    }
+  }
+
+  private var total = Amount(isTotal: true)
+  private var tasks: NameMap<OfTask> = [:]
+  private var time = WallTime(unixNanoseconds: 0)
+
+  init() {}
 
   init(_ usages: [TaskUsage], since last: [String: TaskUsage], megahertz: Int64, at now: WallTime) {
-    self.megahertz = Double(megahertz)
-    let timestamp = now.unixNanoseconds
-    var total = Amount()
+    (time, total.megahertz, total.isMeasured) = (now, Double(megahertz), usages.contains { !$0.processes.isEmpty })
     for usage in usages {
-      let amount = Self.amount(usage, nil, last)
-      total.user += amount.user
-      total.system += amount.system
-      total.memory &+= amount.memory
-      total.figures.merge(amount.figures) { $0 + $1 }
-    }
-    bytes.packMapHeader(1)
-    bytes.pack("Stats" as StaticString)
-    bytes.packMapHeader(3)
-    bytes.pack("ResourceUsage" as StaticString)
-    pack(total, isTotal: true, isMeasured: usages.contains { !$0.processes.isEmpty })
-    bytes.pack("Tasks" as StaticString)
-    bytes.packMapHeader(usages.count)
-    for usage in usages {
-      bytes.pack(usage.task)
-      bytes.packMapHeader(3)
-      bytes.pack("Pids" as StaticString)
-      if usage.container == nil { bytes.packMapHeader(usage.processes.count) } else { bytes.packNil() }
-      for process in usage.processes where usage.container == nil {
-        bytes.pack("\(process.id)")
-        pack(Self.amount(usage, process, last))
+      func amount(of process: TaskUsage.Process?) -> Amount {
+        let share = usage.share(of: process, since: last[usage.task])
+        return Amount(
+          user: share.user, system: share.system, memory: process?.memory ?? usage.memory,
+          figures: Dictionary((usage.container ?? []).map { ($0.name, $0.value) }) { $1 }, megahertz: Double(megahertz))
       }
-      bytes.pack("ResourceUsage" as StaticString)
-      pack(Self.amount(usage, nil, last))
-      bytes.pack("Timestamp" as StaticString)
-      bytes.pack(signed: timestamp)
+      let own = amount(of: nil)
+      let processes = usage.container == nil ? NameMap(usage.processes.map { ("\($0.id)", amount(of: $0)) }) : nil
+      tasks[usage.task] = OfTask(processes: processes, amount: own, time: now)
+      (total.user, total.system, total.memory) = (
+        total.user + own.user, total.system + own.system, total.memory &+ own.memory
+      )
+      total.figures.merge(own.figures) { $0 + $1 }
     }
-    bytes.pack("Timestamp" as StaticString)
-    bytes.pack(signed: timestamp)
   }
 
-  private static func amount(
-    _ usage: TaskUsage, _ process: TaskUsage.Process?, _ last: [String: TaskUsage]
-  ) -> Amount {
-    let share = usage.share(of: process, since: last[usage.task])
-    let figures = Dictionary((usage.container ?? []).map { ($0.name, $0.value) }) { $1 }
-    return Amount(user: share.user, system: share.system, memory: process?.memory ?? usage.memory, figures: figures)
-  }
-
-  private mutating func pack(_ amount: Amount, isTotal: Bool = false, isMeasured: Bool = true) {
-    bytes.packMapHeader(3)
-    bytes.pack("CpuStats" as StaticString)
-    bytes.packMapHeader(7)
-    bytes.pack("Measured" as StaticString)
-    let throttling = Self.throttlingFigures.filter { amount.figures[$0.name] != nil }.map(\.label)
-    if isMeasured { bytes.pack(throttling + ["System Mode", "User Mode", "Percent"]) } else { bytes.packNil() }
-    let percent = amount.user + amount.system
-    for (name, value) in [
-      ("Percent", percent), ("SystemMode", amount.system), ("TotalTicks", percent * megahertz / 100),
-      ("UserMode", amount.user),
-    ] {
-      bytes.pack(name)
-      bytes.pack(value)
-    }
-    for (field, _, name) in Self.throttlingFigures {
-      bytes.pack(field)
-      bytes.pack(unsigned: UInt64(exactly: amount.figures[name] ?? 0) ?? 0)
-    }
-    bytes.pack("DeviceStats" as StaticString)
-    if isTotal { bytes.packArrayHeader(0) } else { bytes.packNil() }
-    bytes.pack("MemoryStats" as StaticString)
-    bytes.packMapHeader(9)
-    bytes.pack("Measured" as StaticString)
-    let measured = Self.memoryFigures.filter { amount.figures[$0.name] != nil }.map(\.label)
-    if isMeasured { bytes.pack(["RSS"] + measured) } else { bytes.packNil() }
-    bytes.pack("RSS" as StaticString)
-    bytes.pack(unsigned: amount.memory)
-    for (field, _, name) in Self.memoryFigures {
-      bytes.pack(field)
-      bytes.pack(unsigned: UInt64(exactly: amount.figures[name] ?? 0) ?? 0)
-    }
-    for name in ["KernelMaxUsage", "KernelUsage", "MappedFile"] {
-      bytes.pack(name)
-      bytes.pack(unsigned: 0)
+  mutating func declare(_ field: inout Fields) {
+    field.group("Stats") { stats in
+      stats("ResourceUsage", &total)
+      stats("Tasks", &tasks, .neverNil)
+      stats("Timestamp", &time)
     }
   }
 }

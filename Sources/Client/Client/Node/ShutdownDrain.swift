@@ -86,9 +86,9 @@ struct DrainProgress: Sendable {
       switch (answer, stage) {
       case (.reply, .requesting): (stage, endsAt) = (.draining, core.now + settings.timeMax(core.configuration.rules))
       case (.reply(let bytes), _):
-        let node = try DriverValue(member: "Node", of: bytes.bytes)
-        guard node["DrainStrategy"] == .null else { break }
-        guard node["LastDrain"]["Status"].string != "canceled", node != .null else {
+        let node = try bytes.bytes.field("Node", or: DrainedNode?.none)
+        guard node?.strategy == nil else { break }
+        guard let node, node.lastStatus != "canceled" else {
           return .over(failure: "the drain was canceled; tasks may still be running")
         }
         stage = .stopping
@@ -116,5 +116,16 @@ struct DrainProgress: Sendable {
     var bytes: [UInt8] = []
     NodeRequest(core.persisted.nodeID).pack(with: core.queryOptions(), into: &bytes)
     return bytes
+  }
+}
+
+/// A node, as far as its drain goes.
+private struct DrainedNode: Record {
+  var strategy: Untyped?
+  var lastStatus = ""
+
+  mutating func declare(_ field: inout Fields) {
+    field("DrainStrategy", &strategy)
+    field.group("LastDrain") { $0("Status", &lastStatus) }
   }
 }

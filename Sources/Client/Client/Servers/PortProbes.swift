@@ -100,12 +100,7 @@ struct PortProbes: Sendable {
   private static func bytes(of greeting: Greeting) -> [UInt8] {
     switch greeting {
     case .http: return Array("GET /v1/agent/health?type=server&stale HTTP/1.0\r\n\r\n".utf8)
-    case .gossip:
-      var bytes = [GossipMessageKind.ping.rawValue]
-      bytes.packMapHeader(1)
-      bytes.pack("SeqNo")
-      bytes.pack(unsigned: 1)
-      return bytes
+    case .gossip: return [GossipMessageKind.ping.rawValue] + EncodedFields("SeqNo", 1).packed
     case .tls:
       // The RPC mode byte for TLS, then a ClientHello of TLS 1.2 with one cipher suite (RFC 5246, 7.4.1.2).
       let hello: [UInt8] = [3, 3] + [UInt8](repeating: 0, count: 32) + [0, 0, 2, 0xC0, 0x2F, 1, 0]

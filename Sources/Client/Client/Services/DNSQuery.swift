@@ -95,11 +95,10 @@ public struct DNSQuery: Sendable {
   /// come in random order, as many as fit. Without any the status is `noSuchName`, and for a reply that cannot be
   /// decoded it is `failure`.
   public func answer(from reply: [UInt8], using random: inout RandomSource) -> [UInt8] {
-    guard case .service(_, let tag, _) = subject, let list = try? DriverValue(member: "Services", of: reply.bytes)
+    guard case .service(_, let tag, _) = subject,
+      let list = try? reply.bytes.field("Services", or: [ServiceRegistration]())
     else { return answer(.failure) }
-    let instances = list.elements.filter {
-      tag == nil || $0["Tags"].elements.contains { $0.string.lowercased() == tag }
-    }
+    let instances = list.filter { tag == nil || $0.tags.contains { $0.lowercased() == tag } }
     guard !instances.isEmpty else { return answer(.noSuchName) }
     var (records, extras) = ([[UInt8]](), [[UInt8]]())
     var room = Self.maximumBytes - head.count
@@ -110,12 +109,12 @@ public struct DNSQuery: Sendable {
     }
     var targets: [[UInt8]] = []
     for instance in instances.shuffled(using: &random) {
-      let host = instance["Address"].string
+      let host = instance.address
       let address = IPAddress(host)?.networkBytes
       if kind == .srv, let target = Self.encode(address.map(Self.name) ?? host) {
         // The same priority and weight for all.
         var data: [UInt8] = [0, 1, 0, 1]
-        data.append(bigEndian: UInt16(clamping: instance["Port"].int64 ?? 0))
+        data.append(bigEndian: UInt16(clamping: instance.port))
         add(Self.record(Self.askedName, data + target, kind: .srv), to: &records)
         if let address { targets.append(Self.record(target, address)) }
       } else if let address, Self.kind(of: address) == kind {

@@ -4,26 +4,12 @@ import Workload
 
 /// Reads the parts of replies that only clients need. As in Go, missing fields have their zero value.
 extension DriverValue {
-  /// Decodes one member of an encoded map.
-  init(member name: StaticString, of map: RawSpan) throws(WireError) {
-    var reader = MessagePackReader(map)
-    for _ in 0..<(try reader.readMapHeader()) {
-      if try reader.readRaw().equals(name) {
-        self = try DriverValue(&reader)
-        return
-      }
-      try reader.skip()
-    }
-    self = .null
-  }
-
   subscript(name: String) -> DriverValue { members[name] ?? .null }
 
   var members: NameMap<DriverValue> { if case .map(let map) = self { map } else { [:] } }
   var elements: [DriverValue] { if case .list(let list) = self { list } else { [] } }
   var string: String { if case .text(let text) = self { text } else { "" } }
   var int64: Int64? { if case .integer(let number) = self { number } else { nil } }
-  var isTrue: Bool { self == .bool(true) }
 }
 
 extension Interval {

@@ -40,7 +40,6 @@ struct DockerConfig {
   var storageOptions: NameMap<String> = [:]
   var logType: String?
   var logOptions: NameMap<String> = [:]
-  var hasLogging = false
   var capabilitiesAdded: [String] = []
   var capabilitiesDropped: [String] = []
   var securityOptions: [String] = []

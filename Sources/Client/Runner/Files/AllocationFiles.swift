@@ -63,7 +63,7 @@ public final class AllocationFiles {
     case .ask(let id, let query):
       let allocations = allocations
       loop.submitWork {
-        Self.answer(query, in: allocations)
+        Result { () throws(FileFailure) in try Self.answer(query, in: allocations) }
       } completion: { [weak self] in
         self?.receiver.answerFiles(id, $0)
       }
@@ -132,11 +132,11 @@ public final class AllocationFiles {
     }
   }
 
-  private static func answer(_ query: FileQuery, in allocations: String) -> Result<[UInt8], FileFailure> {
+  private static func answer(_ query: FileQuery, in allocations: String) throws(FileFailure) -> [UInt8] {
     switch query {
-    case .list(let id, let path): FileListing.list(path, in: AllocationTree(allocations, id))
-    case .stat(let id, let path): FileListing.describe(path, in: AllocationTree(allocations, id))
-    case .usage: .failure(FileFailure(500, "not a file request"))
+    case .list(let id, let path): try FileListing.list(path, in: AllocationTree(allocations, id))
+    case .stat(let id, let path): try FileListing.describe(path, in: AllocationTree(allocations, id))
+    case .usage: throw FileFailure(500, "not a file request")
     }
   }
 
@@ -151,7 +151,7 @@ public final class AllocationFiles {
       let reply = UsageReply(usages, since: self.usages[allocation] ?? [:], megahertz: megahertz, at: loop.wall)
       if self.usages.count >= Self.usagesMax { self.usages = [:] }
       for usage in usages { self.usages[allocation, default: [:]][usage.task] = usage }
-      receiver.answerFiles(id, .success(reply.bytes))
+      receiver.answerFiles(id, .success(reply.packed))
     }
   }
 

@@ -4,72 +4,53 @@ import Glibc
 import Wire
 
 /// File metadata in the form of Nomad's `AllocFileInfo`.
-struct FileListing {
-  private(set) var bytes: [UInt8] = []
-
-  /// The reply of `FileSystem.List`.
-  static func list(_ path: String, in tree: AllocationTree) -> Result<[UInt8], FileFailure> {
-    do throws(FileFailure) {
-      let directory = try tree.find(path, for: "open")
-      guard directory.status.map({ $0.st_mode & S_IFMT == S_IFDIR }) ?? false else {
-        throw FileFailure(500, "open \(tree.root)/\(path.drop { $0 == "/" }): not a directory")
-      }
-      let names = FileTree.names(in: directory.link, maximum: FileTree.listedMax)
-      defer { withExtendedLifetime(directory) {} }
-      var files: [(name: String, status: stat)] = []
-      for name in names.prefix(maximumCount) {
-        var status = stat()
-        if unsafe fstatat(directory.descriptor, name, &status, AT_SYMLINK_NOFOLLOW) == 0 {
-          files.append((name, status))
-        }
-      }
-      var listing = FileListing()
-      listing.bytes.packMapHeader(1)
-      listing.bytes.pack("Files" as StaticString)
-      listing.bytes.packArrayHeader(files.count)
-      for file in files { listing.pack(file.name, file.status) }
-      return .success(listing.bytes)
-    } catch {
-      return .failure(error)
-    }
-  }
+struct FileListing: Record {
+  private var name = ""
+  private var status = stat()
+  /// Only for a single file.
+  private var contentType = ""
 
   private static let maximumCount = 10_000
 
-  /// The reply of `FileSystem.Stat`.
-  static func describe(_ path: String, in tree: AllocationTree) -> Result<[UInt8], FileFailure> {
-    do throws(FileFailure) {
-      let file = try tree.find(path, for: "stat")
-      guard let status = file.status else { throw FileFailure(500, "stat \(path): \(TaskDirectory.reason)") }
-      var listing = FileListing()
-      listing.bytes.packMapHeader(1)
-      listing.bytes.pack("Info" as StaticString)
-      let name = AllocationPath.root.appending(path)?.parts.last ?? "/"
-      listing.pack(name, status, contentType: contentType(path, status, in: tree))
-      return .success(listing.bytes)
-    } catch {
-      return .failure(error)
-    }
+  mutating func declare(_ field: inout Fields) {
+    let nanoseconds = Int64(status.st_mtim.tv_sec) &* 1_000_000_000 &+ Int64(status.st_mtim.tv_nsec)
+    field("ContentType", &contentType, .sparse)
+    field.derived("FileMode", Self.mode(status.st_mode))
+    field.derived("IsDir", status.st_mode & S_IFMT == S_IFDIR)
+    field.derived("ModTime", GoTime(WallTime(unixNanoseconds: nanoseconds)))
+    field("Name", &name)
+    field.derived("Size", Int64(status.st_size))
   }
 
-  private mutating func pack(_ name: String, _ status: stat, contentType: String? = nil) {
-    bytes.packMapHeader(contentType == nil ? 5 : 6)
-    if let contentType {
-      bytes.pack("ContentType" as StaticString)
-      bytes.pack(contentType)
+  /// The reply of `FileSystem.List`.
+  static func list(_ path: String, in tree: AllocationTree) throws(FileFailure) -> [UInt8] {
+    let directory = try tree.find(path, for: "open")
+    guard directory.kind == S_IFDIR else {
+      throw FileFailure(500, "open \(tree.root)/\(path.drop { $0 == "/" }): not a directory")
     }
-    bytes.pack("FileMode" as StaticString)
-    bytes.pack(Self.mode(status.st_mode))
-    bytes.pack("IsDir" as StaticString)
-    bytes.pack(status.st_mode & S_IFMT == S_IFDIR)
-    bytes.pack("ModTime" as StaticString)
-    let nanoseconds = Int64(status.st_mtim.tv_sec) &* 1_000_000_000 &+ Int64(status.st_mtim.tv_nsec)
-    bytes.pack(GoTime(WallTime(unixNanoseconds: nanoseconds)))
-    bytes.pack("Name" as StaticString)
-    bytes.pack(name)
-    bytes.pack("Size" as StaticString)
-    bytes.pack(signed: Int64(status.st_size))
+    let files = directory.withLink { place in
+      FileTree.names(in: place, maximum: FileTree.listedMax).prefix(maximumCount).compactMap { name in
+        FileTree.status("\(place)/\(name)").map { FileListing(name, $0) }
+      }
+    }
+    var reply: [UInt8] = []
+    Fields.write(into: &reply) { $0.derived("Files", files, .neverNil) }
+    return reply
   }
+
+  /// The reply of `FileSystem.Stat`.
+  static func describe(_ path: String, in tree: AllocationTree) throws(FileFailure) -> [UInt8] {
+    guard let status = try tree.find(path, for: "stat").status else {
+      throw FileFailure(500, "stat \(path): \(TaskDirectory.reason)")
+    }
+    var file = FileListing(AllocationPath.root.appending(path)?.parts.last ?? "/", status)
+    file.contentType = contentType(path, status, in: tree)
+    return EncodedFields("Info", file).packed
+  }
+
+  init() {}
+
+  private init(_ name: String, _ status: stat) { (self.name, self.status) = (name, status) }
 
   /// As Go writes it: `drwxr-xr-x`, with a letter for each special bit.
   static func mode(_ mode: mode_t) -> String {
