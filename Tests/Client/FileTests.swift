@@ -109,4 +109,22 @@ import Workload
     world.run(.seconds(1))
     #expect(Self.directives(world).last == .close(reader))
   }
+
+  @Test func `a server can send no more input than a program reads`() throws {
+    let (world, server, _) = try Self.world()
+    let handle = try #require(server.openStream(.allocationsExec, at: world.now))
+    world.run(.seconds(1))
+    server.send(handle, ["AllocID": .text(TestAllocation.id), "Task": "main", "Cmd": .list(["cat"])], at: world.now)
+    let piece = String(repeating: "x", count: 64 << 10)
+    for _ in 0..<24 { server.send(handle, ["Stdin": ["Data": .text(piece)]], at: world.now) }
+    var given: [Int] = []
+    for _ in 0..<10 {
+      world.run(.seconds(1))
+      let inputs = Self.directives(world).compactMap { if case .input(let id, _) = $0 { id } else { nil } }
+      world.events = []
+      given.append(inputs.count)
+      for id in inputs { world.client.noteRead(piece.utf8.count, by: id, at: world.now, effects: &world.clientEffects) }
+    }
+    #expect(given.allSatisfy { $0 <= 10 } && given.reduce(0, +) == 24)
+  }
 }

@@ -143,6 +143,12 @@ import Workload
     #expect(!opens(.allocationsExec, token, path: diskSnapshotPath))
   }
 
+  @Test func `the right to read files does not open the disk`() {
+    grant("read-fs")
+    #expect(opens(.fileSystemStream, "a"))
+    #expect(!opens(.fileSystemStream, "a", path: diskSnapshotPath))
+  }
+
   @Test func `a flood of tokens is bounded, and keeps no revoked token alive`() {
     grant("alloc-lifecycle")
     #expect(signal("a") == "")

@@ -2,6 +2,7 @@
 import concurrent.futures
 import functools
 import hashlib
+import http.client
 import http.server
 import json
 import pathlib
@@ -9,6 +10,7 @@ import shutil
 import tarfile
 import threading
 import time
+import urllib.request
 
 from harness import Failure, expect, expect_in, fetch, processes, shell
 
@@ -266,6 +268,22 @@ def tasks_end_while_the_agent_is_away(desk):
     expect([event["Type"] for event in desk.state(one)["Events"]], ["Received", "Task Setup", "Started"])
 
 
+def a_broken_log_is_an_error(desk):
+    desk.run(QUICK % "" + task(f"echo started; {FOREVER}"))
+    [one] = desk.find("running")
+    url = f"{desk.servers[0].url}/v1/client/fs/logs/{one}?task=main&type=stdout&follow=true&plain=true"
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=60) as answer:
+        expect(answer.readline(), b"started\n")
+        client = desk.client_of(one)
+        client.kill()
+        client.start()
+        try:
+            answer.read()
+        except (ConnectionError, http.client.IncompleteRead):
+            return
+    raise Failure("the log ended as if it were complete")
+
+
 def a_terminal_is_not_repeated(desk):
     script = f"echo before; cd $NOMAD_ALLOC_DIR; until [ -e go ]; do sleep 0.1; done; echo after; {FOREVER}"
     desk.run(QUICK % "" + task(script, driver="docker", config="tty = true"))
@@ -314,8 +332,8 @@ WITH_EACH_DRIVER = [batch_with_output, restarts_and_rescheduling, order_of_steps
 SIDE_BY_SIDE = [rolling_update_and_revert, automatic_revert, canary, scaling, dispatch, periodic, system_jobs, services,
                 failing_check_restarts, docker_ports_and_limits, artifact]
 ALONE = [drain_moves_the_disk, tasks_end_while_the_agent_is_away, a_terminal_is_not_repeated, all_servers_restart]
-# Nomad's clients stop their tasks when the servers are empty.
-OURS_ONLY = [servers_are_rebuilt_from_a_backup]
+# The first is not promised by Nomad, whose clients stop their tasks when the servers are empty.
+OURS_ONLY = [a_broken_log_is_an_error, servers_are_rebuilt_from_a_backup]
 
 
 def run(machine, command, is_ours):
