@@ -1,5 +1,6 @@
 """Tokens at client agents: logs, commands, the task's socket, and disks that move. Either side may be Nomad."""
 import argparse
+import contextlib
 import http.client
 import json
 import os
@@ -92,9 +93,11 @@ def check_stream_ends(server, agent, path, rules):
     expect((answer.status, bool(answer.read1())), (200, True))
     server.ask(f"acl/token/{token['AccessorID']}", method="DELETE")
     end = time.monotonic() + 20
-    while answer.read1():
-        if time.monotonic() > end:
-            raise Failure(f"{agent.name}: {path} goes on without its token")
+    # It breaks off, so that it does not pass for complete.
+    with contextlib.suppress(ConnectionError, http.client.IncompleteRead):
+        while answer.read1():
+            if time.monotonic() > end:
+                raise Failure(f"{agent.name}: {path} goes on without its token")
 
 
 def without_acls(options):

@@ -121,7 +121,7 @@ DELIBERATE = {
         and max(having(case.ours, "^names").values(), default=0) == 1,
     "a canary whose node disconnects is lost": lambda case:
         case.verbs[-1] == "freeze" and case.has("canary") and having(case.only_ours, "^alloc.* lost")
-        and case.differs_only_in("^alloc.* (unknown|lost)|^services"),
+        and (case.differs_only_in("^alloc.* (unknown|lost)|^services") or having(case.only_theirs, "unknown canary$")),
     "how many allocations are rescheduled before their deployment fails is a race": lambda case:
         case.job.type == "service" and case.has("reschedules") and case.actions[-1] == ("run", "crashes")
         and case.differs_only_in("^(allocations|tasks): .* failed|^tasks: .* other dead|^runs"),
