@@ -24,6 +24,12 @@ import Testing
     }
   }
 
+  @Test func `no service extends the server's core`() {
+    let services = SourceTree.sources.filter { $0.path.contains("/Server/Services/") }
+    let found = SourceTree.offences(services) { $0.hasPrefix("extension ServerCore") }
+    #expect(!services.isEmpty && found.isEmpty, "\(found.joined(separator: "\n"))")
+  }
+
   /// Exit tests do not go with suites that start and kill processes of their own.
   @Test func `there are no exit tests`() {
     let found = SourceTree.offences(SourceTree.tests) { $0.contains("processExits" + "With") }

@@ -118,7 +118,7 @@ final class VirtualDisk: LogReader {
 
   func write(_ record: BootstrapRecord) {
     var bytes: [UInt8] = []
-    record.encode(into: &bytes)
+    record.pack(into: &bytes)
     bootstrapInFlight.append(bytes)
   }
 

@@ -7,6 +7,7 @@ import Raft
 import Reactor
 import Region
 import Server
+import Wire
 
 /// The files of an agent. Raft's are written by a thread of their own, the small ones here.
 extension AgentShell {
@@ -15,7 +16,7 @@ extension AgentShell {
   func persist(_ record: BootstrapRecord) {
     guard let file = serverStorage?.bootstrapFile else { return }
     var bytes: [UInt8] = []
-    record.encode(into: &bytes)
+    record.pack(into: &bytes)
     // Records must reach the disk in the order in which they were made.
     bootstrapWrites.append(bytes)
     if bootstrapWrites.count == 1 { writeNextBootstrapRecord(file) }

@@ -19,21 +19,41 @@ struct HostStatistics {
     var total: UInt64 { user &+ system &+ idle }
   }
 
-  private struct Share {
-    var name: String
+  private struct Share: Record {
+    var name = ""
     var user = 0.0
     var system = 0.0
     var idle = 100.0
+    var megahertz: Double { (user + system) * Double(HostDescription.megahertz) / 100 }
+
+    mutating func declare(_ field: inout Fields) {
+      field("CPU", &name)
+      field("Idle", &idle)
+      field("System", &system)
+      field("User", &user)
+      field.derived("TotalPercent", user + system)
+      field.derived("TotalTicks", megahertz)
+    }
   }
 
-  struct Disk {
-    var device: String
-    var mountPoint: String
-    var size: UInt64
-    var used: UInt64
-    var available: UInt64
-    var inodesUsedPercent: Double
+  struct Disk: Record {
+    var device = ""
+    var mountPoint = ""
+    var size: UInt64 = 0
+    var used: UInt64 = 0
+    var available: UInt64 = 0
+    var inodesUsedPercent = 0.0
     var usedPercent: Double { used + available == 0 ? 0 : Double(used) * 100 / Double(used + available) }
+
+    mutating func declare(_ field: inout Fields) {
+      field("Available", &available)
+      field("Device", &device)
+      field("InodesUsedPercent", &inodesUsedPercent)
+      field("Mountpoint", &mountPoint)
+      field("Size", &size)
+      field("Used", &used)
+      field.derived("UsedPercent", usedPercent)
+    }
   }
 
   private var ticks: [String: Ticks] = [:]
@@ -51,38 +71,24 @@ struct HostStatistics {
   }
 
   /// What all processors together have used.
-  private var megahertz: Double {
-    shares.reduce(0) { $0 + ($1.user + $1.system) * Double(HostDescription.megahertz) / 100 }
-  }
+  private var megahertz: Double { shares.reduce(0) { $0 + $1.megahertz } }
 
   /// Appends the reply of `ClientStats.Stats`. `directory` is where the agent's data is stored, if anywhere.
   mutating func pack(directory: String?, at now: Moment, into reply: inout [UInt8]) {
     refreshShares(at: now.instant)
-    let disks = Self.disks()
-    let own = directory.flatMap { Self.disk(device: "", mountPoint: $0) }
-    var out: [UInt8] = []
-    out.packMapHeader(8)
-    out.pack("AllocDirStats" as StaticString)
-    if let own { Self.pack(own, into: &out) } else { out.packNil() }
-    out.pack("CPU" as StaticString)
-    out.packArrayHeader(shares.count)
-    for share in shares { Self.pack(share, into: &out) }
-    out.pack("CPUTicksConsumed" as StaticString)
-    out.pack(megahertz)
-    out.pack("DeviceStats" as StaticString)
-    out.packNil()
-    out.pack("DiskStats" as StaticString)
-    out.packArrayHeader(disks.count)
-    for disk in disks { Self.pack(disk, into: &out) }
-    out.pack("Memory" as StaticString)
-    Self.packMemory(into: &out)
-    out.pack("Timestamp" as StaticString)
-    out.pack(signed: now.wall.unixNanoseconds)
-    out.pack("Uptime" as StaticString)
-    out.pack(unsigned: Self.uptime)
-    var fields = EncodedFields("HostStats", Encoded<Untyped>(bytes: out))
-    fields.append("History", history.samples)
-    fields.pack(with: QueryMeta(), into: &reply)
+    EncodedFields { outer in
+      outer.group("HostStats") { field in
+        field.derived("AllocDirStats", directory.flatMap { Self.disk(device: "", mountPoint: $0) })
+        field.derived("CPU", shares, .neverNil)
+        field.derived("CPUTicksConsumed", megahertz)
+        field.derived("DeviceStats", Untyped())
+        field.derived("DiskStats", Self.disks(), .neverNil)
+        field.derived("Memory", Pairs(Self.memory()))
+        field.derived("Timestamp", now.wall)
+        field.derived("Uptime", Self.uptime)
+      }
+      outer.derived("History", history.samples)
+    }.pack(with: QueryMeta(), into: &reply)
   }
 
   mutating func report(_ labels: Metrics.Labels, into metrics: inout Metrics) {
@@ -140,20 +146,6 @@ struct HostStatistics {
     return result
   }
 
-  private static func pack(_ share: Share, into out: inout [UInt8]) {
-    out.packMapHeader(6)
-    out.pack("CPU" as StaticString)
-    out.pack(share.name)
-    let busy = share.user + share.system
-    for (key, value) in [
-      ("Idle", share.idle), ("System", share.system), ("User", share.user),
-      ("TotalPercent", busy), ("TotalTicks", busy * Double(HostDescription.megahertz) / 100),
-    ] {
-      out.pack(key)
-      out.pack(value)
-    }
-  }
-
   // MARK: Memory and disks
 
   private static func memory() -> [(String, UInt64)] {
@@ -169,14 +161,6 @@ struct HostStatistics {
       ("Available", bytes["MemAvailable"] ?? free), ("Free", free), ("Total", total),
       ("Used", total > free &+ cached ? total - free - cached : 0),
     ]
-  }
-
-  private static func packMemory(into out: inout [UInt8]) {
-    out.packMapHeader(4)
-    for (key, value) in memory() {
-      out.pack(key)
-      out.pack(unsigned: value)
-    }
   }
 
   /// File systems of this many devices at most.
@@ -203,24 +187,6 @@ struct HostStatistics {
       device: device, mountPoint: mountPoint, size: UInt64(facts.f_blocks) &* unit,
       used: UInt64(facts.f_blocks - facts.f_bfree) &* unit, available: UInt64(facts.f_bavail) &* unit,
       inodesUsedPercent: inodes)
-  }
-
-  private static func pack(_ disk: Disk, into out: inout [UInt8]) {
-    out.packMapHeader(7)
-    out.pack("Available" as StaticString)
-    out.pack(unsigned: disk.available)
-    out.pack("Device" as StaticString)
-    out.pack(disk.device)
-    out.pack("InodesUsedPercent" as StaticString)
-    out.pack(disk.inodesUsedPercent)
-    out.pack("Mountpoint" as StaticString)
-    out.pack(disk.mountPoint)
-    out.pack("Size" as StaticString)
-    out.pack(unsigned: disk.size)
-    out.pack("Used" as StaticString)
-    out.pack(unsigned: disk.used)
-    out.pack("UsedPercent" as StaticString)
-    out.pack(disk.usedPercent)
   }
 
   /// The contents of a kernel file; empty if it is missing.

@@ -9,12 +9,10 @@ public struct HostReport: Sendable {
 
   /// `{AgentID, HostData}`
   public func reply(agentID: String) -> [UInt8] {
-    var bytes: [UInt8] = []
-    bytes.packMapHeader(2)
-    bytes.pack("AgentID" as StaticString)
-    bytes.pack(agentID)
-    bytes.pack("HostData" as StaticString)
-    return bytes + data()
+    EncodedFields { field in
+      field.derived("AgentID", agentID)
+      field.derived("HostData", Encoded<Untyped>(bytes: data()))
+    }.packed
   }
 
   /// The error of an agent that has no report.

@@ -3,31 +3,23 @@ import Metrics
 import Raft
 import Wire
 
-/// A server's self-reported identity. All fields are empty for Nomad servers, which do not report it.
-struct ServerIdentity: Hashable {
+/// A server's identity, in its reply to `Status.RaftStats`. All fields are empty for Nomad servers.
+public struct ServerIdentity: Record, Hashable {
   var id = ""
   var address = ""
   /// `RaftNode.cluster`
   var cluster = ""
 
-  init(id: String = "", address: String = "") { (self.id, self.address) = (id, address) }
+  public init() {}
+  /// `address` is that of Raft, and empty for a server that is leaving.
+  public init(id: String, address: String = "", cluster: String = "") {
+    (self.id, self.address, self.cluster) = (id, address, cluster)
+  }
 
-  /// From an answer to `Status.RaftStats`.
-  init(_ reply: [UInt8]) {
-    self.init()
-    var reader = MessagePackReader(reply.bytes)
-    do throws(WireError) {
-      try reader.readPairs { key, values throws(WireError) in
-        switch key {
-        case "ID": id = try values.readString()
-        case "Address": address = try values.readString()
-        case "Cluster": cluster = try values.readString()
-        default: try values.skip()
-        }
-      }
-    } catch {
-      self = ServerIdentity()
-    }
+  public mutating func declare(_ field: inout Fields) {
+    field("Address", &address)
+    field("Cluster", &cluster)
+    field("ID", &id)
   }
 }
 
@@ -142,7 +134,7 @@ extension RegionMachine {
     guard duties?.configurationQuery?.waiting.remove(claim) != nil else { return }
     let identity: ServerIdentity? =
       switch answer {
-      case .reply(let bytes): ServerIdentity(bytes)
+      case .reply(let bytes): (try? ServerIdentity(decoding: bytes.bytes)) ?? ServerIdentity()
       case .refused: ServerIdentity()
       case .none: nil
       }

@@ -83,7 +83,7 @@ extension RegionMachine {
       return bootstrap.handleNoReply(to: id, reason: "bad address", at: now.instant, random: &effects.random)
     }
     var body: [UInt8] = []
-    request.encode(into: &body)
+    request.pack(into: &body)
     queries.append(
       RegionQuery(
         purpose: .bootstrap(id), method: .nomaddBootstrap, address: address, timeout: bootstrap.callTimeout, body: body)

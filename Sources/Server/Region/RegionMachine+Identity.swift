@@ -202,29 +202,11 @@ extension RegionMachine {
 extension PeerAnswer {
   /// The servers in a reply of `Operator.RaftGetConfiguration`; nil if there is no readable list.
   var raftServers: [RaftServer]? {
-    guard case .reply(let bytes) = self else { return nil }
-    var servers: [RaftServer]?
-    var reader = MessagePackReader(bytes.bytes)
-    do throws(WireError) {
-      try reader.readPairs { key, values throws(WireError) in
-        guard key.equals("Servers") else { return _ = try values.skip() }
-        servers = []
-        for _ in 0..<min(try values.readArrayHeader(), RaftWire.maximumServers) {
-          var server = RaftServer(id: "", address: "")
-          try values.readPairs { field, fields throws(WireError) in
-            switch field {
-            case "ID": server.id = try fields.readString()
-            case "Address": server.address = try fields.readString()
-            case "Voter": server.suffrage = try fields.readBool() ? .voter : .nonvoter
-            default: try fields.skip()
-            }
-          }
-          servers?.append(server)
-        }
-      }
-    } catch {
-      return nil
+    guard case .reply(let bytes) = self, let reply = try? RaftConfigurationReply(decoding: bytes.bytes),
+      (1...RaftWire.maximumServers).contains(reply.servers.count)
+    else { return nil }
+    return reply.servers.map {
+      RaftServer(id: $0.peer.id, address: $0.peer.address, suffrage: $0.isVoter ? .voter : .nonvoter)
     }
-    return servers
   }
 }

@@ -165,25 +165,26 @@ struct ServerCore: ~Copyable {
     }
   }
 
+  /// The options of the entries that this server makes.
+  var ownWrite: WriteRequest { WriteRequest(region: configuration.region.name) }
+
   /// Writes a workload log entry. `caller` is nil if the leader initiated it; no reply is sent then.
   mutating func write(
-    _ type: MessageType, _ answer: any WriteReply, _ caller: CallerID?, _ effects: inout Effects,
-    _ body: (WriteRequest, inout [UInt8]) -> Void
+    _ type: MessageType, _ message: some WorkMessage, _ answer: any WriteReply, _ caller: CallerID?,
+    _ effects: inout Effects
   ) {
-    guard let caller else { return writeOwn(type, &effects, body) }
-    propose(workEntry(type, body), .reply(answer), caller, &effects)
+    guard let caller else { return writeOwn(type, message, &effects) }
+    propose(workEntry(type, message), .reply(answer), caller, &effects)
   }
 
-  mutating func writeOwn(
-    _ type: MessageType, _ effects: inout Effects, _ body: (WriteRequest, inout [UInt8]) -> Void
-  ) {
-    proposeOwn(workEntry(type, body), &effects)
+  mutating func writeOwn(_ type: MessageType, _ message: some WorkMessage, _ effects: inout Effects) {
+    proposeOwn(workEntry(type, message), &effects)
   }
 
   /// The number of versions to keep is stored in the entry, so that servers with different settings do not diverge.
-  func workEntry(_ type: MessageType, _ body: (WriteRequest, inout [UInt8]) -> Void) -> [UInt8] {
+  func workEntry(_ type: MessageType, _ message: some WorkMessage) -> [UInt8] {
     var data = [type.rawValue]
-    body(WriteRequest(region: configuration.region.name), &data)
+    message.pack(ownWrite, into: &data)
     guard let count = configuration.retention.versions, type.addsJobVersion,
       var fields = try? EncodedFields(decoding: data.bytes(1..<data.count))
     else { return data }

@@ -189,7 +189,11 @@ extension ServerMachine {
       return
     }
     let kept = core.keep(request, until: core.now.instant + Self.clientCallTimeout)
-    if !core.survey(id, for: .call(kept), &effects) { core.fail(caller, ServerCore.noPathToNode, &effects) }
+    let isAsking = core.survey(id, for: .newest, &effects) { server, found, effects in
+      guard let address = found?.server else { return server.core.fail(caller, ServerCore.noPathToNode, &effects) }
+      server.core.forward(Request(caller, kept.method, kept.name, kept.body.bytes), to: address, &effects)
+    }
+    if !isAsking { core.fail(caller, ServerCore.noPathToNode, &effects) }
   }
 
   // MARK: Answers to our own calls
@@ -201,14 +205,6 @@ extension ServerMachine {
     case .relay(let relay):
       core.release(relay)
       relayAnswered(relay, outcome, in: batch, &effects)
-    case .survey(let id, let server):
-      var connection: ConnectionSurveys.Connection?
-      if case .reply(let range) = outcome { connection = .init(batch.bytes(range), server: server) }
-      surveyAnswered(id, connection, &effects)
-    case .surveyPing(let id, let peer):
-      surveyAnswered(id, outcome.isAnswer ? .init(server: nil, since: .zero, peer: peer) : nil, &effects)
-    case .ping(let caller, let since, let peer):
-      core.respondConnection(caller, since: outcome.isAnswer ? since : nil, peer: peer, &effects)
     case .then(let finish): finish(&self, outcome.answer(in: batch), &effects)
     case nil: break
     }
@@ -227,22 +223,6 @@ extension ServerMachine {
       core.fail(relay.caller, RPCErrorText.relayed(text), &effects)
     case .failure(let failure):
       if let kept = core.relayFailed(relay, failure, &effects) { queue(kept, .held, &effects) }
-    }
-  }
-
-  private mutating func surveyAnswered(
-    _ id: SurveyID, _ connection: ConnectionSurveys.Connection?, _ effects: inout Effects
-  ) {
-    guard let (purpose, found) = core.surveys.answered(id, connection) else { return }
-    switch purpose {
-    case .call(let kept):
-      guard let server = found?.server else { return core.fail(kept.caller, ServerCore.noPathToNode, &effects) }
-      core.forward(Request(kept.caller, kept.method, kept.name, kept.body.bytes), to: server, &effects)
-    case .then(let finish): finish(&self, found?.server, &effects)
-    case .stream(let id): streams.clientSurveyed(id, at: found?.server, &core, &effects)
-    case .heartbeat(let id): nodes.heartbeatSurveyed(id, isConnected: found != nil, &core, &effects)
-    case .clone(let id):
-      for kept in nodes.cloneSurveyed(id, aliveAt: found?.peer, &core, &effects) { serve(kept, &effects) }
     }
   }
 
@@ -337,7 +317,4 @@ extension RPCOutcome {
     case .failure(let failure): .none(failure.text(address: nil))
     }
   }
-
-  /// The peer said something, so it is alive.
-  fileprivate var isAnswer: Bool { if case .failure = self { false } else { true } }
 }

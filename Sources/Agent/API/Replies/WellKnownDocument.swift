@@ -1,6 +1,7 @@
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// Documents whose format is defined by OpenID Connect, not by the RPC that answers them.
 enum WellKnownDocument: Sendable {
@@ -9,53 +10,19 @@ enum WellKnownDocument: Sendable {
 
   /// The document for a reply; nil if the servers have no issuer to discover.
   func content(of reply: RawSpan) throws(WireError) -> JSONValue? {
-    var keys: [JSONValue] = []
-    var discovery: JSONValue?
-    var reader = MessagePackReader(reply)
-    for _ in 0..<(try reader.readMapHeader()) {
-      switch try reader.readString() {
-      case "PublicKeys": for _ in 0..<(try reader.readArrayHeader()) { keys.append(try Self.key(&reader)) }
-      case "OIDCDiscovery": if try !reader.readNil() { discovery = try Self.provider(&reader) }
-      default: try reader.skip()
-      }
-    }
-    return self == .keySet ? .object(["keys": .array(keys)]) : discovery
-  }
-
-  private static func provider(_ reader: inout MessagePackReader) throws(WireError) -> JSONValue {
-    let texts = ["Issuer": "issuer", "JWKS": "jwks_uri"]
-    let lists = [
-      "IDTokenAlgs": "id_token_signing_alg_values_supported", "ResponseTypes": "response_types_supported",
-      "Subjects": "subject_types_supported",
+    if self == .keySet { return ["keys": .array(try reply.field("PublicKeys", or: [PublicRootKey]()).map(Self.key))] }
+    guard let found = try reply.field("OIDCDiscovery", or: OpenIDProvider?.none) else { return nil }
+    func list(_ texts: [String]) -> JSONValue { .array(texts.map { .string($0) }) }
+    return [
+      "id_token_signing_alg_values_supported": list(found.algorithms), "issuer": .string(found.issuer),
+      "jwks_uri": .string(found.keySetURL), "response_types_supported": list(found.responseTypes),
+      "subject_types_supported": list(found.subjects),
     ]
-    var document = JSONObject()
-    for _ in 0..<(try reader.readMapHeader()) {
-      let field = try reader.readString()
-      if let name = texts[field] {
-        document[name] = .string(try reader.readString())
-      } else if let name = lists[field] {
-        var list: [JSONValue] = []
-        for _ in 0..<(try reader.readArrayHeader()) { list.append(.string(try reader.readString())) }
-        document[name] = .array(list)
-      } else {
-        try reader.skip()
-      }
-    }
-    return .object(document)
   }
 
-  private static func key(_ reader: inout MessagePackReader) throws(WireError) -> JSONValue {
-    var key = JSONObject()
-    var bytes: ArraySlice<UInt8> = []
-    for _ in 0..<(try reader.readMapHeader()) {
-      switch try reader.readString() {
-      case "KeyID": key["kid"] = .string(try reader.readString())
-      case "Algorithm": key["alg"] = .string(try reader.readString())
-      case "Use": key["use"] = .string(try reader.readString())
-      case "PublicKey": bytes = try reader.readByteArray()[...]
-      default: try reader.skip()
-      }
-    }
+  private static func key(_ root: PublicRootKey) throws(WireError) -> JSONValue {
+    var key: JSONObject = ["alg": .string(root.algorithm), "kid": .string(root.id), "use": .string(root.use)]
+    var bytes = root.bytes[...]
     if key["alg"]?.string == "EdDSA" {
       key["kty"] = "OKP"
       key["crv"] = "Ed25519"

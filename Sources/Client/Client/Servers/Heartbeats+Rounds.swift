@@ -138,7 +138,7 @@ extension Heartbeats {
       var reader = MessagePackReader(bytes.bytes)
       do throws(WireError) {
         let response = try NodeUpdateResponse(&reader)
-        noteCluster(try bytes.bytes.field("ClusterID", or: ""), &core)
+        noteCluster(response.cluster, &core)
         return succeed(kind, address, response, &core, &effects)
       } catch {
         failure = ServerFailure(address: address, cause: .call(.malformed))

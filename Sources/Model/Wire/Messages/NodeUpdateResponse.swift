@@ -27,10 +27,13 @@ public struct NodeUpdateResponse: Record, Hashable, Sendable {
   public var schedulingEligibility = ""
   /// If not empty, the token that the client must present from now on.
   public var signedIdentity = ""
+  /// nomadd only: the ID of the cluster, in the reply to a registration or a heartbeat.
+  public var cluster = ""
 
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
+    field("ClusterID", &cluster, [.sparse, .hidden])
     field("EvalCreateIndex", &evalCreateIndex)
     field("EvalIDs", &evalIDs)
     field("Features", &features)

@@ -115,3 +115,46 @@ public struct RootKeyChange: Record, Hashable, Sendable {
 
   public init(_ key: WrappedRootKey, rekeys: Bool = false) { (self.key, self.rekeys) = (key, rekeys) }
 }
+
+/// What verifies the identities that a root key has signed, in the reply to `Keyring.ListPublic`.
+public struct PublicRootKey: Record, Sendable {
+  public var id = ""
+  /// `RS256` or `EdDSA`.
+  public var algorithm = ""
+  /// PKCS #1 for RSA, or the 32 bytes of Ed25519.
+  public var bytes: [UInt8] = []
+  /// As a key set says it.
+  public var use = "sig"
+  public var createTime = WallTime(unixNanoseconds: 0)
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Algorithm", &algorithm)
+    field("CreateTime", &createTime)
+    field(.keyID, &id)
+    field("PublicKey", &bytes)
+    field("Use", &use)
+  }
+}
+
+/// The issuer of identities as OpenID Connect describes it, in the reply to `Keyring.GetConfig`.
+public struct OpenIDProvider: Record, Sendable {
+  /// The `iss` of its identities, a URL.
+  public var issuer = ""
+  public var keySetURL = ""
+  /// What it supports; the defaults are ours.
+  public var algorithms = ["RS256", "EdDSA"]
+  public var responseTypes = ["code"]
+  public var subjects = ["public"]
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("IDTokenAlgs", &algorithms)
+    field("Issuer", &issuer)
+    field("JWKS", &keySetURL)
+    field("ResponseTypes", &responseTypes)
+    field("Subjects", &subjects)
+  }
+}

@@ -6,13 +6,16 @@ extension Job: WireValue {
 }
 
 extension Shape {
-  /// A job is stored with all its fields, and scalars show their type. So only the containers are named: MessagePack
-  /// does not tell a map from a block, nor an empty list from a missing block.
+  /// With every declared field, so that a filter can name one that the version which stored a job did not write. A
+  /// scalar that may be null shows its type itself.
   fileprivate init(_ schema: BlockSchema) {
     var members: [String: Shape] = [:]
     for field in schema.fields {
       switch field.kind {
-      case .text, .integer, .flag, .duration, .any: break
+      case .text: members[field.name] = field.initial.isNull ? .any : .string
+      case .integer, .duration: members[field.name] = field.initial.isNull ? .any : .integer
+      case .flag: members[field.name] = field.initial.isNull ? .any : .bool
+      case .any: members[field.name] = .any
       case .texts, .integers: members[field.name] = .list(.any)
       case .map, .tree: members[field.name] = .map(.any)
       case .lists: members[field.name] = .map(.list(.any))

@@ -59,20 +59,6 @@ public struct NodeIntroduction: Record, Sendable {
   }
 }
 
-/// A server of Raft's configuration. A request names it by one of these.
-public struct RaftPeer: Record, Sendable {
-  public var id = ""
-  public var address = ""
-
-  public init() {}
-  public init(id: String, address: String) { (self.id, self.address) = (id, address) }
-
-  public mutating func declare(_ field: inout Fields) {
-    field("Address", &address)
-    field("ID", &id)
-  }
-}
-
 /// `Search.PrefixSearch` and `Search.FuzzySearch`.
 public struct SearchRequest: Record, Sendable {
   /// The kind of object, or `all`.

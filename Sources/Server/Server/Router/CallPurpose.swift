@@ -7,12 +7,7 @@ import Wire
 enum CallPurpose: Sendable {
   /// Another server was asked to answer a request.
   case relay(Relay)
-  /// `Status.HasNodeConn`, asked of another server.
-  case survey(SurveyID, server: SocketAddress)
-  /// A ping over a client's own connection, as part of a survey.
-  case surveyPing(SurveyID, peer: String)
-  /// The same ping for another server, which asked whether the client is alive.
-  case ping(for: CallerID, since: WallTime, peer: String)
+  /// This server asked on its own account.
   case then(Continuation<PeerAnswer>)
 }
 

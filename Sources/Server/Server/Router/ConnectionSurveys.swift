@@ -11,25 +11,14 @@ struct SurveyID: Hashable, Sendable {
 
 /// Asks the region's other servers which of them a client is connected to.
 struct ConnectionSurveys: Sendable {
-  enum Purpose: Sendable {
-    /// A request that the client has to answer. The newest connection is used.
-    case call(RequestTable.Kept)
-    case stream(StreamTaskID)
-    /// Its heartbeat is overdue: is it really gone?
-    case heartbeat(NodeID)
-    /// Another agent registers with its ID. Only a client that answers a ping counts.
-    case clone(NodeID)
-    /// This server itself has a call for the client. The newest connection is used.
-    case then(Continuation<SocketAddress?>)
-
-    /// The first connection settles it; otherwise the newest of all counts.
-    var takesFirst: Bool {
-      switch self {
-      case .call, .then: false
-      case .stream, .heartbeat, .clone: true
-      }
-    }
-    var wantsPing: Bool { if case .clone = self { true } else { false } }
+  /// Which connection is wanted.
+  enum Goal {
+    /// To call the client over it.
+    case newest
+    /// To know that the client is there.
+    case any
+    /// To be sure of that: the client must answer a ping.
+    case answering
   }
 
   struct Connection: Sendable {
@@ -40,10 +29,11 @@ struct ConnectionSurveys: Sendable {
     var peer = ""
   }
 
-  private struct Survey: Sendable {
-    var purpose: Purpose
+  struct Survey: Sendable {
+    let goal: Goal
+    let finish: Continuation<Connection?>
     /// Outstanding requests.
-    var open: Int
+    var open = 0
     var found: Connection?
   }
 
@@ -59,9 +49,9 @@ struct ConnectionSurveys: Sendable {
   var count: Int { surveys.count }
   var isFull: Bool { surveys.count >= Self.maximum }
 
-  mutating func begin(_ purpose: Purpose) -> SurveyID {
+  mutating func begin(_ survey: Survey) -> SurveyID {
     defer { next += 1 }
-    surveys[SurveyID(number: next)] = Survey(purpose: purpose, open: 0)
+    surveys[SurveyID(number: next)] = survey
     return SurveyID(number: next)
   }
 
@@ -70,20 +60,20 @@ struct ConnectionSurveys: Sendable {
   /// Forgets a survey that found nobody to ask.
   mutating func cancel(_ id: SurveyID) { surveys[id] = nil }
 
-  /// One answer; nil when there is no connection. Returns the result when the survey is over.
-  mutating func answered(_ id: SurveyID, _ connection: Connection?) -> (purpose: Purpose, found: Connection?)? {
+  /// One answer; nil when there is no connection. Returns the survey when it is over.
+  mutating func answered(_ id: SurveyID, _ connection: Connection?) -> Survey? {
     guard var survey = surveys[id] else { return nil }
     survey.open -= 1
     // Nomad servers do not ping; a connection alone proves nothing about a clone.
-    if let connection, !survey.purpose.wantsPing || !connection.peer.isEmpty {
+    if let connection, survey.goal != .answering || !connection.peer.isEmpty {
       let isNewer = survey.found.map {
         ($0.since.seconds, $0.since.nanoseconds) < (connection.since.seconds, connection.since.nanoseconds)
       }
       if isNewer ?? true { survey.found = connection }
     }
-    let isOver = survey.open <= 0 || survey.purpose.takesFirst && survey.found != nil
+    let isOver = survey.open <= 0 || survey.goal != .newest && survey.found != nil
     surveys[id] = isOver ? nil : survey
-    return isOver ? (survey.purpose, survey.found) : nil
+    return isOver ? survey : nil
   }
 }
 
@@ -105,33 +95,36 @@ extension ServerCore {
       calls[id] = .then(finish)
       return true
     }
-    let relay: Continuation<SocketAddress?> = { server, address, effects in
-      guard let address else { return finish(&server, .none(Self.noPathToNode), &effects) }
+    return survey(node, for: .newest, &effects) { server, found, effects in
+      guard let address = found?.server else { return finish(&server, .none(Self.noPathToNode), &effects) }
       server.core.call(relayed, to: address, within: limit, body, &effects, then: finish)
     }
-    return survey(node, for: .then(relay), &effects)
   }
 
   /// Asks every other server of the region about a client. False: there was nobody to ask. A survey that wants a ping
   /// also tries the client's connection to this server, unless it is `session`.
   mutating func survey(
-    _ node: NodeID, for purpose: ConnectionSurveys.Purpose, except session: SessionID? = nil, _ effects: inout Effects
+    _ node: NodeID, for goal: ConnectionSurveys.Goal, except session: SessionID? = nil, _ effects: inout Effects,
+    then finish: @escaping Continuation<ConnectionSurveys.Connection?>
   ) -> Bool {
     guard !surveys.isFull else { return false }
-    let id = surveys.begin(purpose)
+    let id = surveys.begin(.init(goal: goal, finish: finish))
     var hasAsked = false
-    if purpose.wantsPing, let own = clients.acceptedSession(of: node, except: session) {
-      calls[ping(own.id, &effects)] = .surveyPing(id, peer: peerText(own.id))
+    if goal == .answering, let own = clients.acceptedSession(of: node, except: session) {
+      let connection = ConnectionSurveys.Connection(server: nil, since: .zero, peer: peerText(own.id))
+      ping(own.id, &effects) { $0.surveyAnswered(id, $1 ? connection : nil, &$2) }
       surveys.asked(id)
       hasAsked = true
     }
-    let options = QueryOptions(region: configuration.region.name, allowStale: true)
-    for server in region.directory.localAlive where server.gossipName != configuration.region.gossipName {
-      let call = rpc.call(
-        .statusHasNodeConnection, to: server.address, deadline: now.instant + ConnectionSurveys.timeout,
-        at: now.instant, effects: &effects
-      ) { ConnectionQuery(node: "\(node)", wantsPing: purpose.wantsPing).pack(with: options, into: &$0) }
-      calls[call] = .survey(id, server: server.address)
+    var body: [UInt8] = []
+    ConnectionQuery(node: "\(node)", wantsPing: goal == .answering)
+      .pack(with: QueryOptions(region: configuration.region.name, allowStale: true), into: &body)
+    for other in region.directory.localAlive where other.gossipName != configuration.region.gossipName {
+      let address = other.address
+      call(.statusHasNodeConnection, to: address, within: ConnectionSurveys.timeout, body, &effects) {
+        guard case .reply(let reply) = $1 else { return $0.surveyAnswered(id, nil, &$2) }
+        $0.surveyAnswered(id, .init(reply.bytes, server: address), &$2)
+      }
       surveys.asked(id)
       hasAsked = true
     }
@@ -140,11 +133,13 @@ extension ServerCore {
   }
 
   /// Any answer shows that the client is alive, even that it does not know the method.
-  private mutating func ping(_ session: SessionID, _ effects: inout Effects) -> CallID {
-    rpc.call(
+  private mutating func ping(_ session: SessionID, _ effects: inout Effects, then finish: @escaping Continuation<Bool>)
+  {
+    let id = rpc.call(
       .statusPing, overSession: session, deadline: now.instant + ConnectionSurveys.pingTimeout, at: now.instant,
       effects: &effects
     ) { EncodedFields().pack(into: &$0) }
+    calls[id] = .then { if case .none = $1 { finish(&$0, false, &$2) } else { finish(&$0, true, &$2) } }
   }
 
   private func peerText(_ session: SessionID) -> String { rpc.peer(of: session).map { "\($0)" } ?? "(unknown)" }
@@ -161,7 +156,8 @@ extension ServerCore {
     guard let session = clients.acceptedSession(of: node, except: nil) else {
       return respondConnection(request.caller, since: nil, &effects)
     }
-    calls[ping(session.id, &effects)] = .ping(for: request.caller, since: session.since, peer: peerText(session.id))
+    let (caller, peer) = (request.caller, peerText(session.id))
+    ping(session.id, &effects) { $0.core.respondConnection(caller, since: $1 ? session.since : nil, peer: peer, &$2) }
   }
 
   /// `peer` is sent to nomadd servers only.
@@ -169,6 +165,14 @@ extension ServerCore {
     let meta = queryMeta
     let reply = ConnectionReply(isConnected: since != nil, since: since.map { GoTime($0) } ?? .zero, peer: peer)
     respond(caller, &effects) { reply.pack(with: meta, into: &$0) }
+  }
+}
+
+extension ServerMachine {
+  fileprivate mutating func surveyAnswered(
+    _ id: SurveyID, _ connection: ConnectionSurveys.Connection?, _ effects: inout Effects
+  ) {
+    if let survey = core.surveys.answered(id, connection) { survey.finish(&self, survey.found, &effects) }
   }
 }
 

@@ -47,9 +47,8 @@ enum AllocationService {
       let index = state.lastIndex
       return core.respond(caller, &effects) { WriteMeta(index: index).pack(into: &$0) }
     }
-    var data = [MessageType.allocationClientUpdate.rawValue]
-    ClientReport(reports, evaluations.sorted { $0.key < $1.key }.map(\.value)).pack(
-      WriteRequest(region: core.configuration.region.name), into: &data)
+    let data = core.workEntry(
+      .allocationClientUpdate, ClientReport(reports, evaluations.sorted { $0.key < $1.key }.map(\.value)))
     core.propose(data, .writeMeta, caller, &effects)
     core.noteChange(to: subjects)
   }
@@ -77,8 +76,8 @@ enum AllocationService {
     transition.migrates = true
     if wanted.skipsShutdownDelay { transition.skipsShutdownDelay = true }
     if wanted.reschedules { transition.reschedules = true }
-    core.write(.allocationTransition, AllocationStopReply(evaluation.id), caller, &effects) {
-      TransitionUpdate([(id, transition)], [evaluation]).pack($0, into: &$1)
-    }
+    core.write(
+      .allocationTransition, TransitionUpdate([(id, transition)], [evaluation]), AllocationStopReply(evaluation.id),
+      caller, &effects)
   }
 }

@@ -83,7 +83,7 @@ enum DeploymentService {
     }
     try decide(order, deployment, &change, state)
     let answer = DeploymentChangeReply(change.evaluation?.id, revertedVersion: change.job?.version)
-    core.write(type, answer, request.caller, &effects) { change.pack($0, into: &$1) }
+    core.write(type, change, answer, request.caller, &effects)
     core.noteChange(to: [.job(deployment.jobKey)])
   }
 }

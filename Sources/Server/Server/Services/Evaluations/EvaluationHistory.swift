@@ -41,9 +41,9 @@ extension EvaluationService {
     repeat {
       let part = Array(rest.prefix(Self.deletionsPerEntry))
       rest.removeFirst(part.count)
-      core.write(.evaluationDelete, answer, rest.isEmpty ? request.caller : nil, &effects) {
-        WorkDeletion(evaluations: part, allocations: []).pack($0, into: &$1)
-      }
+      core.write(
+        .evaluationDelete, WorkDeletion(evaluations: part, allocations: []), answer,
+        rest.isEmpty ? request.caller : nil, &effects)
     } while !rest.isEmpty
   }
 

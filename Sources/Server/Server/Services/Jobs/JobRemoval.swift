@@ -25,14 +25,14 @@ struct JobRemoval: Sendable {
     defer { core.noteChange(to: [.job(key)]) }
     if !isLast, job.isStopped {
       let deletion = WorkDeletion(evaluations: [], allocations: core.replica.state.allocationIDs(of: key, limit: limit))
-      let data = core.workEntry(.evaluationDelete, deletion.pack)
+      let data = core.workEntry(.evaluationDelete, deletion)
       return core.propose(data, next, caller, &effects)
     }
     let evaluation = job.isParent ? nil : evaluation(of: job, at: core.now.wall, using: &effects.random)
     var message = JobDeregistration(key, purges: request.purges && isLast, evaluation)
     message.skipsShutdownDelay = request.skipsShutdownDelay
     message.submitTime = core.now.wall
-    let data = core.workEntry(.jobDeregister, message.pack)
+    let data = core.workEntry(.jobDeregister, message)
     core.propose(data, isLast ? .reply(JobDeregistrationReply(evaluation?.id)) : next, caller, &effects)
   }
 

@@ -43,7 +43,8 @@ extension JobService {
       throw JobRejection("the Meta of a scaling action cannot be stored: \(error)", status: 400)
     }
     let answer = JobRegistrationReply(nil, jobModifyIndex: job.jobModifyIndex)
-    core.write(.scalingEvent, answer, caller, &effects) { message.pack(into: &$1) }
+    let entry = [MessageType.scalingEvent.rawValue] + message.packed
+    if let caller { core.propose(entry, .reply(answer), caller, &effects) } else { core.proposeOwn(entry, &effects) }
   }
 
   /// Compares each version with the one before it, or with the one that the request names. Nil if not requested.

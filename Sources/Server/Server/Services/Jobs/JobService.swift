@@ -93,11 +93,9 @@ struct JobService {
         core.respond(answer, index: 0, to: caller, &effects)
         return nil
       }
-      core.write(.evaluationUpdate, answer, caller, &effects) { EvaluationUpdate([evaluation]).pack($0, into: &$1) }
+      core.write(.evaluationUpdate, EvaluationUpdate([evaluation]), answer, caller, &effects)
     } else {
-      core.write(.jobRegister, answer, caller, &effects) {
-        JobRegistration(job, evaluation, submission: draft.file).pack($0, into: &$1)
-      }
+      core.write(.jobRegister, JobRegistration(job, evaluation, submission: draft.file), answer, caller, &effects)
     }
     core.noteChange(to: [.job(job.key), .namespaceUse(job.key.namespace), .nodePoolUse(job.nodePool)])
     return evaluation?.id
@@ -132,9 +130,7 @@ struct JobService {
         transitions.append((allocation.id, forced))
       }
     }
-    core.write(.allocationTransition, answer, caller, &effects) {
-      TransitionUpdate(transitions, [created]).pack($0, into: &$1)
-    }
+    core.write(.allocationTransition, TransitionUpdate(transitions, [created]), answer, caller, &effects)
     core.noteChange(to: [.job(job.key)])
   }
 

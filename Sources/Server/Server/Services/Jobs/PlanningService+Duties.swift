@@ -14,7 +14,7 @@ extension PlanningService {
 
   mutating func reviewDeployment(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
     if let order = rollouts.takeHealthy(core.replica.state, at: core.now.wall) {
-      core.writeOwn(.deploymentHealth, &effects) { order.pack($0, into: &$1) }
+      core.writeOwn(.deploymentHealth, order, &effects)
       awaitWrites(core)
       return true
     }
@@ -39,19 +39,18 @@ extension PlanningService {
     switch action {
     case .evaluate:
       // The same entry as Nomad writes, since it determines the event type.
-      core.writeOwn(.allocationTransition, &effects) { TransitionUpdate([], [evaluation]).pack($0, into: &$1) }
+      core.writeOwn(.allocationTransition, TransitionUpdate([], [evaluation]), &effects)
     case .reschedule(let allocations):
       var transition = DesiredTransition()
       transition.reschedules = true
-      core.writeOwn(.allocationTransition, &effects) {
-        TransitionUpdate(allocations.map { ($0, transition) }, [evaluation]).pack($0, into: &$1)
-      }
+      core.writeOwn(
+        .allocationTransition, TransitionUpdate(allocations.map { ($0, transition) }, [evaluation]), &effects)
     case .promote:
       var order = DeploymentChange(deployment.id)
       order.promotedGroups = []
       order.time = GoTime(now)
       order.evaluation = evaluation
-      core.writeOwn(.deploymentPromotion, &effects) { order.pack($0, into: &$1) }
+      core.writeOwn(.deploymentPromotion, order, &effects)
     case .fail(let description, let version):
       var order = DeploymentChange(deployment.id)
       order.update = DeploymentUpdate(deployment.id, .failed, description)
@@ -59,7 +58,7 @@ extension PlanningService {
       order.job = version.flatMap { number in versions.first { $0.version == number }?.untagged }
       order.job?.submitTime = now
       order.evaluation = evaluation
-      core.writeOwn(.deploymentStatus, &effects) { order.pack($0, into: &$1) }
+      core.writeOwn(.deploymentStatus, order, &effects)
     }
   }
 
@@ -90,12 +89,12 @@ extension PlanningService {
       let evaluations = moved.sorted().compactMap { core.replica.state.job($0) }.map {
         EvaluationCauses.evaluation(of: $0, Trigger.nodeDrain, at: now, using: &effects.random)
       }
-      core.writeOwn(.allocationTransition, &effects) { TransitionUpdate(marks, evaluations).pack($0, into: &$1) }
+      core.writeOwn(.allocationTransition, TransitionUpdate(marks, evaluations), &effects)
     }
     if !done.isEmpty {
       core.proposeOwn(
         StateMessage.drainsComplete(
-          nodeIDs: done, at: now, write: WriteRequest(region: core.configuration.region.name)),
+          nodeIDs: done, at: now, write: core.ownWrite),
         &effects)
     }
     awaitWrites(core)
@@ -105,7 +104,7 @@ extension PlanningService {
 
   /// A server has joined that hands out allocations as they are stored, so their identities have to enter the log.
   mutating func storeIdentities(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
-    guard core.replica.state.hasUnsignedAllocations, core.storesIdentities else { return false }
+    guard core.replica.state.hasUnsignedAllocations, core.region.directory.storesIdentities else { return false }
     begin(.identities(issuer: core.configuration.identityIssuer), &core, &effects)
     return true
   }
@@ -222,11 +221,11 @@ extension PlanningService {
       let deletion = WorkDeletion(
         evaluations: Array(garbage.evaluations.dropFirst(start).prefix(limit)),
         allocations: Array(garbage.allocations.dropFirst(start).prefix(limit)))
-      unwritten.append([core.workEntry(.evaluationDelete, deletion.pack)])
+      unwritten.append([core.workEntry(.evaluationDelete, deletion)])
     }
     writeMore(&core, &effects)
     if !garbage.deployments.isEmpty {
-      core.writeOwn(.deploymentDelete, &effects) { DeploymentDeletion(garbage.deployments).pack($0, into: &$1) }
+      core.writeOwn(.deploymentDelete, DeploymentDeletion(garbage.deployments), &effects)
     }
     // Skip jobs that were registered again in the meantime, or are about to be.
 
@@ -235,9 +234,7 @@ extension PlanningService {
       && core.replica.state.versions(of: job.key).allSatisfy({ $0.tagName == nil })
     {
       // Nomad's entry for collected jobs, which determines the event type.
-      core.writeOwn(.jobBatchDeregister, &effects) {
-        JobBatchDeregistration(job.key, purges: purges).pack($0, into: &$1)
-      }
+      core.writeOwn(.jobBatchDeregister, JobBatchDeregistration(job.key, purges: purges), &effects)
       core.noteChange(to: [.job(job.key)])
     }
     awaitWrites(core)

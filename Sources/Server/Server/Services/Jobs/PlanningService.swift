@@ -265,7 +265,7 @@ struct PlanningService: Service {
 
   func write(_ evaluations: [Evaluation], _ core: inout ServerCore, _ effects: inout Effects) {
     guard !evaluations.isEmpty else { return }
-    core.writeOwn(.evaluationUpdate, &effects) { EvaluationUpdate(evaluations).pack($0, into: &$1) }
+    core.writeOwn(.evaluationUpdate, EvaluationUpdate(evaluations), &effects)
   }
 
   // MARK: Steps
@@ -350,7 +350,7 @@ struct PlanningService: Service {
     let snapshot = PlannerSnapshot(core.replica.state, fleet)
     PlanningWork(
       task: task, snapshot: snapshot, now: core.now.wall, seed: seed, issuer: core.configuration.identityIssuer,
-      hasACLs: core.configuration.acl.isEnabled, storesIdentities: core.storesIdentities
+      hasACLs: core.configuration.acl.isEnabled, storesIdentities: core.region.directory.storesIdentities
     ).begin(&core)
     return true
   }

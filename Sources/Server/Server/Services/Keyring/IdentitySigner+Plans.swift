@@ -83,9 +83,9 @@ extension IdentitySigner {
   }
 }
 
-extension ServerCore {
+extension ServerDirectory {
   /// Whether a server of the region hands out allocations as they are stored: Nomad, or an older nomadd.
-  var storesIdentities: Bool { region.directory.local.contains { !$0.signsIdentities && $0.status != .left } }
+  var storesIdentities: Bool { local.contains { !$0.signsIdentities && $0.status != .left } }
 }
 
 extension Node {

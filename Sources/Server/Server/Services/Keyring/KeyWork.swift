@@ -11,7 +11,7 @@ public struct KeyWork: Sendable {
     /// Only for allocations that existed at `checkedAt`, when the request was found to come from their node.
     case identities([IdentityRequest], checkedAt: UInt64, CallerID)
     /// Adds a new identity to the reply to a node that has proved itself.
-    case nodeIdentity(Node, reply: [UInt8], CallerID)
+    case nodeIdentity(Node, reply: NodeUpdateResponse, CallerID)
     case introduction(NodeIntroduction, CallerID)
   }
 
@@ -57,12 +57,9 @@ public struct KeyWork: Sendable {
       } catch {
         return .failure(RequestError(error).text, caller)
       }
-    case .nodeIdentity(let node, let reply, let caller):
+    case .nodeIdentity(let node, var response, let caller):
       // The heartbeat succeeds even if its token cannot be renewed.
-      guard let identity = try? signer.identity(of: node, region: region, using: &random),
-        var response = try? NodeUpdateResponse(decoding: reply.bytes)
-      else { return .reply(reply, caller) }
-      response.signedIdentity = identity
+      response.signedIdentity = (try? signer.identity(of: node, region: region, using: &random)) ?? ""
       return .reply(response.packed, caller)
     }
   }

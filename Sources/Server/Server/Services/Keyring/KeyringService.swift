@@ -20,26 +20,19 @@ struct KeyringService {
     let keys = try query.state.rootKeys.filter { $0.state != "deprecated" }.map { stored in
       let key = try RootKey(stored)
       guard let bytes = key.publicKey else { throw RequestError.refused("root key \(key.id) is damaged") }
-      return EncodedFields { field in
-        field.derived("Algorithm", key.signingAlgorithm)
-        field.derived("CreateTime", stored.metadata.createTime)
-        field.derived("KeyID", key.id)
-        field.derived("PublicKey", bytes)
-        field.derived("Use", "sig")
-      }
+      var shown = PublicRootKey()
+      (shown.id, shown.algorithm, shown.bytes) = (key.id, key.signingAlgorithm, bytes)
+      shown.createTime = stored.metadata.createTime
+      return shown
     }
     return EncodedFields("PublicKeys", keys, .neverNil)
   }
 
   func discovery() -> EncodedFields {
     let issuer = query.configuration.identityIssuer
-    let discovery = EncodedFields { field in
-      field.derived("IDTokenAlgs", ["RS256", "EdDSA"])
-      field.derived("Issuer", issuer)
-      field.derived("JWKS", (issuer.hasSuffix("/") ? issuer : issuer + "/") + ".well-known/jwks.json")
-      field.derived("ResponseTypes", ["code"])
-      field.derived("Subjects", ["public"])
-    }
+    var discovery = OpenIDProvider()
+    discovery.issuer = issuer
+    discovery.keySetURL = (issuer.hasSuffix("/") ? issuer : issuer + "/") + ".well-known/jwks.json"
     return EncodedFields("OIDCDiscovery", issuer.isEmpty ? nil : discovery)
   }
 

@@ -63,25 +63,28 @@ extension NodeService {
     }
     var own: SessionID?
     if case .remote(_, let session) = caller { own = session }
-    guard !clones.isFull, core.survey(id, for: .clone(id), except: own, &effects) else {
+    let finish: Continuation<ConnectionSurveys.Connection?> = {
+      $0.nodes.cloneSurveyed(id, aliveAt: $1?.peer, &$0.core, &$2)
+    }
+    guard !clones.isFull, core.survey(id, for: .answering, except: own, &effects, then: finish) else {
       return accept(caller, change, presenting: request.options.authToken, &core, &effects)
     }
     clones.checks[id] = CloneChecks.Check(waiting: [kept], registrant: registrant, rival: rival)
   }
 
-  /// The other agent has answered a ping, from `peer`, or it is gone. Returns the registrations that another leader has
-  /// to decide about.
-  mutating func cloneSurveyed(
+  /// The other agent has answered a ping, from `peer`, or it is gone.
+  private mutating func cloneSurveyed(
     _ id: NodeID, aliveAt peer: String?, _ core: inout ServerCore, _ effects: inout Effects
-  ) -> [RequestTable.Kept] {
-    guard let check = clones.checks.removeValue(forKey: id) else { return [] }
+  ) {
+    guard let check = clones.checks.removeValue(forKey: id) else { return }
     if let peer {
       for kept in check.waiting {
         refuse(kept.caller, id, check.rival, check.registrant, connectedFrom: peer, &core, &effects)
       }
-      return []
+      return
     }
-    guard core.region.isEstablished else { return check.waiting }
+    // Another leader has to decide.
+    guard core.region.isEstablished else { return core.resume(check.waiting) }
     for kept in check.waiting {
       do throws(RequestError) {
         let change = try core.replica.state.prepareRegister(kept.body.bytes, at: core.now.wall)
@@ -90,7 +93,6 @@ extension NodeService {
         core.fail(kept.caller, error.text, &effects)
       }
     }
-    return []
   }
 
   private mutating func refuse(
@@ -111,6 +113,6 @@ extension NodeService {
     core.proposeOwn(
       StateMessage.upsertNodeEvents(
         [id: [NodeEvent("Registration of a clone refused: \(parties)", at: core.now.wall)]],
-        write: WriteRequest(region: core.configuration.region.name)), &effects)
+        write: core.ownWrite), &effects)
   }
 }

@@ -20,8 +20,7 @@ extension NodeService {
     }
     let answer = NodeAnswer.evaluations(evaluations.map(\.id.description))
     guard !evaluations.isEmpty else { return respond(caller, answer, index: 0, &core, &effects) }
-    var data = [MessageType.evaluationUpdate.rawValue]
-    EvaluationUpdate(evaluations).pack(WriteRequest(region: core.configuration.region.name), into: &data)
+    let data = core.workEntry(.evaluationUpdate, EvaluationUpdate(evaluations))
     core.propose(data, .node(answer), caller, &effects)
   }
 }

@@ -67,7 +67,10 @@ extension NodeService {
     guard now - since < Self.connectedGrace else { return declareDown(id, &core, &effects) }
     if core.clients.session(of: id) != nil { return keepConnected(id, since: since, at: now) }
     guard core.surveys.count < NodeWatch.maximumDoubts else { return watch.timers.arm(id, at: now + .seconds(1)) }
-    guard core.survey(id, for: .heartbeat(id), &effects) else { return declareDown(id, &core, &effects) }
+    let isAsking = core.survey(id, for: .any, &effects) {
+      $0.nodes.heartbeatSurveyed(id, isConnected: $1 != nil, &$0.core, &$2)
+    }
+    guard isAsking else { return declareDown(id, &core, &effects) }
     watch.doubts[id] = NodeWatch.Doubt(since: since, isAsked: true)
   }
 
@@ -100,7 +103,7 @@ extension NodeService {
     let status = mayReturn ? Node.disconnected : Node.down
     core.proposeOwn(
       StateMessage.heartbeatMissed(
-        nodeID: id, status: status, at: wall, write: WriteRequest(region: core.configuration.region.name)), &effects)
+        nodeID: id, status: status, at: wall, write: core.ownWrite), &effects)
     watch.proposed(status, of: id, at: core.region.raft.lastLogIndex.value, applied: core.replica.state.lastIndex)
   }
 
@@ -128,7 +131,7 @@ extension NodeService {
     effects.log.log(.info, "core.sched", "node GC found eligible nodes", ["nodes": "\(due.count)"])
     for id in due { watch.timers.disarm(id) }
     core.proposeOwn(
-      StateMessage.nodeBatchDeregister(nodeIDs: due, write: WriteRequest(region: core.configuration.region.name)),
+      StateMessage.nodeBatchDeregister(nodeIDs: due, write: core.ownWrite),
       &effects)
   }
 }

@@ -99,8 +99,7 @@ extension NodeService {
   }
 
   private static func forcesRenewal(_ heartbeat: RawSpan) -> Bool {
-    var (reader, isForced) = (MessagePackReader(heartbeat), false)
-    return (try? Fields.read(&reader) { $0("ForceIdentityRenewal", &isForced) }) != nil && isForced
+    (try? heartbeat.field("ForceIdentityRenewal", or: false)) == true
   }
 
   /// Answers a registration or a heartbeat. Where no identity can be signed now, a later heartbeat gets it.
@@ -111,23 +110,12 @@ extension NodeService {
     var response = response
     let node = credential == .unchanged ? nil : id.flatMap(core.replica.state.node)
     if credential == .secret { response.signedIdentity = node?.secretID ?? "" }
-    let cluster = id == nil ? nil : core.replica.state.cluster?.clusterID
-    func pack(into bytes: inout [UInt8]) {
-      let start = bytes.count
-      response.pack(into: &bytes)
-      guard let cluster else { return }
-      // The reply has fewer than 15 fields, so its header is one byte that holds their number.
-      bytes[start] += 1
-      bytes.pack(ClusterMismatch.field)
-      bytes.pack(cluster)
-    }
+    if id != nil { response.cluster = core.replica.state.cluster?.clusterID ?? "" }
     if credential == .newIdentity, let node, Self.takesIdentities(node, core) {
-      var reply: [UInt8] = []
-      pack(into: &reply)
       core.keyOrders.wantKey(in: core.replica.state)
-      if (try? core.keyOrders.add(.nodeIdentity(node, reply: reply, caller))) != nil { return }
+      if (try? core.keyOrders.add(.nodeIdentity(node, reply: response, caller))) != nil { return }
     }
-    core.respond(caller, &effects, pack)
+    core.respond(caller, &effects, with: response)
   }
 
   private static func takesIdentities(_ node: Node, _ core: borrowing ServerCore) -> Bool {

@@ -23,19 +23,15 @@ struct StatusService {
   }
 
   static func raftStatistics(_ core: borrowing ServerCore) -> EncodedFields {
-    let (own, isLeaving) = (core.configuration.region, core.region.isLeaving)
-    let (cluster, index, term) = (core.region.raft.cluster, core.region.raft.lastLogIndex, core.region.raft.lastLogTerm)
+    let own = core.configuration.region
+    let address = core.region.isLeaving ? "" : "\(own.raftAddress)"
     let silence = core.region.raft.lastContact(at: core.now.instant).map { "\(max(0, $0.nanoseconds / 1000))µs" }
-    let contact = core.region.raft.role == .leader ? "0" : silence ?? "never"
-    return EncodedFields { field in
-      // Nomad's own answer lacks these three: who this is, for a leader that hears of a change.
-      field.derived("Address", isLeaving ? "" : "\(own.raftAddress)")
-      field.derived("Cluster", cluster ?? "")
-      field.derived("ID", own.raftID)
-      field.derived("LastContact", contact)
-      field.derived("LastIndex", index.value)
-      field.derived("LastTerm", term.value)
-    }
+    var reply = EncodedFields(
+      of: ServerIdentity(id: own.raftID, address: address, cluster: core.region.raft.cluster ?? ""))
+    reply.append("LastContact", core.region.raft.role == .leader ? "0" : silence ?? "never")
+    reply.append("LastIndex", core.region.raft.lastLogIndex.value)
+    reply.append("LastTerm", core.region.raft.lastLogTerm.value)
+    return reply
   }
 
   static func members(_ core: borrowing ServerCore) -> MemberList {
@@ -75,7 +71,7 @@ struct StatusService {
     _ token: BootstrapRequestToken, _ reply: BootstrapReply, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     guard let caller = bootstrapCallers.removeValue(forKey: token) else { return }
-    core.respond(caller, &effects) { reply.encode(into: &$0) }
+    core.respond(caller, &effects, with: reply)
   }
 }
 

@@ -124,9 +124,10 @@ extension StreamService {
     }
     tasks[id]?.stage = .asking
     // Also for a forwarded request: another region picks any of our servers.
-    guard core.survey(node, for: .stream(id), &effects) else {
-      return failStream(id, 404, RPCErrorText.coded(404, "No path to node"), &core, &effects)
+    let isAsking = core.survey(node, for: .any, &effects) {
+      $0.streams.clientSurveyed(id, at: $1?.server, &$0.core, &$2)
     }
+    if !isAsking { clientSurveyed(id, at: nil, &core, &effects) }
   }
 
   /// The other servers have reported which of them the client is connected to.

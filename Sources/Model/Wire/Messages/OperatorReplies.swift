@@ -1,5 +1,4 @@
 import Base
-import Wire
 
 /// A member of the gossip pool.
 public struct ServerMember: Record, Sendable {
@@ -46,6 +45,20 @@ public struct MemberList: Record, Sendable {
     field("ServerDC", &datacenter)
     field("ServerName", &name)
     field("ServerRegion", &region)
+  }
+}
+
+/// A server of Raft's configuration. A request names it by one of these.
+public struct RaftPeer: Record, Sendable {
+  public var id = ""
+  public var address = ""
+
+  public init() {}
+  public init(id: String, address: String) { (self.id, self.address) = (id, address) }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Address", &address)
+    field("ID", &id)
   }
 }
 
@@ -148,22 +161,5 @@ public struct ServerHealthReport: Record, Sendable {
     field("StableSince", &stableSince, json: .time)
     field("Version", &version)
     field("Voter", &isVoter)
-  }
-}
-
-/// The reply to `Operator.UpgradeCheckVaultWorkloadIdentity`, without its `QueryMeta`.
-public struct VaultUpgradeReply: Record, Sendable {
-  /// Jobs with a task that uses Vault and has no identity for it.
-  public var jobs: [JobStub] = []
-  /// Nodes from before workload identities for Vault.
-  public var nodes: [NodeStub] = []
-
-  public init() {}
-
-  public mutating func declare(_ field: inout Fields) {
-    field("JobsWithoutVaultIdentity", &jobs, .neverNil)
-    field("OutdatedNodes", &nodes, .neverNil)
-    field.unread(QueryMeta.self)
-    field.derived("VaultTokens", [Untyped]())
   }
 }
