@@ -13,14 +13,16 @@ extension LoneServer {
   static let secret: JSONValue = "99999999-2222-4333-8444-555555555555"
 
   @discardableResult
-  func addNode(isOurs: Bool = false, token: String = "", attributes more: JSONObject = [:]) throws -> JSONObject {
+  func addNode(
+    isOurs: Bool = false, token: String = "", attributes more: JSONObject = [:], volumes: JSONValue = .null
+  ) throws -> JSONObject {
     var attributes: JSONObject = ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "2.0.5"]
     for member in more.members { attributes[member.name] = member.value }
     if isOurs { attributes[ServersChanged.attribute.name] = "1" }
     let resources: JSONValue = ["Cpu": ["CpuShares": 4000], "Memory": ["MemoryMB": 4000], "Disk": ["DiskMB": 10000]]
     let node: JSONValue = [
       "ID": Self.nodeID, "SecretID": Self.secret, "Name": "box", "Datacenter": "dc1", "Status": "ready",
-      "Attributes": .object(attributes), "NodeResources": resources,
+      "Attributes": .object(attributes), "NodeResources": resources, "HostVolumes": volumes,
       "Drivers": ["raw_exec": ["Detected": true, "Healthy": true]],
     ]
     return try call(.nodeRegister, ["Node": node, "AuthToken": .string(token)])

@@ -3,7 +3,7 @@ import re
 
 # Calls, the columns concerned, and the reason.
 DIFFERENCES = [
-    (r"\w+ /v1/(volume/|volumes/|volumes$)", "", "no CSI or dynamic host volumes: 501 for everybody"),
+    (r"\w+ /v1/(volume/csi/|volumes/(external|snapshot)|volumes$)", "", "no CSI: 501 for everybody"),
     ("PUT /v1/acl/oidc/", "", "no login by OIDC: 501 for everybody"),
     ("(PUT /v1/acl/token/onetime|GET /v1/acl/role)", "none|node-jwt|workload", "refused with 403, not with 500"),
 ]

@@ -41,7 +41,7 @@ HTTP = [
         "our client keeps the resource fields that old commands read, and describes processors and bridges differently",
     ),
     ([1280, 1283, 1284, 1285, 1291], r"Static\.connect\.", "no Connect, so nodes have no metadata for it"),
-    ([1054, 1063, 1294, 1368], "^status 501", "no volume claims, scheduler workers, node identities or pool settings"),
+    ([1063, 1294, 1368], "^status 501", "no scheduler workers, node identities or pool settings"),
     ([1170, 1178, 1179], "entries", "task directories lack Nomad's own files, pipes and sockets"),
     # The replay.
     ([375], "entries", "the replay has no Docker engine"),

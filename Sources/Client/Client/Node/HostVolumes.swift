@@ -44,6 +44,7 @@ struct HostVolumes: Sendable {
   private static let userWait = Interval.seconds(20)
   private static let retryInterval = Interval.seconds(15)
   private static let operationsMax = 64
+  private static let runningMax = 32
   /// Of the list in the node's registration, whose size the servers limit.
   private static let offeredBytesMax = 96 << 10
 
@@ -57,7 +58,8 @@ struct HostVolumes: Sendable {
     isChanged = false
   }
 
-  var deadline: Instant? { operations.isEmpty ? nil : operations.values.compactMap(\.due).min() }
+  var deadline: Instant? { operations.isEmpty || isBusy ? nil : operations.values.compactMap(\.due).min() }
+  private var isBusy: Bool { operations.values.count { $0.due == nil } >= Self.runningMax }
 
   /// `HostVolume.Create`, `Register` or `Delete`. They carry no token: only servers can call a client.
   mutating func serve(_ method: RPCMethod, _ body: RawSpan, as request: RequestID, _ core: inout ClientCore) -> String?
@@ -80,6 +82,7 @@ struct HostVolumes: Sendable {
     if let text = volume.nameError ?? obstacle(to: volume, core) { return text }
     let action: VolumeDirective.Action = method == .hostVolumeRegister ? .check : .create
     operations[volume.id] = Operation(request: request, action: action, volume: volume, due: core.now)
+    publish(&core)
     return nil
   }
 
@@ -93,7 +96,7 @@ struct HostVolumes: Sendable {
 
   /// Starts what is due. Call it when allocations may have ended, and at `deadline`.
   mutating func advance(_ core: inout ClientCore, _ effects: inout Effects) {
-    guard !operations.isEmpty else { return }
+    guard deadline != nil else { return }
     for (id, operation) in operations.sorted(by: { $0.key < $1.key }) {
       guard let due = operation.due else { continue }
       if operation.action != .delete {
@@ -103,11 +106,12 @@ struct HostVolumes: Sendable {
         continue
       }
       operations[id]?.due = nil
-      publish(&core)
+      if operation.action == .delete { publish(&core) }
       var volume = operation.volume
       volume.nodeID = core.persisted.nodeID
       core.emit(
         .volume(VolumeDirective(action: operation.action, volume: volume, pool: core.allocations.host.nodePool)))
+      if isBusy { return }
     }
   }
 

@@ -113,10 +113,13 @@ struct Requirements {
 }
 
 extension Requirements {
-  /// Whether the node at an index is feasible for the group, ignoring capacity.
+  /// Whether the node at an index is feasible for the group, ignoring capacity. A volume that is not ready keeps new
+  /// allocations away, but is no reason to stop one that has it.
   func fits(_ slot: Int, in fleet: Fleet, allocation: Int = 0) -> Bool {
-    guard let kind = fleet.kind(at: slot), isInScope(kind), obstacle(on: kind, allocation: allocation) == nil else {
-      return false
+    guard let kind = fleet.kind(at: slot), isInScope(kind) else { return false }
+    switch obstacle(on: kind, allocation: allocation) {
+    case nil, .dynamicVolume(_, .notReady)?: break
+    default: return false
     }
     return !hasUniqueConditions || obstacle(on: fleet.details(at: slot), kind) == nil
   }

@@ -11,16 +11,21 @@ enum SpecialNeed: Hashable {
   case network(String)
   case secretProvider(String)
   case connect
-  case storagePlugin
+  case signal(String)
+  /// What every client of Nomad can do: its name, and what to use instead.
+  case nomadClient(String, instead: String)
   case storageVolume
 
   private static let ownDrivers = ["docker", "podman", "exec", "raw_exec"]
+  private static let ownNetworks = ["", "host", "bridge", "none"]
 
   /// One sentence about the first need of the job that no node meets; nil if there is none. Reads the nodes only if the
   /// job has such needs.
   static func refusal(of job: JobDefinition, in state: StateStore) -> String? {
     var seen: Set<SpecialNeed> = []
     var open = job.isStopped ? [] : job.groups.flatMap(needs).filter { seen.insert($0.need).inserted }
+    // Every node has the same signals, but only a node can say which.
+    if state.nodeCount == 0 { open.removeAll { if case .signal = $0.need { true } else { false } } }
     guard !open.isEmpty else { return nil }
     state.forEachNode { node in
       guard !open.isEmpty, let profile = NodeProfile(node) else { return }
@@ -30,18 +35,49 @@ enum SpecialNeed: Hashable {
   }
 
   private static func needs(of group: JobGroup) -> [(need: SpecialNeed, place: String)] {
-    var own: [SpecialNeed] = group.networks.map(\.mode).filter { $0.hasPrefix("cni/") }.map { .network($0) }
+    var own: [SpecialNeed] = group.networks.map(\.mode).filter { !ownNetworks.contains($0) }.map { .network($0) }
     if group.volumes.values.contains(where: { $0.type == "csi" }) { own.append(.storageVolume) }
     if group.allServices.contains(where: { $0.has(\.connect) }) { own.append(.connect) }
+    if group.allServices.contains(where: { $0.addressMode == "alloc_ipv6" }) {
+      own.append(.nomadClient("the address mode \"alloc_ipv6\"", instead: "\"alloc\" or \"host\""))
+    }
+    for constraint in group.constraints where constraint.left == "${attr.os.signals}" {
+      if constraint.operand == "set_contains" {
+        own += constraint.right.split(whereSeparator: ", ".contains).map { .signal("\($0)") }
+      }
+    }
     var all = own.map { (need: $0, place: "group \(group.name.quoted)") }
     for task in group.tasks {
       own = task.resources.devices.map { .device($0.name) }
       own += task.secrets.map(\.provider).filter { $0 != "nomad" && $0 != "vault" }.map { .secretProvider($0) }
       if !ownDrivers.contains(task.driver) { own.append(.driver(task.driver)) }
-      if task.has(\.storagePlugin) { own.append(.storagePlugin) }
+      if task.has(\.storagePlugin) { own.append(.nomadClient("support for CSI plugins", instead: "host volumes")) }
+      if task.artifacts.contains(where: { isForeign(source: $0.source) }) {
+        own.append(.nomadClient("an artifact from S3, GCS or Mercurial", instead: "an https:// or git:: source"))
+      }
+      if task.templates.contains(where: asksConnect) { own.append(.connect) }
       all += own.map { (need: $0, place: "task \(task.name.quoted) of group \(group.name.quoted)") }
     }
     return all
+  }
+
+  private static func isForeign(source: String) -> Bool {
+    let host = source.prefix { $0 != "/" }
+    return ["s3:", "gcs::", "hg::"].contains(where: source.hasPrefix)
+      || (!host.contains(":") && [".amazonaws.com", ".googleapis.com"].contains(where: host.hasSuffix))
+  }
+
+  /// Parsing is too slow for the loop. This looks at each action up to its first string or comment, so it misses a few
+  /// calls, which then fail their task, and takes nothing else for one.
+  private static func asksConnect(_ template: TemplateBlock) -> Bool {
+    guard template.leftDelimiter == "{{", template.rightDelimiter == "}}" else { return false }
+    let text = Array(template.data.utf8)
+    let (ends, gaps) = (Array("{}\"`/".utf8), Array(" \t\n()|-".utf8))
+    return text.indices.dropFirst(2).contains { start in
+      guard text[start - 2] == UInt8(ascii: "{"), text[start - 1] == UInt8(ascii: "{") else { return false }
+      let words = text[start...].prefix(128).prefix { !ends.contains($0) }.split(whereSeparator: gaps.contains)
+      return words.contains { word in ["connect", "caLeaf", "caRoots"].contains { word.elementsEqual($0.utf8) } }
+    }
   }
 
   /// The node may be down or unhealthy for now; the job's status then says so.
@@ -54,7 +90,8 @@ enum SpecialNeed: Hashable {
     case .network(let mode): node.resources.networkModes.contains(mode)
     case .secretProvider(let name): node.attributes["plugins.secrets.\(name).version"] != nil
     case .connect: isNomad && node.attributes["consul.version"] != nil
-    case .storagePlugin: isNomad
+    case .signal(let name): node.attributes["os.signals"]?.split(separator: ",").contains { $0 == name } ?? true
+    case .nomadClient: isNomad
     case .storageVolume: false
     }
   }
@@ -74,8 +111,9 @@ enum SpecialNeed: Hashable {
         + "or put its configuration into a client's cni_config_dir first"
     case .secretProvider(let name):
       "the secret provider \(name.quoted), \(lacking); use \"nomad\" or \"vault\", or add a Nomad client that has it"
-    case .connect: "Consul Connect, \(lacking); remove the `connect` block, or add a Nomad client with Consul"
-    case .storagePlugin: "to run as a CSI plugin, for which this region has no Nomad client; use host volumes"
+    case .connect: "Consul Connect, \(lacking); do without it, or add a Nomad client with Consul"
+    case .signal(let name): "the signal \(name.quoted), which no node of this region knows; write it like \"SIGHUP\""
+    case .nomadClient(let what, let instead): "\(what), \(lacking); use \(instead), or add a Nomad client"
     case .storageVolume: "a CSI volume, which nomadd's servers cannot attach; use a host volume ('nomad volume create')"
     }
   }

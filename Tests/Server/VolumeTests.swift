@@ -1,0 +1,107 @@
+import Base
+import JSON
+import State
+import Testing
+import Wire
+import Workload
+
+@testable import Server
+
+/// The node has the volume `data`, and cannot be called: only a deletion by force gets through.
+@Suite struct VolumeServiceTests {
+  private let server: LoneServer
+  private static let id = "77777777-2222-4333-8444-555555555555"
+  private let deletion: JSONObject = ["VolumeID": .string(Self.id), "Force": true]
+  private let user = registration(group: [
+    "Volumes": ["v": ["Name": "v", "Type": "host", "Source": "data", "Sticky": true]]
+  ])
+
+  init() throws {
+    server = try LoneServer()
+    try server.addNode(volumes: ["data": ["Name": "data", "Path": "/d", "ID": .string(Self.id)]])
+    var volume = HostVolume()
+    (volume.site.id, volume.site.name, volume.site.namespace) = (Self.id, "data", "default")
+    (volume.site.nodeID, volume.capabilities) = (LoneServer.nodeID.string ?? "", [HostVolume.Capability()])
+    server.drive { machine, _, effects in
+      machine.core.proposeOwn([MessageType.hostVolumeUpsert.rawValue] + VolumeUpsert(volume).packed, &effects)
+    }
+    server.pass(.seconds(1))
+  }
+
+  @Test func `a deletion waits for the plan that is being made, and loses`() throws {
+    var call: UInt64 = 0
+    try server.withBusyPlanner {
+      _ = try server.call(.jobRegister, user)
+      call = server.send(.hostVolumeDelete, deletion)
+      server.pass(.milliseconds(50))
+    }
+    let error = try #require(throws: RPCErrorMessage.self) { try server.answer(to: call) }
+    #expect(error.text.contains("in use by allocations"))
+    #expect(server.allocation != nil && server.state.hostVolumes.count == 1)
+  }
+
+  @Test func `nothing is placed on a volume that is being deleted`() throws {
+    for result in server.together([(.jobRegister, user), (.hostVolumeDelete, deletion)]) { _ = try result.get() }
+    server.pass(.seconds(1))
+    #expect(server.allocation == nil && server.state.hostVolumes.isEmpty)
+  }
+
+  @Test func `a volume whose deletion has failed is offered again`() throws {
+    #expect(try server.refusal(.hostVolumeDelete, ["VolumeID": .string(Self.id)]) == "No path to node")
+    _ = try server.call(.jobRegister, user)
+    server.pass(.seconds(1))
+    #expect(server.allocation != nil)
+  }
+
+  @Test func `a claim survives a snapshot, and goes with its job`() throws {
+    _ = try server.call(.jobRegister, user)
+    server.pass(.seconds(1))
+    let state = server.state
+    #expect(state.volumeClaims.map(\.volumeID) == [Self.id])
+    var decoder = SnapshotDecoder(index: state.lastIndex)
+    let bytes = state.encodedSnapshot()
+    try decoder.feed(bytes.bytes)
+    let restored = try decoder.finish()
+    #expect(restored.volumeClaims == state.volumeClaims && restored.hostVolumes == state.hostVolumes)
+    _ = try server.call(.jobDeregister, ["JobID": "web", "Purge": true])
+    #expect(server.state.volumeClaims.isEmpty)
+  }
+}
+
+@Suite struct SpecialNeedTests {
+  @Test func `a driver that nomadd lacks needs a node, and its own drivers do not`() throws {
+    let (server, java) = (try LoneServer(), registration(task: ["Driver": "java"]))
+    _ = try server.call(.jobRegister, registration(task: ["Driver": "docker"]))
+    let sentence = #"task "t" of group "g" needs the driver "java", which nomadd lacks and no node"#
+    #expect(try server.refusal(.jobRegister, java).contains(sentence))
+    #expect(try server.refusal(.jobPlan, java).contains(sentence))
+    #expect(try server.call(.jobValidate, java)["Error"]?.string?.contains(sentence) == true)
+    try server.addNode(attributes: ["driver.java": "1"])
+    _ = try server.call(.jobRegister, java)
+  }
+
+  private static let tasks: [(fields: JSONObject, need: String)] = [
+    (["Artifacts": [["GetterSource": "s3::https://s3.amazonaws.com/b/k"]]], "an artifact from S3"),
+    (["Artifacts": [["GetterSource": "https://b.s3.amazonaws.com/k"]]], ""),
+    (["Templates": [["DestPath": "a", "EmbeddedTmpl": #"{{- range connect "db" }}{{ end }}"#]]], "Consul Connect"),
+    (["Templates": [["DestPath": "a", "EmbeddedTmpl": #"connect {{/* connect */}}{{ .connect }}"#]]], ""),
+    (["KillSignal": "SIGNONE"], #"the signal "SIGNONE""#), (["KillSignal": "SIGHUP"], ""),
+    (["Resources": ["Devices": [["Name": "gpu"]]]], #"a plugin for the device "gpu""#),
+  ]
+
+  @Test(arguments: tasks) func `only what our clients lack is refused`(fields: JSONObject, need: String) throws {
+    let server = try LoneServer()
+    try server.addNode(isOurs: true, attributes: ["os.signals": "SIGINT,SIGHUP"])
+    let error = try server.call(.jobValidate, registration(task: fields))["Error"]?.string ?? ""
+    #expect(need.isEmpty ? error.isEmpty : error.contains("needs " + need), "\(error)")
+  }
+
+  @Test(arguments: [false, true]) func `only a client of Nomad runs Connect`(isOurs: Bool) throws {
+    let server = try LoneServer()
+    try server.addNode(isOurs: isOurs, attributes: ["consul.version": "1.20.0"])
+    let service: JSONValue = ["Name": "s", "PortLabel": "80", "Connect": ["SidecarService": [:]]]
+    let job = registration(group: ["Networks": [["Mode": "bridge"]], "Services": [service]])
+    let error = try server.call(.jobValidate, job)["Error"]?.string ?? ""
+    #expect(isOurs ? error.contains("needs Consul Connect") : error.isEmpty, "\(error)")
+  }
+}

@@ -1,0 +1,69 @@
+import Base
+import State
+import Testing
+import Wire
+import Workload
+
+@Suite struct VolumeStateTests {
+  private var state = StateStore()
+  private var volume = HostVolume()
+  private let node = identifier(1)
+
+  init() {
+    (volume.site.id, volume.site.name, volume.site.namespace) = (identifier(7), "data", "default")
+    (volume.site.nodeID, volume.capabilities) = (node, [HostVolume.Capability()])
+    register(offering: false)
+    apply(.hostVolumeUpsert, VolumeUpsert(volume))
+  }
+
+  @discardableResult
+  private mutating func apply(_ type: MessageType, _ message: some Record) -> ApplyResult {
+    state.apply(state.lastIndex + 1, [type.rawValue] + message.packed)
+  }
+
+  private mutating func register(offering: Bool, takingVolumesAlong: Bool = false) {
+    var description = NodeDescription(id: node, secretID: identifier(2), name: "n", datacenter: "dc1", httpAddress: "")
+    if offering { description.volumes = [NodeVolume(name: "data", path: "/d", isReadOnly: false, id: volume.site.id)] }
+    description.takesVolumesAlong = takingVolumesAlong
+    var entry = [MessageType.nodeRegister.rawValue]
+    description.encodeRegister(WriteRequest(), into: &entry)
+    state.apply(state.lastIndex + 1, entry)
+  }
+
+  private var stored: HostVolume? { state.hostVolume(volume.key) }
+
+  @Test mutating func `its state follows what its node offers`() throws {
+    #expect(stored?.state == HostVolume.pending)
+    register(offering: true)
+    #expect(stored?.state == HostVolume.ready)
+    #expect(state.profile(of: try NodeID(node))?.dynamicVolumes["data"] == VolumeOffer(volume))
+    #expect(
+      state.profile(of: try NodeID(node), withholding: [volume.site.id])?.dynamicVolumes["data"] == VolumeOffer(nil))
+    register(offering: false)
+    #expect(stored?.state == HostVolume.unavailable)
+  }
+
+  @Test(arguments: [false, true]) mutating func `it outlives its node unless that says otherwise`(goes: Bool) {
+    register(offering: true, takingVolumesAlong: goes)
+    apply(.nodeBatchDeregister, NodeBatchDeregistration([node]))
+    #expect(stored?.state == (goes ? nil : HostVolume.unavailable))
+  }
+
+  @Test mutating func `it needs its node and its namespace`() {
+    var (homeless, nameless) = (volume, volume)
+    (homeless.site.nodeID, nameless.site.namespace) = (identifier(3), "gone")
+    #expect(apply(.hostVolumeUpsert, VolumeUpsert(homeless)) != .done)
+    #expect(apply(.hostVolumeUpsert, VolumeUpsert(nameless)) != .done)
+    #expect(state.hostVolumes.count == 1)
+  }
+
+  @Test mutating func `it is deleted in its own namespace only`() {
+    var deletion = VolumeDeletion()
+    (deletion.namespace, deletion.volumeID) = ("other", volume.site.id)
+    apply(.hostVolumeDelete, deletion)
+    #expect(stored != nil)
+    deletion.namespace = "default"
+    apply(.hostVolumeDelete, deletion)
+    #expect(stored == nil && !state.hasForeignData)
+  }
+}
