@@ -146,6 +146,8 @@ let package = Package(
     tests("Policies", ["Policies"]),
     tests("State", ["State"], excluding: ["Corpus"]),
     tests("JobRules", ["JobRules", "Workload"], excluding: ["Corpus"]),
+    tests("Verdicts", ["Verdicts"]),
+    tests("Dashboard", ["Dashboard"]),
     tests("Archive", ["Archive"]),
     tests("Region", ["Region"]),
     tests("Server", ["JobRules", "Server"], excluding: ["Corpus"]),

@@ -131,6 +131,7 @@ final class OverviewFeed: DashboardSession {
 
   private func fail(_ failure: APIFailure, _ port: inout DashboardPort) {
     if failure.isDenial { return end(failure.asDenial, &port) }
+    if failure.text.contains("No path to region") { return end(failure, &port) }
     var overview = latest ?? Overview()
     var cluster = overview.cluster
     (cluster.state, cluster.region, cluster.leader) = (.unreachable, key.region, "")

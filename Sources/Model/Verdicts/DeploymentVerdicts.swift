@@ -29,8 +29,7 @@ struct DeploymentVerdicts {
       return verdict
     }
     verdict.remedy = "Go back to version \(stable), the last that worked, or correct the job and run it again."
-    let revert = verdict.command("job revert", tally.job.key.id, "\(stable)")
-    verdict.actions += [verdict.diff(failed.jobVersion), Verdict.Action(.revert, "Revert", revert, version: stable)]
+    verdict.actions += [verdict.diff(failed.jobVersion), verdict.revert(to: stable)]
     return verdict
   }
 
@@ -75,7 +74,7 @@ struct DeploymentVerdicts {
     guard let deployment = tally.deployment, !deployment.status.isFinal else { return nil }
     let (version, groups) = (deployment.jobVersion, deployment.groups.values)
     let (healthy, total) = (groups.reduce(0) { $0 &+ $1.healthy }, groups.reduce(0) { $0 &+ $1.desiredTotal })
-    let progress = "\(healthy) of \(counted(total, "instance")) \(healthy == 1 || total == 1 ? "is" : "are") healthy."
+    let progress = total > 1 ? "\(healthy) of \(total) instances \(healthy == 1 ? "is" : "are") healthy." : ""
     if deployment.status == .paused {
       var verdict = about(deployment, .deploymentPaused, .notice, "The deployment of version \(version) is paused.")
       (verdict.cause, verdict.remedy) = (progress, "Resume it to go on, or fail it to give it up.")
@@ -128,7 +127,11 @@ struct DeploymentVerdicts {
 }
 
 extension Verdict {
-  fileprivate func diff(_ version: UInt64) -> Action {
+  func revert(to version: UInt64) -> Action {
+    Action(.revert, "Revert", command("job revert", jobID, "\(version)"), version: version)
+  }
+
+  func diff(_ version: UInt64) -> Action {
     Action(.diff, "Diff", command("job history -p -version=\(version)", jobID), version: version)
   }
 

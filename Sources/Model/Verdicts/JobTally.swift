@@ -81,8 +81,8 @@ final class JobTally {
     }
   }
 
-  /// The ID of the deployment that a verdict may be about.
-  private lazy var watched = (rolledBack ?? deployment.flatMap { $0.status == .successful ? nil : $0 })?.id
+  /// The deployment that a verdict may be about.
+  private lazy var watched = rolledBack ?? deployment.flatMap { $0.status == .successful ? nil : $0 }
 
   /// By group: why some of its instances have no node.
   var unplaced: (evaluation: Evaluation, groups: NameMap<PlacementMetric>)? {
@@ -121,7 +121,7 @@ final class JobTally {
     // Of an earlier job with the same ID.
     guard allocation.createIndex >= job.createIndex else { return }
     remember(allocation)
-    if let watched, allocation.deploymentID == watched { suspect(allocation) }
+    if let watched, allocation.deploymentID == watched.id { suspect(allocation) }
     let name = allocation.groupName
     if job.details == nil, !groups.contains(where: { $0.name == name }) { groups.append(Group(name: name)) }
     guard let position = groups.firstIndex(where: { $0.name == name }) else { return }
@@ -170,8 +170,11 @@ final class JobTally {
 
   private func suspect(_ allocation: Allocation) {
     guard allocation.health?.isHealthy != true else { return }
+    // While the deployment goes on, a failure that has been replaced holds nothing up.
+    let isOver = watched?.status == .failed
     func weight(_ one: Allocation) -> Int {
-      one.clientStatus == .failed ? 3 : one.health?.isHealthy == false ? 2 : one.isTerminal ? 0 : 1
+      if one.clientStatus == .failed, isOver || one.nextAllocation == nil { return 3 }
+      return one.isTerminal && !isOver ? 0 : one.health?.isHealthy == false ? 2 : 1
     }
     if let culprit, (weight(culprit), allocation.createIndex) >= (weight(allocation), culprit.createIndex) { return }
     culprit = allocation
@@ -201,7 +204,7 @@ final class JobTally {
       row.complete += job.type.ends ? group.complete : 0
       row.failing += job.isStopped ? 0 : group.crashing + (group.gap?.count ?? 0)
     }
-    row.unplaced = unplaced?.groups.values.reduce(0) { $0 + $1.unplacedCount } ?? 0
+    row.unplaced = unplaced?.groups.values.reduce(0) { $0 + $1.unplacedCount(of: job.type) } ?? 0
     let present = row.running + row.starting + row.complete + row.failing + row.unplaced
     let counts = groups.compactMap(\.count)
     row.wanted = job.isStopped ? 0 : counts.isEmpty ? present : counts.reduce(0, &+)
@@ -258,7 +261,9 @@ extension TaskTrouble {
 
 extension PlacementMetric {
   /// How many instances this failure stands for.
-  var unplacedCount: Int { min(max(0, coalescedFailures), 1 << 30) + 1 }
+  func unplacedCount(of type: JobType) -> Int {
+    min(max(0, type.runsEverywhere ? nodesExhausted &- 1 : coalescedFailures), 1 << 30) + 1
+  }
 }
 
 extension Deployment {

@@ -27,17 +27,9 @@ struct JobVerdicts {
     guard let (evaluation, groups) = tally.unplaced else { return [] }
     return groups.map { name, metric in
       let group = tally.groups.first { $0.name == name }
-      let missing = metric.unplacedCount
+      let missing = metric.unplacedCount(of: job.type)
       let wanted = max(missing, group?.count ?? (group?.live ?? 0) + missing)
-      let whose = tally.groups.count > 1 ? " of group \(name)" : ""
-      let isUpdate = group.map { $0.live >= wanted } ?? false
-      let summary =
-        isUpdate
-        ? "\(counted(missing, "new instance"))\(whose) cannot be placed."
-        : missing < wanted
-          ? "\(missing) of \(wanted) instances\(whose) cannot be placed."
-          : wanted == 1
-            ? "The instance\(whose) cannot be placed." : "None of the \(wanted) instances\(whose) can be placed."
+      let summary = summary(missing, of: wanted, in: name, areAdded: group?.live ?? 0 >= wanted)
       var verdict = tally.verdict(.unplaced, group?.running ?? 0 > 0 ? .warning : .error, summary)
       (verdict.group, verdict.since) = (name, evaluation.createTime.unixMilliseconds)
       // The scheduler's sentence begins with the counts.
@@ -46,6 +38,20 @@ struct JobVerdicts {
       verdict.actions = [verdict.edit]
       return verdict
     }
+  }
+
+  /// `areAdded`: the group has all its instances, and these are canaries or replacements.
+  private func summary(_ missing: Int, of wanted: Int, in group: String, areAdded: Bool) -> String {
+    let whose = tally.groups.count > 1 ? " of group \(group)" : ""
+    if job.type.runsEverywhere {
+      let subject = whose.isEmpty ? "It" : "Group \(group)"
+      return subject
+        + (missing < wanted ? " cannot be placed on \(missing) of \(wanted) nodes." : " cannot be placed on any node.")
+    }
+    if areAdded { return "\(counted(missing, "new instance"))\(whose) cannot be placed." }
+    if missing < wanted { return "\(missing) of \(wanted) instances\(whose) cannot be placed." }
+    return wanted == 1
+      ? "The instance\(whose) cannot be placed." : "None of the \(wanted) instances\(whose) can be placed."
   }
 
   /// Nomad's scheduler names no node and no amount.
@@ -81,6 +87,11 @@ struct JobVerdicts {
         let live = found[trouble.task].flatMap { $0.newest.isWaiting ? nil : $0 }
         found[trouble.task] = (live?.newest ?? trouble, (live?.count ?? 0) + gap.count)
       }
+    } else if found.isEmpty, let culprit = tally.culprit, culprit.groupName == group.name, isDeploying(culprit),
+      culprit.clientStatus == .failed, culprit.nextAllocation == nil
+    {
+      // A canary leaves no gap.
+      for trouble in TaskTrouble.all(in: culprit, at: now) { found[trouble.task] = (trouble, 1) }
     } else if found.isEmpty, group.starting > 0, let replaced = group.replaced,
       now - replaced.modifyTime < TaskTrouble.probation
     {
@@ -88,6 +99,10 @@ struct JobVerdicts {
       for trouble in TaskTrouble.all(in: replaced, at: now) { found[trouble.task] = (trouble, 1) }
     }
     return found.values.map { verdict(on: $0.newest, count: $0.count, in: group) }
+  }
+
+  private func isDeploying(_ allocation: Allocation) -> Bool {
+    tally.deployment.map { !$0.status.isFinal && $0.id == allocation.deploymentID } ?? false
   }
 
   private func verdict(on trouble: TaskTrouble, count: Int, in group: JobTally.Group) -> Verdict {
@@ -98,13 +113,21 @@ struct JobVerdicts {
     verdict.deploymentID = trouble.allocation.deploymentID?.description ?? ""
     (verdict.since, verdict.remedy) = (trouble.since.unixMilliseconds, trouble.remedy)
     let all = max(count, group.count ?? group.live + (group.gap?.count ?? 0))
-    let spread =
-      all == 1 ? "" : count == all ? "All \(all) instances are affected." : "This affects \(count) of \(all) instances."
+    var spread = count == all ? "All \(all) instances are affected." : "This affects \(count) of \(all) instances."
+    if all == 1 { spread = "" }
+    let stable = isDeploying(trouble.allocation) ? job.details?.stableVersion : nil
+    if stable != nil {
+      let version = tally.version
+      let isCanary = trouble.allocation.health?.isCanary == true
+      spread =
+        isCanary ? "It is a canary of version \(version)." : sentences("This began with version \(version).", spread)
+    }
     verdict.cause = sentences(trouble.detail, history(of: trouble), spread)
     switch trouble.phase {
     case .restarting(let time):
       verdict.expect("Next try", at: time)
-      let restart = verdict.command("alloc restart", verdict.allocationID.shortID, trouble.task)
+      // Only this form of a restart reaches a task that is not running.
+      let restart = verdict.command("alloc restart -all-tasks", verdict.allocationID.shortID)
       verdict.actions.append(Verdict.Action(.restart, "Try now", restart))
     case .failed where trouble.allocation.nextAllocation == nil:
       verdict.expect("Next try", at: tally.nextAttempt)
@@ -112,7 +135,7 @@ struct JobVerdicts {
         Verdict.Action(.reschedule, "Retry", verdict.command("job eval -force-reschedule", job.key.id)))
     case .failed, .probation, .waiting: break
     }
-    verdict.actions.append(verdict.edit)
+    verdict.actions += stable.map { [verdict.diff(tally.version), verdict.revert(to: $0)] } ?? [verdict.edit]
     return verdict
   }
 

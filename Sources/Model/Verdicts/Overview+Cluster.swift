@@ -139,10 +139,10 @@ extension Overview {
       var verdict = Verdict(.noLeader, .error, Self.subject, summary)
       verdict.cause = sentences(missing(\.isVoter), effect)
       let (names, lacking) = (servers.filter { $0.isVoter && !$0.isReachable }.map(\.name), needed - reachableVoters)
-      let whom =
-        names.isEmpty
-        ? "\(lacking) of the missing servers"
-        : names.count <= lacking ? listed(names) : "\(lacking) of \(listed(names))"
+      var whom = "\(lacking) of " + (names.isEmpty ? "the missing servers" : listed(names))
+      if lacking == names.count || (lacking == 1 && !names.isEmpty) {
+        whom = listed(names, with: lacking == 1 ? "or" : "and")
+      }
       verdict.remedy =
         "Start \(whom), or repair the network. If most servers have lost their data, use "
         + "'nomadd operator raft recover'."

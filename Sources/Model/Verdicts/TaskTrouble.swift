@@ -117,10 +117,12 @@ struct TaskTrouble {
         guard event.details["fails_task"] == "true" else { continue }
         found.append((startedAt == nil ? .cannotStart(event.message) : .killed(event.message), event.time, ran))
       case "Terminated" where !isAsked:
-        // Success is a failure only for a task that is meant to keep running.
+        // What followed tells, not the code: a service fails even with 0, and a task may declare others a success.
         let following = events.dropFirst(position + 1).first?.type
         let isRepeated = following == "Restarting" || following == "Not Restarting"
-        if event.details["exit_code"] ?? "0" != "0" || isRepeated { found.append((.exit(event), event.time, ran)) }
+        if isRepeated || (hasFailed && event.details["exit_code"] ?? "0" != "0") {
+          found.append((.exit(event), event.time, ran))
+        }
       case let type where startFailures.contains(type): found.append((.cannotStart(event.message), event.time, .zero))
       default: break
       }
@@ -189,7 +191,9 @@ struct TaskTrouble {
   var detail: String {
     switch problem {
     case .killed(let text), .cannotStart(let text): return text.asSentence
-    case .waiting(let text, isForTemplate: true): return "Missing: \(text.asClause)."
+    case .waiting(let text, isForTemplate: true):
+      guard !text.contains(","), let name = text.after("nomad.var.block(") else { return "Missing: \(text.asClause)." }
+      return "The variable \(String(name.prefix { $0 != "@" && $0 != ")" }).asClause) does not exist."
     case .waiting(let text, _):
       return text.isEmpty ? "Its node has not reported on it." : "Its last event: \(text.asClause)."
     case .exit(let event) where event.details["oom_killed"] == "true":

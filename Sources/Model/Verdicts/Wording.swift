@@ -8,10 +8,10 @@ func counted(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count 
 func times(_ count: some BinaryInteger) -> String { count == 1 ? "once" : count == 2 ? "twice" : "\(count) times" }
 
 /// `a`, `a and b`, `a, b, c, d, e and 7 more`.
-func listed(_ names: [String]) -> String {
+func listed(_ names: [String], with word: String = "and") -> String {
   let shown = names.count > 6 ? names.prefix(5) + ["\(names.count - 5) more"] : names
   guard let last = shown.last, shown.count > 1 else { return shown.joined() }
-  return shown.dropLast().joined(separator: ", ") + " and " + last
+  return shown.dropLast().joined(separator: ", ") + " \(word) " + last
 }
 
 /// Joins those that are not empty.
@@ -30,7 +30,10 @@ extension String {
   var asSentence: String {
     let line = asClause
     guard let last = line.last else { return "" }
-    return line.prefix(1).uppercased() + line.dropFirst() + (".!?…".contains(last) ? "" : ".")
+    // A setting or a path keeps its spelling.
+    let isWord = line.prefix { $0 != " " }.dropLast().allSatisfy(\.isLetter)
+    return (isWord ? line.prefix(1).uppercased() : String(line.prefix(1))) + line.dropFirst()
+      + (".!?…".contains(last) ? "" : ".")
   }
 
   /// In quotes if a shell would otherwise change it.

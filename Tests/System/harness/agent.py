@@ -1,15 +1,16 @@
 """An agent of either program, its HTTP API and its command."""
 import base64
+import contextlib
 import http.client
 import json
 import os
 import pathlib
-import socket
 import subprocess
 import urllib.parse
 
 from . import sandbox
-from .expectations import Failure, expect_in
+from .expectations import Failure
+from .websocket import Closed, WebSocket
 
 
 class Refusal(Failure):
@@ -110,23 +111,14 @@ class Agent:
 
     def converse(self, path, messages, headers=None):
         """Sends short JSON messages over a plain WebSocket of `alloc exec`. Returns the output, and why it closed."""
-        own = {"Host": self.address, "Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": 13}
-        # The example of RFC 6455.
-        key, acceptance = "dGhlIHNhbXBsZSBub25jZQ==", b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
-        lines = [f"{name}: {value}\r\n" for name, value in (own | {"Sec-WebSocket-Key": key} | (headers or {})).items()]
-        with socket.create_connection((self.address, 4646), timeout=20) as connection:
-            connection.sendall(f"GET {path} HTTP/1.1\r\n{''.join(lines)}\r\n".encode())
-            file = connection.makefile("rb")
-            expect_in(b"".join(iter(file.readline, b"\r\n")), b" 101 ", acceptance)
-            texts = [json.dumps(message).encode() for message in messages]
-            connection.sendall(b"".join(bytes([0x81, 0x80 | len(text), 0, 0, 0, 0]) + text for text in texts))
+        with contextlib.closing(WebSocket(self.address, path, headers)) as socket:
+            socket.send(*messages)
             output = b""
-            while head := file.read(2):
-                content = file.read(head[1] if head[1] < 126 else int.from_bytes(file.read(2), "big"))
-                if head[0] == 0x88:
-                    return (output + content[2:]).decode()
-                output += base64.b64decode(json.loads(content).get("stdout", {}).get("data", ""))
-            return output.decode()
+            try:
+                while True:
+                    output += base64.b64decode(socket.receive().get("stdout", {}).get("data", ""))
+            except Closed as end:
+                return output.decode() + end.reason
 
     def begin(self, command, words, output=subprocess.PIPE, environment=None):
         """Starts `command`, which is either program's `nomad`, against this agent."""

@@ -1,0 +1,174 @@
+import API
+import Base
+import HTTP
+import JSON
+import Testing
+import Verdicts
+import Wire
+
+@testable import Dashboard
+
+/// A dashboard whose servers and viewers are played by the test.
+private struct Stage {
+  var machine = DashboardMachine(APISettings(region: "global", isServer: true, isClient: false))
+  var now = Moment(instant: .start + .hours(1), wall: WallTime(unixNanoseconds: 1_800_000_000_000_000_000))
+  /// Not answered or cancelled yet.
+  var calls: [(ticket: DashboardTicket, method: RPCMethod)] = []
+  /// By viewer, without `hello` and `alive`.
+  var messages: [UInt64: [JSONObject]] = [:]
+  var refusals: [UInt64: Int] = [:]
+
+  mutating func watch(_ viewer: UInt64, token: String = "") {
+    var options = QueryOptions(region: "global")
+    options.authToken = token
+    let id = HTTPRequestID(connection: ConnectionID(number: viewer), sequence: 0)
+    machine.handleRequest(id, APIWatch(subject: .overview(isLive: true), options: options), .plain, at: now)
+    settle()
+  }
+
+  mutating func settle() {
+    while case let directives = machine.takeDirectives(), !directives.isEmpty {
+      for directive in directives {
+        switch directive {
+        case .call(let ticket, let method, _), .open(let ticket, let method, _): calls.append((ticket, method))
+        case .cancel(let ticket): calls.removeAll { $0.ticket == ticket }
+        case .work(let work): machine.handleFinished(work.carryOut(), at: now)
+        case .refuse(let id, let failure): refusals[id.connection.number] = failure.httpStatus
+        case .send(let id, let json), .respond(let id, let json):
+          guard let message = (try? JSONValue(parsing: json))?.object, message["Overview"] != nil else { continue }
+          messages[id.connection.number, default: []].append(message)
+        case .pause: break
+        }
+      }
+    }
+  }
+
+  mutating func wait(_ time: Interval) {
+    let end = now.instant + time
+    while now.instant < end {
+      let next = max(now.instant, min(end, machine.deadline ?? end))
+      now = Moment(
+        instant: next, wall: WallTime(unixNanoseconds: now.wall.unixNanoseconds + (next - now.instant).nanoseconds))
+      if machine.deadline == next { machine.handleTimeout(at: now) }
+      settle()
+    }
+  }
+
+  /// Answers the oldest call, and lets a second pass.
+  mutating func answer(_ result: Result<[UInt8], APIFailure>) {
+    machine.handleAnswer(calls.removeFirst().ticket, result, at: now)
+    settle()
+    wait(.seconds(1))
+  }
+
+  mutating func answer(jobs: [String], _ change: (inout Overview) -> Void = { _ in }) {
+    var overview = Overview()
+    overview.jobs = jobs.map { id in
+      var row = Overview.JobRow()
+      (row.id, row.namespace) = (id, "default")
+      return row
+    }
+    overview.index = 7
+    change(&overview)
+    answer(.success(EncodedFields("Overview", overview).packed))
+  }
+
+  /// Each message as its type, its jobs, and those that are gone.
+  func told(_ viewer: UInt64) -> [String] {
+    (messages[viewer] ?? []).map { message in
+      let jobs = (message["Overview"]?.object?["Jobs"]?.array ?? []).compactMap { $0.object?["ID"]?.string }
+      let gone = (message["GoneJobs"]?.array ?? []).compactMap(\.string).map { "-" + $0 }
+      return ([message["Type"]?.string ?? ""] + jobs + gone).joined(separator: " ")
+    }
+  }
+
+  func last(_ viewer: UInt64, _ member: String) -> JSONValue? { messages[viewer]?.last?["Overview"]?.object?[member] }
+}
+
+@Suite struct DashboardTests {
+  private var stage = Stage()
+
+  @Test mutating func `viewers with one token share one query, and get only what differs`() {
+    for viewer: UInt64 in 1...3 { stage.watch(viewer) }
+    #expect(stage.calls.count == 1)
+    for jobs in [["a", "b"], ["a", "b"], ["b", "c"]] { stage.answer(jobs: jobs) }
+    stage.watch(4)
+    #expect(stage.told(3) == ["overview a b", "change c -a@default"] && stage.told(4) == ["overview b c"])
+    stage.watch(5, token: "other")
+    #expect(stage.calls.count == 2 && stage.told(5) == [])
+  }
+
+  @Test mutating func `a slow viewer gets nothing, and then everything at once`() {
+    stage.watch(1)
+    stage.answer(jobs: ["a"])
+    stage.machine.handleBacklog(of: ConnectionID(number: 1), isFull: true, at: stage.now)
+    for jobs in [["b"], ["c"]] { stage.answer(jobs: jobs) }
+    stage.machine.handleBacklog(of: ConnectionID(number: 1), isFull: false, at: stage.now)
+    stage.settle()
+    #expect(stage.told(1) == ["overview a", "overview c"])
+  }
+
+  @Test mutating func `silent servers leave the last state with its age`() {
+    stage.watch(1)
+    let then = stage.now.wall.unixMilliseconds
+    stage.answer(jobs: ["a"])
+    stage.wait(.seconds(10))
+    #expect(stage.last(1, "Cluster")?.object?["State"] == "unreachable" && stage.last(1, "AsOf")?.integer == then)
+    stage.answer(jobs: []) { ($0.index, $0.cluster.state) = (0, .leaderless) }
+    stage.answer(jobs: ["a"])
+    #expect(stage.told(1) == ["overview a", "change", "change", "change"] && stage.last(1, "AsOf")?.integer == 0)
+  }
+
+  @Test mutating func `it ends with its token, even if no server says so`() {
+    stage.watch(1, token: "revoked")
+    stage.answer(.failure(APIFailure(rpcError: "rpc error: Permission denied")))
+    stage.watch(2, token: "brief")
+    let end = stage.now.wall.unixMilliseconds + 30_000
+    stage.answer(jobs: []) { $0.grants.expiresAt = end }
+    stage.wait(.seconds(25))
+    #expect(stage.refusals == [1: 403])
+    stage.wait(.seconds(10))
+    #expect(stage.refusals == [1: 403, 2: 403] && stage.calls.isEmpty && !stage.machine.hasViewers)
+  }
+
+  @Test mutating func `a large state is asked for less often`() {
+    stage.watch(1)
+    stage.answer(jobs: []) { $0.effort = 1_000_000 }
+    #expect(stage.calls.isEmpty)
+    stage.wait(.seconds(3))
+    #expect(stage.calls.count == 1)
+  }
+
+  @Test mutating func `servers that do not know the method are asked for their lists`() {
+    stage.watch(1)
+    stage.answer(.failure(APIFailure(rpcError: "rpc error: rpc: can't find service Nomadd.Overview")))
+    #expect(stage.calls.map(\.method).contains(.allocationList))
+  }
+
+  @Test mutating func `one address cannot have more than its share`() {
+    let share = UInt64(DashboardMachine.maximumSessions / 4)
+    for viewer in 0...share { stage.watch(viewer, token: "\(viewer)") }
+    #expect(Array(stage.refusals.keys) == [share])
+  }
+
+  @Test func `output becomes lines, whatever its pieces`() {
+    var port = DashboardPort(hasACLs: false)
+    let owner = SessionOwner(number: 1, host: .loopback)
+    var stream = LogStream(LogRequest(tail: 8), QueryOptions(), for: owner, &port)
+    let long = String(repeating: "x", count: LogStream.maximumLineBytes)
+    let bytes = ["ut\none\r\nt", "wo\n" + long + "y"].flatMap { StreamPiece(payload: Array($0.utf8)).packed }
+    let lines =
+      stream.take(.bytes(Array(bytes[..<5]))) + stream.take(.bytes(Array(bytes[5...]))) + stream.take(.end(nil))
+    #expect(lines == ["one", "two", long, "y"])
+    #expect(LastLines.plain("\u{1B}[1;31mfatal\u{1B}[0m:\tno\u{7}") == "fatal: no")
+  }
+
+  @Test mutating func `usage is kept for fifteen minutes`() {
+    var history = UsageHistory()
+    for _ in 0..<200 {
+      history.add(Overview.Amounts(), at: stage.now)
+      stage.wait(history.deadline - stage.now.instant)
+    }
+    #expect(history.samples.last?.at == history.samples[0].at + 15 * 60_000)
+  }
+}

@@ -1,0 +1,160 @@
+import ACL
+import Base
+import Testing
+import Verdicts
+import Wire
+import Workload
+
+@Suite struct JobVerdictTests {
+  private var scene: Scene
+
+  init() throws {
+    scene = try Scene()
+    try scene.job("api", count: 2)
+  }
+
+  private mutating func block(_ missing: Int, reason: String) {
+    var metric = PlacementMetric()
+    (metric.coalescedFailures, metric.reason, metric.nodesEvaluated) = (missing - 1, reason, 3)
+    (metric.dimensionExhausted, metric.constraintFiltered) = (["memory": 2], ["missing drivers": 1])
+    scene.evaluation(.blocked) { $0.failedGroups = ["main": metric] }
+  }
+
+  @Test mutating func `a job that does not fit says what the emptiest node lacks`() {
+    block(2, reason: "none of 2 placed; needs 4096 MB of memory, the emptiest machine pi1 has 1024 MB free")
+    #expect(
+      scene.said == [
+        "error api: None of the 2 instances can be placed. Needs 4096 MB of memory, the emptiest machine pi1 has "
+          + "1024 MB free."
+      ])
+    #expect(scene.verdict.remedy.hasPrefix("Ask for less memory, stop other jobs, or add a machine."))
+    scene.evaluation(.complete)
+    #expect(scene.said == [])
+  }
+
+  @Test mutating func `without the scheduler's sentence its counts are put into words`() {
+    scene.allocation(.running)
+    block(1, reason: "")
+    #expect(
+      scene.said == [
+        "warning api: 1 of 2 instances cannot be placed. Memory is exhausted on 2 machines; \"missing drivers\" rules "
+          + "out 1 machine."
+      ])
+  }
+
+  @Test(arguments: [(1, false, true), (0, false, false), (1, true, false)])
+  mutating func `a canary waits for a person only when it is healthy`(healthy: Int, isAutomatic: Bool, waits: Bool)
+    throws
+  {
+    try scene.job("api", count: 2, version: 1)
+    scene.deployment(.running) { ($0.desiredCanaries, $0.healthy, $0.autoPromote) = (1, healthy, isAutomatic) }
+    guard waits else { return #expect(scene.said == []) }
+    #expect(scene.verdict.summary == "The canary of version 1 is healthy, and waits for promotion.")
+    #expect(
+      scene.verdict.commands == [
+        "nomad job history -p -version=1 api", "nomad deployment promote d0000000", "nomad deployment fail d0000000",
+      ])
+  }
+
+  @Test mutating func `a failed deployment names the crash and the version that worked`() throws {
+    try scene.job("api", count: 2, version: 1)
+    scene.deployment(.failed, "Failed due to unhealthy allocations")
+    scene.allocation(.failed, [.started(9), .exited(8, 2)])
+    #expect(scene.said == ["error api: The deployment of version 1 failed. Task app exited with code 2 on pi1."])
+    #expect(scene.verdict.commands.last == "nomad job revert api 0" && !scene.verdict.run.isEmpty)
+  }
+
+  @Test mutating func `a canary that has failed is told, though the earlier version runs in full`() throws {
+    for _ in 1...2 { scene.allocation(.running) }
+    try scene.job("api", count: 2, version: 1)
+    scene.deployment(.running) { $0.desiredCanaries = 1 }
+    scene.allocation(.failed, [.started(9), .exited(8, 2)]) { $0.health = AllocationHealth(isCanary: true) }
+    scene.evaluation(.pending) { $0.waitUntil = GoTime(Scene.ago(-25)) }
+    #expect(scene.said == ["warning api: Task app exited with code 2 on pi1. It is a canary of version 1."])
+    #expect(scene.verdict.commands.last == "nomad job revert api 0")
+  }
+
+  @Test mutating func `a system job counts nodes`() throws {
+    try scene.job("agent", #""Type":"system","#)
+    block(1, reason: "")
+    #expect(scene.verdict.summary == "It cannot be placed on any node.")
+    scene.allocation(.running)
+    #expect(scene.verdict.summary == "It cannot be placed on 1 of 2 nodes.")
+  }
+
+  @Test mutating func `with nothing to go back to, the crash is the verdict`() {
+    scene.deployment(.failed, "Failed due to progress deadline")
+    #expect(scene.verdict.cause == "No further instance became healthy within its progress_deadline.")
+    scene.allocation(.failed, [.started(9), .exited(8, 2)])
+    #expect(scene.overview().verdicts.map(\.kind) == [.crashing])
+  }
+
+  @Test mutating func `a rollback is told for an hour`() throws {
+    try scene.job("api", count: 2, version: 1)
+    scene.deployment(.failed, "Failed due to unhealthy allocations - rolling back to job version 0")
+    scene.allocation(.failed, [.started(9), .exited(8, 2)]) { $0.desiredStatus = .stop }
+    try scene.job("api", count: 2, version: 2)
+    scene.deployment(.successful)
+    #expect(
+      scene.said == [
+        "warning api: Version 1 failed, and the job went back to version 0. Task app exited with code 2 on pi1."
+      ])
+    scene.deployments[0].modifyTime = Scene.ago(3601)
+    #expect(scene.said == [])
+  }
+
+  @Test(arguments: [Int64(20), 90])
+  mutating func `a deployment is stuck when an instance stays unhealthy`(age: Int64) {
+    scene.deployment(.running) { $0.requireProgressBy = GoTime(Scene.ago(-100)) }
+    scene.allocation(.running, [.started(age)])
+    guard age > 30 else { return #expect(scene.said == []) }
+    #expect(
+      scene.said == [
+        "warning api: The deployment of version 0 is stuck. Its instance on pi1 runs, but is not healthy. 0 of 2 "
+          + "instances are healthy."
+      ])
+    #expect(scene.verdict.next == "Fails")
+  }
+
+  @Test mutating func `a paused deployment can be resumed`() {
+    scene.deployment(.paused) { $0.healthy = 1 }
+    #expect(scene.said == ["notice api: The deployment of version 0 is paused. 1 of 2 instances is healthy."])
+    #expect(scene.verdict.commands.first == "nomad deployment resume d0000000")
+  }
+
+  @Test mutating func `activity tells where an instance went and why`() throws {
+    scene.allocation(.lost, [.started(50)])
+    let lost = scene.allocations[0].id
+    try scene.node("pi2")
+    scene.allocation(.running, [.started(5)]) { $0.previousAllocation = lost }
+    #expect(
+      scene.overview().activity.map { "\($0.subject) \($0.text)" } == [
+        "api[0] moved from pi1 to pi2: its node went down", "api[0] was lost with pi1", "api[0] was placed on pi1",
+        "api was submitted",
+      ])
+  }
+
+  @Test mutating func `a token sees only what it may`() {
+    scene.allocation(.failed, [.started(9), .exited(8, 2)])
+    func seen(_ namespace: String, _ capability: NamespaceCapability) -> [Int] {
+      var rules = PolicyRules()
+      rules.namespaces = [.init(namespace, [capability])]
+      let overview = scene.overview(for: Rights(merging: [rules]))
+      return [overview.jobs.count, overview.verdicts.count, min(1, overview.activity.count), overview.nodes.count]
+    }
+    #expect(seen("default", .readJob) == [1, 1, 1, 0])
+    #expect(seen("default", .listJobs) == [1, 0, 0, 0])
+    #expect(seen("other", .readJob) == [0, 0, 0, 0])
+  }
+
+  @Test mutating func `the verdicts are bounded, and the worst come first`() throws {
+    scene.deployment(.paused)
+    for number in 0..<120 {
+      try scene.job("z\(number)")
+      block(1, reason: "")
+    }
+    let overview = scene.overview()
+    #expect(overview.totals.verdicts == 121 && overview.verdicts.count <= 100)
+    #expect(overview.verdicts.allSatisfy { $0.severity == .error })
+  }
+}
