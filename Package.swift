@@ -88,6 +88,7 @@ let package = Package(
     module("Protocols/RPC", ["Wire"]),
     module("Protocols/Joining", ["Crypto", "Records"]),
     module("Protocols/HTTP", ["JSON", "CHTTPParser"]),
+    module("Protocols/Archive", ["Crypto", "JSON", "Raft", "CZlib"]),
 
     module("Languages/HCL", ["JSON"]),
     module("Languages/Policies", ["ACL", "HCL"]),
@@ -97,11 +98,10 @@ let package = Package(
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
     module("Server/State", ["ACLRecords", "Policies", "Raft", "Workload"]),
     module("Server/Scheduler", ["Patterns", "Workload"]),
-    module("Server/Server", ["ACL", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State", "Verdicts"]),
+    module("Server/Server", ["ACL", "Archive", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State", "Verdicts"]),
 
     module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto"]),
     module("System/Durable", ["Base", "CLMDB"]),
-    module("System/Archive", ["Crypto", "JSON", "Raft", "CZlib"]),
 
     module("Client/Client", ["ACLRecords", "Policies", "Gossip", "JobFile", "RPC", "Templates", "Workload"]),
     module("Client/Runner", ["Client", "HTTP", "Reactor"]),

@@ -1,4 +1,5 @@
 import Archive
+import Base
 import Foundation
 import HTTP
 import Raft
@@ -9,13 +10,12 @@ import Wire
 
 /// `nomad operator snapshot` and the help of `operator raft recover`.
 @Suite struct SnapshotCommandTests {
-  private func archive() throws -> [UInt8] {
-    let state = [UInt8](repeating: 0x80, count: 4233)
-    return try SnapshotArchive(
-      metadata: SnapshotArchiveMetadata(
-        index: 77, term: 2, configuration: RaftConfiguration(), configurationIndex: 1, size: state.count,
-        unixMilliseconds: 1_795_350_595_847), state: state
-    ).encoded(unixSeconds: 0)
+  private func archive(_ state: [UInt8] = [UInt8](repeating: 0x80, count: 4233)) throws -> [UInt8] {
+    let metadata = SnapshotArchiveMetadata(
+      index: 77, term: 2, configuration: RaftConfiguration(), configurationIndex: 1, unixMilliseconds: 1_795_350_595_847)
+    var archive = Spool()
+    try SnapshotArchive.write(metadata, unixSeconds: 0, into: &archive) { try $0(state.bytes) }
+    return archive.inMemory
   }
 
   /// Passes `body` the path of a file with these bytes, and removes the file afterwards.
@@ -79,33 +79,26 @@ import Wire
     state += [0x91, 0x81]
     state.pack("KeyEncryptionKey")
     state.pack("opens every variable")
-    state += [200, 0x91, 0xFF]
-    let archive = SnapshotArchive(
-      metadata: SnapshotArchiveMetadata(
-        index: 77, term: 2, configuration: RaftConfiguration(), configurationIndex: 1, size: state.count,
-        unixMilliseconds: 0), state: state)
-    try withFile(try archive.encoded(unixSeconds: 0)) { path in
+    // The records of a table need not be together.
+    state += [200, 0x91, 0xFF, 2, 0x01, 200, 0x02]
+    try withFile(try archive(state)) { path in
       var bench = CommandBench()
       #expect(bench.run("operator snapshot state \(path)") == 0)
       let shown = try JSONValue(parsing: Array(bench.output.utf8))
       #expect(shown["SnapshotMeta"]?["Index"]?.integer == 77)
-      #expect(shown["Indexes"] == [["Key": "nodes", "Value": 36]])
+      #expect(shown["Indexes"] == [["Key": "nodes", "Value": 36], 1])
       #expect(shown["Nodes"]?.array?.first?["At"] == "2026-11-22T12:29:55Z")
       #expect(shown["Nodes"]?.array?.first?["SecretID"] == "<hidden>")
       #expect(shown["RootKeys"] == [["WrappedKeys": [["KeyEncryptionKey": "<hidden>"]]]])
-      #expect(shown["Type200"] == [[-1]])
+      #expect(shown["Type200"] == [[-1], 2])
       #expect(!bench.output.contains("5634ce77") && bench.sent.isEmpty)
     }
-    let cut = SnapshotArchive(
-      metadata: SnapshotArchiveMetadata(
-        index: 77, term: 2, configuration: RaftConfiguration(), configurationIndex: 1, size: 3, unixMilliseconds: 0),
-      state: [0x80, 0, 0x82])
-    try withFile(try cut.encoded(unixSeconds: 0)) { path in
+    try withFile(try archive([0x80, 0, 0x82])) { path in
       var bench = CommandBench()
       #expect(bench.run("operator snapshot state \(path)") == 1)
-      #expect(bench.errors == "Error reading snapshot: the state is malformed at byte 2\n")
+      #expect(bench.errors == "Error reading snapshot: the state is malformed at byte 1\n")
     }
-    try withFile(Array(try archive.encoded(unixSeconds: 0).dropLast(9))) { path in
+    try withFile(Array(try archive(state).dropLast(9))) { path in
       var bench = CommandBench()
       #expect(bench.run("operator snapshot state \(path)") == 1)
       #expect(bench.errors.hasPrefix("Error verifying snapshot: "))

@@ -12,27 +12,52 @@ import Testing
     RaftServer(id: "4634ce77-a7fa-a653-692f-655c4bd2978f", address: "127.0.5.1:14647")
   ])
 
-  private func archive(state: [UInt8] = Array("state of the region".utf8)) -> SnapshotArchive {
-    SnapshotArchive(
-      metadata: SnapshotArchiveMetadata(
-        index: 40, term: 2, configuration: Self.configuration, configurationIndex: 1, size: state.count,
-        unixMilliseconds: 1_795_351_479_315), state: state)
+  private typealias File = (name: String, content: [UInt8])
+  private static let state = Array("state of the region".utf8)
+
+  /// The state is handed over in pieces of an odd size.
+  private func archive(state: [UInt8] = state) throws -> [UInt8] {
+    let metadata = SnapshotArchiveMetadata(
+      index: 40, term: 2, configuration: Self.configuration, configurationIndex: 1, unixMilliseconds: 1_795_351_479_315)
+    var archive = Spool()
+    try SnapshotArchive.write(metadata, unixSeconds: 1_795_351_479, into: &archive) { emit in
+      for start in stride(from: 0, to: state.count, by: 300_001) {
+        try emit(state.bytes(start..<min(state.count, start + 300_001)))
+      }
+    }
+    return archive.inMemory
+  }
+
+  private func read(_ bytes: [UInt8]) throws -> (metadata: SnapshotArchiveMetadata, state: [UInt8]) {
+    var state: [UInt8] = []
+    let metadata = try SnapshotArchive.read(Spool(bytes)) { state.append(contentsOf: $0) }
+    return (metadata, state)
   }
 
   private func refusal(of bytes: [UInt8]) -> String {
-    do {
-      return "accepted \(try SnapshotArchive(decoding: bytes).metadata.id)"
-    } catch {
-      return error.text
+    do { return "accepted \(try read(bytes).metadata.id)" } catch { return "\(error)" }
+  }
+
+  private func untar(_ bytes: [UInt8]) throws -> [File] {
+    var (tar, contents) = (TarReader(), [String: [UInt8]]())
+    for start in stride(from: 0, to: bytes.count, by: 7) {
+      try tar.feed(bytes.bytes(start..<min(bytes.count, start + 7))) { contents[$0, default: []].append(contentsOf: $1) }
     }
+    try tar.finish()
+    return tar.names.map { ($0, contents[$0] ?? []) }
+  }
+
+  private func files() throws -> [File] {
+    var tar: [UInt8] = []
+    try Gzip.expand(Spool(try archive()), limit: 1 << 20) { tar.append(contentsOf: $0) }
+    return try untar(tar)
   }
 
   /// The files of an archive, repacked after a change.
-  private func changed(_ change: (inout [Tar.File]) -> Void) throws -> [UInt8] {
-    let bytes = try archive().encoded(unixSeconds: 0)
-    var files = try Tar.decode(try Gzip.expand(bytes, limit: 1 << 20))
+  private func changed(_ change: (inout [File]) -> Void) throws -> [UInt8] {
+    var files = try files()
     change(&files)
-    return try #require(Gzip.compress(Tar.encode(files, unixSeconds: 0)))
+    return try #require(Gzip.compress(files.map { Tar.file($0.name, $0.content, 0) } + [Tar.end]))
   }
 
   /// The line that Nomad 1.1.2 wrote.
@@ -47,15 +72,16 @@ import Testing
     #expect(String(decoding: metadata.encoded, as: UTF8.self) == text)
   }
 
-  @Test(arguments: [0, 1, 511, 512, 513, 700_000]) func `what is written is read back`(size: Int) throws {
+  @Test(arguments: [0, 1, 511, 512, 513, 1_200_000]) func `what is written is read back`(size: Int) throws {
     var random = RandomSource(seed: 7)
     let state = (0..<size).map { _ in UInt8(random.below(256)) }
-    let whole = archive(state: state)
-    #expect(try SnapshotArchive(decoding: whole.encoded(unixSeconds: 1_795_351_479)) == whole)
+    let (metadata, back) = try read(try archive(state: state))
+    #expect(back == state)
+    #expect(metadata.size == size && metadata.index == 40 && metadata.configuration == Self.configuration)
   }
 
   @Test func `the files are in Nomad's order with both checksums`() throws {
-    let files = try Tar.decode(try Gzip.expand(try archive().encoded(unixSeconds: 0), limit: 1 << 20))
+    let files = try files()
     #expect(files.map(\.name) == ["meta.json", "state.bin", "SHA256SUMS"])
     let sums = String(decoding: files[2].content, as: UTF8.self).split(separator: "\n")
     #expect(sums.count == 2)
@@ -65,7 +91,8 @@ import Testing
 
   @Test func `digests have the form of the HTTP header`() throws {
     // FIPS 180-2, "abc".
-    #expect(try SnapshotArchive.digest(of: Array("abc".utf8)) == "sha-256=ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=")
+    let digest = try SnapshotArchive.digest(of: Spool(Array("abc".utf8)))
+    #expect(digest == "sha-256=ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=")
   }
 
   @Test func `accepts checksum lines with one space`() throws {
@@ -77,7 +104,7 @@ import Testing
   }
 
   @Test func `every truncation is rejected`() throws {
-    let bytes = try archive().encoded(unixSeconds: 0)
+    let bytes = try archive()
     for count in 0..<bytes.count {
       let text = refusal(of: Array(bytes[..<count]))
       #expect(!text.hasPrefix("accepted"), "\(count) bytes")
@@ -91,21 +118,17 @@ import Testing
   }
 
   @Test func `every changed bit is rejected or harmless`() throws {
-    let whole = archive()
-    let bytes = try whole.encoded(unixSeconds: 0)
+    let bytes = try archive()
+    let whole = try read(bytes)
     for position in bytes.indices {
       var damaged = bytes
       damaged[position] ^= 0x10
-      do {
-        #expect(try SnapshotArchive(decoding: damaged) == whole, "byte \(position)")
-      } catch {
-        continue
-      }
+      if let back = try? read(damaged) { #expect(back == whole, "byte \(position)") }
     }
   }
 
   @Test func `trailing bytes are rejected`() throws {
-    let bytes = try archive().encoded(unixSeconds: 0)
+    let bytes = try archive()
     #expect(refusal(of: bytes + [0]) == "failed to read snapshot file: gzip: invalid checksum")
     #expect(refusal(of: bytes + bytes) == "failed to read snapshot file: gzip: invalid checksum")
   }
@@ -122,7 +145,7 @@ import Testing
         == "failed to read snapshot file: it has more than one state.bin")
     #expect(refusal(of: try changed { $0.removeLast() }) == "failed to read snapshot file: it has no SHA256SUMS")
     #expect(
-      refusal(of: try changed { $0.append(Tar.File(name: "../evil", content: [])) })
+      refusal(of: try changed { $0.append(("../evil", [])) })
         == "failed to read snapshot file: unexpected file \"../evil\" in snapshot")
     #expect(
       refusal(of: try changed { $0[2].content += Array("00  other\n".utf8) })
@@ -134,12 +157,7 @@ import Testing
     let bomb = try #require(Gzip.compress([[UInt8](repeating: 0, count: 64 << 20)]))
     #expect(bomb.count < 100_000)
     #expect(refusal(of: bomb) == "failed to read snapshot file: the content is too large")
-    do {
-      _ = try Gzip.expand(bomb, limit: 1 << 20)
-      Issue.record("expanded")
-    } catch {
-      #expect(error == .tooLarge)
-    }
+    #expect(throws: Gzip.Failure.tooLarge) { try Gzip.expand(Spool(bomb), limit: 1 << 20) { _ in } }
   }
 
   @Test(arguments: [
@@ -150,34 +168,28 @@ import Testing
     ("           ", "archive/tar: invalid tar header (size)"),
   ])
   func `wrong sizes are rejected`(size: String, text: String) throws {
-    var block = Tar.encode([Tar.File(name: "state.bin", content: [])], unixSeconds: 0)[0]
+    var block = Tar.header("state.bin", 0, 0)
     for (position, byte) in size.utf8.enumerated() { block[124 + position] = byte }
     for position in 148..<156 { block[position] = 0x20 }
     let sum = String(block.reduce(0) { $0 + Int($1) }, radix: 8)
     for (position, byte) in sum.utf8.enumerated() { block[148 + position] = byte }
-    do {
-      _ = try Tar.decode(block + [UInt8](repeating: 0, count: 1024))
-      Issue.record("accepted")
-    } catch {
-      #expect(error.text == text)
-    }
+    let failure = #expect(throws: Tar.Failure.self) { try untar(block + Tar.end) }
+    #expect(failure?.text == text)
   }
 
   @Test func `a binary size that is too large is rejected`() throws {
-    var block = Tar.encode([Tar.File(name: "state.bin", content: [])], unixSeconds: 0)[0]
+    var block = Tar.header("state.bin", 0, 0)
     for position in 124..<136 { block[position] = 0xFF }
     block[124] = 0x80
     for position in 148..<156 { block[position] = 0x20 }
     let sum = String(block.reduce(0) { $0 + Int($1) }, radix: 8)
     for (position, byte) in sum.utf8.enumerated() { block[148 + position] = byte }
-    #expect(throws: Tar.Failure.badHeader("size")) { try Tar.decode(block) }
+    #expect(throws: Tar.Failure.badHeader("size")) { try untar(block) }
   }
 
   @Test func `too many files are rejected`() {
-    let files = (0..<17).map { Tar.File(name: "f\($0)", content: []) }
-    #expect(throws: Tar.Failure.tooManyFiles) {
-      try Tar.decode(Tar.encode(files, unixSeconds: 0).flatMap { $0 })
-    }
+    let files = (0..<17).flatMap { Tar.file("f\($0)", [], 0) }
+    #expect(throws: Tar.Failure.tooManyFiles) { try untar(files + Tar.end) }
   }
 
   @Test(arguments: [
@@ -192,7 +204,7 @@ import Testing
       _ = try SnapshotArchiveMetadata(decoding: Array(text.utf8))
       Issue.record("accepted")
     } catch {
-      #expect(error.text == "failed to read snapshot file: failed to decode snapshot metadata: " + reason)
+      #expect("\(error)" == "failed to read snapshot file: failed to decode snapshot metadata: " + reason)
     }
   }
 }

@@ -8,7 +8,61 @@ import Testing
   private func snapshot(_ index: UInt64, term: UInt64 = 1) -> StoredSnapshot {
     StoredSnapshot(
       index: index, term: term, metadata: Array("meta \(index)".utf8),
-      state: [UInt8](repeating: UInt8(index), count: 5000))
+      state: Spool([UInt8](repeating: UInt8(index), count: 5000)))
+  }
+
+  /// With its state read into memory.
+  private func loaded(_ snapshot: StoredSnapshot?) throws -> StoredSnapshot? {
+    var (copy, state) = (snapshot, Spool())
+    try snapshot?.state.forEachPiece { state.append($0) }
+    copy?.state = state
+    return copy
+  }
+
+  @Test(arguments: [100, 5 << 20]) func `a spool becomes a snapshot where it lies`(size: Int) throws {
+    let directory = try TemporaryDirectory()
+    let store = try SnapshotStore(directory: directory.path)
+    func files() throws -> [String] { try FileManager.default.contentsOfDirectory(atPath: directory.path) }
+    func inode() throws -> Int? {
+      try files().first.map { try FileManager.default.attributesOfItem(atPath: directory.path + "/" + $0) }?[
+        .systemFileNumber] as? Int
+    }
+    let bytes = [UInt8](repeating: 7, count: size)
+    var state = store.makeSpool()
+    state.append(bytes.bytes)
+    state.spill()
+    state.append(bytes.bytes(0..<3))
+    #expect(try files().count == (size > 100 ? 1 : 0))
+    let before = try inode()
+    let metadata = [UInt8](repeating: 1, count: SnapshotStore.metadataRoom)
+    let snapshot = StoredSnapshot(index: 5, term: 1, metadata: metadata, state: state)
+    try store.save(snapshot)
+    #expect(try files().count == 1 && (try before == nil || before == inode()))
+    #expect(try loaded(store.newest().snapshot) == loaded(snapshot))
+    #expect(try loaded(snapshot)?.state.inMemory == bytes + [7, 7, 7])
+  }
+
+  @Test func `a spool that is not saved leaves no file, and a small one outlives a failed save`() throws {
+    let directory = try TemporaryDirectory()
+    let store = try SnapshotStore(directory: directory.path + "/snapshots")
+    let much = [UInt8](repeating: 7, count: 4 << 20)
+    do {
+      var dropped = store.makeSpool()
+      dropped.append(much.bytes)
+      dropped.spill()
+    }
+    #expect(try FileManager.default.contentsOfDirectory(atPath: store.directory).isEmpty)
+    try FileManager.default.removeItem(atPath: store.directory)
+    var (small, large) = (store.makeSpool(), store.makeSpool())
+    small.append(much.bytes(0..<2))
+    large.append(much.bytes)
+    large.spill()
+    let metadata = [UInt8](repeating: 1, count: SnapshotStore.metadataRoom)
+    for state in [small, large] {
+      #expect(throws: DurableError.self) { try store.save(.init(index: 5, term: 1, metadata: metadata, state: state)) }
+    }
+    #expect(try small.piece(at: 0) == [7, 7])
+    #expect(throws: SpoolError.self) { try large.piece(at: 0) }
   }
 
   @Test func `the newest snapshot is read and two are kept`() throws {
@@ -16,7 +70,7 @@ import Testing
     let store = try SnapshotStore(directory: directory.path + "/snapshots")
     #expect(try store.newest().snapshot == nil)
     for index in UInt64(9)...12 { try store.save(snapshot(index, term: index / 4)) }
-    #expect(try store.newest().snapshot == snapshot(12, term: 3))
+    #expect(try loaded(store.newest().snapshot) == snapshot(12, term: 3))
     #expect(try FileManager.default.contentsOfDirectory(atPath: store.directory).count == SnapshotStore.retained)
   }
 
@@ -29,7 +83,7 @@ import Testing
     let name = try FileManager.default.contentsOfDirectory(atPath: directory.path).sorted().last
     try directory.damage(try #require(name), at: offset)
     let result = try SnapshotStore(directory: directory.path).newest()
-    #expect(result.snapshot == snapshot(1))
+    #expect(try loaded(result.snapshot) == snapshot(1))
     #expect(result.skipped.count == 1)
   }
 
@@ -39,7 +93,7 @@ import Testing
     try store.save(snapshot(1))
     try store.save(snapshot(2))
     let result = try store.newest { $0.index == 2 ? "no state" : nil }
-    #expect(result.snapshot == snapshot(1) && result.skipped.count == 1 && result.lost == 2)
+    #expect(try loaded(result.snapshot) == snapshot(1) && result.skipped.count == 1 && result.lost == 2)
   }
 
   @Test func `a truncated snapshot is skipped`() throws {

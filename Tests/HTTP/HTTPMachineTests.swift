@@ -328,6 +328,28 @@ struct HTTPBench {
     }
   }
 
+  /// With and without an answer before the end of the body. The connection stays usable.
+  @Test(arguments: [false, true]) func `a large snapshot is handed on in pieces`(isRefused: Bool) throws {
+    var bench = HTTPBench()
+    let (id, size) = (bench.accept(), HTTPConnection.partialBytes)
+    let piece = String(repeating: "a", count: size)
+    func take(_ request: HTTPRequestID) -> String? {
+      bench.machine.takeBody(request, at: .start, effects: &bench.effects).map { "\($0.bytes.count) \($0.isLast)" }
+    }
+    bench.feed(id, "PUT /v1/operator/snapshot HTTP/1.1\r\nHost: h\r\nContent-Length: \(2 * size + 1)\r\n\r\n" + piece)
+    let (request, head) = try #require(bench.requests().first)
+    #expect(head.isPartial && head.body.count == size)
+    if isRefused { bench.machine.respond(request, HTTPResponse(status: 403), at: .start, effects: &bench.effects) }
+    bench.feed(id, piece)
+    #expect(bench.effects.outbox.directives.contains(.pauseReading(id)) == !isRefused)
+    #expect(take(request) == (isRefused ? nil : "\(size) false"))
+    #expect(bench.effects.outbox.directives.contains(.resumeReading(id)) == !isRefused)
+    bench.feed(id, "aGET /next HTTP/1.1\r\nHost: h\r\n\r\n")
+    #expect(take(request) == (isRefused ? nil : "1 true"))
+    bench.machine.respond(request, HTTPResponse(status: 200), at: .start, effects: &bench.effects)
+    #expect(bench.requests().map(\.1.path) == ["/next"])
+  }
+
   /// One address sends many large bodies: it is disconnected, while the operator's snapshot still arrives.
   @Test func `the address that holds the most memory is disconnected`() {
     var limits = HTTPLimits()

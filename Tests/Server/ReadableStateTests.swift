@@ -18,8 +18,13 @@ import Workload
   }
 
   private func restored() throws -> StateStore {
-    let bytes = try server.state.verifiedSnapshot()
-    return try StateStore(snapshot: bytes.bytes, index: server.state.lastIndex)
+    return try readBack(server.state)
+  }
+
+  private func readBack(_ state: StateStore) throws -> StateStore {
+    var snapshot = Spool()
+    try state.writeSnapshot { snapshot.append($0) }
+    return try StateStore(snapshot: snapshot, index: state.lastIndex)
   }
 
   /// Writes what an earlier release accepted.
@@ -59,8 +64,7 @@ import Workload
     (["ID": "odd", "Type": "unheard-of"] as JSONObject).packJob(into: &bytes)
     let state = try StateStore(snapshot: bytes.bytes, index: 1)
     #expect(state.job(web) != nil && state.unreadableCount == 1)
-    let again = try state.verifiedSnapshot()
-    #expect(try StateStore(snapshot: again.bytes, index: 1).unreadableCount == 1)
+    #expect(try readBack(state).unreadableCount == 1)
   }
 
   @Test func `fields that servers own are not taken from a caller`() throws {

@@ -32,7 +32,7 @@ import Wire
   func `a complete input ends with the EOF marker`(count: Int) throws {
     let bytes = (0..<count).map { UInt8(truncatingIfNeeded: $0) }
     var out: [UInt8] = []
-    StreamPiece.encode(whole: bytes, into: &out)
+    StreamPiece.encode(bytes, isLast: true, into: &out)
     var reader = MessagePackReader(out.bytes)
     var read: [UInt8] = []
     var mark: String?

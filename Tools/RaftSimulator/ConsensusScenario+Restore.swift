@@ -57,7 +57,7 @@ extension ConsensusScenario {
     cluster.call(leader) { [self] node, effects, now in
       let base = node.commitIndex
       do throws(RaftError) {
-        let index = try node.restore(state.encoded, above: floor, at: now, effects: &effects)
+        let index = try node.restore(Spool(state.encoded), above: floor, at: now, effects: &effects)
         restored = (index, node.term)
         let position = ConsensusChecker.Position(index: index.previous, term: node.term)
         cluster.checker.restoring(position, after: base, hash: state.hash)

@@ -75,7 +75,7 @@ package final class FaultyDisk: LogReader {
     case .write(_, let change): carryOut(change)
     case .saveSnapshot(_, let metadata, let state):
       durable.snapshot = metadata
-      durable.state = state
+      durable.state = state.inMemory
     case .compact(_, let index):
       durable.entries.removeAll { $0.index <= index }
     }

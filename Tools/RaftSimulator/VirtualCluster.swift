@@ -356,7 +356,7 @@ package final class VirtualCluster {
       case .restoreSnapshot(let metadata, let state):
         report.restores += 1
         servers[number].appliedIndex = metadata.index
-        servers[number].state = RegisterState(decoding: state)
+        servers[number].state = RegisterState(decoding: state.inMemory)
         let position = ConsensusChecker.Position(index: metadata.index, term: metadata.term)
         servers[number].base = position
         checker.installed(position, hash: servers[number].state.hash, by: number)
@@ -370,7 +370,7 @@ package final class VirtualCluster {
         at(now + random.interval(.zero, .milliseconds(20))) { [unowned self] in
           guard servers[number].life == life, index <= servers[number].node?.deliveredIndex ?? 0 else { return }
           report.snapshots += 1
-          call(number) { $0.provideSnapshot(state, at: index, now: $2, effects: &$1) }
+          call(number) { $0.provideSnapshot(Spool(state), at: index, now: $2, effects: &$1) }
         }
       case .configurationChanged:
         if let node = servers[number].node, node.role == .leader {

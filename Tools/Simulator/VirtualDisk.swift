@@ -93,7 +93,7 @@ final class VirtualDisk: LogReader {
         }
         entries.append(entry)
       }
-    case .saveSnapshot(_, let metadata, let state): snapshot = (metadata, state)
+    case .saveSnapshot(_, let metadata, let state): snapshot = (metadata, state.inMemory)
     case .compact(_, let index): entries.removeAll { $0.index <= index }
     }
   }

@@ -20,7 +20,7 @@ struct ModelServer: ~Copyable {
   private(set) var turns = 0
   private(set) var failures = 0
   /// States to encode, each with the index of its last entry.
-  private var encodings: [(StateStore, LogIndex)] = []
+  private var encodings: [ServerWork] = []
   private var effects = Effects(seed: 1, minimumLogLevel: .error)
   private let disk: ModelDisk
 
@@ -114,7 +114,7 @@ struct ModelServer: ~Copyable {
         machine.withRegion(at: now, effects: &effects) { region, _ in region.bootstrapPersisted() }
       }
       // The shell does this in its thread pool.
-      if case .encodeState(let state, let index) = event { encodings.append((state, index)) }
+      if case .work(let work) = event, work.name == "snapshot" { encodings.append(work) }
     }
     effects.outbox.removeAll()
     effects.log.drain { _ in }
@@ -140,10 +140,10 @@ struct ModelServer: ~Copyable {
   private mutating func finishEncodings() {
     let waiting = encodings
     encodings.removeAll()
-    for (state, index) in waiting {
-      let bytes = state.encodedSnapshot()
+    for work in waiting {
+      let outcome = work.carryOut()
       let start = MonotonicClock.now()
-      machine.stateEncoded(bytes, at: index, now: now, effects: &effects)
+      machine.finished(outcome, at: now, effects: &effects)
       drain()
       longestTurn = max(longestTurn, MonotonicClock.now() - start)
       turns += 1

@@ -90,7 +90,7 @@ limits {
   http_max_body_size        = "16MiB"
   max_streams               = 2048
   max_streams_per_client    = 1024
-  max_snapshot_size         = "512MiB"
+  max_snapshot_size         = "1024GiB"
   rpc_max_conns_per_client  = 100
   rpc_handshake_timeout     = "5s"
 }

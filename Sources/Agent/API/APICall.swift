@@ -72,7 +72,7 @@ public struct APIStream: Hashable, Sendable {
     case body([HTTPHeader], Failures = .usual)
     /// Each payload is a message, and the caller's messages are the input.
     case webSocket
-    /// A `SnapshotReply` and an archive, which is checked before any of it is sent.
+    /// A `SnapshotReply` and an archive. If that turns out damaged, the connection is broken off.
     case snapshot
     /// A `SnapshotReply` alone.
     case acknowledgement

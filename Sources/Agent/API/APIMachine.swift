@@ -128,11 +128,6 @@ public struct APIMachine: Sendable {
     case .done: return HTTPResponse(status: 200)
     case .text(let bytes, let contentType):
       return HTTPResponse(status: 200, headers: [HTTPHeader("Content-Type", contentType)], body: bytes)
-    case .snapshot(let archive, let digest):
-      return HTTPResponse(
-        status: 200,
-        headers: [HTTPHeader("Content-Type", "application/x-gzip"), HTTPHeader("Digest", "sha-256=" + digest)],
-        body: archive)
     case .health(var health):
       if case .health(let wantsServer, let wantsClient) = context.projection {
         if wantsServer, health.server == nil { health.server = .notEnabled("server") }

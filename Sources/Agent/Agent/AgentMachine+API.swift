@@ -89,7 +89,9 @@ extension AgentMachine {
     case .awaitHandshake: _ = upgrade(id, request, awaitsHandshake: true)
     case .call(.stream(let stream), let context) where stream.form == .webSocket:
       if upgrade(id, request, awaitsHandshake: false) { open(stream, id, context) }
-    case .call(let call, let context): carryOut(call, id, context)
+    case .call(let call, let context):
+      carryOut(call, id, context)
+      if request.isPartial { uploads.insert(id) }
     }
     // Neither answered nor waiting for an answer: a stream, which may never end.
     if calls[id] == nil, unlogged.removeValue(forKey: id) != nil {
@@ -163,8 +165,7 @@ extension AgentMachine {
       let reason = String(decoding: response.body, as: UTF8.self)
       return closeWebSocket(id, response.status == 500 ? .internalError : .policyViolation, reason: reason)
     }
-    guard acceptingGzip.remove(id) != nil, !response.body.isEmpty,
-      response.headers.first(named: "content-type") != "application/x-gzip", renderingBytes < Self.maximumRenderingBytes
+    guard acceptingGzip.remove(id) != nil, !response.body.isEmpty, renderingBytes < Self.maximumRenderingBytes
     else { return http.respond(id, response, at: now.instant, effects: &effects) }
     guard response.body.count > Self.largeBodyBytes else {
       return http.respond(id, response.compressed, at: now.instant, effects: &effects)

@@ -32,14 +32,9 @@ extension AgentMachine {
     case .joiner(let id, let from, let peer): acceptJoiner(id, from: from, peer)
     case .streamBytes(let id, let bytes): received(.server(id), bytes)
     case .streamEnded(let id, let text): ended(.server(id), text)
-    case .encodeState(let state, let index): events.append(.work(.encode(state, at: index)))
-    case .decodeState(let bytes, let index): events.append(.work(.decode(bytes, at: index)))
     case .work(let work): events.append(.work(.server(work)))
     case .list(let list): events.append(.work(.list(list)))
     case .encodeEvents(let work): events.append(.work(.events(work)))
-    case .packSnapshot(let job, let metadata, let state):
-      events.append(.work(.pack(job, metadata, state, at: now.wall)))
-    case .unpackSnapshot(let job, let archive): events.append(.work(.unpack(job, archive)))
     case .monitorStarted(let id, let level, let json, let plain):
       follow(.server(id), level: level, json: json, plain: plain)
     case .monitorEnded(let id): unfollow(.server(id))

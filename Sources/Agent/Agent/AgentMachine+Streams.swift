@@ -24,8 +24,10 @@ struct HTTPStream {
   var hasBegun = false
   /// The reader is slower than the source.
   var isPaused = false
-  /// Arrived and not used. A snapshot is held whole, so that nothing unchecked is forwarded.
+  /// Arrived and not used.
   var bytes: [UInt8] = []
+  /// Of an archive: the digest that was announced, and that of the bytes so far.
+  var digests: (expected: String, running: RunningSHA256)?
 }
 
 /// Files, logs, events, programs in tasks and snapshots over HTTP, by streaming RPCs to whoever answers them.
@@ -85,11 +87,56 @@ extension AgentMachine {
     streams[id]?.bytes += bytes
     switch streams[id]?.form {
     case .body, .webSocket: passOnPieces(id)
-    case .snapshot, .acknowledgement, nil: break
+    case .snapshot, .acknowledgement: passOnArchive(id)
+    case nil: break
     }
-    // Only a snapshot piles up. The margin is for the reply before it, and for one piece of any other stream.
-    if let held = streams[id]?.bytes.count, held - StreamPiece.maximumBytes > settings.streams.snapshotBytes {
-      end(id, .init(text: settings.streams.snapshotRefusal))
+  }
+
+  /// A `SnapshotReply` comes first, and after that of a save the archive.
+  private mutating func passOnArchive(_ id: HTTPRequestID) {
+    guard let stream = streams[id] else { return }
+    var reader = MessagePackReader(stream.bytes.bytes)
+    if !stream.hasBegun {
+      let reply: SnapshotReply
+      do throws(WireError) { reply = try SnapshotReply(&reader) } catch {
+        if error == .truncated, stream.bytes.count <= StreamPiece.maximumBytes { return }
+        return end(id, .init(text: "msgpack decode error: \(error)"))
+      }
+      guard reply.errorText.isEmpty, stream.form == .snapshot else {
+        closeStream(of: id)
+        let failure = APIFailure(reply.errorText, status: Int(clamping: reply.errorCode))
+        return respond(id, stream.context, reply.errorText.isEmpty ? .done : .failure(failure))
+      }
+      streams[id]?.digests = (reply.checksum, RunningSHA256())
+      beginStreaming(id, [HTTPHeader("Content-Type", "application/x-gzip"), HTTPHeader("Digest", reply.checksum)])
+    }
+    let piece = Array(stream.bytes[reader.offset...])
+    streams[id]?.bytes = []
+    streams[id]?.digests?.running.add(piece.bytes)
+    fedConnections.insert(id.connection)
+    http.stream(id, piece, at: now.instant, effects: &effects)
+  }
+
+  /// Passes on what has arrived of large snapshots, as far as their streams take it. False if there was nothing.
+  mutating func feedUploads() -> Bool {
+    var hasFed = false
+    for id in uploads.sorted() where !isBehind(id) {
+      let piece = streams[id] == nil ? nil : http.takeBody(id, at: now.instant, effects: &effects)
+      if piece?.isLast != false { uploads.remove(id) }
+      guard let piece, piece.isLast || !piece.bytes.isEmpty else { continue }
+      var input: [UInt8] = []
+      StreamPiece.encode(piece.bytes, isLast: piece.isLast, into: &input)
+      send(input, toSourceOf: id)
+      hasFed = true
+    }
+    return hasFed
+  }
+
+  private mutating func send(_ input: [UInt8], toSourceOf id: HTTPRequestID) {
+    switch streams[id]?.source {
+    case .server(let stream): server?.sendStream(stream, input, at: now, effects: &effects)
+    case .client(let stream): client?.sendStream(stream, input, at: now.instant, effects: &effects)
+    case nil: break
     }
   }
 
@@ -130,7 +177,16 @@ extension AgentMachine {
       if !stream.hasBegun { beginStreaming(id, headers) }
       http.endStreaming(id, at: now.instant, effects: &effects)
     case .webSocket: closeWebSocket(id, .normal, reason: "")
-    case .snapshot, .acknowledgement: respond(id, stream.context, Self.answer(stream))
+    case .snapshot, .acknowledgement:
+      guard let digests = stream.digests else {
+        return respond(id, stream.context, .failure(APIFailure("rpc error: EOF")))
+      }
+      if (try? SnapshotArchive.digest(digests.running)) == digests.expected {
+        return http.endStreaming(id, at: now.instant, effects: &effects)
+      }
+      // Only a broken connection keeps a caller who checks nothing from taking it for a backup.
+      effects.log.log(.warn, "http", "a snapshot arrived incomplete or damaged, closing the connection")
+      http.end(id.connection, effects: &effects)
     }
   }
 
@@ -144,29 +200,6 @@ extension AgentMachine {
     default: if (400...599).contains(code) { failure.status = Int(code) }
     }
     return .failure(failure)
-  }
-
-  private static func answer(_ stream: HTTPStream) -> APIAnswer {
-    var reader = MessagePackReader(stream.bytes.bytes)
-    do throws(WireError) {
-      let reply = try SnapshotReply(&reader)
-      guard reply.errorText.isEmpty else {
-        let code = (400...599).contains(reply.errorCode) ? Int(reply.errorCode) : 500
-        return .failure(APIFailure(reply.errorText, status: code))
-      }
-      guard stream.form == .snapshot else { return .done }
-      let archive = Array(stream.bytes[reader.offset...])
-      do throws(SnapshotArchive.Failure) {
-        guard try SnapshotArchive.digest(of: archive) == reply.checksum else {
-          return .failure(APIFailure("the snapshot arrived incomplete or damaged; try again"))
-        }
-      } catch {
-        return .failure(APIFailure(error.text))
-      }
-      return .snapshot(archive, digest: String(reply.checksum.dropFirst("sha-256=".count)))
-    } catch {
-      return .failure(APIFailure("rpc error: EOF"))
-    }
   }
 
   // MARK: WebSockets
@@ -196,11 +229,8 @@ extension AgentMachine {
         return respond(id, .plain, .failure(error))
       }
     }
-    guard let source = streams[id]?.source, case let input = ExecMessage.input(message), !input.isEmpty else { return }
-    switch source {
-    case .server(let stream): server?.sendStream(stream, input, at: now, effects: &effects)
-    case .client(let stream): client?.sendStream(stream, input, at: now.instant, effects: &effects)
-    }
+    let input = ExecMessage.input(message)
+    if !input.isEmpty { send(input, toSourceOf: id) }
     guard isBehind(id), !heldInputs.contains(id) else { return }
     heldInputs.append(id)
     effects.outbox.pauseReading(id.connection)
@@ -230,7 +260,7 @@ extension AgentMachine {
 
   /// With more unsent bytes than this, the sources of a connection are paused. A log cannot wait, and loses lines.
   private static let maximumBacklog = 1 << 20
-  /// With more input than this waiting for a program, its WebSocket is not read.
+  /// With more input than this waiting for its receiver, no more is read from a WebSocket or an upload.
   private static let maximumInput = 256 << 10
 
   /// Whether the shell must report backlogs.

@@ -62,6 +62,8 @@ public struct AgentMachine: ~Copyable {
   /// WebSockets that are not read, because their programs are behind with their input.
   var heldInputs: [HTTPRequestID] = []
   var streamRequests: [HTTPStream.Source: HTTPRequestID] = [:]
+  /// Those of `streams` whose body is still arriving.
+  var uploads: Set<HTTPRequestID> = []
   /// Requests that have become WebSockets; with the request while its handshake is awaited.
   var webSockets: [HTTPRequestID: HTTPRequest?] = [:]
   var followers: [LogFollower] = [] {
@@ -219,7 +221,9 @@ public struct AgentMachine: ~Copyable {
   /// Routes events between the machines until none are left.
   public mutating func endTurn(at now: Moment) {
     self.now = now
-    while drainServer() || drainClient() || drainJoining() || drainHTTP() || drainDashboard() || serveNextRequest() {}
+    while drainServer() || drainClient() || drainJoining() || drainHTTP() || drainDashboard() || serveNextRequest()
+      || feedUploads()
+    {}
     if !heldInputs.isEmpty { releaseInputs() }
     if !gossipLines.isEmpty {
       events.append(.appendGossip(gossipLines))

@@ -4,7 +4,6 @@ import Base
 import Dashboard
 import HTTP
 import JobFile
-import Raft
 import Region
 import Server
 import State
@@ -12,10 +11,6 @@ import Wire
 
 /// Slow, self-contained work. Runs on another thread, or at a seeded time in the simulator.
 public indirect enum LongWork: Sendable {
-  case encode(StateStore, at: LogIndex)
-  case decode([UInt8], at: LogIndex)
-  case pack(SnapshotJob, SnapshotMetadata, StateStore, at: WallTime)
-  case unpack(SnapshotJob, [UInt8])
   case server(ServerWork)
   case list(LongList)
   /// Routes a request with a large body.
@@ -31,11 +26,6 @@ public indirect enum LongWork: Sendable {
 
   /// What `carryOut` gives, to be handed back to the agent on its own thread.
   public indirect enum Outcome: Sendable {
-    case encoded([UInt8], at: LogIndex)
-    case notEncoded(SnapshotError)
-    case decoded(Result<StateStore, SnapshotError>)
-    case packed(SnapshotJob, Result<PackedSnapshot, RPCErrorMessage>)
-    case unpacked(SnapshotJob, Result<UnpackedSnapshot, RPCErrorMessage>)
     case server(ServerWork.Outcome)
     case routed(HTTPRequest, HTTPRequestID, Sender, APIOutcome)
     case listed(Result<[UInt8], RequestError>)
@@ -49,11 +39,6 @@ public indirect enum LongWork: Sendable {
   /// Does the work on the calling thread, which may take long. Failures are part of the outcome.
   public func carryOut() -> Outcome {
     switch self {
-    case .encode(let state, let index): Self.encode(state, at: index)
-    case .decode(let bytes, let index):
-      .decoded(Result { () throws(SnapshotError) in try StateStore(snapshot: bytes.bytes, index: index.value) })
-    case .pack(let job, let metadata, let state, let wall): .packed(job, Self.pack(metadata, state, at: wall))
-    case .unpack(let job, let archive): .unpacked(job, Self.unpack(archive))
     case .server(let work): .server(work.carryOut())
     case .route(let request, let id, let sender, let api):
       .routed(request, id, sender, api.handle(request, from: sender))
@@ -79,46 +64,6 @@ public indirect enum LongWork: Sendable {
       return .failure(APIFailure("Failed to parse job: \(error.text)", status: 400))
     }
   }
-
-  private static func encode(_ state: StateStore, at index: LogIndex) -> Outcome {
-    do throws(SnapshotError) { return .encoded(try state.verifiedSnapshot(), at: index) } catch {
-      return .notEncoded(error)
-    }
-  }
-
-  private static func pack(
-    _ metadata: SnapshotMetadata, _ state: StateStore, at wall: WallTime
-  ) -> Result<PackedSnapshot, RPCErrorMessage> {
-    let bytes: [UInt8]
-    do throws(SnapshotError) { bytes = try state.verifiedSnapshot() } catch {
-      return .failure(RPCErrorMessage("a snapshot of this state could not be restored (\(error)); please report this"))
-    }
-    let nanoseconds = wall.unixNanoseconds
-    let description = SnapshotArchiveMetadata(
-      index: metadata.index, term: metadata.term, configuration: metadata.configuration,
-      configurationIndex: metadata.configurationIndex, size: bytes.count, unixMilliseconds: nanoseconds / 1_000_000)
-    do throws(SnapshotArchive.Failure) {
-      let archive = try SnapshotArchive(metadata: description, state: bytes)
-        .encoded(unixSeconds: nanoseconds / 1_000_000_000)
-      return .success(PackedSnapshot(archive: archive, digest: try SnapshotArchive.digest(of: archive)))
-    } catch {
-      return .failure(RPCErrorMessage(error.text))
-    }
-  }
-
-  /// Everything that can be wrong with an archive is found here, before anything is touched.
-  private static func unpack(_ bytes: [UInt8]) -> Result<UnpackedSnapshot, RPCErrorMessage> {
-    let archive: SnapshotArchive
-    do throws(SnapshotArchive.Failure) { archive = try SnapshotArchive(decoding: bytes) } catch {
-      return .failure(RPCErrorMessage(error.text))
-    }
-    do throws(SnapshotError) {
-      _ = try StateStore(snapshot: archive.state.bytes, index: archive.metadata.index.value)
-    } catch {
-      return .failure(RPCErrorMessage("failed to read snapshot file: state.bin cannot be decoded (\(error))"))
-    }
-    return .success(UnpackedSnapshot(state: archive.state, index: archive.metadata.index))
-  }
 }
 
 extension HTTPResponse {
@@ -134,11 +79,6 @@ extension AgentMachine {
   public mutating func finished(_ outcome: LongWork.Outcome, at now: Moment) {
     self.now = now
     switch outcome {
-    case .encoded(let bytes, let index): server?.stateEncoded(bytes, at: index, now: now, effects: &effects)
-    case .notEncoded(let error): server?.stateNotEncoded(error, at: now, effects: &effects)
-    case .decoded(let result): server?.stateDecoded(result, at: now, effects: &effects)
-    case .packed(let job, let result): server?.snapshotPacked(job, result, at: now, effects: &effects)
-    case .unpacked(let job, let result): server?.snapshotUnpacked(job, result, at: now, effects: &effects)
     case .server(let outcome): server?.finished(outcome, at: now, effects: &effects)
     case .routed(let request, let id, let sender, let outcome): routed(request, id, sender, outcome)
     case .listed(let result): server?.listed(result, at: now, effects: &effects)

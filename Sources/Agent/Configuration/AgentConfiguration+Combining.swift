@@ -105,7 +105,6 @@ extension AgentConfiguration {
     agent.logLevel = log.level ?? .error
     if labelsMetricsWithHost { agent.metrics.labels = [("host", labelsMetricsWithName ? name : host.hostName)] }
     agent.http.connections = max(agent.http.connections, 4 * agent.streams.total)
-    agent.http.heldBytes += agent.streams.snapshotBytes - agent.http.bodies.snapshotBytes
     agent.http.bodies.snapshotBytes = agent.streams.snapshotBytes
     if acl.authoritativeRegion.isEmpty { acl.authoritativeRegion = region }
     (server.acl, server.introduction) = (acl, introduction)

@@ -36,6 +36,7 @@ final class AgentShell: LoopDelegate {
   var notifier: ServiceNotifier?
   var isReady = false
 
+  var transfers = SpoolTransfers()
   var isDiskBusy = false
   var bootstrapWrites: [[UInt8]] = []
   /// Waits to be written as the recovery file.
@@ -142,6 +143,7 @@ final class AgentShell: LoopDelegate {
     }
     // Network first: a write takes longer to reach a peer's disk than ours.
     network.perform(&agent.effects.outbox)
+    moveSpools()
     startDiskWork()
     agent.outputSent(at: Loop.monotonicNow())
     feedFollowers()

@@ -94,7 +94,6 @@ private struct AgentStart {
   private mutating func run(_ loop: Loop, _ network: NetworkShell, seed: UInt64) throws(StartFailure) -> Int32 {
     HostSystem.returnLargeBlocks()
     network.maximumStreams = HostSystem.raiseDescriptorLimit()
-    network.maximumTotalQueuedBytes += configuration.agent.streams.snapshotBytes
     let resolved = try ResolvedAddresses(configuration)
     // Before the ports: the same command typed twice has both in use, and other ports would not help.
     let directory = try DataDirectory(configuration)
@@ -113,6 +112,7 @@ private struct AgentStart {
         configuration.isClient ? try ClientStorage(directory: configuration.clientDirectory) : nil
       )
     }
+    if let snapshots = storage?.snapshots { effects.makeSpool = { snapshots.makeSpool() } }
     var server: ServerMachine?
     if let storage { server = try makeServer(storage, resolved, at: loop.moment, &effects) }
     let client = try clientStorage.map { storage throws(StartFailure) in

@@ -57,9 +57,7 @@ extension ServerStorage {
       cluster: summary.cluster)
     let hasLog = restored.region.raft.bounds != nil
     try StartFailure.reporting { () throws(DurableError) in
-      try snapshots.save(
-        StoredSnapshot(
-          index: metadata.index.value, term: metadata.term.value, metadata: metadata.encoded, state: state.bytes))
+      try snapshots.save(metadata, state.bytes)
       if hasLog { try log.perform([.compact(through: metadata.index.value)]) }
       try file.remove()
     }
@@ -96,7 +94,7 @@ extension ServerStorage {
   /// The state with the whole log applied, encoded, and as it will be read at the next start.
   private func replay(
     _ restored: ServerRestoredState, through last: LogIndex
-  ) throws(StartFailure) -> (bytes: [UInt8], store: StateStore) {
+  ) throws(StartFailure) -> (bytes: Spool, store: StateStore) {
     var state = restored.state
     var watches = WatchTable()
     let reader = StoredLogReader(log)
@@ -116,9 +114,13 @@ extension ServerStorage {
         sentence: "\(directory)/raft: the log holds work that this version does not model, and a recovery would lose "
           + "it; recover on a Nomad server in this region")
     }
-    let bytes = state.encodedSnapshot()
-    do throws(SnapshotError) {
-      return (bytes, try StateStore(snapshot: bytes.bytes, index: last.value))
+    do {
+      var bytes = snapshots.makeSpool()
+      try state.writeSnapshot { piece in
+        bytes.append(piece)
+        bytes.spill()
+      }
+      return (bytes, try StateStore(snapshot: bytes, index: last.value))
     } catch {
       throw StartFailure(sentence: "\(directory)/raft: the state cannot be written and read again (\(error))")
     }

@@ -100,8 +100,8 @@ final class ServerStorage {
     var restored = ServerRestoredState()
     var state = StateStore()
     let (raft, skipped) = try Self.readRaft(log, snapshots, directory) { snapshot in
-      do throws(SnapshotError) {
-        state = try StateStore(snapshot: snapshot.state.bytes, index: snapshot.index)
+      do {
+        state = try StateStore(snapshot: snapshot.state, index: snapshot.index)
         return nil
       } catch {
         return "its state cannot be decoded (\(error))"
@@ -175,7 +175,8 @@ final class ServerStorage {
       for (position, directive) in directives.enumerated() {
         if case .saveSnapshot(_, let metadata, let state) = directive {
           try finishSteps(before: position)
-          lostSnapshot = save(metadata, state, in: snapshots)
+          lostSnapshot = nil
+          do throws(DurableError) { try snapshots.save(metadata, state) } catch { lostSnapshot = error }
           results.append(lostSnapshot.map { .failed("\($0)") } ?? .done)
           continue
         }
@@ -192,19 +193,6 @@ final class ServerStorage {
     return results
   }
 
-  private static func save(
-    _ metadata: SnapshotMetadata, _ state: [UInt8], in snapshots: SnapshotStore
-  ) -> DurableError? {
-    do throws(DurableError) {
-      try snapshots.save(
-        StoredSnapshot(
-          index: metadata.index.value, term: metadata.term.value, metadata: metadata.encoded, state: state))
-      return nil
-    } catch {
-      return error
-    }
-  }
-
   /// Appends lines of the gossip snapshot. True when the file has grown enough to be rewritten with `compactGossip`.
   func appendGossip(_ lines: [String]) throws(DurableError) -> Bool {
     let bytes = Array(lines.map { $0 + "\n" }.joined().utf8)
@@ -217,5 +205,13 @@ final class ServerStorage {
     let bytes = Array(lines.map { $0 + "\n" }.joined().utf8)
     try gossipFile.replace(bytes)
     gossipBytes = bytes.count
+  }
+}
+
+extension SnapshotStore {
+  /// Makes one of Raft's snapshots durable. Blocks.
+  func save(_ metadata: SnapshotMetadata, _ state: Spool) throws(DurableError) {
+    let encoded = metadata.encoded(paddedTo: Self.metadataRoom)
+    try save(StoredSnapshot(index: metadata.index.value, term: metadata.term.value, metadata: encoded, state: state))
   }
 }

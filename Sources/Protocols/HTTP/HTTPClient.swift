@@ -22,13 +22,14 @@ public struct HTTPClient {
     parser = HTTPMessageParser(response: true, limits: limits)
   }
 
-  /// The bytes of a request. `target` is the path with its query.
+  /// The bytes of a request. `target` is the path with its query. `following` more bytes of the body are sent later.
   public static func request(
-    _ method: String, _ target: String, host: String, headers: [HTTPHeader] = [], body: [UInt8] = []
+    _ method: String, _ target: String, host: String, headers: [HTTPHeader] = [], body: [UInt8] = [],
+    following: Int = 0
   ) -> [UInt8] {
     var head = "\(method) \(target) HTTP/1.1\r\nHost: \(host)\r\n"
     for header in headers { head += "\(header.name): \(header.value)\r\n" }
-    if !body.isEmpty || method == "PUT" || method == "POST" { head += "Content-Length: \(body.count)\r\n" }
+    if !body.isEmpty || method == "PUT" || method == "POST" { head += "Content-Length: \(body.count + following)\r\n" }
     return Array((head + "\r\n").utf8) + body
   }
 

@@ -19,6 +19,10 @@ struct HTTPConnection {
   private var hasSentContinue = false
   private var input = Input.open
   private var upgraded: Upgraded?
+  /// The partial request whose body the parser is reading.
+  private var partial: UInt64?
+  /// The end of such a body, until it is taken.
+  private var lastPiece: (sequence: UInt64, bytes: [UInt8])?
   private(set) var isClosed = false
   /// What we are waiting for the peer to send.
   private(set) var awaited = Awaited.head
@@ -47,6 +51,9 @@ struct HTTPConnection {
   /// Bytes kept after a waiting request before reading is paused. While it is paused we do not notice the end of the
   /// stream, so this is more than well-behaved clients pipeline.
   static let maximumWaitingBytes = 256 << 10
+
+  /// A snapshot of more bytes is dispatched as a partial request, and reading is paused while as many wait.
+  static let partialBytes = 1 << 20
 
   private enum Input {
     /// Reading requests.
@@ -223,11 +230,45 @@ struct HTTPConnection {
         waitingOffset = 0
       }
     }
-    if isPaused {
-      isPaused = false
-      effects.outbox.resumeReading(id)
+    let isFull = handOnBody(events: &events)
+    if isPaused != isFull {
+      isPaused = isFull
+      if isFull { effects.outbox.pauseReading(id) } else { effects.outbox.resumeReading(id) }
     }
+    flush(effects: &effects)
     sendContinue(effects: &effects)
+  }
+
+  /// Dispatches a large snapshot before its end, or drops what follows its answer. True if enough of it waits.
+  private mutating func handOnBody(events: inout [HTTPEvent]) -> Bool {
+    guard parser.message.isSnapshot, input == .open else { return false }
+    if let partial {
+      if exchanges.first?.sequence != partial { parser.message.body = [] }
+    } else if exchanges.isEmpty, parser.message.body.count >= Self.partialBytes {
+      partial = nextSequence
+      take(parser.message, events: &events)
+      parser.message.body = []
+      hasSentContinue = true
+    }
+    return parser.message.body.count >= Self.partialBytes
+  }
+
+  mutating func takeBody(_ sequence: UInt64) -> (bytes: [UInt8], isLast: Bool)? {
+    if let last = lastPiece, last.sequence == sequence {
+      lastPiece = nil
+      return (last.bytes, true)
+    }
+    guard partial == sequence, exchanges.first?.sequence == sequence else { return nil }
+    defer { parser.message.body = [] }
+    return (parser.message.body, false)
+  }
+
+  private mutating func complete(_ message: HTTPMessage, events: inout [HTTPEvent]) {
+    hasSentContinue = false
+    guard let sequence = partial else { return take(message, events: &events) }
+    partial = nil
+    if exchanges.first?.sequence == sequence { lastPiece = (sequence, message.body) }
+    if !message.keepAlive { endInput() }
   }
 
   private var heldMinorVersion = 1
@@ -239,7 +280,12 @@ struct HTTPConnection {
     while offset < bytes.byteCount, input == .open, held == nil {
       switch parser.parse(bytes, from: &offset) {
       case .needMore: return offset
-      case .complete: take(parser.takeMessage(), events: &events)
+      case .complete: complete(parser.takeMessage(), events: &events)
+      // Its answer would wait for the rest of the body, and be sent first.
+      case .failed where partial != nil && !exchanges.isEmpty:
+        events += openRequests.map { .abandoned(HTTPRequestID(connection: id, sequence: $0)) }
+        exchanges = []
+        refuse(status: 400, "400 Bad Request")
       case .failed(.malformed): refuse(status: 400, "400 Bad Request")
       case .failed(.headTooLarge): refuse(status: 431, "431 Request Header Fields Too Large")
       case .failed(.bodyTooLarge): refuse(status: 413, "http: request body too large: " + parser.message.bodyLimitText)
@@ -249,7 +295,6 @@ struct HTTPConnection {
   }
 
   private mutating func take(_ message: HTTPMessage, events: inout [HTTPEvent]) {
-    hasSentContinue = false
     guard message.majorVersion == 1 else {
       return refuse(
         status: 505, "505 HTTP Version Not Supported: unsupported protocol version", isReason: true)
@@ -266,6 +311,7 @@ struct HTTPConnection {
       return refuse(status: 400, "400 Bad Request")
     }
     request.isCertified = isCertified
+    request.isPartial = !message.isComplete
     let keepAlive = message.keepAlive && request.method != .connect
     guard mayDispatch(request) else {
       held = request
@@ -274,7 +320,7 @@ struct HTTPConnection {
       return
     }
     dispatch(request, minorVersion: message.minorVersion, keepAlive: keepAlive, events: &events)
-    if !keepAlive { endInput() }
+    if !keepAlive, message.isComplete { endInput() }
   }
 
   private func mayDispatch(_ request: HTTPRequest) -> Bool {
@@ -352,6 +398,7 @@ struct HTTPConnection {
     edit(sequence) { exchange in
       guard case .streaming(var bytes, ended: false) = exchange.reply else { return }
       exchange.reply = .awaited
+      bytes.reserveCapacity(piece.count + 16)
       if exchange.minorVersion == 0 { bytes.append(contentsOf: piece) } else { bytes.appendChunk(piece) }
       exchange.reply = .streaming(bytes, ended: false)
     }

@@ -17,10 +17,10 @@ public struct HTTPLimits: Hashable, Sendable {
   /// Nomad allows 100, which a proxy or a few dozen followed logs use up.
   public var connectionsPerAddress = 2048
   /// Maximum number of connections in total; further ones are closed immediately.
-  public var connections = 8192
+  public var connections = 32_768
   /// Total size of bodies and queued answers on all connections. Above it, the address using the most loses its largest
-  /// connection. Room for one snapshot and all else.
-  public var heldBytes = 768 << 20
+  /// connection.
+  public var heldBytes = 512 << 20
   /// Time for a complete request head after its first byte; for the first request, after the connection was accepted.
   public var headerTimeout = Interval.seconds(60)
   /// `limits.https_handshake_timeout`: time for the first byte on an HTTPS connection, and again for the handshake.
@@ -169,6 +169,16 @@ public struct HTTPMachine {
     _ id: HTTPRequestID, _ response: HTTPResponse, at now: Instant, effects: inout Effects
   ) {
     change(id, at: now, effects: &effects) { $0.respond(id.sequence, response) }
+  }
+
+  /// What has arrived of the body of a partial request since the last call. The connection is paused while much waits.
+  /// Nil if the request is answered or abandoned, and after the last piece.
+  public mutating func takeBody(
+    _ id: HTTPRequestID, at now: Instant, effects: inout Effects
+  ) -> (bytes: [UInt8], isLast: Bool)? {
+    var piece: (bytes: [UInt8], isLast: Bool)?
+    change(id, at: now, effects: &effects) { piece = $0.takeBody(id.sequence) }
+    return piece
   }
 
   /// Starts an answer whose body is sent in pieces; follow with `stream` and `endStreaming`. The head is sent

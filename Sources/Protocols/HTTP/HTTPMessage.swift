@@ -9,8 +9,8 @@ enum HTTPParseError: Error, Hashable {
 public struct HTTPBodyLimits: Hashable, Sendable {
   /// `limits.http_max_body_size`: every body except a snapshot. Nomad has no limit.
   public var ordinaryBytes = 16 << 20
-  /// `limits.max_snapshot_size`: `PUT /v1/operator/snapshot`. Kept in memory, so it needs a limit too.
-  public var snapshotBytes = 512 << 20
+  /// `limits.max_snapshot_size`: `PUT /v1/operator/snapshot`, which is handed on in pieces.
+  public var snapshotBytes = 1 << 40
 
   public init() {}
 }
@@ -35,7 +35,7 @@ struct HTTPMessage {
   private var name: [UInt8] = []
   private var value: [UInt8] = []
   private var isReadingValue = false
-  private var isSnapshot = false
+  private(set) var isSnapshot = false
   private var bodyLimit: Int { isSnapshot ? limits.snapshotBytes : limits.ordinaryBytes }
 
   /// Names the setting that limits this body, and its value.

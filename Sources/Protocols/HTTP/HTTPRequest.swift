@@ -52,8 +52,10 @@ public struct HTTPRequestID: Hashable, Comparable, Sendable {
   }
 }
 
-/// A complete request: head and body.
+/// A request: head and body.
 public struct HTTPRequest: Hashable, Sendable {
+  /// `body` is only the beginning of a large snapshot; `HTTPMachine.takeBody` gives the rest.
+  public var isPartial = false
   public var method: HTTPMethod
   /// The request target as sent, for the access log: `/v1/nodes?prefix=ab`.
   public var target: String

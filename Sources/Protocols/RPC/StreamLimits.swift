@@ -4,8 +4,8 @@ public struct StreamLimits: Hashable, Sendable {
   public var total = 2048
   /// `max_streams_per_client`; 0 means no limit. Everybody behind one proxy shares it.
   public var perAddress = 1024
-  /// `max_snapshot_size`: the compressed archive, which is held in memory.
-  public var snapshotBytes = 512 << 20
+  /// `max_snapshot_size`: the compressed archive that is restored, which is held on the disk.
+  public var snapshotBytes = 1 << 40
 
   public init() {}
 

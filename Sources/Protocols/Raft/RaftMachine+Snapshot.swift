@@ -4,7 +4,7 @@ import MessagePack
 /// A snapshot from the leader that is being written to disk.
 struct IncomingSnapshot {
   var metadata: SnapshotMetadata
-  var state: [UInt8]
+  var state: Spool
   var token: ReplyToken
 }
 
@@ -36,7 +36,7 @@ extension RaftMachine {
   /// Takes the state as of `index`, saves it, and sends it to the peers waiting for a snapshot. Ignored if it is older
   /// than our newest snapshot.
   mutating func provideSnapshot(
-    _ state: [UInt8], at index: LogIndex, now: Instant, effects: inout Effects
+    _ state: Spool, at index: LogIndex, now: Instant, effects: inout Effects
   ) {
     guard !isHalted, index <= deliveredIndex, index >= log.snapshotIndex, index > 0,
       let snapshotTerm = log.term(at: index)
@@ -52,7 +52,7 @@ extension RaftMachine {
     storage.append(.saveSnapshot(makeTicket(.ownSnapshot(metadata)), metadata, state))
   }
 
-  private mutating func sendSnapshot(_ metadata: SnapshotMetadata, _ state: [UInt8], at now: Instant) {
+  private mutating func sendSnapshot(_ metadata: SnapshotMetadata, _ state: Spool, at now: Instant) {
     for position in leadership.peers.indices where leadership.peers[position].state == .awaitingSnapshot {
       leadership.peers[position].state = .sendingSnapshot
       leadership.peers[position].retryAt = now

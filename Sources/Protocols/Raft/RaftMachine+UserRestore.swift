@@ -13,7 +13,7 @@ extension RaftMachine {
   /// it. If a single server restored a state and did not come back as leader, that state would be lost or contradict
   /// the others. The rest of that window is covered by `contradiction(of:)`.
   mutating func restore(
-    _ state: [UInt8], above floor: LogIndex, at now: Instant, effects: inout Effects
+    _ state: Spool, above floor: LogIndex, at now: Instant, effects: inout Effects
   ) throws(RaftError) -> LogIndex {
     try checkLeading()
     guard deliveredIndex == commitIndex, incoming == nil, restoreTicket == nil else { throw .busy }

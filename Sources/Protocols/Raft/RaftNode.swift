@@ -124,7 +124,7 @@ public struct RaftNode {
   /// stays. Call it only right after one of our own entries was applied (`barrier`). Emits `.restoreSnapshot`. A
   /// majority has the state once the entry with the returned index is committed.
   public mutating func restore(
-    _ state: [UInt8], above floor: LogIndex, at now: Instant, effects: inout Effects
+    _ state: Spool, above floor: LogIndex, at now: Instant, effects: inout Effects
   ) throws(RaftError) -> LogIndex {
     defer { settle(at: now, effects: &effects) }
     return try machine.restore(state, above: floor, at: now, effects: &effects)
@@ -142,7 +142,7 @@ public struct RaftNode {
   /// Answers `.snapshotWanted` with the encoded state that has everything up to `index` applied. May be called at any
   /// later time. Take `index` from the state itself: `deliveredIndex` may be ahead of it while events are not drained.
   public mutating func provideSnapshot(
-    _ state: [UInt8], at index: LogIndex, now: Instant, effects: inout Effects
+    _ state: Spool, at index: LogIndex, now: Instant, effects: inout Effects
   ) {
     machine.provideSnapshot(state, at: index, now: now, effects: &effects)
     settle(at: now, effects: &effects)

@@ -21,8 +21,8 @@ extension RaftTransport {
   /// Accepts a stream whose first byte 02 was already read by the listener.
   mutating func handleAccepted(_ id: ConnectionID, from peer: SocketAddress, at now: Instant, effects: inout Effects) {
     if accepted.count >= Self.maximumAccepted { evict(effects: &effects) }
-    accepted[id] = AcceptedConnection(
-      peer: peer, decoder: RaftRequestDecoder(maximumSnapshotBytes: limits.snapshotBytes), lastReceived: now)
+    let decoder = RaftRequestDecoder(maximumSnapshotBytes: limits.snapshotBytes, makeSpool: effects.makeSpool)
+    accepted[id] = AcceptedConnection(peer: peer, decoder: decoder, lastReceived: now)
   }
 
   /// Makes room by closing a connection of the host that has most, the one that has been idle for longest.
@@ -46,14 +46,15 @@ extension RaftTransport {
     limitSnapshots(id, at: now, effects: &effects)
   }
 
-  /// Only one snapshot at a time is collected in memory; a sender that has gone silent gives way to the next.
+  /// Only one snapshot at a time is collected; a sender that has gone silent gives way to the next.
   private mutating func limitSnapshots(_ id: ConnectionID, at now: Instant, effects: inout Effects) {
-    guard accepted[id]?.decoder.isReceivingState ?? false else { return }
-    if let other = receivingState, other != id, let first = accepted[other], first.decoder.isReceivingState {
+    guard let state = accepted[id]?.decoder.partialState else { return }
+    if let other = receivingState, other != id, let first = accepted[other], first.decoder.partialState != nil {
       guard now - first.lastReceived >= timings.ioTimeout else { return closeAccepted(id, effects: &effects) }
       closeAccepted(other, effects: &effects)
     }
     receivingState = id
+    effects.outbox.store(state, from: id)
   }
 
   private mutating func decodeRequests(_ id: ConnectionID, effects: inout Effects) {

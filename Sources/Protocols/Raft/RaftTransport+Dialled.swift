@@ -99,6 +99,10 @@ extension RaftTransport {
     _ position: Int, _ request: RaftRequest, _ exchange: RaftExchange, _ within: Interval, at now: Instant,
     effects: inout Effects
   ) {
+    // Nothing may get between the pieces of a snapshot. The connection ends with its reply, and this request fails.
+    guard channels[position].open.last?.kind != .installSnapshot else {
+      return channels[position].waiting.append(.init(request: request, exchange: exchange, within: within))
+    }
     channels[position].open.append(
       DialledChannel.Exchange(kind: request.kind, exchange: exchange, sentAt: now, deadline: now + within))
     let connection = channels[position].connection
@@ -109,7 +113,7 @@ extension RaftTransport {
     let state = snapshot.state
     snapshot.state = []
     effects.outbox.send(connection) { RaftRequest.installSnapshot(snapshot).encode(into: &$0) }
-    effects.outbox.send(connection, bytes: state)
+    effects.outbox.send(connection, spool: state)
   }
 
   mutating func receiveReplies(_ position: Int, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {

@@ -138,7 +138,7 @@ public struct StorageTicket: Hashable, Comparable, Sendable {
 /// order. Several may be combined into one transaction, but each ticket must still be completed.
 public enum StorageDirective: Hashable, Sendable {
   case write(StorageTicket, LogWrite)
-  case saveSnapshot(StorageTicket, SnapshotMetadata, [UInt8])
+  case saveSnapshot(StorageTicket, SnapshotMetadata, Spool)
   /// Delete all entries up to and including the index.
   case compact(StorageTicket, through: LogIndex)
 
@@ -203,9 +203,9 @@ public enum RaftEvent: Hashable, Sendable {
   /// Answer with `provideSnapshot`: a peer needs entries that the log no longer has, or the log has grown.
   case snapshotWanted
   /// The leader sent a snapshot. Before it replaces anything, answer with `snapshotChecked` whether it can be read.
-  case snapshotReceived(SnapshotMetadata, [UInt8])
+  case snapshotReceived(SnapshotMetadata, Spool)
   /// Replace the whole state with this one; entries follow from `metadata.index + 1`.
-  case restoreSnapshot(SnapshotMetadata, [UInt8])
+  case restoreSnapshot(SnapshotMetadata, Spool)
   /// A leadership transfer timed out; proposals are accepted again.
   case transferFailed
   /// A disk write failed; the node no longer takes part.

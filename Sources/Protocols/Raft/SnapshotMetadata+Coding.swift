@@ -2,10 +2,11 @@ import Base
 import MessagePack
 
 extension SnapshotMetadata {
-  /// Encoding for the snapshot file: a map of our own, so that later versions can add to it.
-  public var encoded: [UInt8] {
+  /// Encoding for the snapshot file: a map of our own, so that later versions can add to it. It has exactly
+  /// `size` bytes, unless it needs more. Precondition: `size` is below 64 KiB.
+  public func encoded(paddedTo size: Int) -> [UInt8] {
     var out: [UInt8] = []
-    out.packMapHeader(cluster == nil ? 4 : 5)
+    out.packMapHeader(cluster == nil ? 5 : 6)
     out.pack("Index" as StaticString)
     out.pack(unsigned: index.value)
     out.pack("Term" as StaticString)
@@ -18,6 +19,9 @@ extension SnapshotMetadata {
       out.pack("Cluster" as StaticString)
       out.pack(cluster)
     }
+    out.pack("Padding" as StaticString)
+    // From 32 bytes on, a string has a header of three.
+    out.pack(raw: [UInt8](repeating: 0, count: max(32, size - out.count - 3)))
     return out
   }
 

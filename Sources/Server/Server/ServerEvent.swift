@@ -16,20 +16,12 @@ public indirect enum ServerEvent: Sendable {
   case streamBytes(LocalStreamID, [UInt8])
   /// The end of a stream that the shell opened; with a text if it could not begin.
   case streamEnded(LocalStreamID, String?)
-  /// Encode the state as a snapshot, off the loop: it takes a second with many nodes. Then call `stateEncoded`.
-  case encodeState(StateStore, at: LogIndex)
-  /// Decode a leader's snapshot off the loop, and call `stateDecoded`.
-  case decodeState([UInt8], at: LogIndex)
   /// `carryOut` off the loop, and call `finished`.
   case work(ServerWork)
   /// Make a list off the loop, by `carryOut`, and call `listed`.
   case list(LongList)
   /// `carryOut` off the loop, and call `eventsEncoded`.
   case encodeEvents(EventWork)
-  /// Make an archive of the state and call `snapshotPacked`.
-  case packSnapshot(SnapshotJob, SnapshotMetadata, StateStore)
-  /// Check a whole archive, extract the state and call `snapshotUnpacked`.
-  case unpackSnapshot(SnapshotJob, [UInt8])
   /// Call `monitored` with the log lines of at least this level, and with nothing about once a second.
   case monitorStarted(MonitorID, level: LogLevel, json: Bool, plain: Bool)
   case monitorEnded(MonitorID)

@@ -54,49 +54,10 @@ extension ServerMachine {
 
   // MARK: Work done off the loop
 
-  /// The answer to `.encodeState`.
-  public mutating func stateEncoded(_ bytes: [UInt8], at index: LogIndex, now: Moment, effects: inout Effects) {
-    core.advance(to: now)
-    core.stateEncoded(bytes, at: index, &effects)
-    settle(&effects)
-  }
-
-  /// The answer to `.encodeState` if the snapshot cannot be read back. The log is kept.
-  public mutating func stateNotEncoded(_ error: SnapshotError, at now: Moment, effects: inout Effects) {
-    core.advance(to: now)
-    core.stateNotEncoded(error, &effects)
-  }
-
   /// The answer to `.list`.
   public mutating func listed(_ result: Result<[UInt8], RequestError>, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
     core.listed(result, &effects)
-    settle(&effects)
-  }
-
-  /// The answer to `.decodeState`.
-  public mutating func stateDecoded(_ result: Result<StateStore, SnapshotError>, at now: Moment, effects: inout Effects)
-  {
-    core.advance(to: now)
-    core.stateDecoded(result, &effects)
-    settle(&effects)
-  }
-
-  /// The answer to `.packSnapshot`.
-  public mutating func snapshotPacked(
-    _ job: SnapshotJob, _ result: Result<PackedSnapshot, RPCErrorMessage>, at now: Moment, effects: inout Effects
-  ) {
-    core.advance(to: now)
-    streams.snapshotPacked(job, result, &core, &effects)
-    settle(&effects)
-  }
-
-  /// The answer to `.unpackSnapshot`.
-  public mutating func snapshotUnpacked(
-    _ job: SnapshotJob, _ result: Result<UnpackedSnapshot, RPCErrorMessage>, at now: Moment, effects: inout Effects
-  ) {
-    core.advance(to: now)
-    streams.snapshotUnpacked(job, result, &core, &effects)
     settle(&effects)
   }
 

@@ -24,9 +24,9 @@ extension ServerMachine {
         retryHeld(&effects)
       case .proposalsFailed(let range): failProposals(range, &effects)
       case .snapshotWanted: core.snapshotWanted(&effects)
-      case .snapshotReceived(let metadata, let bytes): core.events.append(.decodeState(bytes, at: metadata.index))
-      case .restoreSnapshot(let metadata, let bytes):
-        guard core.restore(metadata, bytes, &effects) else { break }
+      case .snapshotReceived(let metadata, let snapshot): core.check(snapshot, at: metadata.index)
+      case .restoreSnapshot(let metadata, _):
+        guard core.restore(at: metadata.index) else { break }
         checks.stateReplaced(&core, &effects)
         if core.region.isEstablished { takeOverState(&effects) }
       case .transferFailed:

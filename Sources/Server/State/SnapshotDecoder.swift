@@ -13,6 +13,8 @@ public struct SnapshotDecoder: Sendable {
   private var sawHeader = false
   /// The snapshot's log index.
   private let index: UInt64
+  /// Only whether the records can be read is of interest.
+  fileprivate var isChecking = false
 
   /// `index` is the log index of the snapshot, from its metadata.
   public init(index: UInt64) { self.index = index }
@@ -75,7 +77,7 @@ public struct SnapshotDecoder: Sendable {
     let pending = pending
     var reader = MessagePackReader(pending.bytes, at: start)
     guard let allocation = try? Allocation(&reader) else { return nil }
-    state.work.store(sharing.sharing(allocation))
+    if !isChecking { state.work.store(sharing.sharing(allocation)) }
     return reader.offset
   }
 
@@ -138,18 +140,31 @@ extension StateStore {
     self = try decoder.finish()
   }
 
-  /// The whole snapshot, after it has been read back: the log is dropped for it, or it is somebody's only backup. Needs
-  /// no memory for a second state. Precondition: `canSnapshot`.
-  public func verifiedSnapshot() throws(SnapshotError) -> [UInt8] {
-    let bytes = encodedSnapshot()
-    var decoder = SnapshotDecoder(index: lastIndex)
-    var unreadable = 0
-    for start in stride(from: 0, to: bytes.count, by: 1 << 20) {
-      try decoder.feed(bytes.bytes(start..<min(bytes.count, start + 1 << 20)))
+  /// The same from a spool, which blocks. Throws `SnapshotError` or `SpoolError`.
+  public init(snapshot: Spool, index: UInt64) throws {
+    var decoder = SnapshotDecoder(index: index)
+    try snapshot.forEachPiece { try decoder.feed($0) }
+    self = try decoder.finish()
+  }
+
+  /// Hands the snapshot to `emit` in pieces, and reads each back: the log is dropped for it, or it is somebody's only
+  /// backup. Needs no memory for a second state. Throws `SnapshotError`, or what `emit` throws. Precondition:
+  /// `canSnapshot`.
+  public func writeSnapshot(to emit: (RawSpan) throws -> Void) throws {
+    var (encoder, decoder) = (SnapshotEncoder(self), SnapshotDecoder(index: lastIndex))
+    decoder.isChecking = true
+    var (piece, hasMore, unreadable) = ([UInt8](), true, 0)
+    while hasMore {
+      piece.removeAll(keepingCapacity: true)
+      hasMore = encoder.next(into: &piece, about: 512 << 10)
+      try decoder.feed(piece.bytes)
       unreadable += decoder.discardRecords()
+      try emit(piece.bytes)
     }
     _ = try decoder.finish()
-    guard unreadable <= unreadableCount else { throw .unreadableRecords(unreadable - unreadableCount) }
-    return bytes
+    guard unreadable <= unreadableCount else { throw SnapshotError.unreadableRecords(unreadable - unreadableCount) }
   }
+
+  /// An operator's snapshot gets its place in the log only when it is restored.
+  public mutating func move(to index: UInt64) { lastIndex = index }
 }

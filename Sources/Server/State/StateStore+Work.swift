@@ -64,6 +64,10 @@ extension StateStore {
   public func forEachEvaluation(_ body: (Evaluation) -> Void) { work.evaluations.forEach(body) }
   /// Visits every allocation of all namespaces, in the order of their IDs.
   public func forEachAllocation(_ body: (Allocation) -> Void) { work.allocations.forEach(body) }
+  /// The allocation at a position in the order of IDs, O(log n). Precondition: it is below `workCounts.allocations`.
+  public func allocation(at position: Int) -> Allocation { work.allocations[at: position] }
+  /// The same for evaluations.
+  public func evaluation(at position: Int) -> Evaluation { work.evaluations[at: position] }
   /// Visits every deployment of all namespaces, in the order of their IDs.
   public func forEachDeployment(_ body: (Deployment) -> Void) { work.deployments.forEach(body) }
 

@@ -7,6 +7,8 @@ public struct Effects: Sendable {
   public var outbox = Outbox()
   public var log: LogSink
   public var random: RandomSource
+  /// Makes an empty spool, without input or output. A shell with a disk sets it.
+  public var makeSpool: @Sendable () -> Spool = { Spool() }
 
   /// Equal seeds give equal random numbers. Lines below `minimumLogLevel` are not recorded.
   public init(seed: UInt64, minimumLogLevel: LogLevel = .info) {

@@ -34,7 +34,7 @@ public struct Outbox: Sendable {
     /// Answered by `secured` or `disconnected`; a dial reports `connected` only after that.
     indirect case secure(ConnectionID, TLSHandshake, received: Range<Int>, within: Interval)
     case send(ConnectionID, payload: Range<Int>)
-    /// A snapshot or a long list. The shell keeps the array and sends it piece by piece as the peer reads.
+    /// A long answer. The shell keeps the array and sends it piece by piece as the peer reads.
     case sendLarge(ConnectionID, [UInt8])
     /// Send what is queued, then end the stream. No event follows for this ID.
     case close(ConnectionID)
@@ -45,6 +45,16 @@ public struct Outbox: Sendable {
     case resumeReading(ConnectionID)
   }
 
+  /// Bytes between a stream and a spool that has a file. The shell moves them on another thread.
+  public enum Transfer: Sendable {
+    /// Send all of it, after the directives. The machine sends nothing else on this stream.
+    case send(Spool)
+    /// The stream's bytes are being appended to it: `spill` them, and pause the stream while the disk is behind.
+    case store(Spool)
+  }
+
+  /// The shell takes them out.
+  public var transfers: [(stream: ConnectionID, transfer: Transfer)] = []
   public private(set) var directives: [Directive] = []
   /// The payloads that the ranges in `directives` refer to.
   public private(set) var arena: [UInt8] = []
@@ -102,6 +112,16 @@ public struct Outbox: Sendable {
   public mutating func send(_ id: ConnectionID, bytes: [UInt8]) {
     guard bytes.count <= Self.largeBytes else { return directives.append(.sendLarge(id, bytes)) }
     send(id) { $0.append(contentsOf: bytes) }
+  }
+
+  /// Queues the last bytes that a stream carries in this direction.
+  public mutating func send(_ id: ConnectionID, spool: Spool) {
+    if spool.file == nil { send(id, bytes: spool.inMemory) } else { transfers.append((id, .send(spool))) }
+  }
+
+  /// Bytes of this stream have been appended to the spool.
+  public mutating func store(_ spool: Spool, from id: ConnectionID) {
+    if spool.file != nil { transfers.append((id, .store(spool))) }
   }
 
   /// Ends the stream after what is queued has been sent. No event follows for this ID.

@@ -79,7 +79,7 @@ extension Array where Element == UInt8 {
   }
 
   /// Appends borrowed bytes in one copy.
-  public mutating func append(contentsOf span: RawSpan) {
+  @inlinable public mutating func append(contentsOf span: RawSpan) {
     unsafe span.withUnsafeBytes { unsafe append(contentsOf: $0) }
   }
 

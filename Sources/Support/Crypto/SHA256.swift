@@ -14,3 +14,25 @@ public enum SHA256 {
     return isDone && Int(count) == digestBytes ? digest : nil
   }
 }
+
+/// The SHA-256 digest of bytes that come in pieces.
+@safe public final class RunningSHA256 {
+  private let context = unsafe EVP_MD_CTX_new()
+  private var isUsable: Bool
+
+  public init() { isUsable = unsafe context != nil && EVP_DigestInit_ex(context, EVP_sha256(), nil) == 1 }
+  deinit { unsafe EVP_MD_CTX_free(context) }
+
+  /// How the input is split into calls does not matter.
+  public func add(_ bytes: RawSpan) {
+    guard isUsable else { return }
+    isUsable = unsafe bytes.withUnsafeBytes { unsafe EVP_DigestUpdate(context, $0.baseAddress, $0.count) == 1 }
+  }
+
+  /// Nil when the library cannot compute it, and after the first call.
+  public func finish() -> [UInt8]? {
+    defer { isUsable = false }
+    var digest = [UInt8](repeating: 0, count: SHA256.digestBytes)
+    return unsafe isUsable && EVP_DigestFinal_ex(context, &digest, nil) == 1 ? digest : nil
+  }
+}

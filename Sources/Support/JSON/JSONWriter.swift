@@ -1,3 +1,5 @@
+import Base
+
 /// Writes JSON text. The caller is responsible for the structure; this type adds commas, indentation and escapes.
 ///
 /// As in Nomad's output, `<`, `>` and `&` are not escaped, and floats always have a decimal point.
@@ -23,6 +25,29 @@ public struct JSONWriter: Sendable {
     return bytes
   }
 
+  /// Removes and returns the text so far, for a document that is sent in pieces.
+  public mutating func takeBytes() -> [UInt8] {
+    defer { bytes = [] }
+    return bytes
+  }
+
+  /// Makes room for this many bytes in all.
+  public mutating func reserve(_ capacity: Int) { bytes.reserveCapacity(capacity) }
+
+  /// A place in the text to which the writer can go back.
+  public struct Mark: Sendable {
+    fileprivate let count: Int, depth: Int, isFirst: Bool, followsName: Bool
+  }
+
+  /// Where the writer is now.
+  public var mark: Mark { Mark(count: bytes.count, depth: depth, isFirst: isFirst, followsName: followsName) }
+
+  /// Forgets what was written since the mark. Precondition: no `takeBytes` came in between.
+  public mutating func rewind(to mark: Mark) {
+    bytes.removeLast(bytes.count - mark.count)
+    (depth, isFirst, followsName) = (mark.depth, mark.isFirst, mark.followsName)
+  }
+
   // MARK: Structure
 
   /// Writes `{`. Follow it with a `name` and a value for each member, then `endObject`.
@@ -38,6 +63,14 @@ public struct JSONWriter: Sendable {
   public mutating func name(_ text: String) {
     separate()
     quote(text.utf8)
+    bytes.append(0x3A)
+    if isPretty { bytes.append(0x20) }
+    followsName = true
+  }
+
+  /// The same from UTF-8, in which malformed sequences become U+FFFD.
+  public mutating func name(utf8 text: RawSpan) {
+    write(utf8: text)
     bytes.append(0x3A)
     if isPretty { bytes.append(0x20) }
     followsName = true
@@ -67,10 +100,30 @@ public struct JSONWriter: Sendable {
     quote(text.utf8)
   }
 
-  /// Writes an integer in decimal, with all its digits.
-  public mutating func write(_ value: some FixedWidthInteger) {
+  /// The same from UTF-8, in which malformed sequences become U+FFFD.
+  public mutating func write(utf8 text: RawSpan) {
+    guard Self.isPlain(text) else { return write(text.text()) }
     separate()
-    bytes.append(contentsOf: String(value).utf8)
+    bytes.append(0x22)
+    bytes.append(contentsOf: text)
+    bytes.append(0x22)
+  }
+
+  /// Writes an integer in decimal, with all its digits. Precondition: it has at most 64 bits.
+  @inlinable public mutating func write(_ value: some FixedWidthInteger) {
+    write(magnitude: UInt64(value.magnitude), isNegative: value < 0)
+  }
+
+  @usableFromInline mutating func write(magnitude: UInt64, isNegative: Bool) {
+    separate()
+    if isNegative { bytes.append(0x2D) }
+    var (digits, first, rest) = (InlineArray<20, UInt8>(repeating: 0), 20, magnitude)
+    repeat {
+      first -= 1
+      digits[first] = 0x30 + UInt8(rest % 10)
+      rest /= 10
+    } while rest > 0
+    for position in first..<20 { bytes.append(digits[position]) }
   }
 
   /// NaN and infinities, which JSON cannot express, become `0.0`.
@@ -123,7 +176,7 @@ public struct JSONWriter: Sendable {
     isFirst = false
   }
 
-  private mutating func separate() {
+  @inline(__always) private mutating func separate() {
     if followsName {
       followsName = false
       isFirst = false
@@ -137,6 +190,28 @@ public struct JSONWriter: Sendable {
   private mutating func newLine() {
     bytes.append(0x0A)
     for _ in 0..<depth { bytes.append("    ") }
+  }
+
+  /// Whether it is ASCII that needs no escapes. Lists are mostly this, so it looks at eight bytes at a time.
+  private static func isPlain(_ text: RawSpan) -> Bool {
+    let (count, ones) = (text.byteCount, UInt64(0x0101_0101_0101_0101))
+    /// A high bit is set if a byte is below a space, a quote, a backslash, or not ASCII.
+    func flaws(_ word: UInt64) -> UInt64 {
+      word | (word &- ones &* 0x20) | ((word ^ ones &* 0x22) &- ones) | ((word ^ ones &* 0x5C) &- ones)
+    }
+    var (found, offset) = (UInt64(0), 0)
+    if count >= 8 {
+      while offset < count - 8 {
+        found |= flaws(text.uint64(at: offset))
+        offset += 8
+      }
+      found |= flaws(text.uint64(at: count - 8))
+    } else {
+      var word = ones &* 0x41
+      for position in 0..<count { word = word << 8 | UInt64(text.byte(at: position)) }
+      found = flaws(word)
+    }
+    return found & (ones &* 0x80) == 0
   }
 
   private mutating func quote(_ text: some Sequence<UInt8>) {

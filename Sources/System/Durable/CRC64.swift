@@ -5,6 +5,8 @@ import Base
 public struct CRC64: Sendable {
   private var state: UInt64 = .max
 
+  private static let polynomial: UInt64 = 0xC96C_5795_D787_0F42
+
   public init() {}
 
   /// The checksum of everything added so far; more may be added afterwards.
@@ -46,7 +48,7 @@ public struct CRC64: Sendable {
     var tables = [UInt64](repeating: 0, count: 8 * 256)
     for byte in 0..<256 {
       var crc = UInt64(byte)
-      for _ in 0..<8 { crc = crc & 1 == 1 ? (crc >> 1) ^ 0xC96C_5795_D787_0F42 : crc >> 1 }
+      for _ in 0..<8 { crc = crc & 1 == 1 ? (crc >> 1) ^ polynomial : crc >> 1 }
       tables[byte] = crc
     }
     for k in 1..<8 {
@@ -65,5 +67,24 @@ extension CRC64 {
     var checksum = CRC64()
     checksum.add(bytes)
     return checksum.value
+  }
+
+  /// The checksum of two parts from their own, and the length of the second. The first is advanced past that many
+  /// bytes by multiplying it with x^(8 × count), modulo the polynomial; x^0 is the highest bit.
+  static func joining(_ first: UInt64, _ second: UInt64, ofBytes count: Int) -> UInt64 {
+    func product(_ a: UInt64, _ b: UInt64) -> UInt64 {
+      var (sum, shifted) = (UInt64(0), b)
+      for bit in (0..<64).reversed() {
+        if a >> bit & 1 == 1 { sum ^= shifted }
+        shifted = shifted & 1 == 1 ? (shifted >> 1) ^ polynomial : shifted >> 1
+      }
+      return sum
+    }
+    var (advanced, power, rest) = (first, UInt64(1) << 55, count)
+    while rest > 0 {
+      if rest & 1 == 1 { advanced = product(advanced, power) }
+      (power, rest) = (product(power, power), rest >> 1)
+    }
+    return advanced ^ second
   }
 }

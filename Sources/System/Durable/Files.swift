@@ -99,6 +99,12 @@ enum Files {
   static func overwrite(
     _ bytes: [UInt8], at offset: Int, of descriptor: Int32, _ path: String
   ) throws(DurableError) {
+    try write(bytes, at: offset, of: descriptor, path)
+    guard fdatasync(descriptor) == 0 else { throw failure("synchronize", path) }
+  }
+
+  /// The same, without waiting for the disk.
+  static func write(_ bytes: [UInt8], at offset: Int, of descriptor: Int32, _ path: String) throws(DurableError) {
     let code = unsafe bytes.withUnsafeBytes { buffer -> Int32 in
       var done = 0
       while done < buffer.count {
@@ -113,7 +119,6 @@ enum Files {
       return 0
     }
     guard code == 0 else { throw failure("write", path, code) }
-    guard fdatasync(descriptor) == 0 else { throw failure("synchronize", path) }
   }
 
   /// Returns 0 or the errno value.
@@ -145,12 +150,18 @@ enum Files {
     guard unsafe fstat(descriptor, &status) == 0, let size = Int(exactly: status.st_size) else {
       throw failure("read", path)
     }
+    return try read(size, at: 0, of: descriptor, path, isExact: false)
+  }
+
+  /// Reads `size` bytes. If the file ends before, that is an error, or without `isExact` the result is shorter.
+  static func read(
+    _ size: Int, at offset: Int, of descriptor: Int32, _ path: String, isExact: Bool = true
+  ) throws(DurableError) -> [UInt8] {
     var code: Int32 = 0
     let bytes = unsafe [UInt8](unsafeUninitializedCapacity: size) { buffer, count in
       count = 0
       while count < size {
-        let got = unsafe systemRead(
-          descriptor, UnsafeMutableRawPointer(buffer.baseAddress)?.advanced(by: count), size - count)
+        let got = unsafe pread(descriptor, buffer.baseAddress?.advanced(by: count), size - count, off_t(offset + count))
         if got < 0 {
           if errno == EINTR { continue }
           code = errno
@@ -161,6 +172,7 @@ enum Files {
       }
     }
     guard code == 0 else { throw failure("read", path, code) }
+    guard bytes.count == size || !isExact else { throw .damaged(path: path, what: "it has become shorter") }
     return bytes
   }
 
@@ -267,10 +279,6 @@ enum Files {
 // Inside `Files`, the plain names refer to its own members.
 private func systemWrite(_ descriptor: Int32, _ bytes: UnsafeRawPointer?, _ count: Int) -> Int {
   unsafe write(descriptor, bytes, count)
-}
-
-private func systemRead(_ descriptor: Int32, _ bytes: UnsafeMutableRawPointer?, _ count: Int) -> Int {
-  unsafe read(descriptor, bytes, count)
 }
 
 private func systemRename(_ from: String, _ to: String) -> Int32 { unsafe rename(from, to) }

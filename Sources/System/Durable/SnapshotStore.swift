@@ -7,9 +7,9 @@ public struct StoredSnapshot: Hashable, Sendable {
   /// The term of the last log entry that the snapshot covers.
   public var term: UInt64
   public var metadata: [UInt8]
-  public var state: [UInt8]
+  public var state: Spool
 
-  public init(index: UInt64, term: UInt64, metadata: [UInt8], state: [UInt8]) {
+  public init(index: UInt64, term: UInt64, metadata: [UInt8], state: Spool) {
     self.index = index
     self.term = term
     self.metadata = metadata
@@ -24,6 +24,8 @@ public struct SnapshotStore: Sendable {
 
   /// Number of files kept.
   public static let retained = 2
+  /// With exactly this much metadata, a state from `makeSpool` is saved where it is. Any other is copied.
+  public static let metadataRoom = 4096 - headerBytes
   private static let signature = Array("nomadsn1".utf8)
   private static let headerBytes = 8 + 8 + 8 + 4 + 8
   private static let suffix = ".snapshot"
@@ -37,30 +39,42 @@ public struct SnapshotStore: Sendable {
     }
   }
 
+  /// An empty spool in this directory. Does not block.
+  public func makeSpool() -> Spool {
+    Spool(file: SnapshotFile(in: directory, gap: Self.headerBytes + Self.metadataRoom))
+  }
+
   /// Makes a snapshot durable, then removes those no longer needed.
   public func save(_ snapshot: StoredSnapshot) throws(DurableError) {
-    var header = Self.signature
-    header.append(bigEndian: snapshot.index)
-    header.append(bigEndian: snapshot.term)
-    header.append(bigEndian: UInt32(clamping: snapshot.metadata.count))
-    header.append(bigEndian: UInt64(snapshot.state.count))
-    var checksum = CRC64()
-    for part in [header, snapshot.metadata, snapshot.state] { checksum.add(part.bytes) }
-    var trailer: [UInt8] = []
-    trailer.append(bigEndian: checksum.value)
-
+    var head = Self.signature
+    head.append(bigEndian: snapshot.index)
+    head.append(bigEndian: snapshot.term)
+    head.append(bigEndian: UInt32(clamping: snapshot.metadata.count))
+    head.append(bigEndian: UInt64(snapshot.state.count))
+    head += snapshot.metadata
     let path = directory + "/" + Self.name(index: snapshot.index, term: snapshot.term)
-    let temporary = path + ".tmp"
-    do throws(DurableError) {
-      try Files.write([header, snapshot.metadata, snapshot.state, trailer], to: temporary)
-      try Files.rename(temporary, to: path)
-    } catch {
-      // A partial file is useless and takes space on a full disk. If removing it fails too, report the first error.
-      do throws(DurableError) { try Files.remove(temporary) } catch {}
-      throw error
-    }
+    try file(of: snapshot.state, after: head.count).seal(head: head, as: path)
     try Files.synchronizeDirectory(directory)
-    for name in try names().dropFirst(Self.retained) { try Files.remove(directory + "/" + name) }
+    for name in try names().dropFirst(Self.retained) {
+      // While it is open its blocks stay, and the log need not wait until they are freed.
+      let open = try? SnapshotFile(reading: directory + "/" + name)
+      try Files.remove(directory + "/" + name)
+      withExtendedLifetime(open) {}
+    }
+  }
+
+  private func file(of state: Spool, after gap: Int) throws(DurableError) -> SnapshotFile {
+    if let own = state.file as? SnapshotFile, own.gap == gap, state.inMemory.isEmpty, !own.isSealed { return own }
+    let copy = SnapshotFile(in: directory, gap: gap)
+    do {
+      try state.forEachPiece { piece in
+        copy.append(piece)
+        copy.spill()
+      }
+    } catch {
+      throw .failed(operation: "copy a snapshot to", path: directory, reason: "\(error)")
+    }
+    return copy
   }
 
   /// The newest snapshot that is intact and passes the `defect` check, and the errors of newer ones. `lost` is the
@@ -72,9 +86,8 @@ public struct SnapshotStore: Sendable {
     var lost: UInt64?
     for name in try names() {
       let path = directory + "/" + name
-      guard let bytes = try Files.read(path) else { continue }
       var what = "length or checksum is wrong"
-      if let snapshot = Self.decode(bytes) {
+      if let snapshot = try Self.open(path) {
         guard let found = defect(snapshot) else { return (snapshot, skipped, lost) }
         what = found
       }
@@ -101,23 +114,27 @@ public struct SnapshotStore: Sendable {
     UInt64(name.dropFirst(17).prefix(16), radix: 16) ?? .max
   }
 
-  private static func decode(_ bytes: [UInt8]) -> StoredSnapshot? {
-    guard bytes.count >= headerBytes + 8, bytes.starts(with: signature) else { return nil }
-    let span = bytes.bytes
-    let body = span.extracting(0..<(bytes.count - 8))
-    guard CRC64.of(body) == span.uint64(at: bytes.count - 8) else { return nil }
-    do throws(ByteError) {
-      var reader = ByteReader(body, at: signature.count)
-      let index = try reader.readUInt64()
-      let term = try reader.readUInt64()
-      let metadataCount = Int(try reader.readUInt32())
-      let stateCount = Int(clamping: try reader.readUInt64())
-      let metadata = try reader.readBytes(metadataCount)
-      let state = try reader.readBytes(stateCount)
-      guard reader.isAtEnd else { return nil }
-      return StoredSnapshot(index: index, term: term, metadata: metadata, state: state)
+  /// Reads the whole file for its checksum; nil if that or a length is wrong.
+  private static func open(_ path: String) throws(DurableError) -> StoredSnapshot? {
+    let file = try SnapshotFile(reading: path)
+    let end = file.writtenBytes - 8
+    guard end >= headerBytes else { return nil }
+    let (header, metadata): ([UInt8], [UInt8])
+    do {
+      var checksum = CRC64()
+      try Spool(file: file, count: end).forEachPiece { checksum.add($0) }
+      let trailer = try file.read(end..<end + 8)
+      header = try file.read(0..<headerBytes)
+      guard header.starts(with: signature), checksum.value == trailer.bytes.uint64(at: 0) else { return nil }
+      let start = headerBytes + Int(header.bytes.uint32(at: 24))
+      guard start <= end, header.bytes.uint64(at: 28) == end - start else { return nil }
+      metadata = try file.read(headerBytes..<start)
     } catch {
-      return nil
+      throw .failed(operation: "read", path: path, reason: "\(error)")
     }
+    let start = headerBytes + metadata.count
+    return StoredSnapshot(
+      index: header.bytes.uint64(at: 8), term: header.bytes.uint64(at: 16), metadata: metadata,
+      state: Spool(file: try SnapshotFile(reading: path, gap: start), count: end - start))
   }
 }

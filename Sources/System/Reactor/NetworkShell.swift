@@ -88,6 +88,9 @@ import Glibc
   /// Bytes queued until the peer reads them; 0 for an unknown stream.
   public func queuedBytes(of id: ConnectionID) -> Int { streams[id]?.heldBytes ?? 0 }
 
+  /// False once the stream has ended or was closed.
+  public func isOpen(_ id: ConnectionID) -> Bool { streams[id] != nil }
+
   /// Ends everything at once, without events. `Loop.shutDown` calls this too.
   public func close() {
     guard !isClosed else { return }

@@ -23,7 +23,7 @@ final class MemoryLog: LogReader {
       if let cut = change.truncateFrom { entries.removeAll { $0.index >= cut } }
       entries += change.append
     case .saveSnapshot(_, let metadata, let state):
-      snapshot = (metadata, state)
+      snapshot = (metadata, state.inMemory)
     case .compact(_, let index):
       entries.removeAll { $0.index <= index }
     }

@@ -107,9 +107,9 @@ final class MachinePeer: RaftPeer {
           commands += entries.filter { $0.kind == .command }.map { String(decoding: $0.data, as: UTF8.self) }
         case .restoreSnapshot(_, let state):
           disk.installed += 1
-          if let restored = CommandList.decode(state) { commands = restored } else { problems.append("bad snapshot") }
+          if let restored = CommandList.decode(state.inMemory) { commands = restored } else { problems.append("bad snapshot") }
         case .snapshotReceived(_, let state):
-          let defect = CommandList.decode(state) == nil ? "bad snapshot" : nil
+          let defect = CommandList.decode(state.inMemory) == nil ? "bad snapshot" : nil
           node.snapshotChecked(defect: defect, at: now, effects: &effects)
         case .snapshotWanted: isSnapshotWanted = true
         case .storageFailed(let reason): problems.append(reason)
@@ -119,7 +119,7 @@ final class MachinePeer: RaftPeer {
         }
       }
       if isSnapshotWanted {
-        node.provideSnapshot(CommandList.encode(commands), at: node.deliveredIndex, now: now, effects: &effects)
+        node.provideSnapshot(Spool(CommandList.encode(commands)), at: node.deliveredIndex, now: now, effects: &effects)
       }
       for directive in node.takeStorage() {
         disk.carryOut(directive)

@@ -18,8 +18,6 @@ public enum APIAnswer: Hashable, Sendable {
   /// A parsed job file; unset fields are null.
   case parsedJob(JSONObject)
   case text([UInt8], contentType: String)
-  /// An archive and the base64 of its SHA-256.
-  case snapshot([UInt8], digest: String)
   case failure(APIFailure)
 }
 

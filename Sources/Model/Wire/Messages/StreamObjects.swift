@@ -45,15 +45,15 @@ public struct StreamPiece: Record, Hashable, Sendable {
     field("Payload", &payload)
   }
 
-  /// Encodes the whole input of a caller: its bytes in pieces, then the end mark.
-  public static func encode(whole bytes: [UInt8], into out: inout [UInt8]) {
+  /// Encodes input of a caller: its bytes in pieces, then the end mark if they are the last.
+  public static func encode(_ bytes: [UInt8], isLast: Bool, into out: inout [UInt8]) {
     var offset = 0
     while offset < bytes.count {
       let end = min(offset + (32 << 10), bytes.count)
       StreamPiece(payload: Array(bytes[offset..<end])).pack(into: &out)
       offset = end
     }
-    StreamPiece(error: Failure(text: endText)).pack(into: &out)
+    if isLast { StreamPiece(error: Failure(text: endText)).pack(into: &out) }
   }
 }
 

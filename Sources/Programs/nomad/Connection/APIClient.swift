@@ -56,9 +56,9 @@ struct APIClient {
   /// Throws for every status but 200, as Nomad's client does.
   func send(
     _ method: String, _ path: String, _ query: [Parameter] = [], body: [UInt8]? = nil,
-    sink: (([UInt8]) -> Void)? = nil
+    upload: Spool? = nil, sink: (([UInt8]) -> Void)? = nil
   ) throws(ClientError) -> HTTPResponse {
-    let response = try sendAny(method, path, query, body: body, sink: sink)
+    let response = try sendAny(method, path, query, body: body, upload: upload, sink: sink)
     guard response.status == 200 else {
       throw ClientError(text: Self.errorMessage(response))
     }
@@ -74,9 +74,10 @@ struct APIClient {
   /// Returns the response regardless of its status.
   func sendAny(
     _ method: String, _ path: String, _ query: [Parameter] = [], headers: [HTTPHeader] = [], body: [UInt8]? = nil,
-    sink: (([UInt8]) -> Void)? = nil
+    upload: Spool? = nil, sink: (([UInt8]) -> Void)? = nil
   ) throws(ClientError) -> HTTPResponse {
-    let request = request(method, path, query, headers: headers, body: body)
+    var request = request(method, path, query, headers: headers, body: body)
+    request.upload = upload
     do throws(TransportError) {
       return try transport(request, sink)
     } catch {

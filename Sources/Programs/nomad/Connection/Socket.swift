@@ -22,6 +22,8 @@ struct OutgoingRequest {
   var target: String
   var headers: [HTTPHeader] = []
   var body: [UInt8]?
+  /// In place of `body`, for a file of any size.
+  var upload: Spool?
   var timeouts = RequestTimeouts()
   var tls = CommandTLS()
 }
@@ -43,6 +45,13 @@ func exchangeOverTCP(
 ) throws(TransportError) -> HTTPResponse {
   let connection = try AgentConnection(for: request)
   try connection.send(encoded(request))
+  do {
+    try request.upload?.forEachPiece { try connection.send($0.copy()) }
+  } catch is TransportError {
+    // An agent that refuses the request does not wait for its end, and its answer says more.
+  } catch {
+    throw TransportError(text: "\(error)")
+  }
   var parser = HTTPClient()
   while true {
     let received = try connection.receive()
@@ -159,5 +168,5 @@ private func encoded(_ request: OutgoingRequest, connection: String = "close") -
   ]
   return HTTPClient.request(
     request.method, request.target, host: request.address.authority, headers: headers + request.headers,
-    body: request.body ?? [])
+    body: request.body ?? [], following: request.upload?.count ?? 0)
 }

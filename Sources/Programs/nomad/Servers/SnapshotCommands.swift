@@ -54,67 +54,59 @@ enum SnapshotCommands {
     let file = call.arguments.first ?? "nomad-state-\(day)-\(unixNow()).snap"
     if fileExists(file) { return call.fail("Destination file already exists: \"\(file)\"") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    do {
+      let output = try NewFile(file)
       let query: [Parameter] = call.flags.bool("stale") ? [("stale", "")] : []
-      let response = try client.send("GET", "/v1/operator/snapshot", query)
-      if let reason = verificationError(of: response) { return call.fail("Failed to get snapshot file: \(reason)") }
-      do throws(SystemError) {
-        try writeFile(file, response.body)
-      } catch {
-        return call.fail("Failed to write snapshot file: \(error.text)")
-      }
+      let response = try client.send("GET", "/v1/operator/snapshot", query, sink: output.append)
+      try output.synchronize()
+      try verify(openSpool(output.temporary), digest: response.headers.first(named: "digest"))
+      try output.commit()
       call.console.print("State file written to \(file)")
       return 0
+    } catch let error as SystemError {
+      return call.fail("Failed to write snapshot file: \(error.text)")
     } catch {
-      return call.fail("Failed to get snapshot file: \(error.text)")
+      return call.fail("Failed to get snapshot file: \((error as? ClientError)?.text ?? "\(error)")")
     }
   }
 
-  /// Returns what is wrong with a downloaded archive, or `nil`.
-  private static func verificationError(of response: HTTPResponse) -> String? {
-    guard let digest = response.headers.first(named: "digest") else {
-      return "missing or duplicate digest header"
+  private static func verify(_ archive: Spool, digest: String?) throws {
+    guard let digest else { throw ClientError(text: "missing or duplicate digest header") }
+    guard try SnapshotArchive.digest(of: archive) == digest else {
+      throw ClientError(text: "snapshot checksum mismatch")
     }
-    do throws(SnapshotArchive.Failure) {
-      guard try SnapshotArchive.digest(of: response.body) == digest else { return "snapshot checksum mismatch" }
-      _ = try SnapshotArchive(decoding: response.body)
-      return nil
-    } catch {
-      return error.text
-    }
+    _ = try SnapshotArchive.read(archive) { _ in }
   }
 
-  /// Reads and checks the archive named by the only argument; `nil` after printing an error.
-  private static func checkedArchive(_ call: inout Invocation) -> SnapshotArchive? {
+  /// Opens and checks the archive named by the only argument; `nil` after printing an error.
+  private static func checkedArchive(_ call: inout Invocation) -> (Spool, SnapshotArchiveMetadata)? {
     guard call.arguments.count == 1 else {
       _ = call.misuse("This command takes one argument: <filename>")
       return nil
     }
-    do throws(SystemError) {
-      let bytes = try readFile(call.arguments[0])
-      do throws(SnapshotArchive.Failure) { return try SnapshotArchive(decoding: bytes) } catch {
-        _ = call.fail("Error verifying snapshot: \(error.text)")
-      }
-    } catch {
+    do {
+      let archive = try openSpool(call.arguments[0])
+      return (archive, try SnapshotArchive.read(archive) { _ in })
+    } catch let error as SystemError {
       _ = call.fail("Error opening snapshot file: \(error.text)")
+    } catch {
+      _ = call.fail("Error verifying snapshot: \(error)")
     }
     return nil
   }
 
   private static func state(_ call: inout Invocation) -> Int32 {
-    guard let archive = checkedArchive(&call) else { return 1 }
-    do throws(SnapshotState.Failure) {
-      let state = try SnapshotState(decoding: archive.state)
-      call.console.print(state.json(of: archive.metadata).text(pretty: true))
+    guard let (archive, metadata) = checkedArchive(&call) else { return 1 }
+    do {
+      try SnapshotState.write(archive, metadata) { call.console.print(bytes: $0) }
       return 0
     } catch {
-      return call.fail("Error reading snapshot: \(error.text)")
+      return call.fail("Error reading snapshot: \(error)")
     }
   }
 
   private static func inspect(_ call: inout Invocation) -> Int32 {
-    guard let archive = checkedArchive(&call) else { return 1 }
-    let metadata = archive.metadata
+    guard let (_, metadata) = checkedArchive(&call) else { return 1 }
     if call.wantsData {
       return call.printData([
         "ID": .string(metadata.id), "Size": .integer(Int64(metadata.size)), "Index": .unsigned(metadata.index.value),
@@ -132,15 +124,15 @@ enum SnapshotCommands {
 
   private static func restore(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <filename>") }
-    let archive: [UInt8]
+    let archive: Spool
     do throws(SystemError) {
-      archive = try readFile(call.arguments[0])
+      archive = try openSpool(call.arguments[0])
     } catch {
       return call.fail("Error opening snapshot file: \"\(error.text)\"")
     }
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
-      _ = try client.send("PUT", "/v1/operator/snapshot", [], body: archive)
+      _ = try client.send("PUT", "/v1/operator/snapshot", [], upload: archive)
       call.console.print("Snapshot Restored")
       return 0
     } catch {

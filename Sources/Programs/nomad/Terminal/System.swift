@@ -108,15 +108,77 @@ func fileExists(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }
 
 /// Writes a temporary file next to the destination and renames it, so that the destination is never half written.
 func writeFile(_ path: String, _ bytes: [UInt8], mode: mode_t = 0o600) throws(SystemError) {
-  let temporary = path + ".tmp"
-  let descriptor = unsafe open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
-  guard descriptor >= 0 else { throw SystemError(text: "open \(temporary): \(systemMessage(errno))") }
-  let isWritten = writeAll(bytes, descriptor: descriptor) && fsync(descriptor) == 0
-  let code = errno
-  close(descriptor)
-  guard isWritten else { throw SystemError(text: "write \(temporary): \(systemMessage(code))") }
-  guard unsafe rename(temporary, path) == 0 else {
-    throw SystemError(text: "rename \(temporary) \(path): \(systemMessage(errno))")
+  let file = try NewFile(path, mode: mode)
+  file.append(bytes)
+  try file.commit()
+}
+
+/// A file that is written in pieces under a temporary name, and removed unless it is committed.
+final class NewFile {
+  let temporary: String
+  private let path: String
+  private let descriptor: Int32
+  private var failure: Int32?
+
+  init(_ path: String, mode: mode_t = 0o600) throws(SystemError) {
+    let temporary = path + ".tmp"
+    let descriptor = unsafe open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
+    guard descriptor >= 0 else { throw SystemError(text: "open \(temporary): \(systemMessage(errno))") }
+    (self.path, self.temporary, self.descriptor) = (path, temporary, descriptor)
+  }
+
+  deinit {
+    close(descriptor)
+    unsafe unlink(temporary)
+  }
+
+  /// `synchronize` reports a failure.
+  func append(_ bytes: [UInt8]) {
+    if failure == nil, !writeAll(bytes, descriptor: descriptor) { failure = errno }
+  }
+
+  func synchronize() throws(SystemError) {
+    guard failure == nil, fsync(descriptor) == 0 else {
+      throw SystemError(text: "write \(temporary): \(systemMessage(failure ?? errno))")
+    }
+  }
+
+  /// Gives it its name.
+  func commit() throws(SystemError) {
+    try synchronize()
+    guard unsafe rename(temporary, path) == 0 else {
+      throw SystemError(text: "rename \(temporary) \(path): \(systemMessage(errno))")
+    }
+  }
+}
+
+/// A file to be read in pieces, as often as needed. A pipe is read into memory.
+func openSpool(_ path: String) throws(SystemError) -> Spool {
+  var status = stat()
+  guard unsafe stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { return Spool(try readFile(path)) }
+  let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
+  guard descriptor >= 0 else { throw SystemError(text: "open \(path): \(systemMessage(errno))") }
+  return Spool(file: InputFile(path: path, descriptor: descriptor), count: Int(status.st_size))
+}
+
+private final class InputFile: SpoolFile {
+  private let path: String
+  private let descriptor: Int32
+  let waitingBytes = 0
+
+  init(path: String, descriptor: Int32) { (self.path, self.descriptor) = (path, descriptor) }
+  deinit { close(descriptor) }
+
+  func append(_ bytes: RawSpan) { preconditionFailure("\(path) is only read") }
+  func spill() {}
+
+  func read(_ range: Range<Int>) throws(SpoolError) -> [UInt8] {
+    var bytes = [UInt8](repeating: 0, count: range.count)
+    let count = unsafe pread(descriptor, &bytes, range.count, off_t(range.lowerBound))
+    guard count == range.count else {
+      throw SpoolError("read \(path): \(count < 0 ? systemMessage(errno) : "unexpected EOF")")
+    }
+    return bytes
   }
 }
 

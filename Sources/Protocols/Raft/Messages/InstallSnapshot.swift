@@ -20,13 +20,13 @@ public struct InstallSnapshotRequest: Hashable, Sendable {
   /// The index of the log entry that set `configuration`.
   public var configurationIndex: LogIndex
   /// Left empty if the state is sent separately or is too large to keep; `size` still has its size.
-  public var state: [UInt8]
+  public var state: Spool
   /// Length of the state in bytes.
   public var size: Int
 
   public init(
     header: RaftHeader, term: Term, leader: String, lastIndex: LogIndex, lastTerm: Term,
-    configuration: RaftConfiguration, configurationIndex: LogIndex, state: [UInt8]
+    configuration: RaftConfiguration, configurationIndex: LogIndex, state: Spool
   ) {
     self.header = header
     self.snapshotVersion = 1
@@ -74,7 +74,9 @@ public struct InstallSnapshotRequest: Hashable, Sendable {
     header = fields.header
   }
 
+  /// Precondition: `state` has no file.
   func encode(into out: inout [UInt8]) {
+    precondition(state.file == nil)
     out.packMapHeader(9 + header.fieldCount)
     out.packAddress(header)
     out.pack("Configuration" as StaticString)
@@ -93,7 +95,7 @@ public struct InstallSnapshotRequest: Hashable, Sendable {
     out.pack("SnapshotVersion" as StaticString)
     out.pack(signed: snapshotVersion)
     out.pack("Term", term)
-    out.append(contentsOf: state)
+    out.append(contentsOf: state.inMemory)
   }
 }
 

@@ -12,7 +12,7 @@ public enum RaftWire {
   /// Largest reply (both objects), in bytes.
   public static let maximumReplyBytes = 64 << 10
   /// Largest snapshot state accepted from a peer, in bytes.
-  public static let maximumSnapshotBytes = 8 << 30
+  public static let maximumSnapshotBytes = 1 << 40
   /// Servers in one configuration.
   public static let maximumServers = 256
   /// Applies to a server ID or address.

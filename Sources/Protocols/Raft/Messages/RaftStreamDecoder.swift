@@ -11,16 +11,21 @@ public struct RaftRequestDecoder: Sendable {
   /// Bytes of the snapshot's state that have not arrived yet.
   private var stateBytesLeft = 0
   private let maximumSnapshotBytes: Int
+  private let makeSpool: @Sendable () -> Spool
 
-  public init(maximumSnapshotBytes: Int = RaftWire.maximumSnapshotBytes) {
+  /// The state of a snapshot is collected in a spool from `makeSpool`.
+  public init(
+    maximumSnapshotBytes: Int = RaftWire.maximumSnapshotBytes, makeSpool: @escaping @Sendable () -> Spool = { Spool() }
+  ) {
     self.maximumSnapshotBytes = maximumSnapshotBytes
+    self.makeSpool = makeSpool
   }
 
   /// Bytes held for incomplete requests.
   public var bufferedBytes: Int { buffer.count + (snapshot?.state.count ?? 0) }
 
-  /// A snapshot has started and is not complete.
-  public var isReceivingState: Bool { snapshot != nil }
+  /// What has arrived of a snapshot that has started and is not complete.
+  public var partialState: Spool? { snapshot?.state }
 
   /// Takes the next chunk of the connection; `next` decodes it.
   public mutating func append(_ bytes: RawSpan) {
@@ -46,6 +51,7 @@ public struct RaftRequestDecoder: Sendable {
     guard case .installSnapshot(let header) = request else { return request }
     stateBytesLeft = header.size
     snapshot = header
+    snapshot?.state = makeSpool()
     return try next()
   }
 
@@ -72,10 +78,7 @@ public struct RaftRequestDecoder: Sendable {
   private mutating func takeState(_ bytes: RawSpan) {
     stateBytesLeft -= bytes.byteCount
     guard let size = snapshot?.size, size <= maximumSnapshotBytes else { return }
-    // Growing copies, which stalls the loop, but the announced size is only believed once much of it has come.
-    let needed = size - stateBytesLeft
-    if needed > snapshot?.state.capacity ?? 0 { snapshot?.state.reserveCapacity(needed > 8 << 20 ? size : needed * 2) }
-    snapshot?.state.append(contentsOf: bytes)
+    snapshot?.state.append(bytes)
   }
 }
 

@@ -22,7 +22,7 @@ struct Replica: Sendable {
   var reportedUnreadable = 0
 
   struct Snapshots: Sendable {
-    /// An `.encodeState` is in progress; everything else that wants a snapshot gets the same one.
+    /// A snapshot is being written; everything else that wants a snapshot gets the same one.
     var isEncoding = false
     /// The state that is being encoded has been replaced meanwhile.
     var isNoOp = false

@@ -2,6 +2,7 @@ import Base
 import Raft
 import Scheduler
 import State
+import Synchronization
 import Wire
 
 /// Snapshots between servers: when one is taken, and how a leader's replaces our state.
@@ -20,7 +21,18 @@ extension ServerCore {
     replica.snapshots.isEncoding = true
     replica.snapshots.begunAt = now.instant
     let index = hasFlaw(.snapshotClaimsMore) ? region.raft.deliveredIndex : replica.appliedIndex
-    events.append(.encodeState(replica.state, at: index))
+    offLoop("snapshot") { [state = replica.state, empty = effects.makeSpool()] in
+      Result {
+        var snapshot = empty
+        try state.writeSnapshot { piece in
+          snapshot.append(piece)
+          snapshot.spill()
+        }
+        return snapshot
+      }
+    } then: { server, result, effects in
+      server.core.stateEncoded(result, at: index, &effects)
+    }
   }
 
   private var isSnapshotDue: Bool {
@@ -32,22 +44,20 @@ extension ServerCore {
     return region.raft.isSnapshotAwaited || replica.appliedIndex - region.raft.snapshotIndex >= bound
   }
 
-  mutating func stateEncoded(_ bytes: [UInt8], at index: LogIndex, _ effects: inout Effects) {
+  /// If the disk has refused the snapshot, Raft hears of it when it is saved.
+  private mutating func stateEncoded(_ result: Result<Spool, any Error>, at index: LogIndex, _ effects: inout Effects) {
     let isNoOp = replica.snapshots.isNoOp
-    replica.snapshots.wasUnreadable = false
-    replica.snapshots.isEncoding = false
-    replica.snapshots.isNoOp = false
-    if !isNoOp { region.raft.provideSnapshot(bytes, at: index, now: now.instant, effects: &effects) }
-  }
-
-  mutating func stateNotEncoded(_ error: SnapshotError, _ effects: inout Effects) {
-    replica.snapshots.isEncoding = false
-    replica.snapshots.isNoOp = false
-    replica.snapshots.wasUnreadable = true
-    effects.log.log(
-      .error, "nomad.fsm",
-      "a snapshot of this state could not be restored, so the whole log is kept; please report this",
-      ["error": "\(error)"])
+    (replica.snapshots.isEncoding, replica.snapshots.isNoOp, replica.snapshots.wasUnreadable) = (false, false, false)
+    switch result {
+    case .success(let snapshot):
+      if !isNoOp { region.raft.provideSnapshot(snapshot, at: index, now: now.instant, effects: &effects) }
+    case .failure(let error):
+      replica.snapshots.wasUnreadable = true
+      effects.log.log(
+        .error, "nomad.fsm",
+        "a snapshot of this state could not be restored, so the whole log is kept; please report this",
+        ["error": "\(error)"])
+    }
   }
 
   mutating func warnAboutUnreadableRecords(_ effects: inout Effects) {
@@ -81,29 +91,35 @@ extension ServerCore {
   }
 
   /// A leader's state is decoded before it replaces anything, here or on the disk.
-  mutating func stateDecoded(_ result: Result<StateStore, SnapshotError>, _ effects: inout Effects) {
-    var defect: String?
-    switch result {
-    case .success(let state): replica.snapshots.checked = Box(state)
-    case .failure(let error): defect = "\(error)"
+  mutating func check(_ snapshot: Spool, at index: LogIndex) {
+    offLoop("decode") {
+      Result { try StateStore(snapshot: snapshot, index: index.value) }
+    } then: { server, result, effects in
+      var defect: String?
+      switch result {
+      case .success(let state): server.core.replica.snapshots.checked = Box(state)
+      case .failure(let error): defect = "\(error)"
+      }
+      server.core.region.raft.snapshotChecked(defect: defect, at: server.core.now.instant, effects: &effects)
     }
-    region.raft.snapshotChecked(defect: defect, at: now.instant, effects: &effects)
   }
 
-  /// False: the state cannot be read, and the agent exits.
-  mutating func restore(_ metadata: SnapshotMetadata, _ bytes: [UInt8], _ effects: inout Effects) -> Bool {
-    let checked = replica.snapshots.checked?.value
-    replica.snapshots.checked = nil
-    do throws(SnapshotError) {
-      if let checked, checked.lastIndex == metadata.index.value {
-        replica.state = checked
-      } else {
-        replica.state = try StateStore(snapshot: bytes.bytes, index: metadata.index.value)
-      }
-    } catch {
-      events.append(.region(.fatal("the leader's snapshot at index \(metadata.index) cannot be read: \(error)")))
+  /// Frees a state on another thread: with a million records that takes a second.
+  mutating func discard(_ state: StateStore) {
+    offLoop("discard") { [last = LastReference(state)] in
+      last.state.withLock { $0 = nil }
+    } then: { _, _, _ in
+    }
+  }
+
+  /// Replaces the state by the one that was checked. False: there is none, and the agent exits.
+  mutating func restore(at index: LogIndex) -> Bool {
+    guard let checked = replica.snapshots.checked?.value, checked.lastIndex == index.value else {
+      events.append(.region(.fatal("the snapshot at index \(index) was not decoded; please report this")))
       return false
     }
+    discard(replica.state)
+    (replica.state, replica.snapshots.checked) = (checked, nil)
     // What is being encoded belongs to the old state.
     replica.snapshots.isNoOp = replica.snapshots.isEncoding
     pending.release(through: replica.appliedIndex)
@@ -111,4 +127,11 @@ extension ServerCore {
     replica.watches.journal.restart()
     return true
   }
+}
+
+/// A closure cannot give up what it has captured, and is itself released on the loop.
+private final class LastReference: Sendable {
+  let state: Mutex<StateStore?>
+
+  init(_ state: StateStore) { self.state = Mutex(state) }
 }

@@ -35,15 +35,15 @@ extension StreamService {
     guard let task = self.task(ofCaller: id) else { return }
     guard tasks[task]?.stage == .relaying else {
       tasks[task]?.input.append(contentsOf: bytes)
-      return
+      return collect(task, &core, &effects)
     }
     tasks[task]?.toNext.append(bytes)
     pump(task, &core, &effects)
   }
 
-  /// The bytes of `send` that the next hop has no room for yet.
+  /// The bytes of `send` that the next hop or the disk has no room for yet.
   func unsentInput(of id: LocalStreamID) -> Int {
-    task(ofCaller: id).flatMap { tasks[$0] }.map { $0.input.count + $0.toNext.count } ?? 0
+    task(ofCaller: id).flatMap { tasks[$0] }.map { $0.isBusy ? .max : $0.input.count + $0.toNext.count } ?? 0
   }
 
   /// Pauses or resumes delivery to the shell. Received bytes are buffered, and the sender waits for its window.
@@ -132,9 +132,9 @@ extension StreamService {
       pump(id, &core, &effects)
     case .collecting:
       tasks[id]?.input.append(contentsOf: bytes)
-      credit(id, bytes.byteCount, &core, &effects)
+      tasks[id]?.toNext.owed += bytes.byteCount
       collect(id, &core, &effects)
-    case .working, .monitoring, .ending: credit(id, bytes.byteCount, &core, &effects)
+    case .queued, .working, .sending, .monitoring, .ending: credit(id, bytes.byteCount, &core, &effects)
     }
   }
 
@@ -162,7 +162,7 @@ extension StreamService {
       pump(id, &core, &effects)
     case .collecting: collect(id, &core, &effects)
     case .monitoring: finishStream(id, &core, &effects)
-    case .held, .asking, .opening, .working, .ending: break
+    case .held, .asking, .opening, .queued, .working, .sending, .ending: break
     }
   }
 
@@ -271,7 +271,9 @@ extension StreamService {
       if case .held(let until) = task.stage, until <= core.now.instant {
         failStream(id, 500, core.noLeaderText, &core, &effects)
       }
-      if let end = task.closeBy, end <= core.now.instant { drop(id, &core, &effects) }
+      guard core.isDue(task.closeBy) else { continue }
+      if case .local(let local) = task.caller { core.events.append(.streamEnded(local, "the transfer has stalled")) }
+      drop(id, &core, &effects)
     }
     deadline = tasks.values.reduce(nil) { earliest($0, $1.deadline) }
   }
@@ -331,6 +333,7 @@ extension StreamService {
     }
     pumpToCaller(&task, &core, &effects)
     tasks[id] = task
+    if task.stage == .sending, task.hasRoom, !task.isBusy { produce(id, &core) }
     guard task.toCaller.isEmpty, task.toCaller.isEnded, !task.toCaller.isDone else { return }
     tasks[id]?.toCaller.isDone = true
     closeCallerSide(id, &core, &effects)
@@ -410,7 +413,7 @@ extension StreamService {
     finishStream(id, &core, &effects)
   }
 
-  private mutating func credit(_ id: StreamTaskID, _ count: Int, _ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func credit(_ id: StreamTaskID, _ count: Int, _ core: inout ServerCore, _ effects: inout Effects) {
     guard case .remote(let handle)? = tasks[id]?.caller else { return }
     core.rpc.creditStream(handle, count, at: core.now.instant, effects: &effects)
   }

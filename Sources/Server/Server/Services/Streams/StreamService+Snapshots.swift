@@ -1,16 +1,48 @@
+import Archive
 import Base
 import Raft
+import Scheduler
 import State
 import Wire
 
-/// Operator snapshots. This decides when and where; the shell packs and unpacks the archive on another thread.
+/// Operator snapshots. Archives are packed and unpacked on another thread, and lie in spools.
 extension StreamService {
+  /// An archive that arrives is written to the disk whenever this much of it waits.
+  private static let spillBytes = 8 << 20
+
+  /// Fails the stream unless there is room for another snapshot.
+  private mutating func hasRoom(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+    let count = tasks.values.count { $0.isSnapshot && [.collecting, .queued, .working, .sending].contains($0.stage) }
+    if count < Self.maximumSnapshots { return true }
+    failStream(id, 429, "\(Self.maximumSnapshots) snapshots are being saved or restored; try again", &core, &effects)
+    return false
+  }
+
+  private mutating func queue(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
+    tasks[id]?.stage = .queued
+    tasks[id]?.closeBy = nil
+    startQueued(&core, &effects)
+  }
+
+  private mutating func startQueued(_ core: inout ServerCore, _ effects: inout Effects) {
+    while !isArchiving, let id = tasks.filter({ $0.value.stage == .queued }).keys.min() {
+      tasks[id]?.stage = .working
+      if tasks[id]?.method == .operatorSnapshotSave { pack(id, &core, &effects) } else { unpack(id, &core, &effects) }
+    }
+  }
+
   // MARK: Saving
 
-  /// `Operator.SnapshotSave`: hands the current state to the shell.
+  /// `Operator.SnapshotSave`.
   mutating func save(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
-    let id = request.id
-    guard request.options.allowStale || leads(request, &core, &effects), hasRoom(id, &core, &effects) else { return }
+    guard request.options.allowStale || leads(request, &core, &effects), hasRoom(request.id, &core, &effects) else {
+      return
+    }
+    queue(request.id, &core, &effects)
+  }
+
+  /// The reply names the digest of the archive, so all of it is made before any is sent.
+  private mutating func pack(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard core.replica.state.canSnapshot else {
       return failStream(
         id, 500, "the state holds work that this server does not model; ask a Nomad server", &core, &effects)
@@ -18,30 +50,47 @@ extension StreamService {
     guard let metadata = core.region.raft.metadata(at: core.replica.appliedIndex) else {
       return failStream(id, 500, "Raft error when taking snapshot: nothing new to snapshot", &core, &effects)
     }
-    let job = SnapshotJob(number: makeNumber())
-    jobs[job] = id
-    tasks[id]?.stage = .working
-    core.events.append(.packSnapshot(job, metadata, core.replica.state))
+    let (state, empty) = (core.replica.state, effects.makeSpool())
+    let milliseconds = core.now.wall.unixNanoseconds / 1_000_000
+    let description = SnapshotArchiveMetadata(
+      index: metadata.index, term: metadata.term, configuration: metadata.configuration,
+      configurationIndex: metadata.configurationIndex, unixMilliseconds: milliseconds)
+    isArchiving = true
+    core.offLoop("pack") {
+      Result {
+        var archive = empty
+        try SnapshotArchive.write(description, unixSeconds: milliseconds / 1000, into: &archive) {
+          try state.writeSnapshot(to: $0)
+        }
+        return (archive, try SnapshotArchive.digest(of: archive))
+      }
+    } then: { server, result, effects in
+      server.streams.packed(result, for: id, &server.core, &effects)
+    }
   }
 
-  /// The archive of a `.packSnapshot` with its digest (`sha-256=...`), or why there is none.
-  mutating func snapshotPacked(
-    _ job: SnapshotJob, _ result: Result<PackedSnapshot, RPCErrorMessage>, _ core: inout ServerCore,
+  private mutating func packed(
+    _ result: Result<(Spool, String), any Error>, for id: StreamTaskID, _ core: inout ServerCore,
     _ effects: inout Effects
   ) {
-    guard let id = jobs.removeValue(forKey: job) else { return }
+    isArchiving = false
     switch result {
-    case .failure(let error): failStream(id, 500, error.text, &core, &effects)
-    case .success(let packed):
+    case .failure(let error as SnapshotError):
+      let text = "a snapshot of this state could not be restored (\(error)); please report this"
+      failStream(id, 500, text, &core, &effects)
+    case .failure(let error): failStream(id, 500, "\(error)", &core, &effects)
+    case .success(let (archive, digest)):
       var reply = SnapshotReply()
-      reply.checksum = packed.digest
-      reply.meta = core.queryMeta
-      var answer: [UInt8] = []
-      reply.pack(into: &answer)
-      tasks[id]?.toCaller.append(answer)
-      tasks[id]?.toCaller.append(packed.archive)
-      finishStream(id, &core, &effects)
+      (reply.checksum, reply.meta) = (digest, core.queryMeta)
+      tasks[id]?.toCaller.append(reply.packed)
+      let source = StreamSource(
+        piece: { offset in
+          let bytes = try archive.piece(at: offset)
+          return (bytes, offset + bytes.count)
+        }, end: archive.count)
+      send(source, to: id, &core, &effects)
     }
+    startQueued(&core, &effects)
   }
 
   // MARK: Restoring
@@ -50,27 +99,16 @@ extension StreamService {
   mutating func restore(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
     guard leads(request, &core, &effects), hasRoom(request.id, &core, &effects) else { return }
     tasks[request.id]?.stage = .collecting
+    tasks[request.id]?.archive = effects.makeSpool()
     collect(request.id, &core, &effects)
   }
 
-  /// Fails the stream unless another snapshot fits into memory.
-  private mutating func hasRoom(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) -> Bool {
-    let count = tasks.values.count {
-      $0.isSnapshot && ($0.stage == .collecting || $0.stage == .working || $0.toCaller.count > StreamPipe.pieceBytes)
-    }
-    if count < Self.maximumSnapshots { return true }
-    failStream(id, 429, "\(Self.maximumSnapshots) snapshots are being saved or restored; try again", &core, &effects)
-    return false
-  }
-
-  /// Extracts archive chunks from the received bytes.
+  /// Moves the pieces of the archive from the received bytes to its spool. The sender waits while that is written.
   mutating func collect(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard var task = tasks[id], task.stage == .collecting else { return }
     // Moved out, so that appending to the archive does not copy it.
     tasks[id] = nil
-    let limits = core.configuration.rpc.streams
-    var input: [UInt8] = []
-    swap(&input, &task.input)
+    let (limits, input) = (core.configuration.rpc.streams, task.input)
     var offset = 0
     var isComplete = false
     var failure: String?
@@ -84,26 +122,33 @@ extension StreamService {
         } else if task.archive.count + piece.payload.count > limits.snapshotBytes {
           failure = limits.snapshotRefusal
         } else {
-          task.archive.append(contentsOf: piece.payload)
+          task.archive.append(piece.payload.bytes)
         }
       } catch {
-        guard error == .truncated, input.count - offset <= StreamPiece.maximumBytes else {
+        if error != .truncated || input.count - offset > StreamPiece.maximumBytes {
           failure = "msgpack decode error: \(error)"
-          break
         }
         break
       }
     }
-    if offset < input.count { task.input = Array(input[offset...]) }
-    if !isComplete, failure == nil, task.hasCallerEnded { failure = "unexpected EOF" }
+    task.input = Array(input[offset...])
+    if case .remote = task.caller, task.hasCallerEnded, !isComplete { failure = failure ?? "unexpected EOF" }
     tasks[id] = task
     if let failure { return failRestore(id, failure, &core, &effects) }
-    guard isComplete else { return }
-    let job = SnapshotJob(number: makeNumber())
-    jobs[job] = id
-    tasks[id]?.stage = .working
-    tasks[id]?.archive = []
-    core.events.append(.unpackSnapshot(job, task.archive))
+    if isComplete { return queue(id, &core, &effects) }
+    renew(id, at: core.now.instant)
+    guard !task.isBusy else { return }
+    guard task.archive.file?.waitingBytes ?? 0 >= Self.spillBytes else {
+      tasks[id]?.toNext.owed = 0
+      return credit(id, task.toNext.owed, &core, &effects)
+    }
+    tasks[id]?.isBusy = true
+    core.offLoop("spill") { [archive = task.archive] in
+      archive.spill()
+    } then: { server, _, effects in
+      server.streams.tasks[id]?.isBusy = false
+      server.streams.collect(id, &server.core, &effects)
+    }
   }
 
   private mutating func failRestore(
@@ -113,24 +158,37 @@ extension StreamService {
     failStream(id, 500, "failed to restore from snapshot: \(text)", &core, &effects)
   }
 
-  /// The state of an `.unpackSnapshot`, fully validated, or why it cannot be used. A barrier comes first: when it is
-  /// applied, a majority follows this leader.
-  mutating func snapshotUnpacked(
-    _ job: SnapshotJob, _ result: Result<UnpackedSnapshot, RPCErrorMessage>, _ core: inout ServerCore,
+  private mutating func unpack(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard let archive = tasks[id]?.archive else { return }
+    tasks[id]?.archive = Spool()
+    isArchiving = true
+    core.offLoop("unpack") { [empty = effects.makeSpool()] in
+      Result { try UnpackedSnapshot(archive, into: empty) }
+    } then: { server, result, effects in
+      server.streams.unpacked(result, for: id, &server.core, &effects)
+    }
+  }
+
+  /// A barrier comes first: when it is applied, a majority follows this leader.
+  private mutating func unpacked(
+    _ result: Result<UnpackedSnapshot, any Error>, for id: StreamTaskID, _ core: inout ServerCore,
     _ effects: inout Effects
   ) {
-    guard let id = jobs.removeValue(forKey: job) else { return }
+    isArchiving = false
     switch result {
-    case .failure(let error): failRestore(id, error.text, &core, &effects)
+    case .failure(let error as SnapshotError):
+      failRestore(id, "failed to read snapshot file: state.bin cannot be decoded (\(error))", &core, &effects)
+    case .failure(let error): failRestore(id, "\(error)", &core, &effects)
     case .success(let snapshot):
       do throws(RaftError) {
         let index = try core.region.raft.barrier(at: core.now.instant, effects: &effects)
-        restores[index] = StreamService.PendingRestore(
-          task: id, state: snapshot.state, floor: snapshot.index, isAdopted: false)
+        restores[index] = PendingRestore(task: id, snapshot: snapshot)
       } catch {
+        core.discard(snapshot.state.value)
         failRestore(id, error.text, &core, &effects)
       }
     }
+    startQueued(&core, &effects)
   }
 
   /// Entries up to `index` are applied: continues with the restores that waited for them.
@@ -138,17 +196,20 @@ extension StreamService {
     guard !restores.isEmpty else { return }
     for waited in restores.keys.filter({ $0 <= index }).sorted() {
       guard let restore = restores.removeValue(forKey: waited) else { continue }
-      guard !restore.isAdopted else {
+      guard let snapshot = restore.snapshot else {
         answerRestore(restore.task, &core, &effects)
         continue
       }
+      var state = snapshot.state.value
+      defer { core.discard(state) }
       // Change nothing if the caller has disconnected.
       guard tasks[restore.task] != nil else { continue }
       do throws(RaftError) {
         let confirmed = try core.region.raft.restore(
-          restore.state, above: restore.floor, at: core.now.instant, effects: &effects)
-        restores[confirmed] = StreamService.PendingRestore(
-          task: restore.task, state: [], floor: restore.floor, isAdopted: true)
+          snapshot.bytes, above: LogIndex(state.lastIndex), at: core.now.instant, effects: &effects)
+        state.move(to: core.region.raft.snapshotIndex.value)
+        core.replica.snapshots.checked = Box(state)
+        restores[confirmed] = PendingRestore(task: restore.task)
       } catch {
         failRestore(restore.task, error.text, &core, &effects)
       }
@@ -159,9 +220,7 @@ extension StreamService {
     effects.log.log(.info, "nomad", "restored the state from a snapshot; a majority has it")
     var reply = SnapshotReply()
     reply.meta = core.queryMeta
-    var answer: [UInt8] = []
-    reply.pack(into: &answer)
-    tasks[id]?.toCaller.append(answer)
+    tasks[id]?.toCaller.append(reply.packed)
     finishStream(id, &core, &effects)
   }
 
@@ -170,7 +229,7 @@ extension StreamService {
     for (_, restore) in restores.sorted(by: { $0.key < $1.key }) {
       failRestore(
         restore.task,
-        restore.isAdopted
+        restore.snapshot == nil
           ? "leadership lost before a majority had the new state; check which state is active and retry"
           : "leadership lost; nothing was changed", &core, &effects)
     }
@@ -178,27 +237,19 @@ extension StreamService {
   }
 }
 
-/// An archive with its digest as HTTP and RPC carry it.
-public struct PackedSnapshot: Sendable {
-  public var archive: [UInt8]
-  /// `sha-256=` and base64.
-  public var digest: String
-
-  public init(archive: [UInt8], digest: String) {
-    self.archive = archive
-    self.digest = digest
-  }
-}
-
 /// The content of an archive that passed every check.
-public struct UnpackedSnapshot: Sendable {
+struct UnpackedSnapshot: Sendable {
   /// Records as a follower would be sent them.
-  public var state: [UInt8]
-  /// The last log entry that the state includes.
-  public var index: LogIndex
+  let bytes: Spool
+  let state: Box<StateStore>
 
-  public init(state: [UInt8], index: LogIndex) {
-    self.state = state
-    self.index = index
+  /// Everything that can be wrong with an archive is found here, before anything is touched. Blocks.
+  init(_ archive: Spool, into empty: Spool) throws {
+    var bytes = empty
+    let metadata = try SnapshotArchive.read(archive) { piece in
+      bytes.append(piece)
+      bytes.spill()
+    }
+    (self.bytes, state) = (bytes, Box(try StateStore(snapshot: bytes, index: metadata.index.value)))
   }
 }

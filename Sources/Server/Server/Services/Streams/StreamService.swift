@@ -17,12 +17,6 @@ public struct LocalStreamID: Hashable, Sendable {
   }
 }
 
-/// Identifies work on a snapshot that the shell does on another thread.
-public struct SnapshotJob: Hashable, Comparable, Sendable {
-  let number: UInt64
-  public static func < (a: SnapshotJob, b: SnapshotJob) -> Bool { a.number < b.number }
-}
-
 /// Identifies a subscriber to this server's log.
 public struct MonitorID: Hashable, Sendable {
   let number: UInt64
@@ -53,12 +47,12 @@ struct StreamPipe: Sendable {
   var count: Int { bytes.count - offset }
 
   mutating func append(_ more: RawSpan) { bytes.append(contentsOf: more) }
-  mutating func append(_ more: [UInt8]) { bytes.append(contentsOf: more) }
+  mutating func append(_ more: [UInt8]) { if bytes.isEmpty { bytes = more } else { bytes += more } }
 
   /// The next piece; empty when there is none.
   mutating func next(_ most: Int = pieceBytes) -> [UInt8] {
-    let end = min(offset + most, bytes.count)
-    let piece = Array(bytes[offset..<end])
+    let end = offset + min(most, count)
+    let piece = end - offset == bytes.count ? bytes : Array(bytes[offset..<end])
     offset = end
     if offset == bytes.count {
       bytes = []
@@ -95,7 +89,7 @@ struct StreamTask: Sendable {
   }
 
   enum Stage: Hashable, Sendable {
-    /// The request is not complete. Next: held, asking, opening, collecting, working, monitoring, ending.
+    /// The request is not complete. Next: held, asking, opening, collecting, queued, monitoring, ending.
     case request
     /// Waits for a leader. Next: as `request`.
     case held(until: Instant)
@@ -105,10 +99,14 @@ struct StreamTask: Sendable {
     case opening
     /// Bytes pass both ways. Next: ending.
     case relaying
-    /// Receiving an archive. Next: working, ending.
+    /// Receiving an archive. Next: queued, ending.
     case collecting
-    /// Waiting for the shell or Raft. Next: ending.
+    /// Waits until no other archive is being packed or unpacked. Next: working.
+    case queued
+    /// Waiting for another thread or Raft. Next: sending, ending.
     case working
+    /// Sending the pieces of `source`. Next: ending.
+    case sending
     /// Sending log lines or events. Next: ending.
     case monitoring
     /// Flushing the remaining bytes.
@@ -126,18 +124,23 @@ struct StreamTask: Sendable {
   var hasCallerEnded = false
   var request: [UInt8] = []
   /// The part of a restore's archive received so far.
-  var archive: [UInt8] = []
+  var archive = Spool()
+  var source: StreamSource?
+  /// Another thread makes the next piece of `source`, or writes `archive`.
+  var isBusy = false
   var next: StreamHandle?
   var toNext = StreamPipe()
   var toCaller = StreamPipe()
   /// The local caller has paused reading.
   var isPaused = false
-  /// When to disconnect a peer that sends no request or does not close its side.
+  /// When to disconnect a peer that sends no request, stalls a long transfer, or does not close its side.
   var closeBy: Instant?
 
   var deadline: Instant? { if case .held(let until) = stage { earliest(until, closeBy) } else { closeBy } }
 
   var host: IPAddress { origin.host }
+  /// Whether the caller has taken what it was sent so far.
+  var hasRoom: Bool { toCaller.isEmpty && !isPaused }
   var isSnapshot: Bool { if case .stream(.snapshot, _) = method.row { true } else { false } }
 
   init(_ caller: Opener, _ method: RPCMethod, from origin: Origin) {
@@ -149,7 +152,7 @@ struct StreamTask: Sendable {
 
 /// All streaming RPCs, and what they wait for.
 struct StreamService: Service {
-  /// Snapshots that are saved or restored at once. Each holds a copy of the state in memory.
+  /// Snapshots that are saved or restored at once. Each takes room on the disk.
   static let maximumSnapshots = 16
   /// A request must be complete within this time.
   static let requestTimeout = Interval.seconds(10)
@@ -157,12 +160,15 @@ struct StreamService: Service {
   static let maximumRequestBytes = 64 << 10
   /// How long a peer may leave its side of a finished stream open.
   static let closeTimeout = Interval.seconds(30)
+  /// How long a transfer of a list or an archive may stand still.
+  static let stallTimeout = Interval.minutes(2)
 
   var tasks: [StreamTaskID: StreamTask] = [:]
   private var callers: [StreamTask.Opener: StreamTaskID] = [:]
   private var nexts: [StreamHandle: StreamTaskID] = [:]
   private var tally = AddressTally()
-  var jobs: [SnapshotJob: StreamTaskID] = [:]
+  /// One archive at a time is packed or unpacked, so that they leave threads and memory for the rest.
+  var isArchiving = false
   var monitors: [MonitorID: StreamTaskID] = [:]
   var subscribers = EventSubscribers()
   /// Restores that wait for a log entry to be applied.
@@ -186,10 +192,8 @@ struct StreamService: Service {
   /// A restore waiting on Raft.
   struct PendingRestore: Sendable {
     var task: StreamTaskID
-    var state: [UInt8]
-    var floor: LogIndex
-    /// The new state is installed locally; waiting for a majority.
-    var isAdopted: Bool
+    /// Nil once it is installed locally, and waits for a majority.
+    var snapshot: UnpackedSnapshot?
   }
 
   mutating func makeNumber() -> UInt64 {
@@ -213,6 +217,12 @@ struct StreamService: Service {
     return id
   }
 
+  /// The transfer has made progress.
+  mutating func renew(_ id: StreamTaskID, at now: Instant) {
+    tasks[id]?.closeBy = now + Self.stallTimeout
+    deadline = earliest(deadline, now + Self.stallTimeout)
+  }
+
   mutating func setNext(_ handle: StreamHandle, of id: StreamTaskID) {
     tasks[id]?.next = handle
     nexts[handle] = id
@@ -234,7 +244,6 @@ struct StreamService: Service {
     tally.add(-1, to: task.host)
     callers[task.caller] = nil
     if let next = task.next { nexts[next] = nil }
-    jobs = jobs.filter { $0.value != id }
     let ended = monitors.filter { $0.value == id }.keys
     for monitor in ended { monitors[monitor] = nil }
     return Array(ended)

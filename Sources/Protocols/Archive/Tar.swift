@@ -8,11 +8,6 @@ enum Tar {
   /// A snapshot has three files.
   static let maximumFiles = 16
 
-  struct File: Hashable {
-    var name: String
-    var content: [UInt8]
-  }
-
   enum Failure: Error, Hashable {
     case truncated
     case badHeader(String)
@@ -29,20 +24,19 @@ enum Tar {
 
   // MARK: Writing
 
-  /// The archive in parts, so that large contents are not copied. `unixSeconds` becomes the files' modification time.
-  static func encode(_ files: [File], unixSeconds: Int64) -> [[UInt8]] {
-    var parts: [[UInt8]] = []
-    for file in files {
-      parts.append(header(file, unixSeconds: unixSeconds))
-      parts.append(file.content)
-      let rest = file.content.count % blockBytes
-      parts.append([UInt8](repeating: 0, count: rest == 0 ? 0 : blockBytes - rest))
-    }
-    parts.append([UInt8](repeating: 0, count: 2 * blockBytes))
-    return parts
+  /// What follows the last file.
+  static let end = [UInt8](repeating: 0, count: 2 * blockBytes)
+
+  /// A whole file. `unixSeconds` becomes its modification time.
+  static func file(_ name: String, _ content: [UInt8], _ unixSeconds: Int64) -> [UInt8] {
+    header(name, content.count, unixSeconds) + content + padding(after: content.count)
   }
 
-  private static func header(_ file: File, unixSeconds: Int64) -> [UInt8] {
+  static func padding(after size: Int) -> [UInt8] {
+    [UInt8](repeating: 0, count: (blockBytes - size % blockBytes) % blockBytes)
+  }
+
+  static func header(_ name: String, _ size: Int, _ unixSeconds: Int64) -> [UInt8] {
     var block = [UInt8](repeating: 0, count: blockBytes)
     func put(_ text: String, at offset: Int) {
       for (position, byte) in text.utf8.enumerated() { block[offset + position] = byte }
@@ -51,18 +45,18 @@ enum Tar {
       let text = String(max(0, value), radix: 8)
       return String(repeating: "0", count: max(0, digits - text.count)) + text.suffix(digits)
     }
-    precondition(file.name.utf8.count <= 100)
-    put(file.name, at: 0)
+    precondition(name.utf8.count <= 100)
+    put(name, at: 0)
     put(octal(0o600, digits: 7), at: 100)
     put(octal(0, digits: 7), at: 108)
     put(octal(0, digits: 7), at: 116)
-    if file.content.count < 1 << 33 {
-      put(octal(Int64(file.content.count), digits: 11), at: 124)
+    if size < 1 << 33 {
+      put(octal(Int64(size), digits: 11), at: 124)
     } else {
       // Sizes above eight gigabytes use the binary form.
       block[124] = 0x80
       for position in 0..<8 {
-        block[128 + position] = UInt8(truncatingIfNeeded: file.content.count >> (8 * (7 - position)))
+        block[128 + position] = UInt8(truncatingIfNeeded: size >> (8 * (7 - position)))
       }
     }
     put(octal(unixSeconds, digits: 11), at: 136)
@@ -77,31 +71,7 @@ enum Tar {
 
   // MARK: Reading
 
-  /// Reads the files of an archive. Sizes in headers are checked against the bytes that are present.
-  static func decode(_ bytes: [UInt8]) throws(Failure) -> [File] {
-    var files: [File] = []
-    var offset = 0
-    while true {
-      guard bytes.count - offset >= blockBytes else { throw .truncated }
-      let block = bytes[offset..<(offset + blockBytes)]
-      offset += blockBytes
-      if block.allSatisfy({ $0 == 0 }) { return files }
-      let (name, size, type) = try header(block)
-      guard size <= bytes.count - offset else { throw .truncated }
-      if type == UInt8(ascii: "0") || type == 0 {
-        guard files.count < maximumFiles else { throw .tooManyFiles }
-        files.append(File(name: name, content: Array(bytes[offset..<(offset + size)])))
-      } else if type != UInt8(ascii: "g"), type != UInt8(ascii: "x") {
-        // Extended headers of newer writers contain nothing we need; anything else is not a file.
-        throw .badHeader("\(name) is not a regular file")
-      }
-      let padding = (blockBytes - size % blockBytes) % blockBytes
-      guard padding <= bytes.count - offset - size else { throw .truncated }
-      offset += size + padding
-    }
-  }
-
-  private static func header(_ block: ArraySlice<UInt8>) throws(Failure) -> (name: String, size: Int, type: UInt8) {
+  fileprivate static func parse(_ block: ArraySlice<UInt8>) throws(Failure) -> (name: String, size: Int, type: UInt8) {
     let start = block.startIndex
     func field(_ offset: Int, _ count: Int) -> ArraySlice<UInt8> { block[(start + offset)..<(start + offset + count)] }
     let sum = block.indices.reduce(0) { total, index in
@@ -142,5 +112,51 @@ enum Tar {
       }
     }
     return digits > 0 ? value : nil
+  }
+}
+
+/// Reads the files of a tar archive from pieces of any size.
+struct TarReader {
+  /// Of the files so far, in their order.
+  private(set) var names: [String] = []
+  private var header: [UInt8] = []
+  /// What is left of the current entry, and whether it is a file.
+  private var (content, padding, isFile) = (0, 0, false)
+  private var hasEnded = false
+
+  /// Hands `body` the pieces of each file with its name. Throws `Tar.Failure`, or what `body` throws.
+  mutating func feed(_ bytes: RawSpan, _ body: (_ name: String, RawSpan) throws -> Void) throws {
+    var offset = 0
+    while offset < bytes.byteCount, !hasEnded {
+      let wanted = content > 0 ? content : padding > 0 ? padding : Tar.blockBytes - header.count
+      let part = bytes.extracting(offset..<offset + min(wanted, bytes.byteCount - offset))
+      offset += part.byteCount
+      if content > 0 {
+        content -= part.byteCount
+        if isFile, let name = names.last { try body(name, part) }
+      } else if padding > 0 {
+        padding -= part.byteCount
+      } else {
+        header.append(contentsOf: part)
+        if header.count == Tar.blockBytes { try beginEntry() }
+      }
+    }
+  }
+
+  /// Throws unless the end of the archive has been seen.
+  func finish() throws(Tar.Failure) { guard hasEnded else { throw .truncated } }
+
+  private mutating func beginEntry() throws(Tar.Failure) {
+    defer { header = [] }
+    if header.allSatisfy({ $0 == 0 }) { return hasEnded = true }
+    let (name, size, type) = try Tar.parse(header[...])
+    (content, padding, isFile) = (size, Tar.padding(after: size).count, type == UInt8(ascii: "0") || type == 0)
+    if isFile {
+      guard names.count < Tar.maximumFiles else { throw .tooManyFiles }
+      names.append(name)
+    } else if type != UInt8(ascii: "g"), type != UInt8(ascii: "x") {
+      // Extended headers of newer writers contain nothing we need; anything else is not a file.
+      throw .badHeader("\(name) is not a regular file")
+    }
   }
 }

@@ -4,24 +4,12 @@ import MessagePack
 
 /// The records of a snapshot's state as JSON, so that people can read them without a server. Every record type is
 /// shown, including those that this project does not model.
-public struct SnapshotState {
-  /// The records of one type, under the name of their table.
-  public struct Table {
-    public var name: String
-    /// One value for each record, in the order of the snapshot.
-    public var rows: [JSONValue]
-  }
-
-  /// In the order in which the tables first appear.
-  public private(set) var tables: [Table] = []
-  /// Members of the header object; empty in snapshots written by HashiCorp Nomad.
-  public private(set) var header: JSONValue = .object(JSONObject())
-
-  /// The state cannot be decoded; `at` is the byte offset at which reading stopped.
-  public enum Failure: Error, Hashable, Sendable {
+public enum SnapshotState {
+  /// The state cannot be decoded; `at` is the byte offset of the record or header.
+  public enum Failure: Error, Hashable, Sendable, CustomStringConvertible {
     case malformed(at: Int)
 
-    public var text: String {
+    public var description: String {
       switch self {
       case .malformed(let offset): "the state is malformed at byte \(offset)"
       }
@@ -44,43 +32,86 @@ public struct SnapshotState {
   ]
   static let hidden = JSONValue.string("<hidden>")
 
-  /// Reads a header, then records of one type byte and one MessagePack value each. An unknown type gets a table named
-  /// `Type<number>`. Throws if a value cannot be decoded.
-  public init(decoding state: [UInt8]) throws(Failure) {
-    var reader = MessagePackReader(state.bytes)
-    do throws(WireError) {
-      header = try Self.value(&reader, depth: 0)
-      while !reader.isAtEnd {
-        let type = state[reader.offset]
-        reader = MessagePackReader(state.bytes, at: reader.offset + 1)
-        let row = try Self.value(&reader, depth: 0)
-        let name = Self.names[type] ?? "Type\(type)"
-        if let position = tables.firstIndex(where: { $0.name == name }) {
-          tables[position].rows.append(row)
-        } else {
-          tables.append(Table(name: name, rows: [row]))
-        }
+  /// Hands `output` one indented object in pieces: the archive's metadata, the header unless it is empty (as in
+  /// Nomad's snapshots), and the tables in the order in which they first appear. An unknown type gets a table named
+  /// `Type<number>`. Nothing is written if a record cannot be decoded. The archive is read again for tables whose
+  /// records are not together, so that memory holds only one record.
+  public static func write(_ archive: Spool, _ metadata: SnapshotArchiveMetadata, to output: ([UInt8]) -> Void) throws {
+    var json = JSONWriter(pretty: true)
+    json.beginObject()
+    json.name("SnapshotMeta")
+    json.write(summary(of: metadata))
+    var (types, counts) = ([UInt8](), [UInt8: Int]())
+    try forEachRecord(in: archive) { type, reader in
+      let value = try value(&reader, depth: 0)
+      if let type {
+        if counts[type] == nil { types.append(type) }
+        counts[type, default: 0] += 1
+      } else if value.object?.members.isEmpty == false {
+        json.name("Header")
+        json.write(value)
       }
-    } catch {
-      throw .malformed(at: reader.offset)
     }
+    while !types.isEmpty {
+      // A table is begun in this pass only if none of its records has gone by.
+      var (left, missed) = (0, Set<UInt8>())
+      try forEachRecord(in: archive) { type, reader in
+        guard let type else { return }
+        guard type == types.first, !missed.contains(type) else { return _ = missed.insert(type) }
+        if left == 0 {
+          json.name(names[type] ?? "Type\(type)")
+          json.beginArray()
+          left = counts[type] ?? 0
+        }
+        json.write(try value(&reader, depth: 0))
+        left -= 1
+        if left == 0 {
+          json.endArray()
+          types.removeFirst()
+        }
+        if json.bytes.count > 64 << 10 { output(json.takeBytes()) }
+      }
+    }
+    json.endObject()
+    output(json.finish())
   }
 
-  /// One object with the archive's metadata, the header unless it is empty, and the tables.
-  public func json(of metadata: SnapshotArchiveMetadata) -> JSONValue {
-    var result = JSONObject()
-    result["SnapshotMeta"] = [
+  private static func summary(of metadata: SnapshotArchiveMetadata) -> JSONValue {
+    let servers = metadata.configuration.servers.map { server -> JSONValue in
+      ["ID": .string(server.id), "Address": .string(server.address), "Suffrage": .string("\(server.suffrage)")]
+    }
+    return [
       "ID": .string(metadata.id), "Index": .unsigned(metadata.index.value), "Term": .unsigned(metadata.term.value),
       "Version": .integer(metadata.version), "Size": .integer(Int64(metadata.size)),
-      "ConfigurationIndex": .unsigned(metadata.configurationIndex.value),
-      "Configuration": .array(
-        metadata.configuration.servers.map { server in
-          ["ID": .string(server.id), "Address": .string(server.address), "Suffrage": .string("\(server.suffrage)")]
-        }),
+      "ConfigurationIndex": .unsigned(metadata.configurationIndex.value), "Configuration": .array(servers),
     ]
-    if header.object?.members.isEmpty == false { result["Header"] = header }
-    for table in tables { result[table.name] = .array(table.rows) }
-    return .object(result)
+  }
+
+  /// The header, which has no type, and then the records.
+  private static func forEachRecord(
+    in archive: Spool, _ body: (_ type: UInt8?, inout MessagePackReader) throws -> Void
+  ) throws {
+    var (pending, used) = ([UInt8](), 0)
+    _ = try SnapshotArchive.read(archive) { piece in
+      pending.append(contentsOf: piece)
+      var start = 0
+      while start < pending.count {
+        let type = used + start == 0 ? nil : pending[start]
+        var reader = MessagePackReader(pending.bytes, at: type == nil ? start : start + 1)
+        do {
+          var record = MessagePackReader(try reader.skip())
+          try body(type, &record)
+        } catch WireError.truncated {
+          break
+        } catch is WireError {
+          throw Failure.malformed(at: used + start)
+        }
+        start = reader.offset
+      }
+      pending.removeFirst(start)
+      used += start
+    }
+    guard pending.isEmpty, used > 0 else { throw Failure.malformed(at: used) }
   }
 
   // MARK: Values

@@ -22,7 +22,7 @@ public struct SnapshotArchiveMetadata: Hashable, Sendable {
 
   /// Makes the ID `<term>-<index>-<unixMilliseconds>`. `size` is the length of the state in bytes.
   public init(
-    index: LogIndex, term: Term, configuration: RaftConfiguration, configurationIndex: LogIndex, size: Int,
+    index: LogIndex, term: Term, configuration: RaftConfiguration, configurationIndex: LogIndex, size: Int = 0,
     unixMilliseconds: Int64
   ) {
     id = "\(term)-\(index)-\(unixMilliseconds)"
@@ -49,7 +49,7 @@ public struct SnapshotArchiveMetadata: Hashable, Sendable {
 
   init(decoding bytes: [UInt8]) throws(SnapshotArchive.Failure) {
     func fail(_ what: String) -> SnapshotArchive.Failure {
-      .unusable("failed to read snapshot file: failed to decode snapshot metadata: \(what)")
+      .unreadable("failed to decode snapshot metadata: \(what)")
     }
     let value: JSONValue
     do throws(JSONError) { value = try JSONValue(parsing: bytes) } catch { throw fail(error.text) }

@@ -1,0 +1,65 @@
+import Agent
+import Base
+import Reactor
+
+/// The snapshots that are on their way between a connection and the disk.
+struct SpoolTransfers {
+  /// With the offset of the next piece, which waits until the connection has room.
+  fileprivate var sending: [ConnectionID: (spool: Spool, offset: Int)] = [:]
+  /// Connections whose bytes are being written, and whether they are paused for that.
+  fileprivate var storing: [ConnectionID: Bool] = [:]
+}
+
+/// Carries out `Outbox.transfers`, with the disk on the pool.
+extension AgentShell {
+  /// So much is written at a time, and the connection is paused when as much again has arrived meanwhile.
+  private static let spillBytes = 8 << 20
+
+  func moveSpools() {
+    guard !agent.effects.outbox.transfers.isEmpty || !transfers.sending.isEmpty else { return }
+    for (id, transfer) in agent.effects.outbox.transfers {
+      switch transfer {
+      case .send(let spool): transfers.sending[id] = (spool, 0)
+      case .store(let spool): store(spool, from: id)
+      }
+    }
+    agent.effects.outbox.transfers = []
+    for (id, next) in transfers.sending where network.queuedBytes(of: id) <= Spool.pieceBytes {
+      transfers.sending[id] = nil
+      if network.isOpen(id), next.offset < next.spool.count { send(next.spool, at: next.offset, to: id) }
+    }
+    network.perform(&agent.effects.outbox)
+  }
+
+  private func send(_ spool: Spool, at offset: Int, to id: ConnectionID) {
+    loop.submitWork {
+      Result { try spool.piece(at: offset) }
+    } completion: { [unowned self] result in
+      guard network.isOpen(id) else { return }
+      switch result {
+      case .success(let piece):
+        agent.effects.outbox.send(id, bytes: piece)
+        transfers.sending[id] = (spool, offset + piece.count)
+      case .failure(let error):
+        agent.effects.log.logSparingly(
+          .error, "nomad.raft", "failed to send snapshot", ["error": "\(error)"], at: loop.now)
+        agent.effects.outbox.abort(id)
+        agent.handleDisconnected(id, .local, at: loop.moment)
+      }
+    }
+  }
+
+  private func store(_ spool: Spool, from id: ConnectionID) {
+    guard spool.file?.waitingBytes ?? 0 >= Self.spillBytes else { return }
+    if let isPaused = transfers.storing[id] {
+      if !isPaused { agent.effects.outbox.pauseReading(id) }
+      return transfers.storing[id] = true
+    }
+    transfers.storing[id] = false
+    loop.submitWork {
+      spool.spill()
+    } completion: { [unowned self] in
+      if transfers.storing.removeValue(forKey: id) == true { agent.effects.outbox.resumeReading(id) }
+    }
+  }
+}

@@ -1,0 +1,156 @@
+import Base
+import Crypto
+
+/// The archive format of `nomad operator snapshot save`: a gzipped tar of `meta.json`, `state.bin` and `SHA256SUMS`.
+/// The state is a header object, then records of one type byte and one object each. Reading and writing go piece by
+/// piece, and block on the spool.
+public enum SnapshotArchive {
+  /// A real snapshot never compresses better than this, because every record contains random IDs. A file that expands
+  /// more is a zip bomb.
+  public static let maximumExpansion = 400
+  /// Below this size any expansion is harmless.
+  static let expansionFreeBytes = 16 << 20
+  /// Of the two files besides the state.
+  private static let maximumSmallBytes = 1 << 20
+
+  /// Why an archive cannot be used.
+  public enum Failure: Error, Hashable, Sendable, CustomStringConvertible {
+    /// Nomad's message, without the name of the operation that failed.
+    case unusable(String)
+
+    public var description: String {
+      switch self {
+      case .unusable(let text): text
+      }
+    }
+
+    static func unreadable(_ text: String) -> Failure { .unusable("failed to read snapshot file: " + text) }
+    static func corrupt(_ text: String) -> Failure { .unusable("failed checking integrity of snapshot: " + text) }
+  }
+
+  private static let metadataName = "meta.json"
+  private static let stateName = "state.bin"
+  private static let sumsName = "SHA256SUMS"
+
+  // MARK: Writing
+
+  /// Writes an archive into an empty spool. `state` hands over the state in pieces, and `metadata.size` is set from
+  /// them. `unixSeconds` is the modification time of the files. Throws `Failure`, or what `state` throws.
+  public static func write(
+    _ metadata: SnapshotArchiveMetadata, unixSeconds: Int64, into archive: inout Spool,
+    state: (_ emit: (RawSpan) throws -> Void) throws -> Void
+  ) throws {
+    func compressed(_ bytes: RawSpan, _ gzip: inout GzipWriter) throws(Failure) -> [UInt8] {
+      var out: [UInt8] = []
+      guard gzip.compress(bytes, into: &out) else { throw .unusable("failed to compress snapshot") }
+      return out
+    }
+    var (metadata, rest, sum) = (metadata, GzipWriter(), RunningSHA256())
+    metadata.size = 0
+    try state { piece in
+      sum.add(piece)
+      metadata.size += piece.byteCount
+      let bytes = try compressed(piece, &rest)
+      archive.append(bytes.bytes)
+      archive.spill()
+    }
+    // What comes before the state names its size, so it is made last.
+    let description = metadata.encoded
+    let sums = try "\(hexadecimal(SHA256.digest(description)))  \(metadataName)\n"
+      + "\(hexadecimal(sum.finish()))  \(stateName)\n"
+    let head = Tar.file(metadataName, description, unixSeconds) + Tar.header(stateName, metadata.size, unixSeconds)
+    let tail = Tar.padding(after: metadata.size) + Tar.file(sumsName, Array(sums.utf8), unixSeconds) + Tar.end
+    var whole = GzipWriter()
+    archive.prepend(GzipWriter.header + (try compressed(head.bytes, &whole)))
+    whole.follow(with: rest)
+    let end = try compressed(tail.bytes, &whole) + whole.trailer
+    archive.append(end.bytes)
+  }
+
+  /// `sha-256=` and the base64 digest of an archive's bytes, as used in the HTTP header and the RPC field.
+  public static func digest(of archive: Spool) throws -> String {
+    let sum = RunningSHA256()
+    try archive.forEachPiece { sum.add($0) }
+    return try digest(sum)
+  }
+
+  /// The same of the bytes that `sum` has seen.
+  public static func digest(_ sum: RunningSHA256) throws(Failure) -> String {
+    guard let digest = sum.finish() else { throw .unusable("SHA-256 is not available") }
+    return "sha-256=" + Base64.encode(digest.bytes)
+  }
+
+  private static func hexadecimal(_ digest: [UInt8]?) throws(Failure) -> String {
+    guard let digest else { throw .unusable("SHA-256 is not available") }
+    return digest.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+  }
+
+  // MARK: Reading
+
+  /// Reads an archive and checks all of it: compression, container, checksums of both parts, and the metadata. The
+  /// pieces that `state` gets can be trusted only after this has returned. Throws `Failure`, `SpoolError`, or what
+  /// `state` throws.
+  public static func read(_ archive: Spool, state: (RawSpan) throws -> Void) throws -> SnapshotArchiveMetadata {
+    var (tar, small, size) = (TarReader(), [String: [UInt8]](), 0)
+    let sum = RunningSHA256()
+    do {
+      try Gzip.expand(archive, limit: max(archive.count * maximumExpansion, expansionFreeBytes)) { piece in
+        try tar.feed(piece) { name, content in
+          guard name == stateName else {
+            small[name, default: []].append(contentsOf: content)
+            guard small[name, default: []].count <= maximumSmallBytes else { throw Gzip.Failure.tooLarge }
+            return
+          }
+          sum.add(content)
+          size += content.byteCount
+          try state(content)
+        }
+      }
+      try tar.finish()
+    } catch let error as Gzip.Failure {
+      let isAtStart = error == .empty || error == .invalidHeader || error == .truncated && archive.count < 18
+      if isAtStart { throw Failure.unusable("failed to decompress snapshot: \(error.text)") }
+      throw Failure.unreadable(error == .truncated ? Tar.Failure.truncated.text : error.text)
+    } catch let error as Tar.Failure {
+      throw Failure.unreadable(error.text)
+    }
+    try checkNames(tar.names)
+    let description = small[metadataName] ?? []
+    try check(small[sumsName] ?? [], [(metadataName, SHA256.digest(description)), (stateName, sum.finish())])
+    let metadata = try SnapshotArchiveMetadata(decoding: description)
+    guard metadata.size == size else {
+      throw Failure.unreadable("\(metadataName) says \(metadata.size) bytes, \(stateName) has \(size)")
+    }
+    return metadata
+  }
+
+  private static func checkNames(_ names: [String]) throws(Failure) {
+    let expected = [metadataName, stateName, sumsName]
+    if let other = names.first(where: { !expected.contains($0) }) {
+      throw .unreadable("unexpected file \"\(other)\" in snapshot")
+    }
+    for name in expected {
+      let count = names.count { $0 == name }
+      guard count == 1 else { throw .unreadable("it has \(count == 0 ? "no" : "more than one") \(name)") }
+    }
+  }
+
+  private static func check(_ sums: [UInt8], _ files: [(name: String, digest: [UInt8]?)]) throws(Failure) {
+    var expected: [String: String] = [:]
+    for line in String(decoding: sums, as: UTF8.self).split(separator: "\n") {
+      let words = line.split(separator: " ", omittingEmptySubsequences: true)
+      guard words.count == 2, expected.updateValue(String(words[0]), forKey: String(words[1])) == nil else {
+        throw .corrupt("malformed list of hashes")
+      }
+    }
+    for file in files {
+      guard let hash = expected.removeValue(forKey: file.name) else {
+        throw .corrupt("list of hashes lacks \"\(file.name)\"")
+      }
+      guard hash.lowercased() == (try hexadecimal(file.digest)) else {
+        throw .corrupt("hash check failed for \"\(file.name)\"")
+      }
+    }
+    if let name = expected.keys.sorted().first { throw .corrupt("list of hashes names \"\(name)\", which is missing") }
+  }
+}

@@ -1,0 +1,79 @@
+/// Bytes that may not fit into memory: a snapshot, or an archive of one. Machines append to a spool and pass it on,
+/// which does no input or output. `spill` and reading block, so they belong to other threads.
+///
+/// `Effects.makeSpool` gives the daemon's spools a file, which their copies share. Without one, all stays in memory.
+public struct Spool: Hashable, Sendable, ExpressibleByArrayLiteral {
+  /// The bytes before those of `file`.
+  public private(set) var inMemory: [UInt8]
+  public let file: (any SpoolFile)?
+  private var fileBytes = 0
+
+  /// The most that `piece` returns.
+  public static let pieceBytes = 1 << 20
+
+  /// In memory.
+  public init(_ bytes: [UInt8] = []) { (inMemory, file) = (bytes, nil) }
+  public init(arrayLiteral bytes: UInt8...) { self.init(bytes) }
+  /// `count` is the number of bytes that the file has already.
+  public init(file: any SpoolFile, count: Int = 0) { (inMemory, self.file, fileBytes) = ([], file, count) }
+
+  public var count: Int { inMemory.count + fileBytes }
+  public var isEmpty: Bool { count == 0 }
+
+  /// The bytes wait in memory until `spill`.
+  public mutating func append(_ bytes: RawSpan) {
+    guard let file else { return inMemory.append(contentsOf: bytes) }
+    file.append(bytes)
+    fileBytes += bytes.byteCount
+  }
+
+  /// For a short head that is known last.
+  public mutating func prepend(_ bytes: [UInt8]) { inMemory = bytes + inMemory }
+
+  /// Moves what waits in memory to the file, if that is much. Blocks. A failure is reported to whoever reads.
+  public func spill() { file?.spill() }
+
+  /// The next bytes from `offset` on; empty only at the end. Blocks.
+  public func piece(at offset: Int) throws(SpoolError) -> [UInt8] {
+    if offset < inMemory.count { return Array(inMemory[offset...].prefix(Self.pieceBytes)) }
+    guard let file, offset < count else { return [] }
+    let start = offset - inMemory.count
+    return try file.read(start..<min(fileBytes, start + Self.pieceBytes))
+  }
+
+  /// Reads all of it. Blocks. Throws `SpoolError`, or what `body` throws.
+  public func forEachPiece(_ body: (RawSpan) throws -> Void) throws {
+    var offset = 0
+    while offset < count {
+      let piece = try piece(at: offset)
+      try body(piece.bytes)
+      offset += piece.count
+    }
+  }
+
+  /// Files are equal if they are the same.
+  public static func == (a: Spool, b: Spool) -> Bool {
+    a.inMemory == b.inMemory && a.file === b.file && a.fileBytes == b.fileBytes
+  }
+
+  public func hash(into hasher: inout Hasher) { hasher.combine(count) }
+}
+
+/// The file behind a `Spool`. Any thread may use it.
+public protocol SpoolFile: AnyObject, Sendable {
+  /// Keeps the bytes in memory; never blocks.
+  func append(_ bytes: RawSpan)
+  /// What has been appended and not written yet.
+  var waitingBytes: Int { get }
+  /// See `Spool.spill`.
+  func spill()
+  /// Exactly these bytes. Precondition: they have been appended.
+  func read(_ range: Range<Int>) throws(SpoolError) -> [UInt8]
+}
+
+/// Why a spool's file cannot be written or read: a sentence for the operator.
+public struct SpoolError: Error, Hashable, Sendable, CustomStringConvertible {
+  public let description: String
+
+  public init(_ description: String) { self.description = description }
+}
