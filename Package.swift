@@ -98,7 +98,8 @@ let package = Package(
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
     module("Server/State", ["ACLRecords", "Policies", "Raft", "Workload"]),
     module("Server/Scheduler", ["Patterns", "Workload"]),
-    module("Server/Server", ["ACL", "Archive", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State", "Verdicts"]),
+    module(
+      "Server/Server", ["ACL", "Archive", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State", "Verdicts"]),
 
     module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto"]),
     module("System/Durable", ["Base", "CLMDB"]),

@@ -12,7 +12,8 @@ import Wire
 @Suite struct SnapshotCommandTests {
   private func archive(_ state: [UInt8] = [UInt8](repeating: 0x80, count: 4233)) throws -> [UInt8] {
     let metadata = SnapshotArchiveMetadata(
-      index: 77, term: 2, configuration: RaftConfiguration(), configurationIndex: 1, unixMilliseconds: 1_795_350_595_847)
+      index: 77, term: 2, configuration: RaftConfiguration(), configurationIndex: 1, unixMilliseconds: 1_795_350_595_847
+    )
     var archive = Spool()
     try SnapshotArchive.write(metadata, unixSeconds: 0, into: &archive) { try $0(state.bytes) }
     return archive.inMemory

@@ -41,7 +41,9 @@ import Testing
   private func untar(_ bytes: [UInt8]) throws -> [File] {
     var (tar, contents) = (TarReader(), [String: [UInt8]]())
     for start in stride(from: 0, to: bytes.count, by: 7) {
-      try tar.feed(bytes.bytes(start..<min(bytes.count, start + 7))) { contents[$0, default: []].append(contentsOf: $1) }
+      try tar.feed(bytes.bytes(start..<min(bytes.count, start + 7))) {
+        contents[$0, default: []].append(contentsOf: $1)
+      }
     }
     try tar.finish()
     return tar.names.map { ($0, contents[$0] ?? []) }

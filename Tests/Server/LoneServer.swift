@@ -151,7 +151,6 @@ final class LoneServer {
     case .work(let work) where work.name == "draft" && heldDrafts != nil: heldDrafts?.append(work)
     case .work(let work): machine.finished(work.carryOut(), at: now, effects: &effects)
     case .lookUp(let lookup): machine.lookedUp(lookup, .success(lookups[lookup] ?? []), at: now, effects: &effects)
-    case .list(let list): machine.listed(list.carryOut(), at: now, effects: &effects)
     case .encodeEvents(let work): machine.eventsEncoded(work.carryOut { $0 }, at: now, effects: &effects)
     case .streamBytes(_, let bytes): streamed += bytes
     case .region(.persistBootstrap):

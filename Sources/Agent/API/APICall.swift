@@ -74,6 +74,8 @@ public struct APIStream: Hashable, Sendable {
     case webSocket
     /// A `SnapshotReply` and an archive. If that turns out damaged, the connection is broken off.
     case snapshot
+    /// A `ListInPieces`, and the elements of the list.
+    case list
     /// A `SnapshotReply` alone.
     case acknowledgement
   }
@@ -93,6 +95,11 @@ public struct APIStream: Hashable, Sendable {
   /// Sent after the request.
   public var input: [UInt8] = []
   public var form: Form
+}
+
+extension APIStream {
+  /// A read whose list comes in pieces.
+  public init(list rpc: APIRPC) { self.init(method: rpc.method, request: rpc.body, form: .list) }
 }
 
 /// `POST /v1/jobs/parse`: an untrusted job file, so its functions may not read files.

@@ -318,7 +318,7 @@ private func isEmptyList(_ bytes: RawSpan, at offset: Int) throws(WireError) -> 
 }
 
 /// The query metadata of an answer as headers.
-private struct ReplyMeta {
+struct ReplyMeta {
   var headers: [HTTPHeader] = []
 
   init(_ bytes: RawSpan, _ kind: MetaHeaders) throws(WireError) {

@@ -101,6 +101,8 @@ extension AgentMachine {
 
   private mutating func carryOut(_ call: APICall, _ id: HTTPRequestID, _ context: APIContext) {
     switch call {
+    case .rpc(let rpc) where context.isList:
+      start(rpc.method, ListInPieces.allowing(rpc.body), expect(id, context, .list(rpc)))
     case .rpc(let rpc): start(rpc.method, rpc.body, expect(id, context))
     case .ownClient(let rpc): askOwnClient(rpc, expect(id, context))
     case .stream(let stream): open(stream, id, context)
@@ -244,7 +246,12 @@ extension AgentMachine {
     guard let request = waiting.removeValue(forKey: call) else { return }
     calls[request.request] = nil
     switch request.kind {
-    case .reply:
+    case .reply, .list:
+      if case .list(let rpc) = request.kind, case .failure(let error) = result,
+        error.text.hasSuffix(ListInPieces.invitation)
+      {
+        return open(APIStream(list: rpc), request.request, request.context)
+      }
       switch result {
       case .success(let bytes): respond(request.request, request.context, .reply(bytes))
       case .failure(let error): respond(request.request, request.context, .failure(APIFailure(rpcError: error.text)))

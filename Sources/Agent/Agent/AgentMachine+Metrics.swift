@@ -83,13 +83,18 @@ extension AgentMachine {
     for gauge in gauges { metrics.gauge("nomad." + gauge.name, gauge.value) }
     server?.report(into: &metrics, withDispatchedJobs: options.publishesDispatchedJobs)
     client?.metrics.report(into: &metrics, withTaskResources: options.publishesTasks)
-    metrics.filter(by: options.prefixFilter, keepingOthers: options.filterDefault)
-    for index in metrics.entries.indices where metrics.entries[index].name.hasPrefix("nomad.") {
-      metrics.entries[index].labels += options.labels
+    let (all, isPrometheus, isPretty) = (metrics, query.isPrometheus, waiting[query.call]?.context.isPretty ?? false)
+    let work = LongWork.metrics(query.call) { [wall = now.wall] in
+      var metrics = all
+      metrics.filter(by: options.prefixFilter, keepingOthers: options.filterDefault)
+      for index in metrics.entries.indices where metrics.entries[index].name.hasPrefix("nomad.") {
+        metrics.entries[index].labels += options.labels
+      }
+      return isPrometheus
+        ? .text(Array(metrics.prometheusText().utf8), contentType: "text/plain; version=0.0.4; charset=utf-8")
+        : .text(Array(metrics.json(at: wall).text(pretty: isPretty).utf8), contentType: "application/json")
     }
-    guard query.isPrometheus else { return answer(query.call, .json(metrics.json(at: now.wall))) }
-    let text = Array(metrics.prometheusText().utf8)
-    answer(query.call, .text(text, contentType: "text/plain; version=0.0.4; charset=utf-8"))
+    events.append(.work(work))
   }
 
   /// Gossip health. Counters are cumulative since agent startup.

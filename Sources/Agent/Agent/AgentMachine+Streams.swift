@@ -23,11 +23,14 @@ struct HTTPStream {
   /// The status has been sent, so an error can only end the body.
   var hasBegun = false
   /// The reader is slower than the source.
+  var isCongested = false
+  /// What the source has been told.
   var isPaused = false
   /// Arrived and not used.
   var bytes: [UInt8] = []
   /// Of an archive: the digest that was announced, and that of the bytes so far.
   var digests: (expected: String, running: RunningSHA256)?
+  var list = ListTransfer()
 }
 
 /// Files, logs, events, programs in tasks and snapshots over HTTP, by streaming RPCs to whoever answers them.
@@ -72,8 +75,8 @@ extension AgentMachine {
     }
   }
 
-  /// Streams are not compressed, so that each piece can be used when it arrives.
-  private mutating func beginStreaming(_ id: HTTPRequestID, _ headers: [HTTPHeader]) {
+  /// Only lists are compressed, so that each piece of another stream can be used when it arrives.
+  mutating func beginStreaming(_ id: HTTPRequestID, _ headers: [HTTPHeader]) {
     acceptingGzip.remove(id)
     streams[id]?.hasBegun = true
     http.beginStreaming(id, status: 200, headers: headers + api.commonHeaders, at: now.instant, effects: &effects)
@@ -84,9 +87,9 @@ extension AgentMachine {
   mutating func received(_ source: HTTPStream.Source, _ bytes: [UInt8]) {
     if let ticket = dashboardLinks.tickets[.stream(source)] { return dashboard.handleStream(ticket, bytes, at: now) }
     guard let id = streamRequests[source] else { return }
-    streams[id]?.bytes += bytes
+    if streams[id]?.bytes.isEmpty == true { streams[id]?.bytes = bytes } else { streams[id]?.bytes += bytes }
     switch streams[id]?.form {
-    case .body, .webSocket: passOnPieces(id)
+    case .body, .webSocket, .list: passOnPieces(id)
     case .snapshot, .acknowledgement: passOnArchive(id)
     case nil: break
     }
@@ -152,21 +155,30 @@ extension AgentMachine {
       var reader = MessagePackReader(stream.bytes.bytes, at: offset)
       let piece: StreamPiece
       do throws(WireError) { piece = try StreamPiece(&reader) } catch {
-        if error == .truncated { break }
+        if error == .truncated, stream.bytes.count - offset <= Self.maximumPiece { break }
         return end(id, .init(text: "msgpack decode error: \(error)"))
       }
       if let error = piece.error { return end(id, error) }
+      offset = reader.offset
+      guard stream.form != .list else {
+        received(listPiece: piece.payload, id)
+        continue
+      }
       if case .body(let headers, _) = stream.form, streams[id]?.hasBegun == false { beginStreaming(id, headers) }
       fedConnections.insert(id.connection)
       http.stream(id, piece.payload, at: now.instant, effects: &effects)
-      offset = reader.offset
     }
     if offset > 0 { streams[id]?.bytes = Array(stream.bytes[offset...]) }
   }
 
   /// Gives the reader the end of a stream, in the way that its form allows.
-  private mutating func end(_ id: HTTPRequestID, _ error: StreamPiece.Failure?) {
+  mutating func end(_ id: HTTPRequestID, _ error: StreamPiece.Failure?) {
     guard let stream = streams[id] else { return }
+    // What has arrived of a list is still to be converted.
+    if stream.form == .list, error == nil, stream.list.isConverting {
+      streams[id]?.list.hasEnded = true
+      return
+    }
     closeStream(of: id)
     if let error, !stream.hasBegun { return respond(id, stream.context, Self.answer(error, stream.form)) }
     switch stream.form {
@@ -177,7 +189,8 @@ extension AgentMachine {
       if !stream.hasBegun { beginStreaming(id, headers) }
       http.endStreaming(id, at: now.instant, effects: &effects)
     case .webSocket: closeWebSocket(id, .normal, reason: "")
-    case .snapshot, .acknowledgement:
+    case .list where stream.hasBegun: http.end(id.connection, effects: &effects)
+    case .snapshot, .acknowledgement, .list:
       guard let digests = stream.digests else {
         return respond(id, stream.context, .failure(APIFailure("rpc error: EOF")))
       }
@@ -197,6 +210,7 @@ extension AgentMachine {
     switch form {
     case .body(_, .asContent): return .text(Array(failure.text.utf8), contentType: "text/plain; charset=utf-8")
     case .body(_, .verbatim): failure = APIFailure(error.text, status: code == 400 ? 400 : 500)
+    case .list: break
     default: if (400...599).contains(code) { failure.status = Int(code) }
     }
     return .failure(failure)
@@ -263,6 +277,9 @@ extension AgentMachine {
   /// With more input than this waiting for its receiver, no more is read from a WebSocket or an upload.
   private static let maximumInput = 256 << 10
 
+  /// One line of events, or one element of a list.
+  private static let maximumPiece = 512 << 20
+
   /// Whether the shell must report backlogs.
   public var hasFollowers: Bool { !followers.isEmpty || !streams.isEmpty || dashboard.hasViewers }
 
@@ -287,17 +304,20 @@ extension AgentMachine {
     pauseStreams(of: id, false)
   }
 
-  private mutating func pauseStreams(of connection: ConnectionID, _ isPaused: Bool) {
-    for id in streams.filter({ $0.key.connection == connection && $0.value.isPaused != isPaused }).keys.sorted() {
-      streams[id]?.isPaused = isPaused
-      if let source = streams[id]?.source { pause(source, isPaused) }
+  private mutating func pauseStreams(of connection: ConnectionID, _ isCongested: Bool) {
+    for id in http.openRequests(of: connection) {
+      streams[id]?.isCongested = isCongested
+      pace(id)
     }
-    dashboard.handleBacklog(of: connection, isFull: isPaused, at: now)
-    _ = drainDashboard()
   }
 
-  mutating func pause(_ source: HTTPStream.Source, _ isPaused: Bool) {
-    switch source {
+  /// Pauses the source of a stream while its reader, or the conversion of its list, is behind.
+  mutating func pace(_ id: HTTPRequestID) {
+    guard let stream = streams[id], case let isPaused = stream.isCongested || stream.list.isBehind,
+      isPaused != stream.isPaused
+    else { return }
+    streams[id]?.isPaused = isPaused
+    switch stream.source {
     case .server(let id): server?.pauseStream(id, isPaused, at: now, effects: &effects)
     case .client(let id): client?.pauseStream(id, isPaused, at: now.instant, effects: &effects)
     }

@@ -93,6 +93,8 @@ public struct AgentMachine: ~Copyable {
 
     enum Kind {
       case reply
+      /// A reply that may come in pieces, for which the request is sent again.
+      case list(APIRPC)
       case health(HealthAnswer)
     }
   }

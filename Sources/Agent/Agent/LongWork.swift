@@ -12,7 +12,8 @@ import Wire
 /// Slow, self-contained work. Runs on another thread, or at a seeded time in the simulator.
 public indirect enum LongWork: Sendable {
   case server(ServerWork)
-  case list(LongList)
+  /// Turns a piece of a list into JSON.
+  case list(ListText, [UInt8], HTTPRequestID)
   /// Routes a request with a large body.
   case route(HTTPRequest, HTTPRequestID, Sender, APIMachine)
   /// Turns a large reply into JSON.
@@ -20,6 +21,8 @@ public indirect enum LongWork: Sendable {
   /// Compresses a large body.
   case compress(HTTPResponse, HTTPRequestID)
   case events(EventWork)
+  /// Writes out metrics, of which a server has several for each job.
+  case metrics(LocalCallID, @Sendable () -> APIAnswer)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
   case library(LibraryFile, LibraryFile.Reader)
   case dashboard(DashboardWork)
@@ -28,10 +31,10 @@ public indirect enum LongWork: Sendable {
   public indirect enum Outcome: Sendable {
     case server(ServerWork.Outcome)
     case routed(HTTPRequest, HTTPRequestID, Sender, APIOutcome)
-    case listed(Result<[UInt8], RequestError>)
+    case listed(ListText, [UInt8]?, HTTPRequestID)
     case rendered(HTTPRequestID, HTTPResponse, replyBytes: Int)
     case events(EventWork.Outcome)
-    case parsed(LocalCallID, APIAnswer)
+    case answered(LocalCallID, APIAnswer)
     case library(LibraryFile, PageFile?)
     case dashboard(DashboardWork.Outcome)
   }
@@ -42,12 +45,13 @@ public indirect enum LongWork: Sendable {
     case .server(let work): .server(work.carryOut())
     case .route(let request, let id, let sender, let api):
       .routed(request, id, sender, api.handle(request, from: sender))
-    case .list(let list): .listed(list.carryOut())
+    case .list(let text, let elements, let id): text.continued(with: elements, for: id)
     case .render(let reply, let id, let context, let api):
       .rendered(id, api.response(to: .reply(reply), for: context), replyBytes: reply.count)
     case .compress(let response, let id): .rendered(id, response.compressed, replyBytes: response.body.count)
     case .events(let work): .events(work.carryOut(json: EventLine.json))
-    case .parse(let call, let file, let seed): .parsed(call, Self.parse(file, seed: seed))
+    case .metrics(let call, let write): .answered(call, write())
+    case .parse(let call, let file, let seed): .answered(call, Self.parse(file, seed: seed))
     case .library(let library, let reader): .library(library, library.read(with: reader))
     case .dashboard(let work): .dashboard(work.carryOut())
     }
@@ -81,12 +85,12 @@ extension AgentMachine {
     switch outcome {
     case .server(let outcome): server?.finished(outcome, at: now, effects: &effects)
     case .routed(let request, let id, let sender, let outcome): routed(request, id, sender, outcome)
-    case .listed(let result): server?.listed(result, at: now, effects: &effects)
+    case .listed(let text, let piece, let id): listed(text, piece, id)
     case .rendered(let id, let response, let bytes):
       renderingBytes -= bytes
       send(id, response)
     case .events(let outcome): server?.eventsEncoded(outcome, at: now, effects: &effects)
-    case .parsed(let call, let answer): self.answer(call, answer)
+    case .answered(let call, let answer): self.answer(call, answer)
     case .dashboard(let outcome): dashboard.handleFinished(outcome, at: now)
     case .library(let library, let file): for (id, response) in pageFiles.loaded(library, file) { send(id, response) }
     }

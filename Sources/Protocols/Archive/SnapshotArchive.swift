@@ -56,7 +56,8 @@ public enum SnapshotArchive {
     }
     // What comes before the state names its size, so it is made last.
     let description = metadata.encoded
-    let sums = try "\(hexadecimal(SHA256.digest(description)))  \(metadataName)\n"
+    let sums =
+      try "\(hexadecimal(SHA256.digest(description)))  \(metadataName)\n"
       + "\(hexadecimal(sum.finish()))  \(stateName)\n"
     let head = Tar.file(metadataName, description, unixSeconds) + Tar.header(stateName, metadata.size, unixSeconds)
     let tail = Tar.padding(after: metadata.size) + Tar.file(sumsName, Array(sums.utf8), unixSeconds) + Tar.end

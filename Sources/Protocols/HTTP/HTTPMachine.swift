@@ -68,6 +68,11 @@ public struct HTTPMachine {
   /// Whether the connection was accepted and the machine has not dropped it since.
   public func isOpen(_ id: ConnectionID) -> Bool { connections.keys.contains(id) }
 
+  /// The requests of a connection that are not completely answered, oldest first.
+  public func openRequests(of id: ConnectionID) -> [HTTPRequestID] {
+    connections[id]?.openRequests.map { HTTPRequestID(connection: id, sequence: $0) } ?? []
+  }
+
   /// The body of the answer when an address has too many connections, beginning as in newer versions of Nomad.
   private var tooManyConnections: String {
     "Your IP is issuing too many concurrent connections, please rate limit your calls: "

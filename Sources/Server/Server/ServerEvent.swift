@@ -10,6 +10,8 @@ public indirect enum ServerEvent: Sendable {
   case region(RegionEvent)
   /// The answer to `ServerMachine.call`.
   case answered(LocalCallID, Result<[UInt8], RPCErrorMessage>)
+  /// In place of `answered`: the list comes as this stream, in the form of `ListInPieces`.
+  case answeredInPieces(LocalCallID, LocalStreamID)
   /// A machine wants to join, and its handshake is done. The connection is no longer this server's.
   case joiner(ConnectionID, from: SocketAddress, TLSPeer)
   /// Bytes for a stream that the shell opened.
@@ -18,8 +20,6 @@ public indirect enum ServerEvent: Sendable {
   case streamEnded(LocalStreamID, String?)
   /// `carryOut` off the loop, and call `finished`.
   case work(ServerWork)
-  /// Make a list off the loop, by `carryOut`, and call `listed`.
-  case list(LongList)
   /// `carryOut` off the loop, and call `eventsEncoded`.
   case encodeEvents(EventWork)
   /// Call `monitored` with the log lines of at least this level, and with nothing about once a second.

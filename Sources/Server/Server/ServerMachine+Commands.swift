@@ -35,6 +35,7 @@ extension ServerMachine {
   /// Abandons a call. A reply may still arrive.
   public mutating func cancel(_ id: LocalCallID, effects: inout Effects) {
     backlog.localCalls.remove(id)
+    core.longLists.localCalls.remove(id)
     core.cancelForwardedRead(of: .local(id.number), &effects)
     core.activity.calls.forget(.local(id.number))
     if let waiter = core.requests.forget(id) { core.replica.watches.unwatch(waiter) }
@@ -53,13 +54,6 @@ extension ServerMachine {
   }
 
   // MARK: Work done off the loop
-
-  /// The answer to `.list`.
-  public mutating func listed(_ result: Result<[UInt8], RequestError>, at now: Moment, effects: inout Effects) {
-    core.advance(to: now)
-    core.listed(result, &effects)
-    settle(&effects)
-  }
 
   /// The answer to `.encodeEvents`.
   public mutating func eventsEncoded(_ outcome: EventWork.Outcome, at now: Moment, effects: inout Effects) {

@@ -203,6 +203,7 @@ public struct ServerMachine: ~Copyable {
       }
     }
     streams.publishEvents(&core, &effects)
+    startLongLists()
     core.region.reportStatus()
     _ = drainRegion(&effects)
   }

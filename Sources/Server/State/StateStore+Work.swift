@@ -23,6 +23,9 @@ extension StateStore {
   /// Whether the namespace has an allocation that has not ended on its client.
   public func hasAllocations(inNamespace name: String) -> Bool { work.busyNamespaces.contains(name) }
 
+  /// Whether a table of the catalogue has more records than this.
+  public func hasMore(than limit: Int, in table: CatalogTable) -> Bool { catalog.packed(table, at: limit) != nil }
+
   /// The first `limit` of them. Precondition: `limit` is positive.
   public func allocationIDs(of job: JobKey, limit: Int) -> [AllocationID] {
     var ids: [AllocationID] = []

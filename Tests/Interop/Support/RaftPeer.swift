@@ -107,7 +107,11 @@ final class MachinePeer: RaftPeer {
           commands += entries.filter { $0.kind == .command }.map { String(decoding: $0.data, as: UTF8.self) }
         case .restoreSnapshot(_, let state):
           disk.installed += 1
-          if let restored = CommandList.decode(state.inMemory) { commands = restored } else { problems.append("bad snapshot") }
+          if let restored = CommandList.decode(state.inMemory) {
+            commands = restored
+          } else {
+            problems.append("bad snapshot")
+          }
         case .snapshotReceived(_, let state):
           let defect = CommandList.decode(state.inMemory) == nil ? "bad snapshot" : nil
           node.snapshotChecked(defect: defect, at: now, effects: &effects)

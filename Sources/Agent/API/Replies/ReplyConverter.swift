@@ -4,7 +4,9 @@ import Wire
 
 /// Turns a MessagePack reply into JSON according to its `Shape`, without an intermediate tree.
 struct ReplyConverter {
-  private(set) var json: JSONWriter
+  var json: JSONWriter
+  /// Until a structure is met whose fields are not in the order of its shape, each is tried in one pass.
+  private var expectsOrder = true
 
   init(pretty: Bool, reserving capacity: Int) { json = JSONWriter(pretty: pretty, reserving: capacity) }
 
@@ -16,6 +18,7 @@ struct ReplyConverter {
   mutating func convert(
     _ bytes: RawSpan, at offset: Int, as shape: Shape, depth: Int = 0
   ) throws(WireError) -> Int {
+    if depth <= 1 { expectsOrder = true }
     do throws(WireError) {
       return try write(bytes, at: offset, as: shape, depth: depth)
     } catch {
@@ -39,7 +42,7 @@ struct ReplyConverter {
     }
     switch shape {
     case .any: return try convertAny(bytes, at: offset, depth: depth)
-    case .string: json.write(try reader.readString())
+    case .string: json.write(utf8: try reader.readRaw())
     case .bool, .presence: json.write(try reader.readBool())
     case .integer, .unsigned: try writeInteger(&reader)
     case .float: json.write(try reader.readDouble())
@@ -71,7 +74,14 @@ struct ReplyConverter {
       return next
     case .map(let value): return try convertMap(bytes, at: offset, as: value, depth: depth)
     case .record(let fields): return try convertRecord(bytes, at: offset, fields, depth: depth)
-    case .structure(let fields): return try convertStructure(bytes, at: offset, fields, depth: depth)
+    case .structure(let fields):
+      if expectsOrder {
+        let mark = json.mark
+        if let end = try convertOrdered(bytes, at: offset, fields, depth: depth) { return end }
+        json.rewind(to: mark)
+        expectsOrder = false
+      }
+      return try convertStructure(bytes, at: offset, fields, depth: depth)
     }
     return reader.offset
   }
@@ -93,7 +103,7 @@ struct ReplyConverter {
     case .structure(let fields):
       json.beginObject()
       for field in fields.sorted where field.options.isDisjoint(with: [.sparseInJSON, .hidden]) {
-        json.name(field.name)
+        json.name(utf8: field.utf8.bytes)
         writeZero(of: field)
       }
       json.endObject()
@@ -109,6 +119,51 @@ struct ReplyConverter {
   }
 
   // MARK: Containers
+
+  /// The same as `convertStructure` in one pass, for what our own records write: known fields, sorted by name. Nil as
+  /// soon as it meets anything else.
+  private mutating func convertOrdered(
+    _ bytes: RawSpan, at offset: Int, _ members: Shape.Members, depth: Int
+  ) throws(WireError) -> Int? {
+    let all = members.sorted
+    let fields = all.span
+    var reader = MessagePackReader(bytes, at: offset)
+    var left = try reader.readMapHeader()
+    var next = reader.offset
+    json.beginObject()
+    for index in fields.indices {
+      let (options, name) = (fields[index].options, fields[index].utf8)
+      if case .presence = fields[index].shape { return nil }
+      reader = MessagePackReader(bytes, at: next)
+      guard left > 0, try reader.peekKind() == .raw, try reader.readRaw().equals(name) else {
+        if options.isDisjoint(with: [.sparseInJSON, .hidden]) {
+          json.name(utf8: name.bytes)
+          writeZero(of: fields[index])
+        }
+        continue
+      }
+      left -= 1
+      var isLeftOut = options.contains(.hidden)
+      if !isLeftOut, options.contains(.sparseInJSON) { isLeftOut = try isEmpty(bytes, at: reader.offset) }
+      if isLeftOut {
+        try reader.skip()
+        next = reader.offset
+        continue
+      }
+      json.name(utf8: name.bytes)
+      if try reader.readNil() {
+        writeZero(of: fields[index])
+        next = reader.offset
+      } else if case .string = fields[index].shape, try reader.peekKind() == .raw {
+        json.write(utf8: try reader.readRaw())
+        next = reader.offset
+      } else {
+        next = try convert(bytes, at: reader.offset, as: fields[index].shape, depth: depth + 1)
+      }
+    }
+    json.endObject()
+    return left == 0 ? next : nil
+  }
 
   private mutating func convertStructure(
     _ bytes: RawSpan, at offset: Int, _ fields: Shape.Members, depth: Int
@@ -147,7 +202,7 @@ struct ReplyConverter {
         if offsets[index] < 0 { continue }
         if try isEmpty(bytes, at: offsets[index]) { continue }
       }
-      json.name(field.name)
+      json.name(utf8: field.utf8.bytes)
       if case .presence(let name) = field.shape, let other = fields.sorted.firstIndex(where: { $0.name == name }),
         offsets[other] >= 0
       {
@@ -190,7 +245,7 @@ struct ReplyConverter {
             continue
           }
         }
-        json.name(name.text())
+        json.name(utf8: name)
       case .integer: json.name(try integerKey(&reader))
       default:
         // A struct as key has no JSON form.
@@ -244,7 +299,7 @@ struct ReplyConverter {
       if raw.byteCount >= 15, raw.byteCount <= 16, let time = GoTime(raw) {
         if time.isZero { json.null() } else { write(time) }
       } else {
-        json.write(raw.text())
+        json.write(utf8: raw)
       }
     case .nil, .ext:
       try reader.skip()

@@ -136,7 +136,8 @@ extension SettingBlock {
       "http_max_body_size", .size.within(1024...50_331_648, "between 1KiB and 48MiB"),
       \.agent.http.bodies.ordinaryBytes, "The body of a request."),
     Setting(
-      "max_snapshot_size", .size.within(1024...1_099_511_627_776, "between 1KiB and 1TiB"), \.agent.streams.snapshotBytes,
+      "max_snapshot_size", .size.within(1024...1_099_511_627_776, "between 1KiB and 1TiB"),
+      \.agent.streams.snapshotBytes,
       "A snapshot that is restored."),
     Setting(
       "rpc_max_buffer_size", .size.within(83_886_080...8_589_934_592, "between 80MiB and 8GiB"),

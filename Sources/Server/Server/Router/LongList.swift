@@ -1,53 +1,209 @@
 import Base
 import RPC
+import Region
 import State
 import Wire
 
-/// A reply made from thousands of records, or from large ones. It is built off the loop, from a copy of the state.
-public struct LongList: Sendable {
+/// A reply that is one list, whose elements are made only when they are sent.
+struct Rows: Sendable {
+  /// The reply's field.
+  let name: StaticString
+  let count: Int
+  /// The token of the next page; empty on the last.
+  var next = ""
+  /// Appends the element at a position, on any thread.
+  let pack: @Sendable (Int, inout [UInt8]) -> Void
+
+  /// The whole reply; nil if it has more than about `limit` bytes.
+  func reply(_ meta: QueryMeta, limit: Int = .max) -> [UInt8]? {
+    var (meta, reply) = (meta, [UInt8]())
+    meta.nextToken = next
+    let others = EncodedFields(of: meta)
+    reply.packMapHeader(others.count + 1)
+    reply.pack(name)
+    reply.packArrayHeader(count)
+    guard pack(from: 0, into: &reply, until: limit) == count else { return nil }
+    reply += others.bytes
+    return reply
+  }
+
+  /// Appends elements until `out` has this many bytes. Returns the position of the next.
+  func pack(from start: Int, into out: inout [UInt8], until bytes: Int) -> Int {
+    var position = start
+    while position < count, out.count < bytes {
+      pack(position, &out)
+      position += 1
+    }
+    return position
+  }
+}
+
+extension Rows {
+  init<Record: Sendable, Item: WireValue & SendableMetatype>(
+    _ name: StaticString, each records: [Record], _ item: @escaping @Sendable (Record) -> Item
+  ) {
+    self.init(name: name, count: records.count) { item(records[$0]).pack(into: &$1) }
+  }
+}
+
+/// How nomadd's agents get a list that is too long for one message. They say in the request that they can take it in
+/// pieces. The server's own agent then gets `ServerEvent.answeredInPieces`. Another gets the error `invitation`, and
+/// sends the same request as a streaming RPC. The first `StreamPiece` is this record, and the others have whole
+/// elements.
+public struct ListInPieces: Record, Sendable {
+  /// The number of elements, by which a list that has broken off is recognized.
+  public var count: Int64 = 0
+  public var meta = QueryMeta()
+
+  /// The end of the error's text.
+  public static let invitation = "the list is long: ask for it as a stream"
+  static let flag: StaticString = "NomaddTakesPieces"
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Count", &count)
+    field.embed(&meta)
+  }
+
+  /// The request, saying that its list may come in pieces.
+  public static func allowing(_ request: [UInt8]) -> [UInt8] {
+    guard var fields = try? EncodedFields(decoding: request.bytes) else { return request }
+    fields.append(flag, true)
+    return fields.packed
+  }
+}
+
+/// A read of thousands of records, or of large ones. It is done off the loop, from a copy of the state.
+struct LongList: Sendable {
+  enum Asker: Sendable {
+    case call(CallerID, takesPieces: Bool)
+    case stream(StreamTaskID)
+  }
+
+  enum Answer: Sendable {
+    case whole([UInt8])
+    case pieces(Rows)
+  }
+
   /// Shorter lists take a few milliseconds at most.
   static let length = 1000
   /// The same for reading this many bytes of jobs.
   static let jobBytes = 512 << 10
-  fileprivate static let maximumWaiting = 256
+  /// A longer reply is sent in pieces to those who take them.
+  private static let wholeBytes = 128 << 10
 
-  let caller: CallerID
-  let read: @Sendable () throws -> [UInt8]
+  let asker: Asker
+  let host: IPAddress
+  let meta: QueryMeta
+  let content: Reading.Content
 
-  /// Makes the reply, on any thread.
-  public func carryOut() -> Result<[UInt8], RequestError> { Result(catching: read).mapError { RequestError($0) } }
+  /// `messageBytes` is the most that another agent can be sent at once.
+  fileprivate func read(messageBytes: Int) throws -> Answer {
+    let tooLong = RequestError.refused(
+      "the list is too long to pass between agents: ask the leader, or use per_page or a filter")
+    var limit = Int.max
+    if case .call(.remote, _) = asker { limit = messageBytes }
+    guard case .rows(let select) = content else {
+      let reply = try content.reply(meta)
+      guard reply.count <= limit else { throw tooLong }
+      return .whole(reply)
+    }
+    let rows = try select()
+    guard case .call(_, let takesPieces) = asker else { return .pieces(rows) }
+    if takesPieces { return rows.reply(meta, limit: Self.wholeBytes).map(Answer.whole) ?? .pieces(rows) }
+    guard let reply = rows.reply(meta, limit: limit), reply.count <= limit else { throw tooLong }
+    return .whole(reply)
+  }
 }
 
-/// One at a time, so that lists leave threads and memory for the planner and for snapshots.
-extension ServerCore {
-  mutating func begin(_ list: LongList, _ effects: inout Effects) {
-    let host = host(of: list.caller)
-    let fromHost = isTrusted(host) ? 0 : longLists.count { self.host(of: $0.caller) == host }
-    guard longLists.count < LongList.maximumWaiting, fromHost < LongList.maximumWaiting / 4 else {
-      return fail(list.caller, RPCErrorText.coded(429, "too many large list requests; try again"), &effects)
-    }
-    longLists.append(list)
-    if longLists.count == 1 { events.append(.list(list)) }
+/// The long reads that wait for a thread. Addresses take turns.
+struct LongLists {
+  /// Two, so that a slow filter does not hold up all others. More would take the planner's and the snapshots' threads.
+  fileprivate static let maximumRunning = 2
+  /// One write may wake thousands of blocking queries.
+  private static let maximumWaiting = 16_384
+  /// For an address that is not trusted.
+  private static let maximumPerAddress = 64
+
+  private var queue = FairQueue<IPAddress, LongList>(capacity: .max)
+  private var waiting = AddressTally()
+  fileprivate var running = 0
+  /// Those of the queue whose callers still wait.
+  var localCalls: Set<LocalCallID> = []
+
+  mutating func append(_ list: LongList, isTrusted: Bool) throws(RequestError) {
+    guard waiting.total < Self.maximumWaiting, isTrusted || waiting[list.host] < Self.maximumPerAddress,
+      queue.append(list, bytes: 1, to: list.host)
+    else { throw .tooManyLists }
+    waiting.add(1, to: list.host)
+    if case .call(.local(let id), _) = list.asker { localCalls.insert(id) }
   }
 
-  mutating func listed(_ result: Result<[UInt8], RequestError>, _ effects: inout Effects) {
-    let caller = longLists.removeFirst().caller
-    if let next = longLists.first { events.append(.list(next)) }
-    switch (result, caller) {
-    case (.failure(let error), _): fail(caller, error.text, &effects)
-    case (.success(let bytes), .local(let id)): events.append(.answered(id, .success(bytes)))
-    case (.success(let bytes), .remote) where bytes.count > configuration.rpc.maximumMessageBytes - 1024:
-      fail(caller, "the list is too long to pass between agents: ask the leader, or use per_page or a filter", &effects)
-    case (.success(let bytes), .remote): respond(caller, &effects) { $0.append(contentsOf: bytes) }
+  fileprivate mutating func next() -> LongList? {
+    guard !queue.isEmpty, let list = queue.popFirst() else { return nil }
+    waiting.add(-1, to: list.host)
+    return list
+  }
+}
+
+extension RequestError {
+  static let tooManyLists = RequestError.refused(RPCErrorText.coded(429, "too many large list requests; try again"))
+}
+
+extension ServerMachine {
+  /// Starts what waits, as far as there is room.
+  mutating func startLongLists() {
+    while core.longLists.running < LongLists.maximumRunning, streams.hasRoomForList, let list = core.longLists.next() {
+      let isWanted =
+        switch list.asker {
+        case .call(.local(let id), _): core.longLists.localCalls.remove(id) != nil
+        case .call(.remote(let id, _), _): core.rpc.isWaiting(id)
+        case .stream(let id): streams.tasks[id] != nil
+        }
+      guard isWanted else { continue }
+      core.longLists.running += 1
+      core.offLoop("list") { [limit = core.configuration.rpc.maximumMessageBytes - 1024] in
+        Result { try list.read(messageBytes: limit) }
+      } then: { server, result, effects in
+        server.listed(list, result, &effects)
+      }
+    }
+  }
+
+  private mutating func listed(_ list: LongList, _ result: Result<LongList.Answer, any Error>, _ effects: inout Effects)
+  {
+    core.longLists.running -= 1
+    do {
+      switch (try result.get(), list.asker) {
+      case (.whole(let bytes), .call(let caller, _)): core.respond(caller, &effects) { $0 += bytes }
+      case (.whole, .stream): throw RequestError.refused("this method has no list to stream")
+      case (.pieces, .call(.remote, _)): throw RequestError.refused(ListInPieces.invitation)
+      case (.pieces(let rows), .call(.local(let call), _)):
+        try streams.admitList(from: list.host, core)
+        let local = LocalStreamID(number: call.number, host: call.host)
+        let id = streams.insert(StreamTask(.local(local), .unrecognized, from: core.origin(ofLocal: call.host)))
+        core.activity.calls.answered(.local(call), at: core.now.instant)
+        core.events.append(.answeredInPieces(call, local))
+        streams.send(rows, list.meta, to: id, &core, &effects)
+      case (.pieces(let rows), .stream(let id)):
+        try streams.admitList(from: list.host, core)
+        streams.send(rows, list.meta, to: id, &core, &effects)
+      }
+    } catch {
+      switch list.asker {
+      case .call(let caller, _): core.fail(caller, RequestError(error).text, &effects)
+      case .stream(let id): streams.failStream(id, RequestError(error), &core, &effects)
+      }
     }
   }
 }
 
 extension StateStore {
-  /// Whether it takes long to look into every job or allocation. O(`LongList.length`).
+  /// Whether it takes long to look into every job, allocation or node. O(`LongList.length`).
   var hasMuchWork: Bool {
     let counts = workCounts
-    if max(counts.jobs, counts.allocations, counts.evaluations) > LongList.length { return true }
+    if max(counts.jobs, counts.allocations, counts.evaluations, nodeCount) > LongList.length { return true }
     var bytes = 0
     forEachJob { bytes += $0.byteCount }
     return bytes > LongList.jobBytes

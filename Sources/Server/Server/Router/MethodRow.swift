@@ -65,11 +65,40 @@ struct Reading {
   var leaderMayKnowMore = false
   /// Allocations for a client, some of which await their identities. The keyring then makes the reply.
   var unsigned: [Allocation] = []
-  /// Makes the whole reply, on any thread, so it works on a copy of the state.
-  let encode: @Sendable (QueryMeta) throws -> [UInt8]
+  let content: Content
+
+  /// Makes the reply, on any thread, so it works on a copy of the state.
+  enum Content: Sendable {
+    case whole(@Sendable (QueryMeta) throws -> [UInt8])
+    /// A list that can be sent in pieces.
+    case rows(@Sendable () throws -> Rows)
+
+    func reply(_ meta: QueryMeta) throws -> [UInt8] {
+      switch self {
+      case .whole(let encode): try encode(meta)
+      case .rows(let select): try select().reply(meta) ?? []
+      }
+    }
+  }
 }
 
 extension Reading {
+  /// A reply that `encode` makes whole.
+  init(
+    topic: WatchTopic? = nil, index: UInt64 = 0, isLong: @escaping () -> Bool = { false },
+    encode: @escaping @Sendable (QueryMeta) throws -> [UInt8]
+  ) {
+    self.init(topic: topic, index: index, isLong: isLong, content: .whole(encode))
+  }
+
+  /// A reply that is one list.
+  static func list(
+    _ topic: WatchTopic?, index: UInt64, isLong: @autoclosure @escaping () -> Bool,
+    _ rows: @escaping @Sendable () throws -> Rows
+  ) -> Reading {
+    Reading(topic: topic, index: index, isLong: isLong, content: .rows(rows))
+  }
+
   /// A reply of these fields and those of `QueryMeta`.
   init(
     _ topic: WatchTopic?, index: UInt64, isLong: @autoclosure @escaping () -> Bool = false,
@@ -135,10 +164,11 @@ extension MethodRow {
   /// A read that waits for any change to one table.
   static func read(
     _ table: CatalogTable, of tables: ForeignTables = [], with traits: ReadRow.Traits = [],
+    isLong: @escaping (StateQuery) -> Bool = { _ in false },
     _ fields: @escaping @Sendable (StateQuery) throws -> EncodedFields
   ) -> MethodRow {
     read(of: tables, with: traits) { query in
-      Reading(.catalog(table), index: query.state.index(ofCatalog: table)) { try fields(query) }
+      Reading(.catalog(table), index: query.state.index(ofCatalog: table), isLong: isLong(query)) { try fields(query) }
     }
   }
 

@@ -136,17 +136,25 @@ extension RPCMethod {
 
     // MARK: Services
     case .serviceRegistrationList:
-      .read(.services, of: .allocations, with: .steersTasks) { try DiscoveryService(query: $0).list() }
+      .read(.services, of: .allocations, with: .steersTasks, isLong: { $0.isLong(reading: .services) }) {
+        try DiscoveryService(query: $0).list()
+      }
     case .serviceRegistrationGetService:
-      .read(.services, of: .allocations, with: .steersTasks) { try DiscoveryService(query: $0).instances() }
-    case .jobGetServiceRegistrations: .read(.services, of: .allocations) { try DiscoveryService(query: $0).ofJob() }
+      .read(.services, of: .allocations, with: .steersTasks, isLong: DiscoveryService.hasManyInstances) {
+        try DiscoveryService(query: $0).instances()
+      }
+    case .jobGetServiceRegistrations:
+      .read(.services, of: .allocations, isLong: \.isAboutLargeJob) { try DiscoveryService(query: $0).ofJob() }
     case .allocationGetServiceRegistrations:
       .read(.services, of: .allocations) { try DiscoveryService(query: $0).ofAllocation() }
     case .serviceRegistrationUpsert: .write(DiscoveryService.upsert)
     case .serviceRegistrationDeleteByID: .write(DiscoveryService.delete)
 
     // MARK: Variables and root keys
-    case .variablesList: .read(.variables, of: .secrets, with: .steersTasks) { try VariableService(query: $0).list() }
+    case .variablesList:
+      .read(.variables, of: .secrets, with: .steersTasks, isLong: { $0.isLong(reading: .variables) }) {
+        try VariableService(query: $0).list()
+      }
     case .variablesRead: .read(of: .secrets, with: .steersTasks, VariableService.read)
     case .variablesApply:
       .leader(needsRootKey: true) {

@@ -17,19 +17,22 @@ extension ServerCore {
   mutating func answer(_ reading: Reading, _ request: borrowing Request, _ effects: inout Effects) throws {
     rememberClient(request)
     if let topic = reading.topic(blocking: request.options) { return block(request, on: topic, &effects) }
-    try send(reading, to: request.caller, &effects)
+    try send(reading, for: request, &effects)
   }
 
-  private mutating func send(_ reading: Reading, to caller: CallerID, _ effects: inout Effects) throws {
+  private mutating func send(_ reading: Reading, for request: borrowing Request, _ effects: inout Effects) throws {
+    let caller = request.caller
     var meta = queryMeta
     meta.index = reading.index
     guard reading.unsigned.isEmpty else {
       return try keyOrders.deliveries.add(Delivery(allocations: reading.unsigned, meta: meta, caller: caller))
     }
     if reading.isLong() {
-      return begin(LongList(caller: caller) { [meta, encode = reading.encode] in try encode(meta) }, &effects)
+      let asker = LongList.Asker.call(caller, takesPieces: try request.body.field(ListInPieces.flag, or: false))
+      let list = LongList(asker: asker, host: host(of: caller), meta: meta, content: reading.content)
+      return try longLists.append(list, isTrusted: isTrusted(list.host))
     }
-    let reply = try reading.encode(meta)
+    let reply = try reading.content.reply(meta)
     respond(caller, &effects) { $0.append(contentsOf: reply) }
   }
 
@@ -62,7 +65,8 @@ extension ServerCore {
       if !request.options.allowStale, region.raft.role == .leader, !isConfirmedLeader(since: nil) {
         return fail(kept.caller, noLeaderText, &effects)
       }
-      try send(prepare(row, &request), to: kept.caller, &effects)
+      let reading = try prepare(row, &request)
+      try send(reading, for: request, &effects)
     } catch {
       fail(kept.caller, RequestError(error).text, &effects)
     }

@@ -47,6 +47,12 @@ final class StateQuery: Sendable {
   /// Whether a list over this many jobs or allocations takes long.
   func isLong(listing count: Int) -> Bool { count > LongList.length || !options.filter.isEmpty && state.hasMuchWork }
 
+  /// The same for a whole table of the catalogue.
+  func isLong(reading table: CatalogTable) -> Bool { state.hasMore(than: LongList.length, in: table) }
+
+  /// Whether it takes long to look at the allocations of the job that the request names.
+  var isAboutLargeJob: Bool { (try? state.hasMoreAllocations(than: LongList.length, of: jobKey())) ?? false }
+
   /// One record of a table. It is returned with its own index: callers use that for check-and-set, and their blocking
   /// queries ignore changes to other records.
   func reading(

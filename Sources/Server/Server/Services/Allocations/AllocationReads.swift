@@ -10,12 +10,13 @@ enum AllocationReads {
   static func list(_ request: AllocationListRequest, _ query: StateQuery) -> Reading {
     let (state, prefix) = (query.state, query.options.prefix)
     let isLong = query.isLong(listing: state.workCounts.allocations)
-    return Reading(.allocationList, index: max(1, state.allocationsIndex), isLong: isLong) {
-      var all: [Allocation] = []
+    return .list(.allocationList, index: max(1, state.allocationsIndex), isLong: isLong) {
+      var (shown, position) = ([Int](), 0)
       state.forEachAllocation {
-        if query.shows($0.jobKey.namespace), prefix.isEmpty || "\($0.id)".hasPrefix(prefix) { all.append($0) }
+        if prefix.isEmpty || "\($0.id)".hasPrefix(prefix), query.shows($0.jobKey.namespace) { shown.append(position) }
+        position += 1
       }
-      return try Listing.allocations.reply("Allocations", pageOf: all, query.options) {
+      return try Listing.allocations.rows("Allocations", at: shown, of: { state.allocation(at: $0) }, query.options) {
         AllocationStub(
           $0, withResources: request.extras?.resources ?? false,
           withTaskStates: request.extras?.taskStates ?? true)
@@ -84,12 +85,12 @@ enum AllocationReads {
     let all = (node.map { query.state.allocations(on: $0) } ?? []).filter {
       query.caller.rights.allows(.readJob, in: $0.jobKey.namespace)
     }
-    return Reading(
+    return .list(
       node.map(WatchTopic.allocations) ?? .allocationList,
       index: max(1, node.map { query.state.index(ofAllocationsOf: $0) } ?? 0),
       isLong: all.reduce(0) { $0 + ($1.job?.byteCount ?? 0) } > LongList.jobBytes
     ) {
-      EncodedFields("Allocs", each: try Listing.allocations.filter(all, query.options)) { $0.forReaders }
+      Rows("Allocs", each: try Listing.allocations.filter(all, query.options)) { $0.forReaders }
     }
   }
 
@@ -119,12 +120,12 @@ enum AllocationReads {
   ) -> Reading {
     let state = query.state
     let isLong = job.map { state.hasMoreAllocations(than: LongList.length, of: $0) } ?? false
-    return Reading(topic, index: max(1, index ?? state.allocationsIndex), isLong: isLong) {
+    return .list(topic, index: max(1, index ?? state.allocationsIndex), isLong: isLong) {
       let all = (job.map { state.allocations(of: $0) } ?? []).filter(isWanted)
       let sorted = try Listing.allocations.filter(all, query.options).sorted {
         ($0.createIndex, $0.id) < ($1.createIndex, $1.id)
       }
-      return EncodedFields("Allocations", each: sorted) { AllocationStub($0) }
+      return Rows("Allocations", each: sorted) { AllocationStub($0) }
     }
   }
 }

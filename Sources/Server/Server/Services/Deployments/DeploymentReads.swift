@@ -10,12 +10,12 @@ enum DeploymentReads {
   static func list(_ query: StateQuery) -> Reading {
     let state = query.state
     let isLong = state.workCounts.deployments > LongList.length
-    return Reading(.deployments, index: max(1, state.deploymentsIndex), isLong: isLong) {
+    return .list(.deployments, index: max(1, state.deploymentsIndex), isLong: isLong) {
       var all: [Deployment] = []
       state.forEachDeployment {
         if query.shows($0.jobKey.namespace), "\($0.id)".hasPrefix(query.options.prefix) { all.append($0) }
       }
-      return try Listing.deployments.reply("Deployments", pageOf: all, query.options) { $0 }
+      return try Listing.deployments.rows("Deployments", pageOf: all, query.options) { $0 }
     }
   }
 

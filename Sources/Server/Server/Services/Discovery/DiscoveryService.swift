@@ -34,6 +34,11 @@ struct DiscoveryService {
     }
   }
 
+  static func hasManyInstances(_ query: StateQuery) -> Bool {
+    guard let name = try? query.decoded(as: ServiceQuery.self).name else { return false }
+    return query.state.services(named: ScopedName(name, in: query.namespace)).count > LongList.length
+  }
+
   func instances() throws -> EncodedFields {
     let request: ServiceQuery = try query.decoded()
     let name = ScopedName(request.name, in: query.namespace)

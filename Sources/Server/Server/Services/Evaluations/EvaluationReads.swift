@@ -8,34 +8,36 @@ import Workload
 enum EvaluationReads {
   /// `Eval.List`.
   static func list(_ request: EvaluationListRequest, _ query: StateQuery) -> Reading {
-    select(request, query) {
-      try Listing.evaluations.reply("Evaluations", pageOf: $0, query.options) { $0 }
+    let state = query.state
+    return .list(.evaluations, index: state.evaluationsIndex, isLong: state.workCounts.evaluations > LongList.length) {
+      let shown = select(request, query)
+      return try Listing.evaluations.rows("Evaluations", at: shown, of: { state.evaluation(at: $0) }, query.options) {
+        $0
+      }
     }
   }
 
   /// `Eval.Count`.
   static func count(_ query: StateQuery) -> Reading {
-    select(EvaluationListRequest(), query) { all in
-      EncodedFields("Count", try Listing.evaluations.filter(all, query.options).count)
+    let state = query.state
+    return Reading(.evaluations, index: state.evaluationsIndex, isLong: state.workCounts.evaluations > LongList.length)
+    {
+      let all = select(EvaluationListRequest(), query).map { state.evaluation(at: $0) }
+      return EncodedFields("Count", try Listing.evaluations.filter(all, query.options).count)
     }
   }
 
-  private static func select(
-    _ request: EvaluationListRequest, _ query: StateQuery,
-    _ reply: @escaping @Sendable ([Evaluation]) throws -> EncodedFields
-  ) -> Reading {
-    let state = query.state
-    let isLong = state.workCounts.evaluations > LongList.length
-    return Reading(.evaluations, index: max(1, state.evaluationsIndex), isLong: isLong) {
-      var all: [Evaluation] = []
-      state.forEachEvaluation {
-        guard request.jobID.isEmpty || $0.jobKey.id == request.jobID,
-          request.status.isEmpty || $0.status.rawValue == request.status
-        else { return }
-        if query.shows($0.jobKey.namespace), "\($0.id)".hasPrefix(query.options.prefix) { all.append($0) }
-      }
-      return try reply(all)
+  /// Positions in the table.
+  private static func select(_ request: EvaluationListRequest, _ query: StateQuery) -> [Int] {
+    var (shown, position) = ([Int](), 0)
+    query.state.forEachEvaluation {
+      defer { position += 1 }
+      guard request.jobID.isEmpty || $0.jobKey.id == request.jobID,
+        request.status.isEmpty || $0.status.rawValue == request.status
+      else { return }
+      if query.shows($0.jobKey.namespace), "\($0.id)".hasPrefix(query.options.prefix) { shown.append(position) }
     }
+    return shown
   }
 
   /// `Eval.GetEval`.
@@ -52,8 +54,9 @@ enum EvaluationReads {
   static func ofJob(_ request: JobQuery, _ query: StateQuery) -> Reading {
     let key = request.key(query)
     let all = query.state.evaluations(of: key)
-    return Reading(.job(key), index: max(1, all.map(\.modifyIndex).max() ?? query.state.evaluationsIndex)) {
-      EncodedFields("Evaluations", try Listing.evaluations.filter(all, query.options), .neverNil)
+    let index = max(1, all.map(\.modifyIndex).max() ?? query.state.evaluationsIndex)
+    return .list(.job(key), index: index, isLong: all.count > LongList.length) {
+      Rows("Evaluations", each: try Listing.evaluations.filter(all, query.options)) { $0 }
     }
   }
 }

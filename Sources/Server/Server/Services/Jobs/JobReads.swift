@@ -13,12 +13,12 @@ enum JobReads {
   /// `Job.List`.
   static func list(_ request: JobListRequest, _ query: StateQuery) -> Reading {
     let state = query.state
-    return Reading(.jobs, index: max(1, state.jobsIndex), isLong: query.isLong(listing: state.workCounts.jobs)) {
+    return .list(.jobs, index: max(1, state.jobsIndex), isLong: query.isLong(listing: state.workCounts.jobs)) {
       var jobs: [Job] = []
       state.forEachJob {
         if $0.key.id.hasPrefix(query.options.prefix), query.shows($0.key.namespace, to: .listJobs) { jobs.append($0) }
       }
-      return try Listing.jobs.reply("Jobs", pageOf: jobs, query.options) {
+      return try Listing.jobs.rows("Jobs", pageOf: jobs, query.options) {
         JobStub($0, summary: state.summary(of: $0.key), withMeta: request.withMeta)
       }
     }

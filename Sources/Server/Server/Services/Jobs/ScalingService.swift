@@ -14,7 +14,7 @@ struct ScalingService {
   static func status(_ query: StateQuery) throws -> Reading {
     let (state, key) = (query.state, try query.jobKey())
     let index = max(state.index(ofJob: key), state.allocationsIndex, state.index(ofCatalog: .scalingEvents))
-    return Reading(.job(key), index: index) { try Self(query: query).counts() }
+    return Reading(.job(key), index: index, isLong: query.isAboutLargeJob) { try Self(query: query).counts() }
   }
 
   /// A read of policies, which change with their jobs.

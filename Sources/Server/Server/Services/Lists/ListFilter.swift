@@ -13,7 +13,7 @@ struct ListFilter {
   private static let longListPasses = 24
   private static let maximumPatternSize = 20_000
 
-  private let expression: FilterExpression
+  let expression: FilterExpression
   private let shape: Shape
   private var budget = allowance
   private var listBytes = 0

@@ -11,34 +11,70 @@ struct Listing<Record>: Sendable {
   let shape: Shape
   /// Appends the record as a filter sees it. Fields that the expression does not read may be omitted.
   let pack: @Sendable (Record, FilterExpression, inout [UInt8]) -> Void
+  /// The index of the token, for tables that may be huge. Their records must come in the order of their IDs, and are
+  /// then sorted without making a token for each.
+  var age: (@Sendable (Record) -> UInt64)?
 
   func filter(_ records: [Record], _ options: QueryOptions) throws(RequestError) -> [Record] {
-    if options.filter.isEmpty { return records }
-    let expression: FilterExpression
-    do throws(FilterError) { expression = try FilterParser.parse(options.filter) } catch {
-      throw .invalid("failed to create result paginator: failed to read filter expression: \(error)")
-    }
-    var filter = ListFilter(expression, shape: shape)
-    do {
-      return try records.filter { record in try filter.matches { pack(record, expression, &$0) } }
-    } catch {
-      throw .invalid("failed to read result page: \(error)")
-    }
+    var (filter, kept) = (try makeFilter(options), [Record]())
+    for record in records where try passes(record, &filter) { kept.append(record) }
+    return kept
   }
 
   /// `next` is empty on the last page.
   func page(_ records: [Record], _ options: QueryOptions) throws(RequestError) -> (records: [Record], next: String) {
-    func precedes(_ a: PageToken, _ b: PageToken) -> Bool { options.reverse ? a > b : a < b }
-    let kept = try filter(records, options)
-    let tokens = kept.map(token)
-    let first = PageToken(options.nextToken, hasIndex: tokens.first?.index != nil)
-    var order = kept.indices.filter { options.nextToken.isEmpty || !precedes(tokens[$0], first) }
-    order.sort { precedes(tokens[$0], tokens[$1]) }
-    let count = options.perPage == 0 ? order.count : max(0, Int(options.perPage))
-    return (order.prefix(count).map { kept[$0] }, count < order.count ? tokens[order[count]].text : "")
+    let page = try page(of: Array(records.indices), { records[$0] }, options)
+    return (page.positions.map { records[$0] }, page.next)
   }
 
-  /// A reply with the wanted page in the field `name`.
+  /// The same for the records at these positions of a table. The filter sees only as many as fill the page.
+  private func page(
+    of positions: [Int], _ record: (Int) -> Record, _ options: QueryOptions
+  ) throws(RequestError) -> (positions: [Int], next: String) {
+    var filter = try makeFilter(options)
+    var order = sorted(positions, record)
+    if options.reverse { order.reverse() }
+    var (start, end) = (0, order.count)
+    if let some = order.first, !options.nextToken.isEmpty {
+      let first = PageToken(options.nextToken, hasIndex: token(record(some)).index != nil)
+      while start < end {
+        let middle = (start + end) / 2
+        let found = token(record(order[middle]))
+        if options.reverse ? found > first : found < first { start = middle + 1 } else { end = middle }
+      }
+    }
+    let count = options.perPage == 0 ? order.count : max(0, Int(options.perPage))
+    var page: [Int] = []
+    for position in order[start...] {
+      guard try passes(record(position), &filter) else { continue }
+      guard page.count < count else { return (page, token(record(position)).text) }
+      page.append(position)
+    }
+    return (page, "")
+  }
+
+  private func sorted(_ positions: [Int], _ record: (Int) -> Record) -> [Int] {
+    guard let age else { return positions.map { (token(record($0)), $0) }.sorted { $0.0 < $1.0 }.map(\.1) }
+    var keys = positions.map { (age: age(record($0)), position: $0) }
+    keys.sort { $0.age != $1.age ? $0.age < $1.age : $0.position < $1.position }
+    return keys.map(\.position)
+  }
+
+  private func makeFilter(_ options: QueryOptions) throws(RequestError) -> ListFilter? {
+    if options.filter.isEmpty { return nil }
+    do throws(FilterError) { return ListFilter(try FilterParser.parse(options.filter), shape: shape) } catch {
+      throw .invalid("failed to create result paginator: failed to read filter expression: \(error)")
+    }
+  }
+
+  private func passes(_ record: @autoclosure () -> Record, _ filter: inout ListFilter?) throws(RequestError) -> Bool {
+    guard let expression = filter?.expression else { return true }
+    do { return try filter?.matches { pack(record(), expression, &$0) } ?? true } catch {
+      throw .invalid("failed to read result page: \(error)")
+    }
+  }
+
+  /// A reply with the wanted page in the field `name`, for a list that is never long.
   func reply<Item: WireValue>(
     _ name: StaticString, pageOf records: [Record], _ options: QueryOptions, _ item: (Record) -> Item
   ) throws(RequestError) -> EncodedFields {
@@ -46,6 +82,25 @@ struct Listing<Record>: Sendable {
     var reply = EncodedFields(name, each: page.records, item)
     reply.append("NextToken", page.next, .sparse)
     return reply
+  }
+}
+
+extension Listing where Record: Sendable {
+  /// The wanted page of the records at these positions of a table. It holds no record, only their order.
+  func rows<Item: WireValue & SendableMetatype>(
+    _ name: StaticString, at positions: [Int], of record: @escaping @Sendable (Int) -> Record, _ options: QueryOptions,
+    _ item: @escaping @Sendable (Record) -> Item
+  ) throws(RequestError) -> Rows {
+    let (page, next) = try page(of: positions, record, options)
+    return Rows(name: name, count: page.count, next: next) { item(record(page[$0])).pack(into: &$1) }
+  }
+
+  /// The wanted page of these records.
+  func rows<Item: WireValue & SendableMetatype>(
+    _ name: StaticString, pageOf records: [Record], _ options: QueryOptions,
+    _ item: @escaping @Sendable (Record) -> Item
+  ) throws(RequestError) -> Rows {
+    try rows(name, at: Array(records.indices), of: { records[$0] }, options, item)
   }
 }
 
@@ -109,14 +164,14 @@ extension Listing<Job> {
 
 extension Listing<Allocation> {
   static let allocations = Listing(
-    token: { PageToken(index: $0.createIndex, name: "\($0.id)") }, shape: Allocation.shape
-  ) {
-    ($1.reads("Job") ? $0 : $0.withoutJob).withoutIdentities.pack(into: &$2)
-  }
+    token: { PageToken(index: $0.createIndex, name: "\($0.id)") }, shape: Allocation.shape,
+    pack: { ($1.reads("Job") ? $0 : $0.withoutJob).withoutIdentities.pack(into: &$2) }, age: { $0.createIndex })
 }
 
 extension Listing<Evaluation> {
-  static let evaluations = Listing { PageToken(index: $0.createIndex, name: "\($0.id)") }
+  static let evaluations = Listing(
+    token: { PageToken(index: $0.createIndex, name: "\($0.id)") }, shape: Evaluation.shape,
+    pack: { $0.pack(into: &$2) }, age: { $0.createIndex })
 }
 
 extension Listing<Deployment> {

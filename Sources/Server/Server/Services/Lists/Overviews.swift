@@ -8,24 +8,24 @@ import Workload
 struct Overviews {
   let query: StateQuery
 
-  /// `NodePool.ListNodes`, and a filtered `Node.List`, which names no pool.
+  /// `NodePool.ListNodes`, and a filtered or long `Node.List`, which names no pool.
   static func nodes(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
     let query = StateQuery(request, core)
-    return Reading(.nodes, index: max(1, query.state.nodesIndex), isLong: query.state.nodeCount > LongList.length) {
+    return .list(.nodes, index: max(1, query.state.nodesIndex), isLong: query.state.nodeCount > LongList.length) {
       try Overviews(query: query).nodes()
     }
   }
 
   /// `NodePool.ListJobs`.
   static func jobsOfPool(_ query: StateQuery) -> Reading {
-    Reading(.jobs, index: query.state.jobsIndex, isLong: query.state.hasMuchWork) { try Overviews(query: query).jobs() }
+    .list(.jobs, index: query.state.jobsIndex, isLong: query.state.hasMuchWork) { try Overviews(query: query).jobs() }
   }
 
   /// `Job.Statuses`.
   static func jobStatuses(_ query: StateQuery) -> Reading {
     let state = query.state
     let index = max(state.jobsIndex, state.allocationsIndex, state.deploymentsIndex)
-    return Reading(.jobs, index: index, isLong: state.hasMuchWork) { try Overviews(query: query).statuses() }
+    return .list(.jobs, index: index, isLong: state.hasMuchWork) { try Overviews(query: query).statuses() }
   }
 
   /// `Job.GetActions`.
@@ -35,7 +35,7 @@ struct Overviews {
     }
   }
 
-  private func nodes() throws -> EncodedFields {
+  private func nodes() throws -> Rows {
     let request: NodeListRequest = try query.decoded()
     let (pool, fields) = (request.pool, request.fields ?? NodeStubFields())
     let prefix = try NodeIDPrefix(query.options.prefix)
@@ -43,17 +43,17 @@ struct Overviews {
     query.state.forEachNode {
       if Self.pool(pool, includes: $0.nodePool), prefix.first <= $0.id, $0.id <= prefix.last { nodes.append($0) }
     }
-    return try Listing.nodes.reply("Nodes", pageOf: nodes, query.options) { NodeStub($0, fields) }
+    return try Listing.nodes.rows("Nodes", pageOf: nodes, query.options) { NodeStub($0, fields) }
   }
 
-  private func jobs() throws -> EncodedFields {
+  private func jobs() throws -> Rows {
     let request: JobListRequest = try query.decoded()
     let (pool, withMeta) = (request.pool, request.withMeta)
     var jobs: [Job] = []
     query.state.forEachJob {
       if query.shows($0.key.namespace, to: .listJobs), Self.pool(pool, includes: $0.nodePool) { jobs.append($0) }
     }
-    return try Listing.jobs.reply("Jobs", pageOf: jobs, query.options) {
+    return try Listing.jobs.rows("Jobs", pageOf: jobs, query.options) {
       JobStub($0, summary: query.state.summary(of: $0.key), withMeta: withMeta)
     }
   }
@@ -87,7 +87,7 @@ struct Overviews {
 
   // MARK: The web UI's job list
 
-  private func statuses() throws -> EncodedFields {
+  private func statuses() throws -> Rows {
     let request: JobStatusesRequest = try query.decoded()
     let (fallback, includesChildren) = (query.namespace == "*" ? "default" : query.namespace, request.includesChildren)
     let named = Set(request.jobs.map { JobKey(namespace: $0.namespace.isEmpty ? fallback : $0.namespace, id: $0.id) })
@@ -104,7 +104,7 @@ struct Overviews {
     if options.reverse, let index = UInt64(options.nextToken), index < .max { options.nextToken = String(index + 1) }
     // A token without an index counts as index 0.
     if options.nextToken.first?.isNumber == false { options.nextToken = "0" }
-    return try Listing.jobsByChange.reply("Jobs", pageOf: jobs, options, status)
+    return try Listing.jobsByChange.rows("Jobs", pageOf: jobs, options) { status(of: $0) }
   }
 
   private func status(of job: Job) -> EncodedFields {

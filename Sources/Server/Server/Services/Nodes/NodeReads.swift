@@ -8,7 +8,9 @@ enum NodeReads {
   /// `Node.List`.
   static func list(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
     let (state, options) = (core.replica.state, request.options)
-    guard options.filter.isEmpty, options.perPage >= 0, [0, 36].contains(options.nextToken.count) else {
+    guard state.nodeCount <= LongList.length, options.filter.isEmpty, options.perPage >= 0,
+      [0, 36].contains(options.nextToken.count)
+    else {
       return try Overviews.nodes(request, core)
     }
     let prefix = try NodeIDPrefix(options.prefix)

@@ -88,10 +88,15 @@ struct SearchService {
         "fuzzy search query must be at least \(settings.lengthMin) characters, got \(text.utf8.count)")
     }
     var found: [String: [Match]] = [:]
+    func best(of all: [Match]) -> [Match] { all.sorted { ($0.position, $0.name) < ($1.position, $1.name) } }
     func consider(_ kind: String, _ name: String, _ scope: [String]) {
       let bytes = Array(name.lowercased().utf8)
       guard let position = bytes.indices.first(where: { bytes[$0...].starts(with: text.utf8) }) else { return }
       found[kind, default: []].append(Match(position: position, name: name, scope: scope))
+      // One more than is shown stays, to tell that there are more.
+      if found[kind, default: []].count / 2 > max(512, settings.resultsMax) {
+        found[kind] = Array(best(of: found[kind] ?? []).prefix(settings.resultsMax + 1))
+      }
     }
     var (matches, truncations) = (NameMap<[Match]>(), NameMap<Bool>())
     for context in try contexts() {
@@ -108,9 +113,8 @@ struct SearchService {
       if context == .jobs { forEachJobComponent(consider) }
     }
     for (kind, all) in found {
-      let best = all.sorted { ($0.position, $0.name) < ($1.position, $1.name) }.prefix(settings.resultsMax)
-      matches[kind] = Array(best)
-      if all.count > best.count { truncations[kind] = true }
+      matches[kind] = Array(best(of: all).prefix(settings.resultsMax))
+      if all.count > settings.resultsMax { truncations[kind] = true }
     }
     return reply(matches, truncations)
   }

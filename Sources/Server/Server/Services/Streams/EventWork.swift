@@ -72,41 +72,81 @@ struct EventFilter: Sendable {
   }
 }
 
-/// Events to be selected and encoded for some subscribers, off the loop.
+/// Events to be selected and encoded for some subscribers, off the loop. A line is encoded once for all subscribers
+/// that want the same events of it.
 public struct EventWork: Sendable {
-  let parts: [(stream: StreamTaskID, filter: EventFilter, lines: [EventJournal.Line])]
+  /// Frames by the position of their line and the events of it that they hold.
+  struct Cache: Sendable {
+    fileprivate struct Key: Hashable {
+      let position: Int
+      let selected: [Bool]
+    }
 
-  /// For each subscriber, its encoded frames or why they could not be encoded.
+    fileprivate var frames: [Key: [UInt8]] = [:]
+    fileprivate var bytes = 0
+  }
+
+  /// What the loop has to pass on in one turn. Subscribers that find it spent are served next time.
+  private static let bytesPerBatch = 4 << 20
+  private static let bytesPerSubscriber = 128 << 10
+  private static let cacheBytes = 16 << 20
+
+  /// The subscribers, each with the position of its next line.
+  let parts: [(stream: StreamTaskID, filter: EventFilter, position: Int)]
+  let lines: [Int: EventJournal.Line]
+  /// No subscriber needs a line before this one.
+  let oldest: Int
+  let cache: Cache
+
+  /// For each subscriber that was served, its frames or why they could not be encoded, and its next line.
   public struct Outcome: Sendable {
-    let parts: [(stream: StreamTaskID, frames: Result<[UInt8], WireError>)]
+    var parts: [(stream: StreamTaskID, frames: Result<[UInt8], WireError>, position: Int)] = []
+    var cache: Cache
   }
 
   /// Events are JSON even between servers. `json` converts one line from MessagePack.
   public func carryOut(json: ([UInt8]) throws(WireError) -> [UInt8]) -> Outcome {
-    var results: [(stream: StreamTaskID, frames: Result<[UInt8], WireError>)] = []
-    for part in parts {
+    var outcome = Outcome(cache: Cache())
+    if cache.bytes < Self.cacheBytes {
+      outcome.cache.frames = cache.frames.filter { $0.key.position >= oldest }
+      outcome.cache.bytes = outcome.cache.frames.values.reduce(0) { $0 + $1.count }
+    }
+    var (subjects, total) = ([Int: [StateEvent.Subject]](), 0)
+    for part in parts where total < Self.bytesPerBatch {
+      var (frames, position) = ([UInt8](), part.position)
       do throws(WireError) {
-        var frames: [UInt8] = []
-        for line in part.lines {
-          if let encoded = Self.encode(line, part.filter) { frames += Self.frame(try json(encoded)) }
+        while frames.count < Self.bytesPerSubscriber, let line = lines[position] {
+          defer { position += 1 }
+          let all = subjects[position] ?? line.events.map(\.subject)
+          subjects[position] = all
+          let key = Cache.Key(position: position, selected: all.map(part.filter.matches))
+          guard key.selected.contains(true) else { continue }
+          if outcome.cache.frames[key] == nil {
+            let frame = Self.frame(try json(Self.encode(line, all, key.selected)))
+            outcome.cache.frames[key] = frame
+            outcome.cache.bytes += frame.count
+          }
+          let frame = outcome.cache.frames[key] ?? []
+          if frames.isEmpty { frames = frame } else { frames += frame }
         }
-        results.append((part.stream, .success(frames)))
+        total += frames.count
+        outcome.parts.append((part.stream, .success(frames), position))
       } catch {
-        results.append((part.stream, .failure(error)))
+        outcome.parts.append((part.stream, .failure(error), position))
       }
     }
-    return Outcome(parts: results)
+    return outcome
   }
 
   static func frame(_ json: [UInt8]) -> [UInt8] {
     EncodedFields("Event", EncodedFields("Data", json, .neverNil)).packed
   }
 
-  private static func encode(_ line: EventJournal.Line, _ filter: EventFilter) -> [UInt8]? {
+  private static func encode(_ line: EventJournal.Line, _ subjects: [StateEvent.Subject], _ selected: [Bool]) -> [UInt8]
+  {
     var events: [EncodedFields] = []
-    for event in line.events {
-      let subject = event.subject
-      guard filter.matches(subject) else { continue }
+    for (number, event) in line.events.enumerated() where selected[number] {
+      let subject = subjects[number]
       // Services are also removed with their allocation or job; subscribers know only one event type for that.
       let type = subject.topic == "Service" && line.type != "ServiceRegistration" ? "ServiceDeregistration" : line.type
       events.append(
@@ -120,7 +160,6 @@ public struct EventWork: Sendable {
           field.derived("Type", type)
         })
     }
-    if events.isEmpty { return nil }
     var result = EncodedFields("Events", events)
     result.append("Index", line.index)
     return result.packed

@@ -16,12 +16,13 @@ struct EventSubscribers: Sendable {
   /// The most recently served subscribers are last.
   fileprivate var list: [Subscriber] = []
   fileprivate var isEncoding = false
+  fileprivate var cache = EventWork.Cache()
+  /// The end of the journal when the list was last looked through, and whether anybody has made room since.
+  fileprivate var seenEnd = 0
+  var mayHaveWork = false
   fileprivate(set) var heartbeatAt: Instant?
 
-  /// False if the stream is a subscription to topics that the caller may not read.
-  func allows(_ caller: Caller, toRead stream: StreamTaskID) -> Bool {
-    list.first { $0.stream == stream }?.filter.isAllowed(caller) ?? true
-  }
+  var filters: [StreamTaskID: EventFilter] { Dictionary(uniqueKeysWithValues: list.map { ($0.stream, $0.filter) }) }
 }
 
 /// `Event.Stream`. A subscriber that would miss an event is disconnected instead.
@@ -29,7 +30,8 @@ extension StreamService {
   private static let heartbeatInterval = Interval.seconds(30)
   private static let heartbeat = EventWork.frame(Array("{}".utf8))
   private static let eventsPerSubscriber = 512
-  private static let eventsPerBatch = 4096
+  /// Each costs a system call in the turn that passes its events on.
+  private static let subscribersPerBatch = 256
 
   mutating func subscribe(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
     let id = request.id
@@ -60,48 +62,56 @@ extension StreamService {
     guard !subscribers.list.isEmpty, !subscribers.isEncoding else { return }
     let positions = core.replica.watches.journal.positions
     let isComplete = !core.replica.state.hasForeignData
-    guard !isComplete || core.replica.watches.journal.unread != positions.upperBound else { return }
-    var parts: [(stream: StreamTaskID, filter: EventFilter, lines: [EventJournal.Line])] = []
-    var (idle, served) = ([EventSubscribers.Subscriber](), [EventSubscribers.Subscriber]())
-    var total = 0
+    guard !isComplete || subscribers.mayHaveWork || subscribers.seenEnd != positions.upperBound else { return }
+    (subscribers.mayHaveWork, subscribers.seenEnd) = (false, positions.upperBound)
+    var parts: [(stream: StreamTaskID, filter: EventFilter, position: Int)] = []
+    var (kept, lines, starts) = ([EventSubscribers.Subscriber](), [Int: EventJournal.Line](), Set<Int>())
     for var one in subscribers.list where tasks[one.stream]?.stage == .monitoring {
       guard isComplete, one.position >= positions.lowerBound else {
         failStream(one.stream, 500, "subscription closed by server, client should resubscribe", &core, &effects)
         continue
       }
-      guard one.position < positions.upperBound, total < Self.eventsPerBatch,
-        tasks[one.stream]?.toCaller.isEmpty == true
-      else {
-        idle.append(one)
-        continue
+      if one.position < positions.upperBound, parts.count < Self.subscribersPerBatch, tasks[one.stream]?.hasRoom == true
+      {
+        // No event is sent on the strength of rights that are gone.
+        guard let reader = reader(of: one.stream, &core), one.filter.isAllowed(reader) else {
+          failStream(one.stream, 403, Permission.denied, &core, &effects)
+          continue
+        }
+        one.filter.reader = reader
+        parts.append((one.stream, one.filter, one.position))
+        starts.insert(one.position)
       }
-      // No event is sent on the strength of rights that are gone.
-      guard let reader = reader(of: one.stream, &core), one.filter.isAllowed(reader) else {
-        failStream(one.stream, 403, Permission.denied, &core, &effects)
-        continue
-      }
-      one.filter.reader = reader
-      var lines: [EventJournal.Line] = []
-      let limit = total + Self.eventsPerSubscriber
-      while total < limit, let line = core.replica.watches.journal[one.position] {
-        lines.append(line)
-        total += line.events.count
-        one.position += 1
-      }
-      parts.append((one.stream, one.filter, lines))
-      served.append(one)
+      kept.append(one)
     }
-    subscribers.list = idle + served
-    core.replica.watches.journal.unread = subscribers.list.map(\.position).min()
-    subscribers.isEncoding = !parts.isEmpty
-    if !parts.isEmpty { core.events.append(.encodeEvents(EventWork(parts: parts))) }
+    for start in starts {
+      var (position, count) = (start, 0)
+      while count < Self.eventsPerSubscriber, let line = core.replica.watches.journal[position] {
+        lines[position] = line
+        (position, count) = (position + 1, count + line.events.count)
+      }
+    }
+    subscribers.list = kept
+    let oldest = kept.map(\.position).min()
+    core.replica.watches.journal.unread = oldest
+    guard let oldest, !parts.isEmpty else { return }
+    subscribers.isEncoding = true
+    core.events.append(.encodeEvents(EventWork(parts: parts, lines: lines, oldest: oldest, cache: subscribers.cache)))
   }
 
   mutating func eventsEncoded(_ outcome: EventWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
-    subscribers.isEncoding = false
-    for (id, frames) in outcome.parts {
+    (subscribers.isEncoding, subscribers.mayHaveWork) = (false, true)
+    if !subscribers.list.isEmpty { subscribers.cache = outcome.cache }
+    let reached = Dictionary(uniqueKeysWithValues: outcome.parts.map { ($0.stream, $0.position) })
+    var (others, served) = ([EventSubscribers.Subscriber](), [EventSubscribers.Subscriber]())
+    for var one in subscribers.list {
+      one.position = reached[one.stream] ?? one.position
+      if reached[one.stream] == nil { others.append(one) } else { served.append(one) }
+    }
+    subscribers.list = others + served
+    for (id, frames, _) in outcome.parts {
       switch frames {
-      case .success(let bytes): deliver(bytes, to: id, &core, &effects)
+      case .success(let bytes): if !bytes.isEmpty { deliver(bytes, to: id, &core, &effects) }
       case .failure(let error): failStream(id, 500, "cannot encode an event: \(error)", &core, &effects)
       }
     }
@@ -115,7 +125,8 @@ extension StreamService {
   }
 
   mutating func unsubscribe(_ id: StreamTaskID, _ core: inout ServerCore) {
-    subscribers.list.removeAll { $0.stream == id }
+    if let place = subscribers.list.firstIndex(where: { $0.stream == id }) { subscribers.list.remove(at: place) }
+    if subscribers.list.isEmpty { subscribers.cache = EventWork.Cache() }
     core.replica.watches.journal.unread = subscribers.list.map(\.position).min()
   }
 

@@ -102,8 +102,7 @@ extension StreamService {
     _ handle: StreamHandle, from origin: Origin, _ method: RPCMethod, _ name: String, _ core: inout ServerCore,
     _ effects: inout Effects
   ) {
-    var refusal: String? = "Unknown rpc method: \"\(name)\""
-    if case .stream = method.row { refusal = nil }
+    let refusal = Self.handler(of: method) == nil ? "Unknown rpc method: \"\(name)\"" : nil
     var task = StreamTask(.remote(handle), method, from: origin)
     task.closeBy = core.now.instant + StreamService.requestTimeout
     if let refusal = refusal ?? self.refusal(of: task, core.configuration.rpc.streams) {
@@ -186,7 +185,7 @@ extension StreamService {
 
   /// Checks a stream whose request is known, and passes it to its handler or to another region.
   mutating func route(_ id: StreamTaskID, until: Instant?, _ core: inout ServerCore, _ effects: inout Effects) {
-    guard let task = tasks[id], case .stream(_, let handler) = task.method.row else { return }
+    guard let task = tasks[id], let handler = Self.handler(of: task.method) else { return }
     do {
       var reader = MessagePackReader(task.request.bytes)
       let options = try QueryOptions(&reader)
@@ -209,10 +208,23 @@ extension StreamService {
       let request = StreamRequest(id: id, body: task.request, options: options, from: caller, until: until)
       handler(&self, request, &core, &effects)
     } catch {
-      let text = RequestError(error).text
-      let isRefusal = text == Permission.denied || text.hasPrefix(RPCErrorText.coded(403, ""))
-      failStream(id, isRefusal ? 403 : 500, text, &core, &effects)
+      failStream(id, RequestError(error), &core, &effects)
     }
+  }
+
+  private static func handler(of method: RPCMethod) -> MethodRow.StreamHandler? {
+    switch method.row {
+    case .stream(_, let handler): handler
+    case .anyReplica: { $0.list($1, &$2, &$3) }
+    default: nil
+    }
+  }
+
+  mutating func failStream(
+    _ id: StreamTaskID, _ error: RequestError, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    let isRefusal = error.text == Permission.denied || error.text.hasPrefix(RPCErrorText.coded(403, ""))
+    failStream(id, isRefusal ? 403 : 500, error.text, &core, &effects)
   }
 
   private static let reviewInterval = Interval.seconds(1)
@@ -228,7 +240,8 @@ extension StreamService {
   mutating func review(_ core: inout ServerCore, _ effects: inout Effects) {
     let granted = tasks.filter { $0.value.grant != nil && $0.value.stage != .ending }.keys.sorted()
     reviewAt = granted.isEmpty ? nil : core.now.instant + Self.reviewInterval
-    for id in granted where reader(of: id, &core).map({ subscribers.allows($0, toRead: id) }) != true {
+    let filters = subscribers.filters
+    for id in granted where reader(of: id, &core).map({ filters[id]?.isAllowed($0) ?? true }) != true {
       if tasks[id]?.stage == .relaying {
         breakOff(id, Permission.denied, &core, &effects)
       } else {
@@ -334,6 +347,7 @@ extension StreamService {
     pumpToCaller(&task, &core, &effects)
     tasks[id] = task
     if task.stage == .sending, task.hasRoom, !task.isBusy { produce(id, &core) }
+    if task.method == .eventStream, task.hasRoom { subscribers.mayHaveWork = true }
     guard task.toCaller.isEmpty, task.toCaller.isEnded, !task.toCaller.isDone else { return }
     tasks[id]?.toCaller.isDone = true
     closeCallerSide(id, &core, &effects)
@@ -409,6 +423,8 @@ extension StreamService {
       SnapshotReply(errorCode: code, errorText: text).pack(into: &answer)
     }
     tasks[id]?.stage = .ending
+    tasks[id]?.source = nil
+    lists[id] = nil
     tasks[id]?.toCaller.append(answer)
     finishStream(id, &core, &effects)
   }

@@ -1,4 +1,6 @@
 import Base
+import Region
+import State
 import Wire
 
 /// An answer that is too long to be held: each piece is made off the loop, when the caller has taken the last one.
@@ -45,6 +47,67 @@ extension StreamService {
       effects.log.log(.error, "nomad", "failed to send a long answer", ["error": "\(error)"])
     }
     tasks[id]?.source = nil
+    lists[id] = nil
     finishStream(id, &core, &effects)
+  }
+}
+
+/// Lists in pieces; see `ListInPieces`.
+extension StreamService {
+  /// Each holds the order of its rows, and keeps a version of the state alive. Further lists wait.
+  private static let maximumLists = 64
+  /// For an address that is not trusted; further lists are refused.
+  private static let maximumListsPerAddress = 16
+  private static let pieceBytes = 96 << 10
+
+  var hasRoomForList: Bool { lists.count < Self.maximumLists }
+
+  func admitList(from host: IPAddress, _ core: borrowing ServerCore) throws(RequestError) {
+    if core.isTrusted(host) { return }
+    guard lists.values.count(where: { $0 == host }) < Self.maximumListsPerAddress else { throw .tooManyLists }
+  }
+
+  /// A read that another agent was invited to repeat as a stream. It has done its waiting, so this does not block.
+  mutating func list(_ stream: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard let task = tasks[stream.id], case .anyReplica(let row) = task.method.row else { return }
+    let body = stream.body
+    var request = Request(.local(LocalCallID(number: 0, host: task.host)), task.method, "", body.bytes)
+    (request.options, request.from) = (stream.options, stream.from)
+    do {
+      if !stream.options.allowStale || !core.mayAnswerStale(row, request) {
+        guard leads(stream, &core, &effects) else { return }
+        guard core.isConfirmedLeader(since: nil) else { throw RequestError.refused(core.noLeaderText) }
+      }
+      guard core.replica.state.foreignTables.isDisjoint(with: row.foreignTables) else { throw RequestError.unsupported }
+      let reading = try row.prepare(request, core)
+      var meta = core.queryMeta
+      meta.index = reading.index
+      let list = LongList(asker: .stream(stream.id), host: task.host, meta: meta, content: reading.content)
+      let isTrusted = core.isTrusted(task.host)
+      try core.longLists.append(list, isTrusted: isTrusted)
+      tasks[stream.id]?.stage = .working
+    } catch {
+      failStream(stream.id, RequestError(error), &core, &effects)
+    }
+  }
+
+  mutating func send(
+    _ rows: Rows, _ meta: QueryMeta, to id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    // Its token may have expired meanwhile.
+    guard let task = tasks[id], task.stage != .ending else { return }
+    lists[id] = task.host
+    var head = ListInPieces()
+    (head.count, head.meta) = (Int64(rows.count), meta)
+    head.meta.nextToken = rows.next
+    tasks[id]?.toCaller.append(StreamPiece(payload: head.packed).packed)
+    let source = StreamSource(
+      piece: { start in
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(Self.pieceBytes + 4096)
+        let next = rows.pack(from: start, into: &bytes, until: Self.pieceBytes)
+        return (StreamPiece(payload: bytes).packed, next)
+      }, end: rows.count)
+    send(source, to: id, &core, &effects)
   }
 }

@@ -171,6 +171,8 @@ struct StreamService: Service {
   var isArchiving = false
   var monitors: [MonitorID: StreamTaskID] = [:]
   var subscribers = EventSubscribers()
+  /// The streams that are sending a list, with the addresses of their callers.
+  var lists: [StreamTaskID: IPAddress] = [:]
   /// Restores that wait for a log entry to be applied.
   var restores: [LogIndex: PendingRestore] = [:]
   /// May be earlier than anything is due, never later.
@@ -242,6 +244,7 @@ struct StreamService: Service {
   mutating func remove(_ id: StreamTaskID) -> [MonitorID] {
     guard let task = tasks.removeValue(forKey: id) else { return [] }
     tally.add(-1, to: task.host)
+    lists[id] = nil
     callers[task.caller] = nil
     if let next = task.next { nexts[next] = nil }
     let ended = monitors.filter { $0.value == id }.keys

@@ -1,0 +1,46 @@
+import Base
+import HTTP
+import Wire
+
+/// The JSON of a list whose elements come in pieces. It is the same text as that of the whole reply.
+public struct ListBody: Sendable {
+  /// Of the response.
+  public let headers: [HTTPHeader]
+  private let element: Shape
+  private var converter: ReplyConverter
+  private var left: Int64
+  /// The last element and the end of the list have been written.
+  public private(set) var isComplete = false
+
+  /// Nil unless `context.isList`.
+  public init?(count: Int64, _ meta: QueryMeta, for context: APIContext) {
+    let packed = meta.packed
+    guard case .member(_, .rows(let element), let kind, nil) = context.projection,
+      let reply = try? ReplyMeta(packed.bytes, kind)
+    else { return nil }
+    headers = [HTTPHeader("Content-Type", "application/json")] + reply.headers
+    (self.element, left) = (element, count)
+    converter = ReplyConverter(pretty: context.isPretty, reserving: 0)
+    converter.json.beginArray()
+  }
+
+  /// The next part of the text, from whole elements in MessagePack. Throws if there are more than were announced.
+  public mutating func convert(_ elements: [UInt8]) throws(WireError) -> [UInt8] {
+    converter.json.reserve(elements.count / 2 * 3)
+    var offset = 0
+    while offset < elements.count {
+      guard left > 0 else { throw .trailingBytes }
+      offset = try converter.convert(elements.bytes, at: offset, as: element, depth: 1)
+      left -= 1
+    }
+    guard left <= 0 else { return converter.json.takeBytes() }
+    isComplete = true
+    converter.json.endArray()
+    return converter.finish()
+  }
+}
+
+extension APIContext {
+  /// Whether the response is one list of the reply, which may then come in pieces.
+  public var isList: Bool { if case .member(_, .rows, _, nil) = projection { true } else { false } }
+}

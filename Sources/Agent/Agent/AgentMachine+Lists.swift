@@ -1,0 +1,100 @@
+import API
+import Archive
+import Base
+import HTTP
+import Region
+import Server
+import Wire
+
+/// What is written of a list in pieces. It goes to another thread with each of them, and comes back.
+public struct ListText: Sendable {
+  fileprivate var body: ListBody
+  fileprivate var gzip: GzipWriter?
+
+  /// The next bytes of the response's body; nil if they cannot be made.
+  func continued(with elements: [UInt8], for id: HTTPRequestID) -> LongWork.Outcome {
+    var next = self
+    guard let json = try? next.body.convert(elements) else { return .listed(next, nil, id) }
+    guard var gzip else { return .listed(next, json, id) }
+    var compressed: [UInt8] = []
+    guard gzip.compress(json.bytes, into: &compressed) else { return .listed(next, nil, id) }
+    next.gzip = gzip
+    return .listed(next, next.body.isComplete ? compressed + gzip.trailer : compressed, id)
+  }
+}
+
+/// Where a list in pieces stands. While one piece is converted, the server makes the next.
+struct ListTransfer {
+  /// Nil before the head has come, and while another thread has it.
+  fileprivate var text: ListText?
+  /// Elements that wait for their conversion.
+  fileprivate var waiting: [UInt8] = []
+  fileprivate(set) var isConverting = false
+  /// The source has nothing more.
+  var hasEnded = false
+
+  var isBehind: Bool { waiting.count > 128 << 10 }
+}
+
+/// Long lists over HTTP: they come as a stream of `ListInPieces`, and leave as JSON as fast as the reader takes it.
+extension AgentMachine {
+  /// This agent's server answers a call by a stream.
+  mutating func takeList(of call: LocalCallID, from stream: LocalStreamID) {
+    guard let request = waiting.removeValue(forKey: call), case .list(let rpc) = request.kind else {
+      return close(.server(stream))
+    }
+    let id = request.request
+    calls[id] = nil
+    streams[id] = HTTPStream(source: .server(stream), method: rpc.method, form: .list, context: request.context)
+    streamRequests[.server(stream)] = id
+  }
+
+  mutating func received(listPiece piece: [UInt8], _ id: HTTPRequestID) {
+    guard let hasBegun = streams[id]?.hasBegun else { return }
+    guard hasBegun else { return beginList(piece, id) }
+    if streams[id]?.list.waiting.isEmpty == true {
+      streams[id]?.list.waiting = piece
+    } else {
+      streams[id]?.list.waiting += piece
+    }
+    convertList(id)
+  }
+
+  private mutating func beginList(_ piece: [UInt8], _ id: HTTPRequestID) {
+    guard let context = streams[id]?.context, let head = try? ListInPieces(decoding: piece.bytes),
+      let body = ListBody(count: head.count, head.meta, for: context)
+    else { return end(id, .init(text: "the head of a list cannot be decoded")) }
+    let isCompressed = acceptingGzip.contains(id)
+    streams[id]?.list.text = ListText(body: body, gzip: isCompressed ? GzipWriter() : nil)
+    if let (request, since) = unlogged.removeValue(forKey: id) {
+      api.log(request, HTTPResponse(status: 200), took: now.instant - since, into: &effects.log)
+    }
+    beginStreaming(id, body.headers + (isCompressed ? [HTTPHeader("Content-Encoding", "gzip")] : []))
+    if isCompressed { http.stream(id, GzipWriter.header, at: now.instant, effects: &effects) }
+  }
+
+  private mutating func convertList(_ id: HTTPRequestID) {
+    if let list = streams[id]?.list, let text = list.text {
+      var next = ListTransfer()
+      (next.isConverting, next.hasEnded) = (true, list.hasEnded)
+      streams[id]?.list = next
+      events.append(.work(.list(text, list.waiting, id)))
+    }
+    pace(id)
+  }
+
+  /// The outcome of `LongWork.list`.
+  mutating func listed(_ text: ListText, _ piece: [UInt8]?, _ id: HTTPRequestID) {
+    streams[id]?.list.isConverting = false
+    guard let list = streams[id]?.list else { return }
+    guard let piece else { return end(id, .init(text: "a list cannot be converted")) }
+    fedConnections.insert(id.connection)
+    http.stream(id, piece, at: now.instant, effects: &effects)
+    guard !text.body.isComplete else {
+      closeStream(of: id)
+      return http.endStreaming(id, at: now.instant, effects: &effects)
+    }
+    streams[id]?.list.text = text
+    if !list.waiting.isEmpty { convertList(id) } else if list.hasEnded { end(id, nil) }
+  }
+}
