@@ -24,9 +24,10 @@ import Workload
     first.groupName = "web"
     var second = Allocation()
     second.groupName = "web"
-    #expect(second.shareStorage(with: first))
+    let isShared = second.shareStorage(with: first)
     (second.groupName, second.desiredDescription) = ("db", "stopped")
     #expect(first.groupName == "web" && first.desiredDescription == "" && Allocation().desiredDescription == "")
-    #expect(!second.shareStorage(with: first) && second.groupName == "db")
+    let isStillShared = second.shareStorage(with: first)
+    #expect(isShared && !isStillShared && second.groupName == "db")
   }
 }
