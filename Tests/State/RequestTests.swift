@@ -373,9 +373,9 @@ import Workload
         }
       )
     ])
-    #expect(try StateStore.stubFields(of: body.bytes) == NodeStubFields(resources: true, os: false))
+    #expect(try NodeListRequest(decoding: body.bytes).fields == NodeStubFields(resources: true, os: false))
     let none = map([("Fields", { $0.packNil() })])
-    #expect(try StateStore.stubFields(of: none.bytes) == NodeStubFields())
+    #expect(try NodeListRequest(decoding: none.bytes).fields == nil)
   }
 
   @Test func `damaged requests never trap`() {
