@@ -10,7 +10,7 @@ import Wire
 
 /// A dashboard whose servers and viewers are played by the test.
 private struct Stage {
-  var machine = DashboardMachine(APISettings(region: "global", isServer: true, isClient: false))
+  var machine = DashboardMachine(APISettings(region: "global", isServer: false, isClient: true))
   var now = Moment(instant: .start + .hours(1), wall: WallTime(unixNanoseconds: 1_800_000_000_000_000_000))
   /// Not answered or cancelled yet.
   var calls: [(ticket: DashboardTicket, method: RPCMethod)] = []
@@ -131,6 +131,20 @@ private struct Stage {
     #expect(stage.refusals == [1: 403, 2: 403] && stage.calls.isEmpty && !stage.machine.hasViewers)
   }
 
+  @Test mutating func `what was kept for a token is not shown before the servers have checked it again`() {
+    stage.watch(1, token: "revoked")
+    stage.answer(jobs: ["secret"])
+    // The viewer leaves while the next answer is being decoded.
+    stage.machine.handleAnswer(
+      stage.calls.removeFirst().ticket, .success(EncodedFields("Overview", Overview()).packed), at: stage.now)
+    stage.machine.handleAbandoned(HTTPRequestID(connection: ConnectionID(number: 1), sequence: 0), at: stage.now)
+    stage.settle()
+    stage.wait(.minutes(1))
+    stage.watch(2, token: "revoked")
+    stage.answer(.failure(.init("Permission denied")))
+    #expect(stage.told(2) == [] && stage.refusals == [2: 403])
+  }
+
   @Test mutating func `a large state is asked for less often`() {
     stage.watch(1)
     stage.answer(jobs: []) { $0.effort = 1_000_000 }
@@ -152,7 +166,7 @@ private struct Stage {
   }
 
   @Test func `output becomes lines, whatever its pieces`() {
-    var port = DashboardPort(hasACLs: false)
+    var port = DashboardPort(APISettings(region: "global", isServer: true, isClient: false))
     let owner = SessionOwner(number: 1, host: .loopback)
     var stream = LogStream(LogRequest(tail: 8), QueryOptions(), for: owner, &port)
     let long = String(repeating: "x", count: LogStream.maximumLineBytes)

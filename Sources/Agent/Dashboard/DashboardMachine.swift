@@ -21,7 +21,7 @@ public struct DashboardMachine {
   static let maximumDormant = 8
 
   public init(_ settings: APISettings) {
-    (greeting, port) = (Greeting(settings), DashboardPort(hasACLs: settings.hasACLs))
+    (greeting, port) = (Greeting(settings), DashboardPort(settings))
   }
 
   /// When to call `handleTimeout`.

@@ -86,7 +86,7 @@ protocol DashboardSession: AnyObject {
 
 /// The time, and the way out, for all sessions.
 struct DashboardPort {
-  let hasACLs: Bool
+  let settings: APISettings
   var now = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
   var directives: [DashboardDirective] = []
   /// No later than the next thing that is due. It may be earlier, if that was done meanwhile.
@@ -98,7 +98,7 @@ struct DashboardPort {
   static let keepAlive = Interval.seconds(4)
   static let alive = Array(#"{"Type":"alive"}"#.utf8)
 
-  init(hasACLs: Bool) { self.hasACLs = hasACLs }
+  init(_ settings: APISettings) { self.settings = settings }
 
   mutating func makeNumber() -> UInt64 {
     lastNumber += 1

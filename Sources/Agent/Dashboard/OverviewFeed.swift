@@ -62,6 +62,8 @@ final class OverviewFeed: DashboardSession {
 
   func add(_ id: HTTPRequestID, _ context: APIContext, isLive: Bool, _ port: inout DashboardPort) {
     viewers.append(Viewer(id: id, isLive: isLive, isPretty: context.isPretty, sentAt: port.now.instant))
+    // An answer may have arrived after the last viewer left. Since then the token may have ended.
+    if dormantSince != nil { stop(&port) }
     dormantSince = nil
   }
 
@@ -136,7 +138,7 @@ final class OverviewFeed: DashboardSession {
     var cluster = overview.cluster
     (cluster.state, cluster.region, cluster.leader) = (.unreachable, key.region, "")
     // It names addresses, which are not for whoever has shown no token that allows them.
-    cluster.cause = overview.grants.showsServers || !port.hasACLs ? failure.text : ""
+    cluster.cause = overview.grants.showsServers || !port.settings.hasACLs ? failure.text : ""
     overview.set(cluster)
     if overview.asOf == 0 { overview.asOf = currentAt ?? 0 }
     adopt(overview, &port)

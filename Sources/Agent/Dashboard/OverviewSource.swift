@@ -63,7 +63,10 @@ struct OverviewSource {
       (blocking.minimumQueryIndex, blocking.maximumQueryTime) = (index, wait)
       calls[port.call(.nomaddOverview, blocking.packed, for: owner)] = .nomaddOverview
     }
-    phase = .asking(calls, until: port.now.instant + wait + Self.patience + rest * 10)
+    // This agent's own server cannot be cut off from it. It can only be busy.
+    let patience =
+      port.settings.isServer && options.region == port.settings.region ? .minutes(5) : Self.patience + rest * 10
+    phase = .asking(calls, until: port.now.instant + wait + patience)
   }
 
   /// The next overview is made without waiting for a change, though not before the servers have had their rest.
@@ -100,12 +103,13 @@ struct OverviewSource {
         .overview(Result { () throws(WireError) in try reply.bytes.field("Overview", or: Overview()) })
       }
     case (.nomaddOverview, .failure(let failure)) where failure.httpStatus == 501: turnToLists(&port)
+    case (.nomaddOverview, .failure(let failure)) where failure.httpStatus == 429: _ = fail(failure, &port)
     case (.nomaddOverview, .failure(let failure)): return fail(failure, &port)
     default:
       if let failure = lists.add(result, of: method) { return fail(failure, &port) }
       guard calls.isEmpty else { return nil }
       phase = .decoding
-      let (replies, region, now, hasACLs) = (lists, options.region, port.now.wall, port.hasACLs)
+      let (replies, region, now, hasACLs) = (lists, options.region, port.now.wall, port.settings.hasACLs)
       lists = NomadLists()
       port.work(for: owner) {
         .overview(Result { () throws(WireError) in try replies.overview(of: region, hasACLs: hasACLs, at: now) })
