@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import Testing
 import Wire
 import Workload
@@ -14,19 +15,27 @@ struct AllocationPlayer {
     host: TaskHost(), hasServerAnswered: true, lastContact: .start, isUnblocked: true)
   private(set) var directives: [TaskDirective] = []
 
+  static let key = AESGCM(key: [UInt8](repeating: 7, count: 32))
+
   init(_ allocation: TestAllocation, rules: AllocationRules = AllocationRules()) throws {
     var host = TaskHost()
     host.rules = rules
+    host.rules.secretsKey = Self.key
     context = AllocationMachine.Context(host: host, hasServerAnswered: true, lastContact: .start, isUnblocked: true)
     machine = try AllocationMachine(Self.decode(allocation), at: now)
     advance()
   }
 
-  init(restoring record: [UInt8], at now: Moment, hasServerAnswered: Bool = false, host: TaskHost = TaskHost()) throws {
+  init(
+    restoring record: [UInt8], at now: Moment, hasServerAnswered: Bool = false, host: TaskHost = TaskHost(),
+    key: AESGCM? = Self.key
+  ) throws {
+    var host = host
+    host.rules.secretsKey = key
     context = AllocationMachine.Context(host: host, hasServerAnswered: false, lastContact: .start, isUnblocked: true)
     self.now = now
     context.hasServerAnswered = hasServerAnswered
-    machine = try AllocationMachine(decoding: record, at: now)
+    machine = try AllocationMachine(decoding: record, rules: host.rules, at: now)
     machine.recover(context, at: now, into: &directives)
     advance()
   }
@@ -45,6 +54,17 @@ struct AllocationPlayer {
       directives.remove(at: index)
       return report(id.task, .hook(.rendered(work.carryOut())))
     }
+  }
+
+  /// Removes the calls to Vault from the directives.
+  mutating func takeCalls() -> [VaultCall] {
+    var calls: [VaultCall] = []
+    directives.removeAll {
+      guard case .hook(_, .callVault(let call)) = $0 else { return false }
+      calls.append(call)
+      return true
+    }
+    return calls
   }
 
   /// The machine's directives since the last call, abbreviated.
@@ -96,7 +116,7 @@ struct AllocationPlayer {
     move(to: end)
   }
 
-  private mutating func move(to instant: Instant) {
+  mutating func move(to instant: Instant) {
     now = Moment(instant: instant, wall: now.wall + (instant - now.instant))
   }
 

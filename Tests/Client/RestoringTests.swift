@@ -108,7 +108,8 @@ import Workload
     var allocation = player.machine.allocation
     allocation.encodedTaskStates = Encoded(["main": player.machine.tasks[0].state])
     record[0] += 1
-    let machine = try AllocationMachine(decoding: record + "Allocation".packed + allocation.packed, at: player.now)
+    let machine = try AllocationMachine(
+      decoding: record + "Allocation".packed + allocation.packed, rules: AllocationRules(), at: player.now)
     #expect(machine.network.group?.address == "172.26.64.2" && machine.network.containers["main"]?.isAdvertised == true)
     #expect(machine.tasks[0].phase == .recovering && machine.tasks[0].rendered == [2: "text"])
     #expect(machine.tasks[0].signalledAt?.unixNanoseconds == 5 && machine.disk == .done && machine.bootID == "b")

@@ -118,7 +118,7 @@ import Testing
   }
 
   @Test func `an unsupported feature fails the task and is named`() throws {
-    #expect(try play("{{secret `x`}}").messages("main").contains { $0.contains("needs Vault") })
+    #expect(try play("{{connect `x`}}").messages("main").contains { $0.contains("needs Consul Connect") })
     #expect(try play(mode: "other").status == "failed: Failed tasks")
   }
 }

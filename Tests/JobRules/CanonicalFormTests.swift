@@ -11,7 +11,7 @@ import Testing
     var settings = AdmissionSettings()
     if entry["vault"] == true {
       settings.isVaultEnabled = true
-      settings.vaultIdentity = .init(audience: ["vault.io"], lifetime: .hours(1))
+      (settings.vaultIdentity.audience, settings.vaultIdentity.lifetime) = (["vault.io"], .hours(1))
     }
     return Admission(settings: settings)
   }

@@ -6,7 +6,7 @@ import JSON
 import Templates
 import Testing
 
-/// Templates and how Nomad 2.0.5 rendered them, except those that read Vault.
+/// Templates and how Nomad 2.0.5 rendered them.
 @Suite struct CorpusTests {
   private static let now: Int64 = 1_797_492_099
 
@@ -69,6 +69,7 @@ import Testing
     inputs.place = { $0.hasPrefix("ALLOC/t/") ? $0 : nil }
     inputs.answer = {
       if $0.kind == .consul, given["consul"]?.string == "away" { return .none }
+      if $0.isVault { return given["vault"]?.object == nil ? .none : .some(answer($0, given)) }
       return $0.isLocal || $0.region == "global" ? .some(answer($0, given)) : .none
     }
     return inputs
@@ -104,7 +105,10 @@ import Testing
       services[record["Name"]?.string ?? "", default: []].append(.object(record))
     }
     switch query.kind {
-    case .identity: return .null
+    case .identity, .vaultToken, .vaultList, .vaultCertificate: return .null
+    case .vaultRead, .vaultWrite:
+      let versioned = query.name.replacing("/", with: "/data/", maxReplacements: 1)
+      return ["data": given["vault"]?[query.name] ?? given["vault"]?[versioned] ?? .null]
     case .consul: return RecordedConsul(data: given["consul"] ?? .null).answer(query.name)
     case .file: return given["files"]?[query.name] ?? ["Error": "no such file"]
     case .addresses:

@@ -137,6 +137,7 @@ public struct AgentPlan: Sendable {
     node.attributes.append(NodeAttribute("nomad.service_discovery", "true"))
     (node.cpuShares, node.cores, node.memoryMB, node.diskMB) = (4000, 4, 4096, 100_000)
     var result = ClientConfiguration(node: node)
+    result.rules.secretsKey = .init(key: [UInt8](repeating: 1, count: 32))
     result.region = region
     result.rpc.tls = security
     result.machineID = machineID

@@ -99,10 +99,10 @@ extension AgentMachine {
     client?.endFile(id, failure, at: now.instant, effects: &effects)
   }
 
-  /// The shell has looked for a Consul agent.
-  public mutating func setConsul(_ attributes: [NodeAttribute], at now: Moment) {
+  /// The shell has found Consul or Vault.
+  public mutating func setAttributes(_ attributes: [NodeAttribute], of neighbour: Neighbour, at now: Moment) {
     self.now = now
-    client?.setConsul(attributes, at: now.instant)
+    client?.setAttributes(attributes, of: neighbour, at: now.instant)
   }
 
   /// The shell has found that the machine's name or addresses have changed.

@@ -77,6 +77,16 @@ extension Command {
       "host-volume-plugin-dir", .string, "<directory>", "Absolute path of the directory with their plugins."),
     "plugin_dir": Option("plugin-dir", .string, "<directory>", ""),
     "acl.enabled": Option("acl-enabled", help: ""),
+    "vault.enabled": Option("vault-enabled", help: ""),
+    "vault.tls_skip_verify": Option("vault-tls-skip-verify", help: ""),
+    "vault.address": Option("vault-address", .string, "<value>", ""),
+    "vault.namespace": Option("vault-namespace", .string, "<value>", ""),
+    "vault.create_from_role": Option("vault-create-from-role", .string, "<value>", ""),
+    "vault.ca_file": Option("vault-ca-file", .string, "<value>", ""),
+    "vault.ca_path": Option("vault-ca-path", .string, "<value>", ""),
+    "vault.cert_file": Option("vault-cert-file", .string, "<value>", ""),
+    "vault.key_file": Option("vault-key-file", .string, "<value>", ""),
+    "vault.tls_server_name": Option("vault-tls-server-name", .string, "<value>", ""),
   ]
 
   /// The same for joining, with the path inside `server_join`.
@@ -98,13 +108,12 @@ extension Command {
       "consul-address", "consul-auth", "consul-ca-file", "consul-cert-file", "consul-key-file",
       "consul-client-service-name", "consul-client-http-check-name", "consul-server-service-name",
       "consul-server-http-check-name", "consul-server-serf-check-name", "consul-server-rpc-check-name", "consul-token",
-      "vault-token", "vault-address", "vault-namespace", "vault-create-from-role", "vault-ca-file", "vault-ca-path",
-      "vault-cert-file", "vault-key-file", "vault-tls-server-name",
+      "vault-token",
     ]
     let switches = [
       "log-include-location", "consul-auto-advertise", "consul-checks-use-advertise", "consul-client-auto-join",
       "consul-server-auto-join", "consul-ssl", "consul-verify-ssl", "consul-allow-unauthenticated",
-      "vault-enabled", "vault-allow-unauthenticated", "vault-tls-skip-verify",
+      "vault-allow-unauthenticated",
     ]
     return withValue.map { Option($0, .string, "<value>", "", use: reason) }
       + switches.map { Option($0, .switch, "", "", use: reason) }

@@ -76,6 +76,8 @@ public struct AgentConfiguration: Sendable {
   /// Where services are answered by DNS; `nil` unless it was given.
   public var dnsAddresses: [SocketAddress]?
   public var consul = ConsulSettings()
+  /// Whether the key that seals the secrets of tasks lies beside their records, and not in memory.
+  public var keepsSecretsOnDisk = false
 
   // These wait here until all rows are stored, and are then combined.
   var scheduler = SchedulerDefaults()

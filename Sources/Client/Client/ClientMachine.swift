@@ -168,7 +168,8 @@ public struct ClientMachine: Sendable {
     core.allocations.handle(report, of: id, at: core.clock, &effects)
     switch report {
     // A job decides how many of these come, so all of one turn are settled together.
-    case .checked, .hook(.answered), .hook(.readFromConsul), .hook(.synchronised): core.allocations.settlesAt = now
+    case .checked, .hook(.answered), .hook(.readFromConsul), .hook(.synchronised), .hook(.calledVault):
+      core.allocations.settlesAt = now
     default: settle(&effects)
     }
   }
@@ -270,11 +271,11 @@ public struct ClientMachine: Sendable {
     heartbeats.learn(list.flatMap(\.attributes), &core)
   }
 
-  /// Handles a new fingerprint of the local Consul agent. Re-registers the node if anything changed.
-  public mutating func setConsul(_ attributes: [NodeAttribute], at now: Instant) {
-    guard enter(at: now), attributes != heartbeats.consulAttributes else { return }
-    heartbeats.consulAttributes = attributes
-    watches.catalogueChanged(&core)
+  /// Handles a new fingerprint of Consul or Vault. Re-registers the node if anything changed.
+  public mutating func setAttributes(_ attributes: [NodeAttribute], of neighbour: Neighbour, at now: Instant) {
+    guard enter(at: now), attributes != heartbeats.fingerprints[neighbour] else { return }
+    heartbeats.fingerprints[neighbour] = attributes
+    if neighbour == .consul { watches.catalogueChanged(&core) }
     heartbeats.learn(attributes, &core)
   }
 

@@ -90,7 +90,8 @@ final class AllocationRemoval {
   private static func removeFiles(of id: AllocationID, _ settings: RunnerSettings) {
     PinnedMounts.releaseAll(of: id, in: settings.allocations)
     TaskDirectory.remove(allocation: "\(settings.allocations)/\(id)")
-    for directory in [settings.allocations, "\(settings.records)/runc/bundles", settings.records] {
+    let places = [settings.allocations, "\(settings.records)/runc/bundles", settings.memory, settings.records]
+    for case let directory? in places {
       for name in FileTree.names(in: directory, startingWith: "\(id).") {
         HostSystem.removeTree("\(directory)/\(name)")
       }

@@ -60,6 +60,7 @@ final class HookRunner {
       } completion: { [weak self] in
         self?.report(id, .answered(query, $0))
       }
+    case .callVault: preconditionFailure("the runner calls Vault itself")
     case .render(let work): renderer.render(work, for: id)
     case .cancelRendering: renderer.cancel(id)
     case .runScript(let script): run(script, for: id, in: task)

@@ -13,6 +13,8 @@ public struct RunnerSettings: Sendable {
   public var records: String
   /// The directory of `AllocationRecords`.
   public var allocationRecords: String
+  /// A `MemoryDirectory`, for files with the environment of tasks; nil: they go into `records`.
+  public var memory: String?
   /// The operator keeps these cores free of tasks.
   public var reservedCores: [UInt16] = []
   /// The command that becomes the parent of all plain processes; it must call `runSupervisor`.
@@ -101,6 +103,8 @@ public final class TaskRunner {
   private let images: ImageStore
   private let standby: StandbyLogger
   public var consul: ConsulAgent?
+  /// Nil unless the agent's `vault` block is enabled.
+  public var vault: VaultConnection?
   /// Gets the listening descriptor of a task's `secrets/api.sock`, or why there is none, and returns how to close it.
   /// Nil: tasks have no such socket.
   public var serveAPI: ((TaskID, Result<Int32, TaskFailure>) -> () -> Void)?
@@ -149,6 +153,10 @@ public final class TaskRunner {
       do throws(TaskFailure) {
         let directory = TaskDirectory(settings.allocations, specification.id)
         if settings.confinesTasks { try directory.mountSecrets(megabytes: specification.secretsMB) }
+        if settings.confinesTasks, specification.files.contains(where: { $0.path == TaskSpecification.vaultTokenPath })
+        {
+          try directory.mountPrivate()
+        }
       } catch {
         return report(specification.id, .failed(error))
       }
@@ -184,6 +192,10 @@ public final class TaskRunner {
       guard let consul else { return notify(.failure(TaskFailure(.setup, "no Consul address is configured"))) }
       consul.reader.follow(query.name, for: .init(task: id, query: "\(query)"), notify: notify)
     case .hook(let id, .synchronise): records.synchronise { [report] in report(id, .hook(.synchronised)) }
+    case .hook(let id, .callVault(let call)):
+      let notify = { [report] (reply: VaultReply) in report(id, .hook(.calledVault(call.number, reply))) }
+      guard let vault else { return notify(VaultReply(failure: "vault.enabled is not set on this client")) }
+      vault.perform(call, completion: notify)
     case .hook(let id, let hook): hooks.perform(hook, for: id, in: tasks[id])
     case .moveData(let from, let to, let names):
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
@@ -227,6 +239,7 @@ public final class TaskRunner {
       TaskDirectory.unmountSecrets(in: "\(settings.allocations)/\(name)")
     }
     consul?.close()
+    vault?.close()
     images.close()
     standby.close(isNeeded: !killingTasks)
     networks.close(removingAll: killingTasks)
@@ -263,8 +276,8 @@ public final class TaskRunner {
     case "exec" where settings.runtime != nil || isRecovered:
       let pins = PinnedMounts(settings.allocations, id, pins: settings.confinesTasks && specification.hasExposedPaths)
       let recipe = ExecRecipe(
-        runtime: settings.runtime ?? "runc", state: "\(settings.records)/runc", hostPaths: settings.execPaths,
-        pins: pins)
+        runtime: settings.runtime ?? "runc", state: "\(settings.records)/runc", memory: settings.memory,
+        hostPaths: settings.execPaths, pins: pins)
       task = ProcessTask(specification, recipe, settings, on: loop, report: finish)
     case "docker" where !settings.docker.socket.isEmpty, "podman":
       task = DockerTask(specification, settings, images: images, standby: standby, on: loop, report: finish)

@@ -64,6 +64,7 @@ enum GoFormat {
     switch value {
     case .null: return "null"
     case .bool, .integer: return value.text
+    case .record where value.numeral != nil: return value.text
     case .number(let number) where (1e16..<1e21).contains(number.magnitude):
       let parts = text(number).split(separator: "e")
       let digits = String(parts[0].filter(\.isNumber))

@@ -31,15 +31,15 @@ struct TemplateFunction: Sendable {
     // As in Nomad, these only fail when they are reached.
     if disabled.contains(name) { return refusal("function is disabled") }
     if unsupported.contains(name) { return refusal("this function is not supported") }
-    for (source, names) in foreign where names.contains(name) {
-      throw TemplateError("function \"\(name)\" needs \(source), which is not supported")
+    if ["connect", "caLeaf", "caRoots"].contains(name) {
+      throw TemplateError("function \"\(name)\" needs Consul Connect, which is not supported")
     }
     throw TemplateError("function \"\(name)\" not defined")
   }
 
   private static let tables = [
     (builtIn, 1), (values, 1), (collections, 1), (texts, 6), (cluster, 8), (consulKeys, 8), (consulCatalog, 8),
-    (numbers, 16), (times, 16), (sprigStrings, 16), (encodings, 16),
+    (vault, 8), (numbers, 16), (times, 16), (sprigStrings, 16), (encodings, 16),
   ]
 
   /// Among the functions that otherwise only move values.
@@ -83,11 +83,6 @@ struct TemplateFunction: Sendable {
     return aliases
   }()
 
-  private static let foreign = [
-    ("Consul Connect", ["connect", "caLeaf", "caRoots"]),
-    ("Vault", ["secret", "secrets", "pkiCert"]),
-  ]
-
   private static let builtIn: Table = [
     "and": Self(1, to: .max, isFree: true, stopsAt: false) { given, _ in given[given.count - 1] },
     "or": Self(1, to: .max, isFree: true, stopsAt: true) { given, _ in given[given.count - 1] },
@@ -127,6 +122,8 @@ struct TemplateFunction: Sendable {
   ]
 
   private static func isEqual(_ a: TemplateValue, _ b: TemplateValue) throws(TemplateError) -> Bool {
+    if a.numeral != nil, case .string(let text) = b { return a.text == text }
+    if b.numeral != nil, case .string(let text) = a { return b.text == text }
     guard a == .null || b == .null || (a.kind == b.kind && a.kind != "slice" && a.kind != "map") else {
       throw TemplateError("incompatible types for comparison: \(a.kind) and \(b.kind)")
     }

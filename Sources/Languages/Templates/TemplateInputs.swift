@@ -16,6 +16,8 @@ public struct TemplateInputs {
   public var place: (String) -> String? = { _ in nil }
   /// Looks up an environment variable by name; nil if it is not set.
   public var environment: (String) -> String? = { _ in nil }
+  /// Whether `environment` has secrets, which no error may quote.
+  public var hasSecretEnvironment = false
   /// The result of a query, in the HTTP API's format; nil until it arrives.
   public var answer: (TemplateQuery) -> JSONValue? = { _ in nil }
 
@@ -26,7 +28,7 @@ public struct TemplateInputs {
   }
 }
 
-/// Data that a template needs from the servers or from the host.
+/// Data that a template needs from the servers, from Vault or from the host.
 public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvertible {
   /// Where the data comes from.
   public enum Kind: String, Sendable {
@@ -36,6 +38,11 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
     case variables = "nomad.var.list"
     case service = "nomad.service"
     case services = "nomad.services"
+    case vaultToken = "vault.token"
+    case vaultRead = "vault.read"
+    case vaultWrite = "vault.write"
+    case vaultList = "vault.list"
+    case vaultCertificate = "vault.pki"
   }
 
   public let kind: Kind
@@ -43,7 +50,7 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
   public let name: String
   public var namespace: String
   public var region: String
-  /// `count|key`: the servers choose `count` instances.
+  /// `count|key`: the servers choose `count` instances. For a write to Vault, its body.
   public var choice = ""
   /// The name of a Consul query in task events.
   var label = ""
@@ -53,7 +60,9 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
 
   public var description: String {
     if kind == .consul { return label }
-    if isLocal || kind == .identity { return "\(kind.rawValue)(\(name))" }
+    if kind == .vaultToken { return kind.rawValue }
+    if kind == .vaultWrite { return "\(kind.rawValue)(\(name) -> \(digest))" }
+    if isLocal || isVault || kind == .identity { return "\(kind.rawValue)(\(name))" }
     return "\(kind.rawValue)(\(name)@\(kind == .variable || kind == .variables ? namespace + "." : "")\(region))"
   }
 

@@ -51,7 +51,7 @@ struct TemplateRun {
   }
 
   /// Whether a value may be a secret, which no error may quote.
-  var hasSecrets: Bool { queries.contains { [.variable, .file, .consul].contains($0.kind) } }
+  var hasSecrets: Bool { inputs?.hasSecretEnvironment == true || queries.contains(where: \.isSecret) }
 
   // MARK: Limits
 

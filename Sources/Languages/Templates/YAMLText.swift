@@ -78,7 +78,7 @@ extension TemplateValue {
   var members: [String: TemplateValue]? {
     switch self {
     case .map(let map), .items(let map, _): map
-    case .record(let fields, _): fields.filter { $0.key != "String" }
+    case .record(let fields, _) where numeral == nil: fields.filter { $0.key != "String" }
     default: nil
     }
   }

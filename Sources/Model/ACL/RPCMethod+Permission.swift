@@ -57,10 +57,11 @@ extension RPCMethod {
 
     // Jobs.
     case .jobList: .namespace([.listJobs])
-    case .jobGetJob, .jobGetJobVersions, .jobGetJobSubmission, .jobSummary, .jobAllocations, .jobStatuses,
+    case .jobGetJob, .jobGetJobVersions, .jobGetJobSubmission, .jobSummary, .jobStatuses,
       .jobGetActions, .jobEvaluations, .jobDeployments, .jobLatestDeployment, .jobGetServiceRegistrations,
       .allocationList, .evalList, .evalCount, .deploymentList:
       .namespace([.readJob])
+    case .jobAllocations: .anyOf([.namespace([.readJob]), .node])
     case .jobValidate: .namespace([.readJob], of: .content)
     case .jobRegister: .namespace([.submitJob, .registerJob], of: .content)
     case .jobPlan: .namespace([.submitJob, .planJob], of: .content)

@@ -33,10 +33,14 @@ extension Admission {
   func addImplicitIdentities(_ job: inout JobDefinition) {
     job.changeEach(\.groups) { group in
       group.changeEach(\.tasks) { task in
-        guard let identity = settings.vaultIdentity, let vault = task.vault else { return }
-        let name = "vault_" + vault.cluster
-        guard !task.identities.contains(where: { $0.name == name }) else { return }
-        let added = IdentityBlock { ($0.name, $0.audience, $0.lifetime) = (name, identity.audience, identity.lifetime) }
+        let identity = settings.vaultIdentity
+        guard !identity.audience.isEmpty, let name = task.vault?.identityName,
+          !task.identities.contains(where: { $0.name == name })
+        else { return }
+        let added = IdentityBlock {
+          ($0.name, $0.audience, $0.lifetime) = (name, identity.audience, identity.lifetime)
+          ($0.isInEnvironment, $0.isInFile, $0.path) = (identity.isInEnvironment, identity.isInFile, identity.path)
+        }
         task.identities.append(added.stored())
       }
       if group.tasks.contains(where: { !$0.identities.isEmpty }) {

@@ -4,14 +4,16 @@ import Base
 public struct AdmissionSettings: Sendable {
   /// A workload identity that every task with a `vault` block gets.
   public struct DefaultIdentity: Sendable {
-    /// The token's `aud` claim.
-    public var audience: [String]
-    public var lifetime: Interval
-
-    public init(audience: [String], lifetime: Interval) {
-      self.audience = audience
-      self.lifetime = lifetime
-    }
+    /// The token's `aud` claim. While it is empty, no identity is added.
+    public var audience: [String] = []
+    /// 0: it does not expire.
+    public var lifetime = Interval.zero
+    /// Whether the task gets it too: in a variable, in a file.
+    public var isInEnvironment = false, isInFile = false
+    /// That file; empty for the usual one.
+    public var path = ""
+    /// Signed into every identity for Vault, with variables such as `${job.id}` replaced.
+    public var extraClaims: [(name: String, value: String)] = []
   }
 
   /// The region of the agent that received the request.
@@ -26,8 +28,8 @@ public struct AdmissionSettings: Sendable {
   public var totalBytesMax: Int64 = 1 << 30
   /// Whether a `vault` block can work.
   public var isVaultEnabled = false
-  /// Nil adds none.
-  public var vaultIdentity: DefaultIdentity?
+  /// The block `default_identity`.
+  public var vaultIdentity = DefaultIdentity()
   /// From the scheduler's configuration.
   public var allowsMemoryOversubscription = false
 

@@ -1,6 +1,8 @@
 import Base
+import Client
 import Configuration
 import Logging
+import Runner
 
 /// SIGHUP and `/v1/agent/reload`.
 extension AgentShell {
@@ -36,6 +38,10 @@ extension AgentShell {
           .info, "agent", "log level changed", ["from": former, "to": configuration.log.levelText])
       }
       if let failure = applyTLS(fresh.tls) { return failure }
+      do { try runner?.vault?.readCertificates() } catch {
+        agent.effects.log.log(.error, "agent", "the certificates for Vault stay as they were", ["error": error.text])
+        return error.text
+      }
       let changed = fresh.differences(from: configuration)
       if !changed.isEmpty {
         agent.effects.log.log(

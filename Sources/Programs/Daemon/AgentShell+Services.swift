@@ -29,7 +29,7 @@ extension AgentShell {
       let token = given.isEmpty ? ProcessEnvironment.all["CONSUL_HTTP_TOKEN"] : given
       runner?.consul = ConsulAgent(at: address, token: token ?? "", nodeID: nodeID, on: loop) { [unowned self] in
         agent.effects.log.log(.info, "client", "registering services with Consul", ["address": "\(address)"])
-        agent.setConsul($0, at: loop.moment)
+        agent.setAttributes($0, of: .consul, at: loop.moment)
       } warn: { [unowned self] in
         agent.effects.log.logSparingly(.warn, "client", "error calling Consul", ["error": $0], at: loop.now)
       }

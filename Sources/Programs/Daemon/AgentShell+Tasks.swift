@@ -20,6 +20,7 @@ extension AgentShell {
     var settings = RunnerSettings(
       allocations: configuration.allocationsDirectory(storage), records: storage.taskRecords)
     settings.allocationRecords = storage.allocationRecords
+    settings.memory = agent.client.flatMap { storage.memoryDirectory($0.persisted) }
     settings.reservedCores = configuration.node.reservedCores
     configuration.apply(to: &settings)
     if let directory = configuration.dataDirectory { letTasksPass(through: directory) }
@@ -50,6 +51,7 @@ extension AgentShell {
         plugins: configuration.volumePluginDirectory ?? (configuration.dataDirectory ?? home) + "/host_volume_plugins",
         settings, on: loop)
       findVolumePlugins()
+      try connectVault()
       runner.watchDrivers { [unowned self] in agent.setDrivers($0, at: loop.moment) }
     } catch {
       throw StartFailure(sentence: error.text)
@@ -62,6 +64,19 @@ extension AgentShell {
       agent.setVolumePlugins($0, at: loop.moment)
     } warn: { [unowned self] name, error in
       agent.effects.log.log(.warn, "client", "a plugin for host volumes is not used", ["plugin": name, "error": error])
+    }
+  }
+
+  private func connectVault() throws(TaskFailure) {
+    let settings = configuration.client.rules.vault
+    guard settings.isEnabled else { return }
+    runner?.vault = try VaultConnection(settings, on: loop)
+    runner?.vault?.fingerprint { [unowned self] in
+      agent.setAttributes($0, of: .vault, at: loop.moment)
+    } warn: { [unowned self] in
+      agent.effects.log.logSparingly(
+        .warn, "client", "Vault is not available; this node takes no new tasks that need it", ["error": $0],
+        at: loop.now)
     }
   }
 
@@ -102,6 +117,11 @@ extension AgentConfiguration {
 extension ClientStorage {
   var allocationRecords: String { taskDirectory + "/allocations" }
   var taskRecords: String { taskDirectory + "/tasks" }
+
+  /// Nil in development mode, where nothing needs to outlive the agent.
+  func memoryDirectory(_ state: ClientPersistedState) -> String? {
+    keepsTasks ? MemoryDirectory.path(forNode: state.secretID) : nil
+  }
 
   /// Gives the client what the agent's last run has left.
   func restore(

@@ -298,10 +298,17 @@ private struct AgentStart {
       advertising: resolved.advertiseHTTP)
     try configuration.describe(&node, on: host, &effects)
     node.attributes += configuration.groupNetworks.attributes + [ConsulAgent.substitute, VolumePlugins.builtIn]
+    node.attributes += ["nomad", "vault"].map { NodeAttribute("plugins.secrets.\($0).version", "1.0.0") }
     node.network?.groupModes = configuration.groupNetworks.modes
     var result = configuration.client
     result.node = node
     result.machineID = machine
+    let keyDirectory = configuration.keepsSecretsOnDisk ? storage.taskDirectory : storage.memoryDirectory(persisted)
+    result.rules.secretsKey = keyDirectory.flatMap(MemoryDirectory.key)
+    if result.rules.secretsKey == nil, storage.keepsTasks {
+      effects.log.log(
+        .warn, "client", "the secrets of tasks will not outlive this agent; mount a tmpfs at /run or /dev/shm")
+    }
     result.introductionToken = try introductionToken()
     result.stopwatch = .real
     result.servesStatistics = true

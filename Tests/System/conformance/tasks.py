@@ -7,6 +7,7 @@ import argparse
 import fnmatch
 import os
 import pathlib
+import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
@@ -52,8 +53,9 @@ def main():
     wanted = options()
     sandbox.enter()
     # Tasks inherit the agent's environment.
+    vault = shutil.which("vault")
     os.environ.clear()
-    os.environ["PATH"] = "/usr/sbin:/usr/bin:/sbin:/bin"
+    os.environ["PATH"] = "/usr/sbin:/usr/bin:/sbin:/bin" + (f":{os.path.dirname(vault)}" if vault else "")
     machine = Machine([os.path.abspath(f"{wanted.bin}/nomadd")])
     counts = []
     for name, part in PARTS.items():

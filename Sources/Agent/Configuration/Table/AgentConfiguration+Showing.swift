@@ -16,7 +16,7 @@ extension AgentConfiguration {
   var answer: JSONObject {
     var object = answer(for: .agent, over: Self.lackingFeatures)
     // Nomad can have several.
-    object["Consuls"] = object["Consuls"].map { [$0] }
+    for name in ["Consuls", "Vaults"] { object[name] = object[name].map { [$0] } }
     object["DevMode"] = .bool(developmentMode)
     object["Files"] = .array(loadedFiles.map(JSONValue.string))
     return object.sorted
@@ -59,9 +59,8 @@ extension AgentConfiguration {
            "CirconusCheckID": "", "CirconusCheckInstanceID": "", "CirconusCheckSearchTag": "",
            "CirconusCheckSubmissionURL": "", "CirconusCheckTags": "", "CirconusSubmissionInterval": "",
            "CollectionInterval": "", "DataDogAddr": "", "DataDogTags": null, "StatsdAddr": "", "StatsiteAddr": ""},
-         "Vaults": [{"Addr": "", "AllowUnauthenticated": null, "ConnectionRetryIntv": 0, "Enabled": null,
-           "Name": "default", "Namespace": "", "Role": "", "TLSCaFile": "", "TLSCaPath": "", "TLSCertFile": "",
-           "TLSKeyFile": "", "TLSServerName": "", "TLSSkipVerify": null, "TaskTokenTTL": "", "Token": ""}]}
+         "Vaults": {"AllowUnauthenticated": null, "ConnectionRetryIntv": 0, "Name": "default", "TaskTokenTTL": "",
+           "Token": ""}}
         """.utf8))
   }
 }

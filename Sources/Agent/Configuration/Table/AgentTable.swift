@@ -13,7 +13,7 @@ extension SettingBlock {
     general + logging + blocks,
     silent: ["disable_update_check", "disable_anonymous_signature", "syslog_facility"],
     ignored: [
-      "enable_syslog", "log_include_location", "vault", "plugin", "sentinel", "audit", "reporting", "rpc",
+      "enable_syslog", "log_include_location", "plugin", "sentinel", "audit", "reporting", "rpc",
       "keyring", "eventlog",
     ])
 
@@ -76,6 +76,7 @@ extension SettingBlock {
     Setting("telemetry", telemetry, "What `/v1/metrics` shows."),
     Setting("consul", consul, "The Consul agent with which a client registers the services of jobs.")
       .shown(as: "Consuls"),
+    Setting("vault", vault, "The Vault or OpenBao from which tasks get secrets.").shown(as: "Vaults"),
   ]
 
   private static let page = SettingBlock(

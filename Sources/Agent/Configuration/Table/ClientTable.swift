@@ -64,6 +64,9 @@ extension SettingBlock {
     Setting(
       "max_running_checks", .integer.defaulting(at: 0), \.client.rules.runningChecksMax,
       "Checks of one job that run at the same time; further ones wait. Each holds a connection or a process."),
+    Setting(
+      "keep_secrets_on_disk", .boolean, \.keepsSecretsOnDisk,
+      "After a reboot, tasks whose templates have secrets start without a server too. Who has the disk has them."),
     Setting("disable_remote_exec", .boolean.negated, \.client.rules.allowsExec, "Refuse `nomad alloc exec`."),
     Setting(
       "chroot_env", .pairs { $0.hasPrefix("/") ? nil : "\($0.quoted) in chroot_env is not an absolute path" },
@@ -176,8 +179,9 @@ extension SettingBlock {
       Setting("wait", templateWait, "For templates without a `wait` of their own."),
       Setting("wait_bounds", templateBounds, "Bounds for the `wait` of any template."),
       Setting("nomad_retry", templateRetry, "When a template's query fails."),
+      Setting("vault_retry", vaultRetry, "When a call to Vault fails."),
     ],
-    silent: ["max_stale"], ignored: ["consul_retry", "vault_retry", "use_client_consul_token"])
+    silent: ["max_stale"], ignored: ["consul_retry", "use_client_consul_token"])
 
   private static let templateWait = SettingBlock([
     Setting("min", .duration.atMost(.hours(8760)), \.client.rules.templates.waitMin, "Quiet time before rendering."),

@@ -55,7 +55,7 @@ extension AllocationMachine {
   /// One at a time, so that a later artifact reliably overwrites an earlier one. False until all are downloaded.
   mutating func download(for index: Int, _ host: TaskHost, at now: Moment, into out: inout [TaskDirective]) -> Bool {
     guard let block = tasks[index].artifacts.first else { return true }
-    guard !tasks[index].isDownloading else { return false }
+    guard !tasks[index].isDownloading, hasPrerequisites(of: index) else { return false }
     let artifact: Artifact
     let meter = WorkMeter()
     defer { workLeft -= meter.spent + WorkMeter.processCost }
@@ -74,6 +74,14 @@ extension AllocationMachine {
     tasks[index].isDownloading = true
     out.append(hook(.download(artifact), of: index))
     return false
+  }
+
+  /// Whether the task has its Vault token and the values of its `secret` blocks, which an artifact may need.
+  private func hasPrerequisites(of index: Int) -> Bool {
+    !tasks[index].task.hasPrerequisites
+      || TemplateDefinition.all(of: tasks[index].task).enumerated().allSatisfy {
+        !$0.element.isPrerequisite || tasks[index].rendered[$0.offset] != nil
+      }
   }
 
   mutating func cancelFetches(into out: inout [TaskDirective]) {
@@ -97,8 +105,11 @@ extension AllocationMachine {
     case .downloaded(let failure):
       guard tasks[index].isDownloading, let block = tasks[index].artifacts.first else { return }
       tasks[index].isDownloading = false
-      guard let failure else { return tasks[index].artifacts.removeFirst(1) }
-      let text = "failed to download artifact \(block.source.quoted): \(failure)"
+      guard let failure else {
+        templates[tasks[index].task.name]?.changed = nil
+        return tasks[index].artifacts.removeFirst(1)
+      }
+      let text = "failed to download artifact \(block.source.quoted): \(tasks[index].redacted(failure))"
       tasks[index].note("Failed Artifact Download", text, ["download_error": text], at: now)
       isChanged = true
       finishRun(index, .failure, at: now, &effects)
@@ -110,6 +121,7 @@ extension AllocationMachine {
       let hasRun = !tasks[index].state.startedAt.isZero
       handle(hasRun ? .failure(error) : .success(["Error": .string(error.text)]), to: query, of: tasks[index].task.name)
     case .readFromConsul(let query, let result): handle(result, to: query, of: tasks[index].task.name)
+    case .calledVault(let call, let reply): finishVault(call, reply, of: index, at: now, &effects)
     case .rendered(let outcome): finishRendering(outcome, of: index, at: now)
     case .scriptEnded(let script, let result): finishScript(script, result, of: index, at: now)
     case .diskMeasured, .synchronised: break

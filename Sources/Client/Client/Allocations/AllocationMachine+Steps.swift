@@ -27,6 +27,7 @@ extension AllocationMachine {
       endTasks(at: now, into: &out)
       startOver(at: now, into: &out)
       followTemplates(context.host, at: now, &effects, into: &out)
+      followVault(at: now.instant, &effects, into: &out)
       startTasks(context, at: now, &effects, into: &out)
     } while before != tasks.map(\.phase)
     restartUnhealthy(at: now, into: &out)

@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import Workload
 
 /// The operator's limits on allocations, and the garbage collection settings.
@@ -10,6 +11,10 @@ public struct AllocationRules: Hashable, Sendable {
   /// Checks of one job that run at the same time.
   public var runningChecksMax = 256
   public var templates = TemplateRules()
+  /// The agent's `vault` block.
+  public var vault = VaultSettings()
+  /// Seals the secrets in the records of allocations. Without one, or with another, the next agent fetches them again.
+  public var secretsKey: AESGCM?
   /// `gc_interval`: the time between two garbage collections.
   public var gcInterval = Interval.minutes(1)
   /// Above this many allocations, live ones included, the oldest terminal ones are collected.

@@ -315,7 +315,7 @@ struct AllocationTable: Sendable {
   }
 
   mutating func restore(_ record: [UInt8], at now: Moment) throws(WireError) -> [Output] {
-    var machine = try AllocationMachine(decoding: record, at: now)
+    var machine = try AllocationMachine(decoding: record, rules: host.rules, at: now)
     highestIndex = max(highestIndex, machine.allocation.allocModifyIndex)
     var directives: [TaskDirective] = []
     machine.recover(context(of: machine), at: now, into: &directives)

@@ -62,8 +62,8 @@ struct PeerQueries: Sendable {
     case .node(let node): (method, field, value) = (.nodeGetNode, "NodeID", node)
     case .siblings(let job):
       (method, field, value) = (.jobAllocations, "JobID", job.id)
-      // A node's token may not read jobs, but without ACLs an anonymous request may.
-      (options.namespace, options.authToken) = (job.namespace, "")
+      // For Nomad's servers a node's token may not read jobs, but without ACLs an anonymous request may.
+      (options.namespace, options.authToken) = (job.namespace, core.configuration.acl.isEnabled ? core.token : "")
     }
     entries[id]?.query.ask(method.name, options, wait: Self.wait, for: .peerQuery(id), &core, &effects) {
       options, bytes in
@@ -98,7 +98,7 @@ struct PeerQueries: Sendable {
     effects.log.logSparingly(
       .warn, ClientCore.logModule, "error querying other allocations", ["alloc_id": "\(id)", "error": failure],
       at: now.instant)
-    // Servers with ACLs never reveal the queue, so only the template's splay applies.
+    // Nomad's servers with ACLs never reveal the queue, so only the template's splay applies.
     for id in asking where failure.contains(ServerFailure.permissionDenied) {
       core.allocations.change(id) { if case .waiting(let task, _, _) = $0.turn { $0.turn = .granted(task: task) } }
     }

@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import Wire
 import Workload
 
@@ -12,8 +13,10 @@ private struct StoredAllocation: Record {
   var signalledAt: NameMap<WallTime> = [:]
   var isDataMoved = false
   var bootID = ""
-  /// The output of templates, by their position.
+  /// The output of templates, by their position, for the tasks that hold no secrets.
   var rendered: NameMap<[String: String]> = [:]
+  /// A nonce, and the `StoredSecrets` of the tasks that have some, encrypted with `AllocationRules.secretsKey`.
+  var sealed: [UInt8] = []
 
   mutating func declare(_ field: inout Fields) {
     field("Network", &network)
@@ -23,6 +26,35 @@ private struct StoredAllocation: Record {
     field("IsDataMoved", &isDataMoved)
     field("BootID", &bootID)
     field("Rendered", &rendered)
+    field("Sealed", &sealed)
+  }
+
+  mutating func seal(_ secrets: NameMap<StoredSecrets>, with key: AESGCM?) {
+    guard !secrets.isEmpty, let key, let nonce = SecureRandom.bytes(AESGCM.nonceBytes) else { return }
+    var (plain, bytes) = ([UInt8](), nonce)
+    secrets.pack(into: &plain)
+    if key.seal(plain.bytes, nonce: nonce, authenticated: (RawSpan(), RawSpan()), into: &bytes) { sealed = bytes }
+  }
+
+  /// Empty if the key is gone, as it is after a reboot.
+  func secrets(with key: AESGCM?) throws(WireError) -> NameMap<StoredSecrets> {
+    let (nonce, rest) = (Array(sealed.prefix(AESGCM.nonceBytes)), Array(sealed.dropFirst(AESGCM.nonceBytes)))
+    var plain: [UInt8] = []
+    guard let key, !rest.isEmpty,
+      key.open(rest.bytes, nonce: nonce.bytes, authenticated: (RawSpan(), RawSpan()), into: &plain)
+    else { return [:] }
+    return try NameMap(decoding: plain.bytes)
+  }
+}
+
+/// What must not be on a disk in the clear, of one task.
+private struct StoredSecrets: Record {
+  var rendered: [String: String] = [:]
+  var vault: [VaultSession.Stored] = []
+
+  mutating func declare(_ field: inout Fields) {
+    field("Rendered", &rendered)
+    field("Vault", &vault)
   }
 }
 
@@ -30,23 +62,32 @@ extension AllocationMachine {
   func encoded() -> [UInt8] {
     var stored = StoredAllocation(network: network, allocation: allocation, isDataMoved: disk == .done, bootID: bootID)
     stored.allocation?.encodedTaskStates = Encoded(NameMap(tasks.map { (name: $0.task.name, value: $0.state) }))
+    var secrets: NameMap<StoredSecrets> = [:]
     for run in tasks {
       if run.isHeld { stored.held.append(run.task.name) }
       stored.signalledAt[run.task.name] = run.signalledAt
-      guard !run.isDead, run.phase != .rendering else { continue }
-      stored.rendered[run.task.name] = Dictionary(uniqueKeysWithValues: run.rendered.map { ("\($0.key)", $0.value) })
+      guard !run.isDead else { continue }
+      let outputs = run.phase == .rendering ? [:] : run.rendered
+      let texts = Dictionary(uniqueKeysWithValues: outputs.map { ("\($0.key)", $0.value) })
+      if run.holdsSecrets {
+        secrets[run.task.name] = StoredSecrets(rendered: texts, vault: run.vault.stored)
+      } else {
+        stored.rendered[run.task.name] = texts
+      }
     }
+    stored.seal(secrets, with: rules.secretsKey)
     return stored.packed
   }
 
-  init(decoding bytes: [UInt8], at now: Moment) throws(WireError) {
+  init(decoding bytes: [UInt8], rules: AllocationRules, at now: Moment) throws(WireError) {
     let stored = try StoredAllocation(decoding: bytes.bytes)
     guard let allocation = stored.allocation else { throw .malformed }
     do throws(TaskFailure) { try self.init(allocation, at: now) } catch { throw .malformed }
     if stored.isDataMoved { disk = .done }
     // The stored client status came from this client, so it does not reflect what the servers want.
     (ending, bootID, network) = (nil, stored.bootID, stored.network)
-    let states = allocation.taskStates()
+    self.rules = rules
+    let (states, secrets) = (allocation.taskStates(), try stored.secrets(with: rules.secretsKey))
     for index in tasks.indices {
       let name = tasks[index].task.name
       guard let state = states[name] else { continue }
@@ -56,7 +97,12 @@ extension AllocationMachine {
       tasks[index].signalledAt = stored.signalledAt[name].map { max(WallTime(unixNanoseconds: 0), $0) }
       if !state.startedAt.isZero || isHeld { tasks[index].artifacts = [] }
       restoreTurn(of: index, at: now.instant)
-      for (key, text) in stored.rendered[name] ?? [:] {
+      if let kept = secrets[name] {
+        tasks[index].holdsSecrets = true
+        tasks[index].vault.token = tasks[index].task.vault.map { VaultToken($0, rules.vault) }
+        tasks[index].vault.restore(kept.vault, rules.vault, at: now)
+      }
+      for (key, text) in secrets[name]?.rendered ?? stored.rendered[name] ?? [:] {
         guard let position = Int(key) else { throw .malformed }
         tasks[index].rendered[position] = text
       }

@@ -28,7 +28,7 @@ extension TaskPreparation {
   }
 
   func artifact(_ block: ArtifactBlock) -> Artifact {
-    let replacing = interpolation().replacing
+    let replacing = interpolation(seesSecrets: true).replacing
     let destination = block.destination
     var artifact = Artifact(
       source: replacing(block.source), destination: destination.isEmpty ? "local" : place(destination))

@@ -2,6 +2,11 @@ import Base
 import Wire
 import Workload
 
+/// A program beside the agent, whose fingerprint is among the node's attributes.
+public enum Neighbour: CaseIterable, Sendable {
+  case consul, vault
+}
+
 /// Changes of what the node is, after which it is registered again.
 extension Heartbeats {
   /// The machine has another name or other addresses now. False if nothing has changed; otherwise `startOver` must

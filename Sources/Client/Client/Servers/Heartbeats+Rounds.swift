@@ -94,8 +94,9 @@ extension Heartbeats {
 
   private func node(status: String, _ core: ClientCore) -> NodeDescription {
     var node = core.configuration.node
-    node.attributes.removeAll { own in consulAttributes.contains { $0.name == own.name } }
-    node.attributes += consulAttributes
+    let found = Neighbour.allCases.flatMap { fingerprints[$0] ?? [] }
+    node.attributes.removeAll { own in found.contains { $0.name == own.name } }
+    node.attributes += found
     node.attributes += core.volumePlugins
     node.volumes += core.dynamicVolumes
     node.id = core.persisted.nodeID

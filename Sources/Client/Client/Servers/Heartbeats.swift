@@ -33,7 +33,7 @@ struct Heartbeats: Sendable {
 
   /// What is registered besides the configuration.
   var drivers: [NodeDriver]
-  var consulAttributes: [NodeAttribute] = []
+  var fingerprints: [Neighbour: [NodeAttribute]] = [:]
   /// Counts the changes of the node's description.
   private(set) var nodeRevision = 0
   /// The revision that the servers have.

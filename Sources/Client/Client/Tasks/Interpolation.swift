@@ -5,6 +5,8 @@ import Workload
 struct Interpolation {
   let variables: [String: String]
   let host: TaskHost
+  /// `secret.NAME.KEY`, where the job may use them.
+  var secrets: [String: String] = [:]
   /// Once it is exceeded, results are incomplete.
   var meter = WorkMeter()
 
@@ -15,7 +17,7 @@ struct Interpolation {
   /// Nil: there is no such variable.
   func value(_ name: Substring) -> String? {
     let name = String(name)
-    if let value = variables[name] { return value }
+    if let value = variables[name] ?? secrets[name] { return value }
     // Jobs use labels and keys verbatim, as in `NOMAD_PORT_admin-ui`.
     if name.hasPrefix("NOMAD_") {
       return meter.admits(32 * name.utf8.count) ? variables[TaskPreparation.word(name)] : nil

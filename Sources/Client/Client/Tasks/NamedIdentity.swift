@@ -4,28 +4,6 @@ import Templates
 import Wire
 import Workload
 
-/// A `template` block, or a named identity that is exposed to the task. Identities are awaited, written and kept across
-/// agent restarts like templates, and have the same `change_mode`.
-struct TemplateDefinition: Hashable, Sendable {
-  var block: TemplateBlock
-  /// Set if the output is this identity's token.
-  var identity: IdentityBlock?
-
-  /// The templates of a task, then its identities.
-  static func all(of task: JobTask) -> [TemplateDefinition] {
-    task.templates.map { TemplateDefinition(block: $0) }
-      + task.identities.filter(\.isExposed).map { identity in
-        let block = TemplateBlock {
-          $0.changeMode = identity.changeMode.isEmpty ? "noop" : identity.changeMode
-          $0.changeSignal = identity.changeSignal
-          $0.destination = identity.path.isEmpty ? "secrets/nomad_\(identity.name).jwt" : identity.path
-          $0.wait = JobBlock { $0.least = .zero }
-        }
-        return TemplateDefinition(block: block, identity: identity)
-      }
-  }
-}
-
 /// A token that the servers sign on request. It is renewed halfway through its lifetime.
 enum NamedIdentity {
   /// What `Alloc.SignIdentities` is asked for.
@@ -65,7 +43,9 @@ extension JSONValue {
 extension AllocationMachine {
   /// The token that a task already has.
   func token(for query: TemplateQuery, of task: String) -> String? {
-    guard let position = templates[task]?.list.firstIndex(where: { $0.identity == query }) else { return nil }
+    guard let position = templates[task]?.list.firstIndex(where: { $0.definition.token?.query == query }) else {
+      return nil
+    }
     return tasks.first { $0.task.name == task }?.rendered[position]
   }
 }

@@ -16,6 +16,8 @@ public enum TaskHook: Hashable, Sendable {
   case answer(TemplateQuery)
   /// The same for a file anywhere on the host, which the operator has allowed.
   case readHostFile(TemplateQuery)
+  /// `.calledVault`, always.
+  case callVault(VaultCall)
   /// Evaluates a task's templates on another thread: `.rendered`. Jobs should take turns.
   case render(TemplateWork)
   /// Drops such work if it has not begun.
@@ -36,6 +38,8 @@ public enum HookOutcome: Hashable, Sendable {
   case diskFetched(failure: String?)
   case answered(TemplateQuery, Result<String, TaskFailure>)
   case readFromConsul(TemplateQuery, Result<JSONValue, TaskFailure>)
+  /// With the number of the call.
+  case calledVault(UInt64, VaultReply)
   case rendered(TemplateWork.Outcome)
   /// The exit code, which is -1 after a timeout.
   case scriptEnded(ChangeScript, Result<Int, TaskFailure>)

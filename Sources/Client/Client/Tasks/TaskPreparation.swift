@@ -18,6 +18,8 @@ struct TaskPreparation {
   /// The variables of group-level blocks, without any task's `env` or `meta`.
   private(set) var groupVariables: Variables = [:]
   private(set) var variables: Variables = [:]
+  /// The values of the `secret` blocks, for `env`, `config` and artifacts.
+  private var secrets: Variables = [:]
 
   typealias Variables = [String: String]
 
@@ -38,12 +40,17 @@ struct TaskPreparation {
     self.resources = resources
     optionalMeta = NameMap((job.parameterized?.optionalMeta ?? []).sorted().map { (name: $0, value: "") })
     groupVariables = nomadVariables()
-    variables = taskVariables()
+    var list = groupVariables
+    if task.hasPrerequisites {
+      addPrerequisites(machine.tasks.first { $0.task.name == task.name }?.rendered, to: &list)
+    }
+    variables = taskVariables(over: list)
     try meter.check()
   }
 
-  func interpolation(_ variables: Variables? = nil) -> Interpolation {
-    Interpolation(variables: variables ?? self.variables, host: host, meter: meter)
+  func interpolation(_ variables: Variables? = nil, seesSecrets: Bool = false) -> Interpolation {
+    Interpolation(
+      variables: variables ?? self.variables, host: host, secrets: seesSecrets ? secrets : [:], meter: meter)
   }
 
   /// Includes the secrets directory, which the scheduler adds. Earlier servers of nomadd did not; their allocations
@@ -84,12 +91,13 @@ struct TaskPreparation {
     if let resolver = resolver() { result.files.append(resolver) }
     let rendersAtRestart = !written.isEmpty && task.restartPolicy?.rendersTemplates == true
     for (position, template) in TemplateDefinition.all(of: task).enumerated() {
-      guard var file = rendered[position].flatMap({ file(of: template, $0) }) else { continue }
-      file.overwrites = !written.contains(position) || rendersAtRestart
-      result.files.append(file)
+      for var file in rendered[position].map({ files(of: template, $0) }) ?? [] {
+        file.overwrites = !written.contains(position) || rendersAtRestart
+        result.files.append(file)
+      }
     }
     let variables = Variables(uniqueKeysWithValues: result.environment.map { ($0.name, $0.value) })
-    result.config = try interpolation(variables).evaluating(DriverValue(task.config).members)
+    result.config = try interpolation(variables, seesSecrets: true).evaluating(DriverValue(task.config).members)
     try meter.check()
     return result
   }
@@ -113,15 +121,25 @@ struct TaskPreparation {
     return list
   }
 
-  private func taskVariables() -> Variables {
-    var list = groupVariables
+  private mutating func addPrerequisites(_ rendered: [Int: String]?, to list: inout Variables) {
+    for (position, definition) in TemplateDefinition.all(of: task).enumerated() where definition.isPrerequisite {
+      guard let text = rendered?[position], meter.admits(8 * text.utf8.count) else { continue }
+      for (name, value) in definition.secrets(in: text) { secrets[name] = value }
+      guard case .vaultToken(let vault) = definition.origin, vault.isInEnvironment else { continue }
+      list["VAULT_TOKEN"] = text
+      if !host.rules.vault.namespace.isEmpty { list["VAULT_NAMESPACE"] = host.rules.vault.namespace }
+    }
+  }
+
+  private func taskVariables(over given: Variables) -> Variables {
+    var list = given
     add(meta: [task.meta], to: &list)
     if driver.runsOnHost {
       for (name, value) in host.environment where list[name] == nil && !TaskHost.privateVariables.contains(name) {
         list[name] = value
       }
     }
-    let interpolation = interpolation(list)
+    let interpolation = interpolation(list, seesSecrets: true)
     for (name, value) in task.environment where meter.admits(Self.variableCost) {
       list[name] = interpolation.replacing(value)
     }
@@ -242,14 +260,21 @@ struct TaskPreparation {
 
   // MARK: Templates
 
-  func file(of template: TemplateDefinition, _ text: String) -> TaskSpecification.File? {
-    guard template.identity?.isInFile ?? true else { return nil }
+  func files(of template: TemplateDefinition, _ text: String) -> [TaskSpecification.File] {
     let block = template.block
     var file = TaskSpecification.File(path: place(block.destination), bytes: Array(text.utf8))
     if let mode = UInt32(block.permissions, radix: 8), mode != 0 { file.permissions = mode & 0o777 }
-    if template.identity != nil { file.soleReader = hostUser }
     file.user = block.user.flatMap { UInt32(exactly: $0) }
     file.group = block.group.flatMap { UInt32(exactly: $0) }
-    return file
+    switch template.origin {
+    case .template: return [file]
+    case .secret: return []
+    case .identity(let identity):
+      file.soleReader = hostUser
+      return identity.isInFile ? [file] : []
+    case .vaultToken(let vault):
+      let own = TaskSpecification.File(path: TaskSpecification.vaultTokenPath, bytes: file.bytes, permissions: 0o600)
+      return vault.disablesFile ? [own] : [own, file]
+    }
   }
 }

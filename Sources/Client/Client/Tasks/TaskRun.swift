@@ -51,6 +51,9 @@ struct TaskRun: Hashable, Sendable {
   var isUnhealthy = false
   /// The output of its templates, by position. Stored, so that a restarted agent needs no server.
   var rendered: [Int: String] = [:]
+  /// That output may have secrets, so it is stored only in sealed form.
+  var holdsSecrets = false
+  var vault = VaultSession()
   /// The positions whose output is on disk, though the task may have edited it.
   var written: Set<Int> = []
   /// Events that are not in the agent's log yet.
@@ -85,9 +88,9 @@ struct TaskRun: Hashable, Sendable {
   var takesChanges: Bool { phase == .running && stop == nil }
 
   func deadline(mayStart: Bool) -> Instant? {
-    if case .delayed(let until) = stop { return until }
-    if mayStart, stop == nil, case .delayed(let until) = phase { return until }
-    return nil
+    if case .delayed(let until) = stop { return earliest(until, vault.deadline) }
+    if mayStart, stop == nil, case .delayed(let until) = phase { return earliest(until, vault.deadline) }
+    return isDead ? nil : vault.deadline
   }
 
   mutating func note(_ type: String, _ message: String, _ details: NameMap<String> = [:], at now: Moment) {

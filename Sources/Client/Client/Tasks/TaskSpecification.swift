@@ -7,6 +7,9 @@ public struct TaskSpecification: Hashable, Sendable {
   /// The name of the socket in `secrets/` at which a task reaches the HTTP API.
   public static let apiSocket = "api.sock"
 
+  /// The copy of the Vault token that only the agent can read, relative to the task's directory.
+  public static let vaultTokenPath = "private/vault_token"
+
   /// A file that exists before the task starts.
   public struct File: Hashable, Sendable {
     /// Relative to the task's directory. It may point elsewhere in the allocation's directory.

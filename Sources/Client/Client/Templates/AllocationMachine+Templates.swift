@@ -16,7 +16,8 @@ extension AllocationMachine {
   mutating func followTemplates(
     _ host: TaskHost, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
   ) {
-    for index in tasks.indices where tasks[index].phase != .waiting && tasks[index].artifacts.isEmpty {
+    for index in tasks.indices where tasks[index].phase != .waiting {
+      guard tasks[index].artifacts.isEmpty || tasks[index].task.hasPrerequisites else { continue }
       let name = tasks[index].task.name
       guard !tasks[index].isDead, !tasks[index].state.hasFailed, ending == nil || tasks[index].kind == .poststop else {
         dropTemplates(of: index, into: &out)
@@ -26,6 +27,7 @@ extension AllocationMachine {
         if templates[name] == nil {
           guard mayWork() else { continue }
           workLeft -= tasks[index].task.byteCount
+          try beginVault(of: index)
           templates[name] = try TaskTemplates(tasks[index], host.rules.templates)
         }
         guard var state = templates[name], !state.list.isEmpty else { continue }
@@ -73,19 +75,25 @@ extension AllocationMachine {
       for (position, output) in outputs {
         state.list[position].take(output)
         let written = tasks[index].rendered[position]
+        if !tasks[index].holdsSecrets, output.queries.contains(where: \.isSecret) {
+          (tasks[index].holdsSecrets, isChanged) = (true, true)
+        }
         let isRefreshed = output.text != nil && state.stale.remove(position) != nil
         guard let text = output.text, text != written else {
           state.list[position].change = nil
           continue
         }
-        if written == nil {
+        // A running task whose secrets were not kept has a token and leases that nobody renews.
+        if written == nil, !tasks[index].isHeld || !state.list[position].readsVault {
           tasks[index].rendered[position] = text
         } else if isRefreshed || !output.queries.isEmpty {
           // Without queries, only an agent restart can change the output, and that must not disturb the task.
-          state.list[position].schedule(text, rules.templates, at: now.instant)
+          state.list[position].schedule(text, rules.templates, dueBy: state.dueBy, at: now.instant)
         }
       }
       if state.collectQueries() { haveQueriesChanged = true }
+      tasks[index].vault.want(state.queries, isComplete: !state.lacksData, rules.vault)
+      for (query, answer) in tasks[index].vault.answers { state.take(answer, to: query) }
     }
   }
 
@@ -111,7 +119,8 @@ extension AllocationMachine {
     let run = tasks[index]
     if state.rendersAtRestart, run.phase == .rendering, state.run != run.state.restarts {
       (state.run, state.work, state.changed) = (run.state.restarts, nil, nil)
-      (state.stale, state.staleUntil) = (Set(state.list.indices), now + TaskTemplates.refreshTimeout)
+      state.stale = Set(state.list.indices.filter { !state.list[$0].definition.isPrerequisite })
+      state.staleUntil = now + TaskTemplates.refreshTimeout
     }
     guard !state.stale.isEmpty, now >= state.staleUntil else { return }
     for position in state.stale where state.list[position].isOnce && run.rendered[position] != nil {
@@ -155,13 +164,16 @@ extension AllocationMachine {
         run(script, &state, of: index, into: &out)
       }
     }
-    guard state.list.contains(where: { $0.change != nil }) else { return (state.actsAt, state.isQueued) = (nil, false) }
+    guard state.list.contains(where: { $0.change != nil }) else {
+      if state.work == nil, state.changed == [] { state.dueBy = nil }
+      return (state.actsAt, state.isQueued) = (nil, false)
+    }
     guard state.runningScripts == 0, mayWork() else { return }
-    let batch = takeBatch(&state, of: index, at: now, &effects)
+    let batch = state.list.inseparable(takeBatch(&state, of: index, at: now, &effects))
     guard !batch.isEmpty else { return }
     let meter = WorkMeter()
     let task = try TaskPreparation(self, tasks[index].task, host, meter)
-    let files = batch.compactMap { task.file(of: state.list[$0].definition, state.list[$0].change?.text ?? "") }
+    let files = batch.flatMap { task.files(of: state.list[$0].definition, state.list[$0].change?.text ?? "") }
     workLeft -= files.reduce(meter.spent) { $0 + WorkMeter.connectionCost + $1.bytes.count }
     try meter.check()
     out += files.map { .write(TaskID(allocation: id, task: task.task.name), $0) }
@@ -181,9 +193,8 @@ extension AllocationMachine {
       state.list[position].change?.dueAt = nil
     }
     let list = state.list
-    let ripe = list.indices.filter {
-      list[$0].change?.ripeAt ?? .distantFuture <= now.instant + TaskTemplates.closeness
-    }
+    let ripe = list.inseparable(
+      list.indices.filter { list[$0].change?.ripeAt ?? .distantFuture <= now.instant + TaskTemplates.closeness })
     let due = ripe.filter { list[$0].change?.dueAt == nil }
     let silent = due.filter { list[$0].action == .none }
     state.isQueued = false
@@ -192,8 +203,9 @@ extension AllocationMachine {
       return silent
     }
     // The splay keeps a job's allocations from acting together.
-    let actsAt =
-      state.actsAt ?? now.instant + effects.random.interval(.zero, ripe.map { list[$0].splay }.max() ?? .zero)
+    let splay = min(
+      ripe.map { list[$0].splay }.max() ?? .zero, max(.zero, (state.dueBy ?? .distantFuture) - now.instant))
+    let actsAt = min(state.actsAt ?? now.instant + effects.random.interval(.zero, splay), state.dueBy ?? .distantFuture)
     state.actsAt = actsAt
     guard now.instant >= actsAt else { return silent }
     let restarts = ripe.filter { list[$0].action == .restart }
@@ -222,12 +234,10 @@ extension AllocationMachine {
     _ index: Int, of batch: [Int], _ state: inout TaskTemplates, at now: Moment, into out: inout [TaskDirective]
   ) {
     let (name, changed) = (tasks[index].task.name, batch.map { state.list[$0] })
-    let renewal = { (template: TaskTemplate) in
-      template.identity.map { "Identity[\($0.name)]: new Identity token acquired" }
-    }
     if let template = changed.first(where: { $0.action == .restart }) {
       _ = restart(
-        name, reason: renewal(template) ?? "Template with change_mode restart re-rendered", at: now, into: &out)
+        name, reason: template.definition.token?.reason ?? "Template with change_mode restart re-rendered", at: now,
+        into: &out)
       return
     }
     for (position, template) in changed.enumerated()
@@ -236,7 +246,8 @@ extension AllocationMachine {
       case .none, .restart: break
       case .script(let script): run(script, &state, of: index, into: &out)
       case .signal(let signal):
-        _ = self.signal(name, signal, reason: renewal(template) ?? "Template re-rendered", at: now, into: &out)
+        let reason = template.definition.token?.reason ?? "Template re-rendered"
+        _ = self.signal(name, signal, reason: reason, at: now, into: &out)
       }
     }
   }

@@ -56,23 +56,25 @@ struct TaskTemplate: Sendable {
     case "script": action = .script(ChangeScript(block.changeScript ?? JobBlock()))
     case let mode: throw Self.failure(block, "this client does not support change_mode \"\(mode)\"")
     }
-    if block.source.isEmpty { source = block.data }
+    if block.source.isEmpty, definition.origin == .template { source = block.data }
   }
 
   var block: TemplateBlock { definition.block }
-  /// Set if the output is the token of a named identity.
-  var identity: TemplateQuery? { definition.identity.map { TemplateQuery(.identity, $0.name) } }
   var isOnce: Bool { block.isOnce }
+  var readsVault: Bool { queries.contains(where: \.isVault) }
   var splay: Interval { action == .none ? .zero : block.splay.bounded }
 
   /// Slow. `written` is the task's current version.
   func render(_ inputs: TemplateInputs, _ task: TaskPreparation, written: String?) throws(TaskFailure) -> Output {
-    if let identity {
-      let token = inputs.answer(identity)?.string ?? written
-      return Output(text: token, queries: [identity], missing: token == nil ? [identity] : [])
+    if let query = definition.token?.query {
+      let token = inputs.answer(query)?.string ?? written
+      return Output(text: token, queries: [query], missing: token == nil ? [query] : [])
     }
+    var inputs = inputs
     let text: String
-    if let source {
+    if case .secret(let secret) = definition.origin {
+      (text, inputs.deniedFunctions) = (try TemplateDefinition.source(of: secret, task.interpolation()), [])
+    } else if let source {
       text = source
     } else {
       let file = TemplateQuery(.file, task.place(block.source))
@@ -85,7 +87,6 @@ struct TaskTemplate: Sendable {
       }
       text = read
     }
-    var inputs = inputs
     inputs.failsOnMissingKey = block.failsOnMissingKey
     try charge(Self.parsingCost * text.utf8.count, to: task.meter)
     let rendering = try Result { () throws(TemplateError) in
@@ -108,17 +109,21 @@ struct TaskTemplate: Sendable {
 
   mutating func forgetQueries() { (queries, missing, watched) = ([], [], []) }
 
-  /// A change is due after `wait.min` without further changes, and at most `wait.max` after the first.
-  mutating func schedule(_ text: String, _ rules: TemplateRules, at now: Instant) {
+  /// A change is due after `wait.min` without further changes, and at most `wait.max` after the first. If a lease is
+  /// running out, the client's default does not apply, and nothing waits beyond `dueBy`.
+  mutating func schedule(_ text: String, _ rules: TemplateRules, dueBy: Instant?, at now: Instant) {
     guard text != change?.text else { return }
-    let bounded = { (wait: Interval) in identity == nil ? max(rules.boundMin, min(wait.bounded, rules.boundMax)) : wait
-    }
-    let least = block.wait?.least.map(bounded) ?? rules.waitMin
+    let limit = readsVault ? dueBy.map { max(.zero, $0 - now) } : nil
+    let bounded = { (wait: Interval) in max(rules.boundMin, min(wait.bounded, rules.boundMax)) }
+    let usual = limit == nil ? rules.waitMin : min(rules.waitMin, TaskTemplates.closeness / 2)
+    let wanted = definition.origin == .template ? block.wait?.least.map(bounded) ?? usual : .zero
+    let least = min(wanted, limit ?? wanted)
     let most = max(least, block.wait?.most.map(bounded) ?? rules.waitMax)
-    let latest = change?.latestAt ?? now + most
+    let latest = min(change?.latestAt ?? now + most, limit.map { now + $0 } ?? .distantFuture)
     let isDue = change != nil && change?.dueAt == nil
     change = Change(
-      text: text, ripeAt: change?.ripeAt ?? now + least, latestAt: latest, dueAt: isDue ? nil : min(now + least, latest)
+      text: text, ripeAt: min(change?.ripeAt ?? now + least, latest), latestAt: latest,
+      dueAt: isDue ? nil : min(now + least, latest)
     )
   }
 
@@ -135,7 +140,9 @@ struct TaskTemplate: Sendable {
   static func variables(of template: TemplateDefinition, in text: String) throws(TaskFailure) -> [(
     name: String, value: String
   )] {
-    if let identity = template.identity, identity.isInEnvironment { return [("NOMAD_TOKEN_" + identity.name, text)] }
+    if case .identity(let identity) = template.origin, identity.isInEnvironment {
+      return [("NOMAD_TOKEN_" + identity.name, text)]
+    }
     let block = template.block
     guard block.setsEnvironment else { return [] }
     do throws(TemplateError) { return try EnvironmentFile.parse(text) } catch {

@@ -28,6 +28,10 @@ struct TaskTemplates: Sendable {
   var actsAt: Instant?
   /// That time has passed, and the allocation is waiting for its turn to restart.
   var isQueued = false
+  /// A secret from Vault has been replaced, and its files must not wait beyond this time.
+  var dueBy: Instant?
+  /// The identity that the task's `VaultToken` needs.
+  var loginQuery: TemplateQuery?
   /// Fails the task at its next step.
   var failure: String?
   /// When the next event about missing data is due, and the text of the last one.
@@ -64,6 +68,7 @@ struct TaskTemplates: Sendable {
     return names.joined(separator: ", ") + (missing.count > 3 ? ", and \(missing.count - 3) more" : "")
   }
 
+  var lacksData: Bool { !missing.isEmpty }
   var awaitsFirstAnswers: Bool { missing.contains { answers[$0] == nil && errors[$0] == nil } }
 
   func deadline(takesChanges: Bool) -> Instant? {
@@ -91,7 +96,7 @@ struct TaskTemplates: Sendable {
 
   /// Call it when a template has been evaluated. Returns whether `queries` changed.
   mutating func collectQueries() -> Bool {
-    let all = list.reduce(into: Set<TemplateQuery>()) { $0.formUnion($1.watched) }
+    let all = list.reduce(into: Set(loginQuery.map { [$0] } ?? [])) { $0.formUnion($1.watched) }
     guard all.count <= limits.queries else {
       failure = TemplateRules.exceeded(
         "a task can watch at most \(limits.queries) variables and services", setting: "max_queries_per_task")
@@ -112,5 +117,16 @@ extension JSONValue {
     if let string { return 32 + string.utf8.count }
     if let array { return array.reduce(32) { $0 + $1.bytesInMemory } }
     return (object?.members ?? []).reduce(32) { $0 + 16 + $1.name.utf8.count + $1.value.bytesInMemory }
+  }
+}
+
+extension [TaskTemplate] {
+  /// Those of the positions that can be written without the others. A certificate and its key, or a name and its
+  /// password, are of no use apart, so changed files that read the same from Vault wait for each other.
+  func inseparable(_ positions: [Int]) -> [Int] {
+    let chosen = Set(positions)
+    let awaited = Set(indices.filter { self[$0].change != nil && !chosen.contains($0) }.flatMap { self[$0].queries })
+    let rest = positions.filter { !self[$0].queries.contains { $0.isVault && awaited.contains($0) } }
+    return rest.count == positions.count ? rest : inseparable(rest)
   }
 }

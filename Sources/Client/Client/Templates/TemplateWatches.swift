@@ -121,7 +121,7 @@ struct TemplateWatches: Sendable {
     for machine in core.allocations.machines.values {
       for (name, templates) in machine.templates {
         let task = TaskID(allocation: machine.id, task: name)
-        for query in templates.queries { wanted.insert(TemplateWatch.Key(task: task, query: query)) }
+        for query in templates.queries where !query.isVault { wanted.insert(.init(task: task, query: query)) }
       }
     }
     for key in watches.keys.filter({ !wanted.contains($0) }).sorted() {
@@ -175,6 +175,8 @@ struct TemplateWatches: Sendable {
       switch query.kind {
       case .identity: ("Alloc.SignIdentities", [])
       case .file, .addresses, .consul: preconditionFailure("the shell answers local queries")
+      case .vaultToken, .vaultRead, .vaultWrite, .vaultList, .vaultCertificate:
+        preconditionFailure("Vault is not watched")
       case .variable: ("Variables.Read", [("Path", query.name)])
       case .variables: ("Variables.List", [])
       case .service: ("ServiceRegistration.GetService", [("ServiceName", query.name), ("Choose", query.choice)])
@@ -219,7 +221,10 @@ struct TemplateWatches: Sendable {
         at: core.now)
     }
     watches[key] = watch
-    core.allocations.change(key.task.allocation) { $0.handle(result, to: key.query, of: key.task.task) }
+    core.allocations.change(key.task.allocation) { [now = core.now] in
+      $0.handle(result, to: key.query, of: key.task.task)
+      $0.offerLogin(result, to: key.query, of: key.task.task, at: now)
+    }
     // Answers that arrive together are rendered together.
     core.allocations.settlesAt = core.now
   }

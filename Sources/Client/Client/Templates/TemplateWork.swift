@@ -37,23 +37,46 @@ public struct TemplateWork: Hashable, Sendable {
 
   private func render() throws(TaskFailure) -> [Int: TaskTemplate.Output] {
     let run = machine.tasks[index]
-    let task = try TaskPreparation(machine, run.task, host, WorkMeter(limit: Self.maximumWork))
-    let destinations = state.list.map { TemplateQuery(.file, task.place($0.block.destination)) }
-    var texts = state.list.indices.map { state.list[$0].change?.text ?? run.rendered[$0] }
-    var (list, answers, inputs) = (state.list, answers(task), inputs(task))
+    let meter = WorkMeter(limit: Self.maximumWork)
+    var task = try TaskPreparation(machine, run.task, host, meter)
+    var (list, answers) = (state.list, answers(task))
+    var texts = list.indices.map { list[$0].change?.text ?? run.rendered[$0] }
+    var due = Set(list.indices.filter { state.changed?.isDisjoint(with: list[$0].queries) != true })
+    var outputs: [Int: TaskTemplate.Output] = [:]
+    var hasNewToken = false
+    let prerequisites = list.indices.filter { list[$0].definition.isPrerequisite }
+    if !prerequisites.isEmpty {
+      var (machine, inputs) = (machine, inputs(task))
+      inputs.answer = { [answers] in answers[$0] }
+      for position in prerequisites {
+        if due.contains(position), texts[position] == nil || !list[position].isOnce {
+          outputs[position] = try list[position].render(inputs, task, written: texts[position])
+        }
+        if let text = outputs[position]?.text, text != texts[position] {
+          hasNewToken = hasNewToken || texts[position] != nil
+          (texts[position], due) = (text, Set(list.indices))
+        }
+        machine.tasks[index].rendered[position] = texts[position]
+      }
+      guard run.artifacts.isEmpty, prerequisites.allSatisfy({ texts[$0] != nil }) else { return outputs }
+      due.subtract(prerequisites)
+      task = try TaskPreparation(machine, run.task, host, meter)
+    }
+    var inputs = inputs(task)
+    let destinations = list.map { TemplateQuery(.file, task.place($0.block.destination)) }
     // Files are read as they are about to be written, so that one change reaches all of them at once.
     for (query, text) in zip(destinations, texts) { if let text { answers[query] = .string(text) } }
     // It is no error that a file does not exist while its template waits for data.
     for query in destinations where answers[query]?.string == nil { answers[query] = nil }
-    var due = Set(list.indices.filter { state.changed?.isDisjoint(with: list[$0].queries) != true })
-    var outputs: [Int: TaskTemplate.Output] = [:]
     for _ in 0..<Self.maximumPasses {
       for position in list.indices where due.remove(position) != nil {
         let written = run.rendered[position]
         if written != nil, list[position].isOnce, !state.stale.contains(position) { continue }
         let own = destinations[position]
         inputs.answer = { [answers, read = state.answers[own]] in answers[$0] ?? ($0 == own ? read : nil) }
-        let output = try list[position].render(inputs, task, written: written)
+        var output = try list[position].render(inputs, task, written: written)
+        // It may have the token from the environment, and is written together with it.
+        if hasNewToken, output.text != texts[position] { output.queries.insert(VaultSession.tokenQuery) }
         list[position].take(output)
         outputs[position] = output
         guard let text = output.text, text != texts[position] else { continue }
@@ -84,11 +107,14 @@ public struct TemplateWork: Hashable, Sendable {
       task.place(ofAbsolute: $0) ?? (!rules.isSandboxed && TemplateQuery(.file, $0).isHostFile ? $0 : nil)
     }
     inputs.deniedFunctions = rules.deniedFunctions
+    inputs.hasSecretEnvironment = task.task.hasPrerequisites
     return inputs
   }
 
   private func answers(_ task: TaskPreparation) -> [TemplateQuery: JSONValue] {
     var answers = state.answers
+    // What an earlier agent had is there before any template has asked for it.
+    for case (let query, .success(let value)) in machine.tasks[index].vault.answers { answers[query] = value }
     // The payload is not written until the task starts.
     if let file = task.task.dispatchPayload?.file, !file.isEmpty {
       let payload = String(decoding: machine.job.payload, as: UTF8.self)

@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import HTTP
 import Reactor
 
@@ -59,36 +60,51 @@ final class DockerEngine {
   }
 }
 
-/// One request to the engine. Kept alive by its connection until it ends.
+/// One request to the engine, to Consul or to Vault. Kept alive by its connection until it ends.
 final class EngineRequest {
   /// For callers that need the headers of an error.
   var acceptsAnyStatus = false
   private let loop: Loop
-  private var parser = HTTPClient(maximumBodyBytes: 64 << 20)
+  private var parser: HTTPClient
+  private var tls: TLSSession?
+  /// The request, until the handshake is done.
+  private var unsent: [UInt8] = []
   private let stream: (([UInt8]) -> Void)?
   private var completion: ((Result<HTTPResponse, EngineFailure>) -> Void)?
   private var connection: PipeEndpoint?
   private var timer: DelayedCall?
 
   init(
-    on loop: Loop, stream: (([UInt8]) -> Void)?, completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
+    on loop: Loop, maximumBodyBytes: Int = 64 << 20, stream: (([UInt8]) -> Void)?,
+    completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
   ) {
+    parser = HTTPClient(maximumBodyBytes: maximumBodyBytes)
     self.loop = loop
     self.stream = stream
     self.completion = completion
   }
 
   /// `socket` is a path, or an IP address with a port.
-  func begin(_ socket: String, _ bytes: [UInt8], within limit: Interval?) {
+  func begin(
+    _ socket: String, _ bytes: [UInt8], within limit: Interval?, securing security: (TLSHandshake, TLSContext)? = nil
+  ) {
+    do throws(TLSFailure) { if let security { tls = try TLSSession(security.0, in: security.1) } } catch {
+      return ended("tls: \(error)")
+    }
     let address = SocketAddress(socket)
     // These closures retain the request; ending it releases them.
     let connection = PipeEndpoint(on: loop, isTCP: address != nil) {
-      self.received($0)
+      if let tls = self.tls { self.decrypt($0, tls) } else { self.received($0) }
     } ended: {
       self.ended($0)
     }
     self.connection = connection
-    connection.write(bytes)
+    if let tls {
+      unsent = bytes
+      decrypt([], tls)
+    } else {
+      connection.write(bytes)
+    }
     if let limit {
       timer = DelayedCall(on: loop, after: limit) { [weak self] in
         self?.finish(.failure(EngineFailure(status: 0, text: "context deadline exceeded")))
@@ -118,6 +134,18 @@ final class EngineRequest {
     timer = nil
   }
 
+  private func decrypt(_ bytes: [UInt8], _ tls: TLSSession) {
+    var (plain, reply) = ([UInt8](), [UInt8]())
+    tls.receive(bytes.bytes, into: &plain, replying: &reply)
+    if tls.peer != nil {
+      tls.send(unsent.bytes, into: &reply)
+      unsent = []
+    }
+    connection?.write(reply)
+    received(plain)
+    if case .failed(let failure) = tls.ending { ended("tls: \(failure)") }
+  }
+
   private func received(_ bytes: [UInt8]) {
     var offset = 0
     do throws(HTTPClient.Failure) {
@@ -125,7 +153,9 @@ final class EngineRequest {
       if let stream, response == nil, let part = parser.takePartialBody(), !part.isEmpty { stream(part) }
       if let response { deliver(response) }
     } catch {
-      finish(.failure(EngineFailure(status: 0, text: "the response is not valid HTTP")))
+      finish(
+        .failure(
+          EngineFailure(status: 0, text: "the response is \(error == .tooLarge ? "too large" : "not valid HTTP")")))
     }
   }
 

@@ -11,6 +11,8 @@ struct ExecRecipe: ProcessRecipe {
   let runtime: String
   /// The runtime's state directory.
   let state: String
+  /// Where the description of the container goes instead, because the environment in it may have secrets.
+  let memory: String?
   /// Maps host paths to paths inside the task.
   let hostPaths: [String: String]
   let pins: PinnedMounts
@@ -70,6 +72,10 @@ struct ExecRecipe: ProcessRecipe {
     var writer = JSONWriter()
     writer.write(try specification(task, config, user, in: directory))
     let file = "\(bundle)/config.json"
+    unsafe unlink(file)
+    if let memory, unsafe symlink("\(memory)/\(name(task)).json", file) != 0 {
+      throw TaskDirectory.failure("write \(file)")
+    }
     let descriptor = unsafe open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw TaskDirectory.failure("write \(file)") }
     defer { close(descriptor) }

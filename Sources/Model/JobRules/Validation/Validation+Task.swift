@@ -65,10 +65,7 @@ extension Validation {
       errors.add("command cannot be empty", if: action.command.isEmpty)
       list.add("Action \(name) validation failed", errors)
     }
-    var secrets: Set<String> = []
-    for secret in task.secrets.map({ $0.name }) {
-      list.add("Duplicate secret \(secret.quoted) found", if: !secrets.insert(secret).inserted)
-    }
+    list.add(Self.errors(inSecretsOf: task).texts)
     return list
   }
 

@@ -144,10 +144,7 @@ struct Validation {
     let pool = job.nodePool
     list.add("job \(id) is in nonexistent node pool \(pool.quoted)", if: !context.hasNodePool(pool))
     list.add(Admission(settings: settings).exceededLimits(of: job))
-    if !settings.isVaultEnabled {
-      let clusters = Set(tasks.compactMap { $0.vault?.cluster }).sorted()
-      for cluster in clusters { list.add("Vault \(cluster.quoted) not enabled but used in the job") }
-    }
+    list.add(vaultErrors(in: tasks).texts)
     list.add("Multiregion jobs are unlicensed.", if: job.has(\.multiregion))
     list.add("task schedules requires Nomad Enterprise", if: tasks.contains { $0.has(\.schedule) })
     list.add(

@@ -178,6 +178,11 @@ public final class VaultFields: BlockFields {
   public let allowsExpiration = flag("AllowTokenExpiration", "allow_token_expiration")
 }
 
+extension VaultBlock {
+  /// The identity that the task logs in with.
+  public var identityName: String { "vault_" + self.cluster }
+}
+
 /// A `template` block.
 public typealias TemplateBlock = JobBlock<TemplateFields>
 

@@ -1,15 +1,18 @@
 """The Docker tasks of the public job files. A file agrees if all of them start on the real engine.
 
 Their images and hosts are not available. So each runs `sleep` once, without constraints, volumes, artifacts, devices
-and privileges. Variables, and a stand-in for Consul, have the data that templates.jsonl gives for these files.
+and privileges. Variables, a stand-in for Consul, and Vault if it is installed, have the data that templates.jsonl
+gives for these files.
 """
 import base64
 import http.server
 import json
 import re
+import shutil
 import urllib.parse
 
 from harness import Refusal, wait
+from harness.vault import Vault
 
 from . import node
 from .engine import spawn
@@ -78,8 +81,13 @@ class Player:
     def __init__(self, machine, path):
         consul = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Consul)
         spawn(consul.serve_forever)
+        self.vault = Vault(program) if (program := shutil.which("vault")) else None
+        vault = self.vault.settings(uses_tls=False) if self.vault else ""
         self.node = node.Node(machine, 'volumes { enabled = true }\nallow_privileged = true\nallow_caps = ["all"]',
-                              top=f'consul {{ address = "127.0.0.1:{consul.server_port}" }}')
+                              top=f'consul {{ address = "127.0.0.1:{consul.server_port}" }}\n{vault}')
+        if self.vault:
+            self.vault.trust(self.node)
+            self.vault.seed(node.cases(path.parent / "templates.jsonl"))
         self.node.engine.answer, self.close, variables = self.stand_in, self.node.kill, {}
         for case in node.cases(path.parent / "templates.jsonl"):
             given = case.get("given", {}) if "source" in case else {}
@@ -109,8 +117,10 @@ class Player:
 
     def play(self, case):
         tasks = [task for group in case["job"]["TaskGroups"] for task in group["Tasks"]]
-        if any(task.get("Vault") for task in tasks):
-            return ["has a vault block"]
+        for block in filter(None, (task.get("Vault") for task in tasks)):
+            if not self.vault:
+                return ["has a vault block"]
+            self.vault.role(block["Role"] or "usual")
         try:
             job = self.node.run(shrink(case["job"], case["name"]))
         except Refusal as error:

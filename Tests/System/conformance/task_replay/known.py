@@ -41,7 +41,7 @@ KNOWN = {
         ("pid-mode-host", r"stdout .\d+$|stderr", "it counts the processes of the machine"),
     ],
     "jobs": [
-        ("*", "has a vault block|needs Vault", "needs Vault"),
+        ("*", "has a vault block", "needs Vault, which is not installed"),
         ("*", r"attr\.consul\.grpc", "needs Consul Connect"),
         ("0927 0930 0957", "bind source path does not exist", "mounts a path that only its owner's machine has"),
     ],

@@ -94,9 +94,14 @@ enum AllocationReads {
     }
   }
 
-  /// `Job.Allocations`.
-  static func ofJob(_ request: JobQuery, _ query: StateQuery) -> Reading {
+  /// `Job.Allocations`. A node may ask about the jobs that it runs, whose allocations take turns to restart.
+  static func ofJob(_ request: JobQuery, _ query: StateQuery) throws -> Reading {
     let (state, key) = (query.state, request.key(query))
+    if let node = query.caller.node, !query.caller.may(.namespace([.readJob]), on: .init(namespace: key.namespace)) {
+      guard state.allocations(on: node).contains(where: { $0.jobKey == key && !$0.isTerminal }) else {
+        throw RequestError.denied
+      }
+    }
     let isLong = state.hasMoreAllocations(than: LongList.length, of: key)
     let newest = isLong ? nil : state.allocations(of: key).map(\.modifyIndex).max()
     return stubs(of: key, query, topic: .job(key), index: newest ?? state.allocationsIndex) { _ in true }

@@ -13,6 +13,8 @@ struct IdentitySigner: Sendable {
   /// `oidc_issuer`; empty for none.
   let issuer: String
   let now: WallTime
+  /// `extra_claims` of the servers' `vault` block.
+  var vaultClaims: [(name: String, value: String)] = []
 
   /// `Alloc.SignIdentities`: the named identities of tasks and services, which their clients request and renew.
   func answer(
@@ -94,6 +96,7 @@ struct IdentitySigner: Sendable {
       if name.hasPrefix("vault_") {
         result.claim("vault_namespace", task.vault?.namespace ?? "")
         result.claim("vault_role", task.vault?.role ?? "")
+        if !vaultClaims.isEmpty { result["extra_claims"] = extraClaims(of: task, in: allocation, job) }
       }
     } else {
       let identities = group.allServices.filter { $0.name == workload }.compactMap(\.identity)
@@ -106,6 +109,30 @@ struct IdentitySigner: Sendable {
     }
     if name.hasPrefix("consul") { result.claim("consul_namespace", group.consul?.namespace ?? "") }
     return result
+  }
+
+  private func extraClaims(of task: JobTask, in allocation: Allocation, _ job: Job) -> JSONValue {
+    let (key, node) = (job.parentKey ?? allocation.jobKey, allocation.nodeID.flatMap { state.node(NodeID($0)) })
+    let variables: [String: String?] = [
+      "job.region": job.region, "job.namespace": key.namespace, "job.id": key.id, "job.node_pool": job.nodePool,
+      "group.name": allocation.groupName, "task.name": task.name, "alloc.id": "\(allocation.id)",
+      "node.id": node?.spelledID, "node.datacenter": node?.datacenter, "node.pool": node?.nodePool,
+      "node.class": node?.nodeClass, "vault.cluster": task.vault?.cluster, "vault.namespace": task.vault?.namespace,
+      "vault.role": task.vault?.role,
+    ]
+    var claims = JSONObject()
+    for (name, text) in vaultClaims {
+      // In one pass, because a job chooses some of the values, and policies in Vault trust the result.
+      let parts = text.split(separator: "${", omittingEmptySubsequences: false)
+      claims[name] = .string(
+        parts.dropFirst().reduce(String(parts[0])) { result, part in
+          guard let end = part.firstIndex(of: "}"), let value = variables[String(part[..<end])] else {
+            return result + "${" + part
+          }
+          return result + (value ?? "") + part[end...].dropFirst()
+        })
+    }
+    return .object(claims)
   }
 
   /// `identity` is the job's identity block, `workload` the name of its task or service.

@@ -126,7 +126,8 @@ struct KeyringDuties: Service {
     guard !tasks.isEmpty || !deliveries.isEmpty else { return false }
     running += 1
     let signer = IdentitySigner(
-      state: core.replica.state, issuer: core.configuration.identityIssuer, now: core.now.wall)
+      state: core.replica.state, issuer: core.configuration.identityIssuer, now: core.now.wall,
+      vaultClaims: core.configuration.admission.vaultIdentity.extraClaims)
     let work = KeyWork(
       tasks: tasks, deliveries: deliveries, signer: signer, region: core.configuration.region.name,
       seed: effects.random.next())

@@ -1,0 +1,67 @@
+import Base
+import Client
+import JobRules
+import Server
+
+extension SettingBlock {
+  /// Servers only admit jobs and sign identities; clients call Vault.
+  static let vault = SettingBlock(
+    repeats: true,
+    [
+      Setting("enabled", .choice, \.client.rules.vault.isEnabled, "Servers take jobs with `vault`; clients run them."),
+      Setting("name", .vaultName, "Only `default`."),
+      Setting("address", .vaultAddress, \.client.rules.vault.address, "Where clients reach Vault.").shown(as: "Addr"),
+      Setting("namespace", .label, \.client.rules.vault.namespace, "Goes with every call."),
+      Setting("jwt_auth_backend_path", .text, \.client.rules.vault.authPath, "Where the JWT auth method is mounted.")
+        .shown(as: "JWTAuthBackendPath"),
+      Setting("create_from_role", .text, \.client.rules.vault.role, "For tasks that name no role.").shown(as: "Role"),
+      Setting("ca_file", .text, \.client.rules.vault.caFile, "The CAs to trust, as PEM. Default: the system's.")
+        .shown(as: "TLSCaFile"),
+      Setting("ca_path", .text, \.client.rules.vault.caDirectory, "A directory of such files.").shown(as: "TLSCaPath"),
+      Setting("cert_file", .text, \.client.rules.vault.certFile, "A certificate to show to Vault.")
+        .shown(as: "TLSCertFile"),
+      Setting("key_file", .text, \.client.rules.vault.keyFile, "Its private key.").shown(as: "TLSKeyFile"),
+      Setting("tls_server_name", .text, \.client.rules.vault.serverName, "The name in Vault's certificate."),
+      Setting("tls_skip_verify", .choice.negated, \.client.rules.vault.verifiesCertificate, "Take any certificate."),
+      Setting("default_identity", vaultIdentity, "What servers give a task that has no identity `vault_default`."),
+    ],
+    ignored: ["token", "allow_unauthenticated", "task_token_ttl"])
+
+  private static let vaultIdentity = SettingBlock([
+    Setting(
+      "aud", .list(of: .text), \.server.admission.vaultIdentity.audience,
+      "The `bound_audiences` of Vault's roles. Without it there is no default identity."
+    ).shown(as: "Audience"),
+    Setting("ttl", .duration.positive, \.server.admission.vaultIdentity.lifetime, "Default: it does not expire."),
+    Setting("env", .choice, \.server.admission.vaultIdentity.isInEnvironment, "The task gets it in a variable."),
+    Setting("file", .choice, \.server.admission.vaultIdentity.isInFile, "The task gets it in a file."),
+    Setting("filepath", .text, \.server.admission.vaultIdentity.path, "That file."),
+    Setting(
+      "extra_claims", .map({ (name: $0, value: $1) }, { ($0.name, $0.value) }),
+      \.server.admission.vaultIdentity.extraClaims, "Go into the claim `extra_claims`, with `${job.id}` and the like."),
+  ])
+
+  static let vaultRetry = SettingBlock([
+    Setting(
+      "attempts", .explicitInteger, \.client.rules.vault.attempts,
+      "After so many refusals of a secret, a task that waits for it fails; 0: never. Outages do not count."),
+    Setting(
+      "backoff", .duration.atLeast(.milliseconds(10)).atMost(.hours(1)), \.client.rules.vault.backoffMin,
+      "The first pause."),
+    Setting("max_backoff", .duration.positive, \.client.rules.vault.backoffMax, "The longest pause."),
+  ])
+}
+
+extension SettingType where Value == String {
+  fileprivate static var vaultAddress: Self {
+    text.checked {
+      VaultAddress($0) == nil ? "{key} is \($0.quoted); write a URL, like \"https://vault.example.com:8200\"" : nil
+    }
+  }
+
+  fileprivate static var vaultName: Self {
+    text.checked {
+      $0 == "default" ? nil : "{key} is \($0.quoted), but there can be only one Vault, \"default\"; remove this block"
+    }
+  }
+}

@@ -1,0 +1,93 @@
+import Base
+import JSON
+import Templates
+import Workload
+
+/// Connects the `VaultSession` of each task with the shell, and with the templates that read from it.
+extension AllocationMachine {
+  /// Call it when the task's templates are set up.
+  mutating func beginVault(of index: Int) throws(TaskFailure) {
+    guard let block = tasks[index].task.vault, tasks[index].vault.token == nil else { return }
+    guard tasks[index].task.identities.contains(where: { $0.name == block.identityName }) else {
+      throw TaskFailure(
+        .setup,
+        "the task has no identity \(block.identityName.quoted) to log in to Vault with; add default_identity to the "
+          + "servers' vault block, and run the job again")
+    }
+    tasks[index].vault.token = VaultToken(block, rules.vault)
+  }
+
+  /// Leases are renewed until the task is dead, also while it shuts down.
+  mutating func followVault(at now: Instant, _ effects: inout Effects, into out: inout [TaskDirective]) {
+    for index in tasks.indices {
+      if tasks[index].isDead { tasks[index].vault = VaultSession() }
+      if let due = tasks[index].vault.deadline, due <= now, mayWork() {
+        for call in tasks[index].vault.nextCalls(at: now, using: &effects.random) {
+          workLeft -= WorkMeter.connectionCost
+          out.append(hook(.callVault(call), of: index))
+        }
+      }
+      let name = tasks[index].task.name
+      guard let query = tasks[index].vault.token?.identityQuery, templates[name]?.loginQuery != query else { continue }
+      templates[name]?.loginQuery = query
+      if templates[name]?.collectQueries() == true { haveQueriesChanged = true }
+    }
+  }
+
+  /// Takes the answer to a watch, if it is the identity that the task's token waits for.
+  mutating func offerLogin(
+    _ answer: Result<JSONValue, TaskFailure>, to query: TemplateQuery, of task: String, at now: Instant
+  ) {
+    guard let index = tasks.firstIndex(where: { $0.task.name == task }),
+      tasks[index].vault.token?.identityQuery == query
+    else { return }
+    switch answer {
+    case .success(let identity): tasks[index].vault.token?.handle(identity: identity.string ?? "", at: now)
+    // It shows in the event about the missing token.
+    case .failure: templates[task]?.take(answer, to: VaultSession.tokenQuery)
+    }
+  }
+
+  mutating func finishVault(
+    _ call: UInt64, _ reply: VaultReply, of index: Int, at now: Moment, _ effects: inout Effects
+  ) {
+    let news = tasks[index].vault.handle(reply, to: call, rules.vault, at: now, using: &effects.random)
+    let name = tasks[index].task.name
+    if let failure = news.failure, tasks[index].phase == .rendering {
+      tasks[index].fail(failure, at: now)
+    } else if let text = news.notice ?? news.failure, tasks[index].state.decodedEvents().last?.message != text {
+      tasks[index].note("Vault", text, ["message": text], at: now)
+    }
+    if news.isChanged || !tasks[index].unlogged.isEmpty { isChanged = true }
+    guard var state = templates[name] else { return }
+    state.dueBy = earliest(state.dueBy, news.dueBy)
+    for (query, answer) in tasks[index].vault.answers { state.take(answer, to: query) }
+    templates[name] = state
+  }
+}
+
+extension TaskRun {
+  /// Shorter values would match all over a sentence.
+  private static let shortestSecretBytes = 4
+
+  /// For the words of a driver or a download, which may quote what was interpolated.
+  func redacted(_ text: String) -> String {
+    guard holdsSecrets else { return text }
+    var values: [String] = []
+    for (position, definition) in TemplateDefinition.all(of: task).enumerated() {
+      guard let output = rendered[position] else { continue }
+      values += definition.secrets(in: output).map(\.value)
+      // What cannot be parsed has failed the task before it could be interpolated.
+      values += ((try? TaskTemplate.variables(of: definition, in: output)) ?? []).map(\.value)
+      if case .vaultToken = definition.origin { values.append(output) }
+    }
+    var text = String(decoding: text.utf8.prefix(16 << 10), as: UTF8.self)
+    for value in values.sorted(by: { $0.utf8.count > $1.utf8.count }).prefix(256)
+    where value.utf8.count >= Self.shortestSecretBytes {
+      for form in [value, String(value.quoted.dropFirst().dropLast()), value.percentEncoded()] {
+        text = text.replacing(form, with: "[redacted]")
+      }
+    }
+    return text
+  }
+}

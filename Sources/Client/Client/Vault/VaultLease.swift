@@ -1,0 +1,104 @@
+import Base
+import JSON
+import Wire
+import Workload
+
+/// How long a token or a secret is valid.
+struct VaultLease: Record, Hashable, Sendable {
+  /// What Vault granted at first, and what each renewal asks for.
+  var term = Interval.zero
+  var endsAt = WallTime(unixNanoseconds: 0)
+  var isRenewable = false
+  /// A renewal was cut short, because the maximum is near.
+  var isCapped = false
+
+  mutating func declare(_ field: inout Fields) {
+    field("Term", &term)
+    field("EndsAt", &endsAt)
+    field("IsRenewable", &isRenewable)
+  }
+
+  /// How long before its end it is replaced: time for retries, and for tasks to restart in turn.
+  var margin: Interval { max(term / 10, min(term / 3, .hours(1))) }
+
+  /// The body of a renewal.
+  var increment: JSONObject { ["increment": .integer(term.nanoseconds / 1_000_000_000)] }
+}
+
+extension VaultLease {
+  /// `grant` is a token or a secret as Vault sends it; nil if it has no end. `start` is when it was asked for.
+  init?(_ grant: JSONValue, from start: WallTime) {
+    guard let term = Self.term(of: grant), term > .zero else { return nil }
+    self.init(term: term, endsAt: start + term, isRenewable: grant["renewable"]?.bool == true)
+  }
+
+  mutating func renew(_ grant: JSONValue, from start: WallTime) {
+    let granted = Self.term(of: grant) ?? .zero
+    (endsAt, isCapped, isRenewable) = (start + granted, granted < term * 0.9, grant["renewable"]?.bool == true)
+  }
+
+  private static func term(of grant: JSONValue) -> Interval? {
+    grant["lease_duration"]?.integer.map { max(.zero, min(.seconds($0), .hours(10 * 8760))) }
+  }
+}
+
+/// The next call that keeps one token or secret valid.
+struct VaultSchedule: Hashable, Sendable {
+  /// Nil while a call is under way, or if none is needed.
+  var dueAt: Instant? = .start
+  /// Whether that call renews the lease. Otherwise it gets a replacement.
+  var renews = false
+  /// The number of the call that is under way.
+  private(set) var call: UInt64?
+  /// Why the last call failed.
+  private(set) var problem: String?
+  private var sentAt = Instant.start
+  private var backoff: Backoff
+
+  /// No answer of Vault makes a client spin.
+  private static let spacing = Interval.milliseconds(500)
+
+  init(_ settings: VaultSettings) { backoff = Backoff(minimum: settings.backoffMin, maximum: settings.backoffMax) }
+
+  mutating func send(_ request: VaultCall, at now: Instant, using random: inout RandomSource) -> VaultCall {
+    var request = request
+    request.number = random.next()
+    (call, sentAt, dueAt) = (request.number, now, nil)
+    return request
+  }
+
+  /// Call it for each reply. Returns the time from which a lease in it counts, however slow Vault was.
+  mutating func finish(at now: Moment) -> WallTime {
+    call = nil
+    return now.wall - (now.instant - sentAt)
+  }
+
+  /// Asks for a replacement, and forgets the call that is under way.
+  mutating func replace(at time: Instant) { (call, renews, dueAt) = (nil, false, time) }
+
+  /// After a success: a renewal halfway through, or the replacement if the lease cannot be extended enough.
+  mutating func follow(_ lease: VaultLease?, at now: Moment) {
+    problem = nil
+    backoff.reset()
+    guard let lease else { return }
+    let left = lease.endsAt - now.wall
+    renews = lease.isRenewable && (!lease.isCapped || left / 2 > lease.margin)
+    dueAt = now.instant + max(Self.spacing, renews ? left / 2 : left - lease.margin)
+  }
+
+  /// After a failure. Returns whether the problem is news.
+  mutating func retry(
+    after reply: VaultReply, _ lease: VaultLease?, at now: Moment, using random: inout RandomSource
+  ) -> Bool {
+    var pause = backoff.next(using: &random)
+    if let lease {
+      let left = lease.endsAt - now.wall
+      if left > .zero { pause = min(pause, max(Self.spacing, left / 2)) }
+      // Whether a lease has outlasted an outage is for Vault to say. With status 500 Vault is there, and cannot renew.
+      if left <= lease.margin, lease.isCapped || reply.status == 500 { renews = false }
+    }
+    dueAt = now.instant + pause
+    defer { problem = reply.problem }
+    return problem != reply.problem
+  }
+}

@@ -1,0 +1,136 @@
+import Base
+import JSON
+import Templates
+import Workload
+
+/// One thing that a task's templates get from Vault. Its lease is renewed, and it is replaced before that ends.
+struct VaultSecret: Hashable, Sendable {
+  let query: TemplateQuery
+  /// Vault's latest answer. It is kept while Vault fails.
+  private(set) var value: JSONValue?
+  private(set) var lease: VaultLease?
+  private(set) var schedule: VaultSchedule
+  /// How often in a row Vault has refused it.
+  private(set) var refusals = 0
+  /// It belongs to an earlier token, and Vault has not answered since.
+  private(set) var isOutdated = false
+  /// The path of the key-value engine of version 2 that holds it; empty for other engines; nil until that is known.
+  private var mount: String?
+
+  init(_ query: TemplateQuery, _ settings: VaultSettings) {
+    self.query = query
+    schedule = VaultSchedule(settings)
+    if query.kind == .vaultCertificate { mount = "" }
+  }
+
+  private var path: String { String(query.name.prefix { $0 != "?" }) }
+  private var leaseID: String { value?["lease_id"]?.string ?? "" }
+  /// Set if the secret is a token.
+  private var token: String? { value?["auth"]?.clientToken }
+  /// It is revoked with the token that asked for it.
+  private var isLeased: Bool { !leaseID.isEmpty || token != nil }
+
+  /// When the value stops working; nil if it is only read again in case it has changed.
+  var endsAt: WallTime? {
+    let data = value?["data"]
+    let ends = isLeased || value?["lease_duration"]?.integer ?? 0 > 0 || data?["expiration"]?.integer != nil
+    return ends || data?["last_vault_rotation"]?.string != nil ? lease?.endsAt ?? WallTime(unixNanoseconds: 0) : nil
+  }
+
+  /// Continues with what an earlier agent had. Only what has no effect on Vault is read again.
+  mutating func restore(_ value: JSONValue, _ lease: VaultLease, at now: Moment) {
+    (self.value, self.lease) = (value, lease)
+    if isLeased || query.isWrite { schedule.follow(lease, at: now) }
+    if schedule.renews { schedule.dueAt = .start }
+  }
+
+  /// The task has a new token. A certificate without a lease stays valid, so it is kept.
+  mutating func followToken(at now: Instant) {
+    guard value == nil || isLeased || !query.isWrite else { return }
+    isOutdated = value != nil
+    if isLeased { lease = nil }
+    schedule.replace(at: now)
+  }
+
+  mutating func nextCall(token own: String, at now: Instant, using random: inout RandomSource) -> VaultCall {
+    schedule.send(request(own), at: now, using: &random)
+  }
+
+  private func request(_ own: String) -> VaultCall {
+    if schedule.renews, var body = lease?.increment {
+      if let token { return VaultCall("auth/token/renew-self", token: token, body: .object(body)) }
+      body["lease_id"] = .string(leaseID)
+      return VaultCall("sys/leases/renew", token: own, body: .object(body))
+    }
+    guard let mount else { return VaultCall("sys/internal/ui/mounts/" + path.percentEncoded(isPath: true), token: own) }
+    var (parts, body) = (path.pathParts, query.isWrite ? try? JSONValue(parsing: Array(query.choice.utf8)) : .none)
+    if !mount.isEmpty {
+      let depth = min(mount.pathParts.count, parts.count)
+      let known = query.kind == .vaultList ? ["metadata"] : ["data", "metadata", "subkeys"]
+      if !known.contains(parts.dropFirst(depth).first ?? "") { parts.insert(known[0], at: depth) }
+      if parts[depth] == "data" { body = body.map { ["data": $0] } }
+    }
+    var options = query.name.drop { $0 != "?" }.dropFirst().split(separator: "&").map {
+      $0.split(separator: "=", maxSplits: 1).map { String($0).percentEncoded() }.joined(separator: "=")
+    }
+    if query.kind == .vaultList { options.append("list=true") }
+    let target = parts.joined(separator: "/").percentEncoded(isPath: true)
+    return VaultCall(target + (options.isEmpty ? "" : "?" + options.joined(separator: "&")), token: own, body: body)
+  }
+
+  /// Returns a problem that is news.
+  mutating func handle(_ reply: VaultReply, at now: Moment, using random: inout RandomSource) -> String? {
+    let start = schedule.finish(at: now)
+    if schedule.renews, reply.isSuccess || reply.isRefusal {
+      let grant = token == nil ? reply.body : reply.body["auth"] ?? .null
+      if reply.isSuccess { lease?.renew(grant, from: start) }
+      // The lease is gone, unless all that is wrong is that the task's policy does not let it renew.
+      if reply.isRefusal { lease?.isRenewable = false }
+      if reply.isRefusal, reply.status != 403 || token != nil { lease?.endsAt = start }
+      schedule.follow(lease, at: now)
+    } else if !schedule.renews, mount == nil, reply.isSuccess || reply.isRefusal {
+      let engine = reply.body["data"]
+      mount = engine?["options"]?["version"]?.string == "2" ? engine?["path"]?.string ?? "" : ""
+      schedule.dueAt = now.instant
+    } else if reply.isSuccess || (query.kind == .vaultList && reply.status == 404) {
+      take(reply.body.object ?? JSONObject(), from: start, using: &random)
+      schedule.follow(lease, at: now)
+    } else {
+      return fail(reply, at: now, using: &random)
+    }
+    return nil
+  }
+
+  private mutating func fail(_ reply: VaultReply, at now: Moment, using random: inout RandomSource) -> String? {
+    isOutdated = false
+    if reply.isRefusal {
+      refusals += 1
+      // The engine may be mounted later, or the policy changed.
+      if query.kind != .vaultCertificate { mount = nil }
+    }
+    let reply = reply.status == 404 ? VaultReply(failure: "no secret exists at \(path)") : reply
+    return schedule.retry(after: reply, lease, at: now, using: &random) ? reply.problem : nil
+  }
+
+  private mutating func take(_ answer: JSONObject, from start: WallTime, using random: inout RandomSource) {
+    // Otherwise each reading would look like a change.
+    var unchanged = answer
+    unchanged["request_id"] = value?["request_id"]
+    if value != .object(unchanged) { value = .object(answer) }
+    (refusals, isOutdated) = (0, false)
+    let data = answer["data"] ?? .null
+    // What has no end is read again after four to five minutes, as in Nomad.
+    var term = random.interval(.minutes(6), .minutes(7))
+    if let end = data["expiration"]?.integer, data["certificate"]?.string != nil {
+      let left = Interval.seconds(end) - .nanoseconds(start.unixNanoseconds)
+      if left > .zero { term = left }
+    } else if let ttl = data["ttl"]?.integer, data["last_vault_rotation"]?.string != nil {
+      // A static role has no successor before its rotation. This lease has a margin of a second.
+      let wait = Interval.seconds(max(0, min(ttl, 1 << 30)) + 1)
+      return lease = VaultLease(term: .seconds(3), endsAt: start + wait + .seconds(1))
+    }
+    let grant = token == nil ? .object(answer) : answer["auth"] ?? .null
+    lease = VaultLease(grant, from: start) ?? VaultLease(term: term, endsAt: start + term)
+    if !isLeased { lease?.isRenewable = false }
+  }
+}

@@ -1,0 +1,147 @@
+import Base
+import JSON
+import Templates
+import Wire
+import Workload
+
+/// All that one task has from Vault: its token, and the secrets of its templates. Does no IO.
+///
+/// Calling order: `want` whenever templates have been evaluated, `nextCalls` at `deadline`, `handle` for each reply.
+/// After the last two, `answers` may have changed.
+struct VaultSession: Hashable, Sendable {
+  /// What a reply means for the task.
+  struct News: Hashable {
+    /// There is something new to store.
+    var isChanged = false
+    /// A secret has been replaced, and the task should have its successor by then.
+    var dueBy: Instant?
+    /// For an event.
+    var notice: String?
+    /// A task that cannot start without it should fail with these words.
+    var failure: String?
+  }
+
+  /// Nil without a `vault` block. Calls then carry no token, which a proxy may add.
+  var token: VaultToken?
+  /// Sorted by their queries.
+  private(set) var secrets: [VaultSecret] = []
+
+  static let tokenQuery = TemplateQuery(.vaultToken, "")
+  /// Calls for secrets that are under way, so that no task crowds out the others.
+  private static let maximumCalls = 4
+  /// Beyond this number, secrets that no template wants are dropped at once.
+  private static let maximumKept = 256
+
+  private var ownToken: String? { token == nil ? "" : token?.usable }
+  private var room: Int { ownToken == nil ? 0 : Self.maximumCalls - secrets.count { $0.schedule.call != nil } }
+
+  var deadline: Instant? {
+    room > 0 ? secrets.reduce(token?.deadline) { earliest($0, $1.schedule.dueAt) } : token?.deadline
+  }
+
+  /// A new token is held back until its secrets have come too, so that the task is disturbed only once.
+  var answers: [(query: TemplateQuery, answer: Result<JSONValue, TaskFailure>)] {
+    guard !secrets.contains(where: \.isOutdated) else { return [] }
+    var list: [(query: TemplateQuery, answer: Result<JSONValue, TaskFailure>)] = []
+    if let text = token?.secret { list.append((Self.tokenQuery, .success(.string(text)))) }
+    for secret in secrets {
+      if let value = secret.value {
+        list.append((secret.query, .success(value)))
+      } else if let problem = secret.schedule.problem {
+        list.append((secret.query, .failure(TaskFailure(.setup, problem))))
+      }
+    }
+    return list
+  }
+
+  /// Templates that lack data have not shown all their queries, so unless `isComplete`, no secret is given up.
+  mutating func want(_ queries: Set<TemplateQuery>, isComplete: Bool, _ settings: VaultSettings) {
+    let keepsAll = !isComplete && secrets.count <= Self.maximumKept
+    secrets.removeAll { !queries.contains($0.query) && !(keepsAll && $0.value != nil) }
+    let new = queries.filter { $0.isVault && $0 != Self.tokenQuery }.subtracting(secrets.map(\.query))
+    if !new.isEmpty { secrets = (secrets + new.map { VaultSecret($0, settings) }).sorted { $0.query < $1.query } }
+  }
+
+  mutating func nextCalls(at now: Instant, using random: inout RandomSource) -> [VaultCall] {
+    var calls = token?.nextCall(at: now, using: &random).map { [$0] } ?? []
+    let due = secrets.indices.compactMap { index in secrets[index].schedule.dueAt.map { ($0, index) } }
+    for (_, index) in due.filter({ $0.0 <= now }).sorted(by: <).prefix(max(0, room)) {
+      calls.append(secrets[index].nextCall(token: ownToken ?? "", at: now, using: &random))
+    }
+    return calls
+  }
+
+  /// A reply that is no longer awaited changes nothing.
+  mutating func handle(
+    _ reply: VaultReply, to call: UInt64, _ settings: VaultSettings, at now: Moment, using random: inout RandomSource
+  ) -> News {
+    if token?.schedule.call == call {
+      switch token?.handle(reply, at: now, using: &random) {
+      case nil, .nothing: return News()
+      case .delayed(let text): return News(notice: "Vault: \(text)")
+      case .refused(let text): return News(failure: "Vault: failed to derive vault token: \(text)")
+      case .loggedIn:
+        for index in secrets.indices { secrets[index].followToken(at: now.instant) }
+        return News(isChanged: true, dueBy: now.instant)
+      }
+    }
+    guard let index = secrets.firstIndex(where: { $0.schedule.call == call }) else { return News() }
+    let before = secrets[index]
+    let problem = secrets[index].handle(reply, at: now, using: &random)
+    let secret = secrets[index]
+    if reply.status == 403 { token?.check(at: now.instant) }
+    var news = News(isChanged: secret.value != before.value)
+    if before.value != nil {
+      // The other half of what is left is for the task, to restart in.
+      if news.isChanged { news.dueBy = before.endsAt.map { now.instant + max(.zero, $0 - now.wall) / 2 } }
+      news.notice = problem.map { "Vault: \(secret.query) keeps its last value, and is tried again: \($0)" }
+    } else if settings.attempts > 0, secret.refusals > settings.attempts {
+      news.failure = "Template failed: \(secret.query): \(secret.schedule.problem ?? "")"
+    }
+    return news
+  }
+
+  // MARK: Storing
+
+  /// A token or a secret, for the next agent.
+  struct Stored: Record {
+    var kind = "", name = "", choice = ""
+    /// The token, or Vault's JSON.
+    var value = ""
+    var lease: VaultLease?
+
+    mutating func declare(_ field: inout Fields) {
+      field("Kind", &kind)
+      field("Name", &name)
+      field("Choice", &choice)
+      field("Value", &value)
+      field("Lease", &lease)
+    }
+  }
+
+  /// Outdated secrets are left out: they end with a token that is not renewed any more.
+  var stored: [Stored] {
+    var list = token?.usable.map { [Stored(kind: Self.tokenQuery.kind.rawValue, value: $0, lease: token?.lease)] } ?? []
+    for secret in secrets {
+      guard let value = secret.value, let lease = secret.lease else { continue }
+      let query = secret.query
+      list.append(
+        Stored(kind: query.kind.rawValue, name: query.name, choice: query.choice, value: value.text(), lease: lease))
+    }
+    return list
+  }
+
+  /// Call it when `token` has been set.
+  mutating func restore(_ list: [Stored], _ settings: VaultSettings, at now: Moment) {
+    for stored in list {
+      guard let kind = TemplateQuery.Kind(rawValue: stored.kind) else { continue }
+      if kind == .vaultToken { token?.restore(stored.value, stored.lease) }
+      guard kind != .vaultToken, let lease = stored.lease, let value = try? JSONValue(parsing: Array(stored.value.utf8))
+      else { continue }
+      var query = TemplateQuery(kind, stored.name)
+      query.choice = stored.choice
+      secrets.append(VaultSecret(query, settings))
+      secrets[secrets.count - 1].restore(value, lease, at: now)
+    }
+  }
+}

@@ -1,0 +1,133 @@
+import Base
+import JSON
+import Templates
+import Workload
+
+/// The life of a task's Vault token: it logs in with the task's identity, renews, and logs in again before the token
+/// ends, or when it has been revoked. Does no IO.
+///
+/// Calling order: follow `identityQuery` and pass its answers to `handle(identity:)`; call `nextCall` at `deadline`,
+/// and `handle` with the reply to that call.
+struct VaultToken: Hashable, Sendable {
+  /// What a reply has led to.
+  enum Outcome: Hashable {
+    case nothing, loggedIn
+    /// It keeps trying. Not repeated while the reason stays the same.
+    case delayed(String)
+    /// The same, but Vault is not going to change its mind, and there has never been a token.
+    case refused(String)
+  }
+
+  /// The latest token, valid or not.
+  private(set) var secret: String?
+  /// Nil if the token is left to expire.
+  private(set) var lease: VaultLease?
+  private(set) var isRevoked = false
+  private(set) var schedule: VaultSchedule
+  private let loginPath: String
+  private let role: String
+  private let allowsExpiration: Bool
+  private let identityName: String
+  private var identity: String?
+  private var identityEndsAt = Instant.start
+  /// How many identities it has thrown away.
+  private var signings = 0
+  private var loggedInAt: Instant?
+  /// Between the logins that follow revocations, each of which may restart the task.
+  private var pauses = Backoff(minimum: .seconds(1), maximum: .minutes(1))
+
+  /// Vault takes an identity without `exp` for about three minutes.
+  private static let identityLife = Interval.minutes(1)
+  /// Of the refusals of a login, these pass: Vault cannot reach the servers' keys, or the clocks differ.
+  private static let passingReasons = ["signature", "keyset", "not yet valid", "expired", "in the future"]
+
+  init(_ block: VaultBlock, _ settings: VaultSettings) {
+    loginPath = "auth/\(settings.authPath.pathParts.joined(separator: "/").percentEncoded(isPath: true))/login"
+    role = block.role.isEmpty ? settings.role : block.role
+    (allowsExpiration, identityName) = (block.allowsExpiration, block.identityName)
+    schedule = VaultSchedule(settings)
+  }
+
+  /// The token to call Vault with.
+  var usable: String? { isRevoked ? nil : secret }
+  var deadline: Instant? { schedule.renews || identity != nil ? schedule.dueAt : nil }
+
+  /// It is followed all the time, so that a login needs no server. Another `choice` gets an identity signed afresh.
+  var identityQuery: TemplateQuery {
+    var query = TemplateQuery(.identity, identityName)
+    query.choice = "login \(signings)"
+    return query
+  }
+
+  /// Continues with the token of an earlier agent. Renewals are not stored, so the first one is due at once.
+  mutating func restore(_ secret: String, _ lease: VaultLease?) {
+    (self.secret, self.lease) = (secret, lease)
+    (schedule.renews, schedule.dueAt) = (true, lease == nil ? nil : .start)
+  }
+
+  mutating func handle(identity token: String, at now: Instant) {
+    identity = token
+    identityEndsAt = now + (NamedIdentity.timeToRenewal(of: token).map { $0 * 1.8 } ?? Self.identityLife)
+  }
+
+  /// Vault has denied something to this token. A renewal shows whether it is still valid.
+  mutating func check(at now: Instant) {
+    if schedule.renews, schedule.call == nil, schedule.problem == nil { schedule.dueAt = now }
+  }
+
+  mutating func nextCall(at now: Instant, using random: inout RandomSource) -> VaultCall? {
+    guard let deadline, deadline <= now else { return nil }
+    if schedule.renews, let secret, let lease {
+      let call = VaultCall("auth/token/renew-self", token: secret, body: .object(lease.increment))
+      return schedule.send(call, at: now, using: &random)
+    }
+    guard let jwt = identity, now < identityEndsAt else {
+      dropIdentity()
+      return nil
+    }
+    return schedule.send(
+      VaultCall(loginPath, body: ["jwt": .string(jwt), "role": .string(role)]), at: now, using: &random)
+  }
+
+  mutating func handle(_ reply: VaultReply, at now: Moment, using random: inout RandomSource) -> Outcome {
+    let start = schedule.finish(at: now)
+    if reply.isSuccess, let grant = reply.body["auth"], let token = grant.clientToken {
+      defer { schedule.follow(lease, at: now) }
+      guard !schedule.renews else {
+        lease?.renew(grant, from: start)
+        return .nothing
+      }
+      if !isRevoked { pauses.reset() }
+      (secret, isRevoked, loggedInAt) = (token, false, now.instant)
+      // As in Nomad, a token that cannot be renewed is for a task that needs it only at its start.
+      lease = VaultLease(grant, from: start).flatMap { $0.isRenewable && !allowsExpiration ? $0 : nil }
+      return .loggedIn
+    }
+    if schedule.renews, reply.isRefusal {
+      let last = loggedInAt.flatMap { now.instant - $0 < pauses.maximum * 2 ? $0 : nil }
+      if last == nil { pauses.reset() }
+      (isRevoked, lease) = (true, nil)
+      schedule.replace(at: last.map { max(now.instant, $0 + pauses.next(using: &random)) } ?? now.instant)
+      return .nothing
+    }
+    let verb = schedule.renews ? "renew the token" : "log in"
+    let isNews = schedule.retry(after: reply, lease, at: now, using: &random)
+    if reply.isRefusal {
+      dropIdentity()
+      if secret == nil, !Self.passingReasons.contains(where: reply.problem.contains) { return .refused(reply.problem) }
+    }
+    return isNews ? .delayed("cannot \(verb), and will keep trying: \(reply.problem)") : .nothing
+  }
+
+  private mutating func dropIdentity() {
+    identity = nil
+    signings += 1
+  }
+}
+
+extension JSONValue {
+  /// The token in the `auth` of Vault's answer. It goes into a header, so it must be one word.
+  var clientToken: String? {
+    self["client_token"]?.string.flatMap { !$0.isEmpty && $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } ? $0 : nil }
+  }
+}

@@ -1,0 +1,27 @@
+import Base
+import Crypto
+import Glibc
+
+/// A client's private directory on a tmpfs. What is in it outlives the agent, but reaches no disk and ends with a
+/// reboot.
+public enum MemoryDirectory {
+  /// Finds or makes the directory of the node with this secret, which keeps others from guessing its name. Nil if the
+  /// machine has no such place.
+  public static func path(forNode secret: String) -> String? {
+    let mounts = FileBytes.read("/proc/self/mounts", maximum: 16 << 20) ?? ""
+    let name = (SHA256.digest(Array(("memory " + secret).utf8)) ?? []).prefix(12).map { String($0, radix: 16) }.joined()
+    return ["/run", "/dev/shm"].filter { mounts.contains(" \($0) tmpfs ") }.map { "\($0)/nomadd-\(name)" }.first {
+      unsafe mkdir($0, 0o700)
+      guard let status = FileTree.status($0) else { return false }
+      return status.st_mode == S_IFDIR | 0o700 && status.st_uid == getuid()
+    }
+  }
+
+  /// The key for the secrets in the records of allocations, which is made if the directory has none. Nil if it cannot
+  /// be kept there.
+  public static func key(in directory: String) -> AESGCM? {
+    let path = directory + "/secrets-key"
+    if let key = FileBytes.readAll(path, maximum: 32).flatMap(AESGCM.init(key:)) { return key }
+    return SecureRandom.bytes(32).flatMap { FileBytes.overwrite(path, with: $0) ? AESGCM(key: $0) : nil }
+  }
+}

@@ -1,0 +1,107 @@
+import Base
+import Crypto
+import JSON
+
+/// Functions that read Vault. Their queries are answered with Vault's JSON.
+extension TemplateFunction {
+  static let vault: Table = [
+    "secret": strings(1, to: .max) { given, run throws(TemplateError) in
+      let answer = try run.askVault(given.count == 1 ? .vaultRead : .vaultWrite, given)
+      guard !answer.isNull else { return .null }
+      var fields = members(of: answer, ["RequestID": "request_id", "LeaseID": "lease_id", "Warnings": "warnings"])
+      fields["Data"] = TemplateValue(fromVault: answer["data"] ?? .null)
+      fields["WrapInfo"] = .null
+      fields["Auth"] = .null
+      if let auth = answer["auth"], !auth.isNull {
+        let names = [
+          "ClientToken": "client_token", "Accessor": "accessor", "Policies": "policies", "Metadata": "metadata",
+        ]
+        fields["Auth"] = .record(members(of: auth, names), label: nil)
+      }
+      return .record(fields, label: nil)
+    },
+    "secrets": strings(1) { given, run throws(TemplateError) in
+      if given[0].isEmpty { return .list([]) }
+      let keys = try run.askVault(.vaultList, given)["data"]?["keys"]?.array ?? []
+      return .strings(keys.compactMap(\.string).sorted())
+    },
+    "pkiCert": strings(1, to: .max) { given, run throws(TemplateError) in
+      guard let data = try run.askVault(.vaultCertificate, given)["data"] else { return .null }
+      let pem = { (text: JSONValue?) in TemplateValue.string(text?.string.map { $0.trimmed() + "\n" } ?? "") }
+      var fields = ["Cert": pem(data["certificate"]), "Key": pem(data["private_key"]), "CA": pem(data["issuing_ca"])]
+      fields["CAChain"] = .list((data["ca_chain"]?.array ?? []).map(pem))
+      fields["Data"] = .map(fields)
+      return .record(fields, label: nil)
+    },
+  ]
+
+  /// The fields of a secret or a token: its lease, and those that `names` maps to Vault's names.
+  private static func members(of answer: JSONValue, _ names: [String: String]) -> [String: TemplateValue] {
+    var fields = names.mapValues { TemplateValue(answer[$0] ?? .null) }
+    fields["LeaseDuration"] = .integer(answer["lease_duration"]?.integer ?? 0)
+    fields["Renewable"] = .bool(answer["renewable"]?.bool ?? false)
+    return fields
+  }
+}
+
+extension TemplateValue {
+  /// Vault's numbers are Go's `json.Number`: texts, except to encoders and to Sprig's arithmetic.
+  fileprivate init(fromVault json: JSONValue) {
+    switch json {
+    case .null, .bool, .string: self.init(json)
+    case .array(let elements): self = .list(elements.map(Self.init(fromVault:)))
+    case .object(let object):
+      self = .map(Dictionary(object.members.map { ($0.name, Self(fromVault: $0.value)) }) { $1 })
+    case .integer, .unsigned, .number:
+      let text = json.text()
+      self = .record(["String": .string(text), "Int64": Self(json), "Float64": .number(json.number ?? 0)], label: text)
+    }
+  }
+
+  /// The value of a `json.Number`; nil for anything else.
+  var numeral: TemplateValue? { if case .record(let fields, _?) = self { fields["Int64"] } else { nil } }
+}
+
+extension TemplateRun {
+  private static let maximumVaultBytes = 64 << 10
+
+  /// `given` is a path, and the pairs `key=value` to write there.
+  fileprivate mutating func askVault(_ kind: TemplateQuery.Kind, _ given: [String]) throws(TemplateError) -> JSONValue {
+    var query = TemplateQuery(kind, given[0].trimmed().trimmed { $0 == "/" })
+    guard !query.name.isEmpty, query.name.utf8.count <= TemplateQuery.maximumBytes,
+      given.reduce(0, { $0 + $1.utf8.count }) <= Self.maximumVaultBytes
+    else { throw TemplateError("invalid format") }
+    guard query.isWrite else { return try ask(query, waits: false) }
+    var body: [String: JSONValue] = [:]
+    for pair in given.dropFirst() where !pair.isEmpty {
+      let parts = pair.utf8.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
+      guard parts.count == 2 else { throw TemplateError("not k=v pair") }
+      body[String(bytes: parts[0]).trimmed()] = .string(String(bytes: parts[1]).trimmed())
+    }
+    query.choice = JSONValue.object(JSONObject(members: body.map { .init(name: $0.key, value: $0.value) }).sorted)
+      .text()
+    // The arguments may stand for data that is still missing, and a write cannot be taken back.
+    let isKnown = try task().answer(query) != nil
+    guard isKnown || missing.isEmpty else { return .null }
+    return try ask(query, waits: false)
+  }
+}
+
+extension TemplateQuery {
+  /// Whether Vault answers it.
+  public var isVault: Bool { kind == .vaultToken || kind == .vaultRead || kind == .vaultList || isWrite }
+  /// Whether it sends `choice`, a JSON object, to Vault.
+  public var isWrite: Bool { kind == .vaultWrite || kind == .vaultCertificate }
+  /// Whether its answer must stay out of errors and off the disk.
+  public var isSecret: Bool {
+    if kind == .consul { return name.hasPrefix("kv/") }
+    return isVault || kind == .variable || kind == .file || kind == .identity
+  }
+
+  /// Stands for what a write sends, which may be secret, as in Nomad's events.
+  var digest: String {
+    let pairs = (try? JSONValue(parsing: Array(choice.utf8)))?.object?.members ?? []
+    let text = pairs.map { "\($0.name)=\(GoFormat.quoted($0.value.string ?? ""))" }.joined()
+    return GoFormat.hex(Array((Digest.sha1.of(Array(text.utf8)) ?? []).prefix(4)))
+  }
+}

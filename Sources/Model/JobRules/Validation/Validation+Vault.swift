@@ -1,0 +1,67 @@
+import Base
+import JSON
+import JobSchema
+
+/// `vault` and `secret` blocks.
+extension Validation {
+  /// What is wrong with them anywhere.
+  static func errors(inSecretsOf task: JobTask) -> ErrorList {
+    var list = ErrorList()
+    if let vault = task.vault {
+      var errors = ErrorList()
+      let mode = vault.changeMode
+      errors.add("Unknown change mode \(mode.quoted)", if: !["noop", "restart", "signal"].contains(mode))
+      errors.add(
+        "Signal must be specified when using change mode \"signal\"", if: mode == "signal" && vault.changeSignal.isEmpty
+      )
+      list.add("Vault validation failed", errors)
+    }
+    var names: Set<String> = []
+    for secret in task.secrets {
+      let (name, provider) = (secret.name, secret.provider)
+      list.add("Duplicate secret \(name.quoted) found", if: !names.insert(name).inserted)
+      list.add(
+        "Secret \(name.quoted) has provider \"vault\" but no vault block", if: provider == "vault" && !task.has(\.vault)
+      )
+      var errors = ErrorList()
+      let isPlain = (1...128).contains(name.utf8.count) && name.utf8.allSatisfy { $0.isLetterOrDigit || $0 == 0x5F }
+      errors.add("secret name must match regex ^[a-zA-Z0-9_]{1,128}$", if: !isPlain)
+      errors.add("secret provider cannot be empty", if: provider.isEmpty)
+      errors.add("secret path cannot be empty", if: secret.path.isEmpty)
+      errors.add(
+        "\(provider) provider cannot use the env block",
+        if: ["nomad", "vault"].contains(provider) && !secret.environment.isEmpty)
+      list.add("Secret \(name.quoted) is invalid", errors)
+    }
+    return list
+  }
+
+  /// What keeps them from working with these servers. Nomad takes a task without an identity, which then never starts.
+  func vaultErrors(in tasks: [JobTask]) -> ErrorList {
+    var list = ErrorList()
+    let blocks = tasks.compactMap { $0.vault }
+    for cluster in Set(blocks.map(\.cluster)).sorted() where !settings.isVaultEnabled || cluster != "default" {
+      list.add("Vault \(cluster.quoted) not enabled but used in the job")
+    }
+    guard list.isEmpty else { return list }
+    let namespaces = Set(blocks.map(\.namespace)).subtracting([""]).sorted()
+    list.add(
+      "multiple Vault namespaces requires Nomad Enterprise, Namespaces: \(namespaces.joined(separator: ", "))",
+      if: !namespaces.isEmpty)
+    for task in tasks {
+      guard let name = task.vault?.identityName, !task.identities.contains(where: { $0.name == name }) else { continue }
+      list.add(
+        "Task \(task.name) has a vault block but no identity named \(name); add one, or add default_identity to the "
+          + "vault block of the servers")
+    }
+    return list
+  }
+
+  static func vaultWarnings(about tasks: [JobTask]) -> [String] {
+    tasks.filter { !$0.has(\.vault) }.flatMap { task in
+      task.identities.map(\.name).filter { $0.hasPrefix("vault_") }.map {
+        "Task \(task.name) has an identity called \($0) but no vault block"
+      }
+    }
+  }
+}
