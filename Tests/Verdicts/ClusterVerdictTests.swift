@@ -29,7 +29,8 @@ import Workload
     #expect(scene.verdict.cause.hasPrefix("Missing: s2 (10.0.0.2:4647) and s3 (10.0.0.3:4647). Tasks keep running"))
     #expect(scene.verdict.remedy.hasPrefix("Start s2 or s3, or repair the network."))
     scene.cluster = scene.cluster.anonymous
-    #expect(scene.verdict.summary.contains("1 of 3") && !"\(scene.overview().verdicts)".contains("s2"))
+    #expect(
+      scene.verdict.cause.hasPrefix("Missing: 10.0.0.2:4647 and") && !"\(scene.overview().verdicts)".contains("s2"))
   }
 
   @Test mutating func `with a quorum it is an election`() {

@@ -9,6 +9,8 @@ import Workload
 /// An overview from the lists that Nomad's servers offer. They lack the jobs themselves, and the scheduler's sentences.
 struct NomadLists: Sendable {
   private var replies: [RPCMethod: [UInt8]] = [:]
+  /// Of the token itself.
+  private var refusal: APIFailure?
 
   /// What a list is to include; each method knows some of it.
   private struct Extras: Record {
@@ -35,10 +37,17 @@ struct NomadLists: Sendable {
     switch result {
     case .success(let reply): replies[method] = reply
     // Only that call tells a bad token from one that allows little. Old servers do not know it.
-    case .failure(let failure) where method == .aclWhoAmI: return failure.isDenial ? failure : nil
+    case .failure(let failure) where method == .aclWhoAmI: refusal = failure.isDenial ? failure : nil
     case .failure(let failure): return failure.isDenial ? nil : failure
     }
-    return nil
+    // A server without a leader may not have read its tokens yet.
+    return leader.isEmpty ? nil : refusal
+  }
+
+  /// Its address; empty for none.
+  private var leader: String {
+    let reply = replies[.statusLeader] ?? []
+    return (try? String(decoding: reply.bytes)) ?? ""
   }
 
   private func list<Element: WireValue>(_ method: RPCMethod, _ name: StaticString) throws(WireError) -> [Element] {
@@ -71,6 +80,7 @@ struct NomadLists: Sendable {
       let token = try replies[.aclWhoAmI].map { reply throws(WireError) in try Holder(decoding: reply.bytes) }?.token
       (overview.grants.name, overview.grants.isManagement) = (token?.name ?? "", token?.isManagement ?? false)
       if token == nil || token?.accessorID == ACLToken.anonymous.accessorID { overview.grants.identity = "anonymous" }
+      if refusal != nil { overview.grants = Overview.Grants() }
     }
     overview.limits = "The servers are Nomad's, so this is read every second or two, and some causes are less exact."
     return overview
@@ -96,8 +106,6 @@ struct NomadLists: Sendable {
   }
 
   private func cluster(of region: String) throws(WireError) -> Overview.Cluster {
-    let reply = replies[.statusLeader] ?? "".packed
-    let leader = try String(decoding: reply.bytes)
     var cluster = Overview.Cluster()
     (cluster.state, cluster.region) = (leader.isEmpty ? .leaderless : .ready, region)
     for member in try list(.statusMembers, "Members") as [Member] {

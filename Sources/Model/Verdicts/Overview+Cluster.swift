@@ -73,10 +73,18 @@ extension Overview {
       gossipName.hasSuffix("." + region) ? String(gossipName.dropLast(region.count + 1)) : gossipName
     }
 
-    /// Only the counts, for a caller who may not know the servers. Nobody has a token while a cluster forms.
+    /// Only the counts, for a caller who may not know the servers. Nobody has a token while a cluster forms, and
+    /// after a restart without a leader none can be checked. So then the voters stay, by the addresses that
+    /// `/v1/status/peers` tells anybody.
     public var anonymous: Cluster {
       var copy = self
       (copy.leader, copy.servers, copy.cause, copy.remedy) = ("", [], "", "")
+      guard state == .leaderless else { return copy }
+      copy.servers = servers.filter(\.isVoter).map { known in
+        var server = known
+        (server.name, server.note) = (known.address, "")
+        return server
+      }
       return copy
     }
 
