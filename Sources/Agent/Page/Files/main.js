@@ -1,8 +1,8 @@
 // The frame around every page, and the start. docs/internals/page.md explains how the parts fit.
 import {h, patch} from './core/dom.js';
-import {duration, number} from './core/format.js';
+import {duration, now, number, plural} from './core/format.js';
 import {goLive, showTitle} from './core/live.js';
-import {link, parameter, segments} from './core/router.js';
+import {focusContent, link, parameter, segments} from './core/router.js';
 import {mustSignIn} from './core/session.js';
 import {drawNow, drawWith, redraw, state} from './core/store.js';
 import {signIn, useOneTimeLink} from './pages/account.js';
@@ -57,12 +57,13 @@ function sidebar() {
 /** Says that what is shown is not how things are now. The age is not announced each time it changes. */
 function staleness() {
   const {connection, overview, confirmedAt} = state;
-  const age = since => h('span', {'aria-live': 'off'}, `This is the state of ${duration(Date.now() - since)} ago.`);
+  const age = since => h('span', {'aria-live': 'off'}, `This is the state of ${duration(now() - since)} ago.`);
   if (connection === 'lost') {
     return notice('bad', h('strong', 'The agent does not answer. '), overview && age(confirmedAt), ' Trying again…');
   }
   if (!overview?.AsOf || overview.Cluster.State === 'forming' || mustSignIn()) return null;
-  return notice('warn', h('strong', 'Out of date: there is no leader. '), age(overview.AsOf), ' ',
+  const cause = overview.Cluster.State === 'unreachable' ? 'no server answers' : 'there is no leader';
+  return notice('warn', h('strong', `Out of date: ${cause}. `), age(overview.AsOf), ' ',
     !['servers', undefined].includes(segments()[0]) && anchor(link('servers'), 'See why'));
 }
 
@@ -77,7 +78,7 @@ function content() {
 }
 
 /** A page that cannot be drawn must not take the menu with it. */
-function guarded(view) {
+function safely(view) {
   try {
     return view();
   } catch (error) {
@@ -86,27 +87,36 @@ function guarded(view) {
   }
 }
 
+let prefetch;
+
 drawWith(() => {
   patch(document.body,
-    h('button.button.skip', {onclick: () => document.querySelector('main').focus()}, 'Skip to the content'),
+    h('button.button.skip', {onclick: focusContent}, 'Skip to the content'),
     sidebar(),
-    h('main', {tabindex: -1, class: state.connection === 'lost' && 'stale'},
+    h('main', {tabindex: -1, 'aria-labelledby': 'title', class: state.connection === 'lost' && 'stale'},
       h('.notices', staleness(), restartNotice()),
-      h('.stack.page', {key: location.pathname.split('/').slice(0, link().split('/').length + 1).join('/')},
-        guarded(content))),
+      h('.stack.page', {key: segments().slice(0, 2).join('/')}, safely(content))),
     h('dialog', {
       'aria-labelledby': state.dialog && 'dialog-title', onclose: ({target}) => !target.open && closeDialog(),
       onmousedown: ({target}) => target.localName === 'dialog' && state.dialog?.kind === 'search' && closeDialog(),
     }, state.dialog && dialogView(state.dialog)),
+    h('p.spoken', {role: 'status'}, state.overview && `${plural(state.overview.Totals.Verdicts, 'problem')}.`),
     h('.toasts', {role: 'status'}, state.toast && h('.toast', {class: state.toast.tone}, icon(state.toast.tone),
       state.toast.text)));
   const dialog = document.querySelector('dialog');
   if (state.dialog && !dialog.open) dialog.showModal();
-  if (!state.dialog && dialog.open) dialog.close();
+  if (!state.dialog && dialog.open) {
+    dialog.close();
+    // The button that opened it may be gone.
+    if (!document.activeElement.checkVisibility() || document.activeElement === document.body) focusContent();
+  }
   showTitle();
-  if (state.overview) setTimeout(fetchPages, 200);
+  if (state.overview) prefetch ??= setTimeout(fetchPages, 200);
 });
 
+// Browsers would look for the relative address again below each page that is shown.
+document.querySelector('link[rel=icon]').href = link('icon.svg');
+addEventListener('storage', showTheme);
 showTheme();
 await useOneTimeLink();
 goLive();

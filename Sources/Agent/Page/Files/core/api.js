@@ -14,6 +14,9 @@ export function setToken(secret, lasts = false) {
   if (secret) (lasts ? localStorage : sessionStorage).setItem(TOKEN, secret);
 }
 
+// Signing out in one tab signs out those that shared its token.
+addEventListener('storage', ({key, oldValue}) => key === TOKEN && oldValue && location.reload());
+
 const address = path => new URL(`../v1/${path}`, root);
 
 /** Returns the response for a path below /v1/. Throws an Error with a sentence and `status`, 0 without an answer. */

@@ -33,9 +33,14 @@ export function duration(milliseconds) {
   return seconds < 172800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86400)} d`;
 }
 
+let skew = 0;
+/** The agent's time, by which ages are right even if this machine's clock is wrong. */
+export const now = () => Date.now() + skew;
+export const setClock = time => skew = time - Date.now();
+
 export function relative(time) {
-  const age = Date.now() - instant(time);
-  if (age < -5000) return `in ${duration(age)}`;
+  const age = now() - instant(time);
+  if (age < -1000) return `in ${duration(age)}`;
   return age < 60000 ? 'just now' : `${duration(age)} ago`;
 }
 

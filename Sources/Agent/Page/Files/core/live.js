@@ -1,6 +1,6 @@
 // The overview's WebSocket (docs/internals/page.md), and what every socket needs to outlive an agent's restart.
 import {connect} from './api.js';
-import {byName} from './format.js';
+import {byName, now, setClock} from './format.js';
 import {redraw, state} from './store.js';
 
 /** The agent says something every five seconds. A cable that is pulled says nothing at all. */
@@ -50,6 +50,7 @@ function merged(rows, changed, gone, before, compare) {
 
 function apply({Type, Overview: next, GoneJobs = [], GoneNodes = []}) {
   const previous = state.overview;
+  if (Type === 'overview') setClock(next.Now);
   const base = Type === 'change' && !previous.isRemembered ? previous : {};
   if (Type === 'overview') for (const rows of [jobs, nodes]) rows.clear();
   next.Jobs = merged(jobs, next.Jobs, GoneJobs, base.Jobs,
@@ -80,12 +81,12 @@ export function goLive() {
   socket = follow('overview/live', {}, message => {
     if (message.Type === 'hello') state.agent = message;
     if (message.Overview) apply(message);
-    state.confirmedAt = Date.now();
+    state.confirmedAt = now();
     showTitle();
     redraw();
   }, refusal => {
     Object.assign(state, {connection: refusal ? 'refused' : 'lost', refusal});
-    if (refusal) state.overview = null;
+    if (refusal) state.overview = state.dialog = null;
     showTitle();
     redraw();
   });

@@ -40,6 +40,9 @@ export function qualified(text) {
   return {ID, Namespace};
 }
 
+/** Has the keyboard and a screen reader go on at the page's title. */
+export const focusContent = () => document.querySelector('main').focus({preventScroll: true});
+
 /** Shows another page. `replaces` keeps the current one out of the history. */
 export function go(address, replaces = false) {
   history[replaces ? 'replaceState' : 'pushState'](null, '', address);
@@ -47,8 +50,7 @@ export function go(address, replaces = false) {
   drawNow();
   if (replaces) return;
   scrollTo(0, 0);
-  // A screen reader starts again at the top, unless the page has put the focus somewhere itself.
-  document.querySelector('main').focus({preventScroll: true});
+  focusContent();
 }
 
 /** Keeps filters and orders in the address, so that it can be shared and gone back to. */

@@ -22,6 +22,11 @@ export function obstacle(need) {
   if (agent.Access === 'open' && !agent.IsOperator) {
     return 'Without ACLs, only browsers on this machine, on a server or in trusted_networks may do this.';
   }
+  return lack(need);
+}
+
+/** What the token lacks for this need, or ''. */
+export function lack(need) {
   if (has(need)) return '';
   const place = need.namespace === '*' ? '' : ` in the namespace ${need.namespace}`;
   return `Your token lacks ${need.node ? `node:${need.node}` : need.any[0] + place}.`;

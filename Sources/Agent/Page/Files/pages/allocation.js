@@ -36,8 +36,8 @@ function taskView(allocation, name, task, usage) {
     ]),
     table(`Events of ${name}`, [...task.Events ?? []].reverse(), [
       {title: 'Event', cell: event => isWrong(event) ? status('bad', event.Type) : event.Type},
-      {title: 'Message', class: 'text', cell: event => event.DisplayMessage?.trim()},
-      {title: 'Time', class: 'number', cell: event => [clock(event.Time), h('small', when(event.Time))]},
+      {title: 'Message', class: 'text', cell: event => event.DisplayMessage?.trim().replace(/\.\d{4,}s$/, 's')},
+      {title: 'Time', class: 'end', cell: event => [clock(event.Time), h('small', when(event.Time))]},
     ], {key: event => `${event.Time} ${event.Type}`, none: 'No events'}));
 }
 

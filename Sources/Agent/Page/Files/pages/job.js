@@ -1,18 +1,20 @@
 // A job: its problems, deployment, groups and instances; its logs, versions, history and definition.
 import {load, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {capital, instant, megabytes, megahertz, number, plural, relative, short, sum} from '../core/format.js';
+import {capital, instant, megabytes, megahertz, now, number, plural, relative, short, sum}
+  from '../core/format.js';
 import {jobRow, jobStamp} from '../core/live.js';
 import {jobLink, link, parameter, path, qualified, setParameters} from '../core/router.js';
+import {lack} from '../core/session.js';
 import {state} from '../core/store.js';
 import * as actions from '../parts/actions.js';
 import {actionButton} from '../parts/dialog.js';
 import {diffView} from '../parts/diff.js';
 import {instanceSection} from '../parts/instances.js';
 import {logView} from '../parts/logs.js';
-import {addressLink, jobStatus} from '../parts/rows.js';
+import {addressLink, jobStatus, runningOf} from '../parts/rows.js';
 import {verdictList} from '../parts/verdicts.js';
-import {anchor, button, code, command, download, empty, filterChoice, heading, linkButton, loaded, quiet, section,
+import {anchor, button, code, command, download, empty, filterChoice, guarded, heading, loaded, quiet, section,
   squares, status, table, tabs, tag, toggle, when} from '../parts/widgets.js';
 
 const read = (job, rest, parameters, stamp = jobStamp(job)) =>
@@ -26,14 +28,16 @@ const STATUS_TONES = {
 };
 const plainStatus = word => status(STATUS_TONES[word] ?? 'idle', capital(word));
 
-function deploymentView(deployment) {
+/** `offered` are the kinds of action that a verdict above it has a button for. */
+function deploymentView(deployment, offered) {
   const groups = Object.entries(deployment.TaskGroups ?? {});
   const hasCanaries = groups.some(([, group]) => group.DesiredCanaries > 0 && !group.Promoted);
+  const isPaused = deployment.Status === 'paused';
   const controls = [
-    hasCanaries && actionButton(actions.promoteDeployment(deployment)),
-    actionButton((deployment.Status === 'paused' ? actions.resumeDeployment : actions.pauseDeployment)(deployment)),
-    actionButton(actions.failDeployment(deployment)),
-  ];
+    hasCanaries && actions.promoteDeployment, isPaused ? actions.resumeDeployment : actions.pauseDeployment,
+    actions.failDeployment,
+  ].filter(Boolean).map(make => make(deployment)).filter(action => !offered.includes(action.label.toLowerCase()))
+    .map(action => actionButton(action));
   return section(`Deployment of v${deployment.JobVersion}`, controls, h('.card.deployment',
     h('p', plainStatus(deployment.Status), quiet(deployment.StatusDescription)),
     groups.map(([name, group]) => {
@@ -43,7 +47,7 @@ function deploymentView(deployment) {
       return h('div', {key: name}, h('strong', name), squares(parts, true), h('span',
         `${number(good)} of ${number(DesiredTotal)} healthy`, bad > 0 && `, ${number(bad)} unhealthy`,
         DesiredCanaries > 0 && !group.Promoted && `, ${plural(DesiredCanaries, 'canary', 'canaries')} first`,
-        instant(deadline ?? 0) > Date.now() && quiet(`; deadline ${relative(deadline)}`)));
+        instant(deadline ?? 0) > now() && quiet(`; deadline ${relative(deadline)}`)));
     })));
 }
 
@@ -63,7 +67,7 @@ function groupTable(job) {
 
 const runTable = job => table('Runs', runsOf(job), [
   {title: 'Run', cell: run => anchor(jobLink(run), run.ID.slice(job.ID.length + 1))},
-  {title: 'State', cell: run => jobStatus(run.State)},
+  {title: 'State', cell: jobStatus},
   {title: 'Began', cell: run => when(run.At)},
   {title: '', class: 'end', cell: run => h('a.more', {href: jobLink(run, 'logs')}, 'Logs')},
 ], {none: 'No runs yet'});
@@ -77,9 +81,11 @@ const instances = job => loaded(read(job, '/summary'), ({Summary}) => instanceSe
 
 function summary(job) {
   const deployment = !isParent(job) && read(job, '/deployment').data;
+  const verdicts = state.overview.Verdicts.filter(each => each.JobID === job.ID && each.Namespace === job.Namespace);
   return [
-    verdictList(state.overview.Verdicts.filter(each => each.JobID === job.ID && each.Namespace === job.Namespace)),
-    deployment && !['successful', 'failed', 'cancelled'].includes(deployment.Status) && deploymentView(deployment),
+    verdictList(verdicts),
+    deployment && !['successful', 'failed', 'cancelled'].includes(deployment.Status) &&
+      deploymentView(deployment, verdicts.flatMap(each => each.Actions.map(action => action.Kind))),
     section('Groups', null, groupTable(job)),
     isParent(job) ? section('Latest runs', null, runTable(job)) : instances(job),
   ];
@@ -119,10 +125,10 @@ function history(job) {
       return {...each, what: `Evaluation: ${each.TriggeredBy}`, text: failures.join('\n') || each.StatusDescription};
     });
     return table('History', [...deployments, ...evaluations].sort((a, b) => b.CreateIndex - a.CreateIndex), [
-      {title: 'What', cell: each => [each.what, h('small.mono', short(each.ID))]},
+      {title: 'What', cell: each => h('span.count', each.what, h('small.mono', short(each.ID)))},
       {title: 'State', cell: each => plainStatus(each.Status)},
       {title: 'Outcome', class: 'text', cell: each => each.text},
-      {title: 'When', class: 'number', cell: each => when(each.CreateTime)},
+      {title: 'When', class: 'end', cell: each => when(each.CreateTime)},
     ]);
   });
 }
@@ -143,7 +149,7 @@ function definition(job) {
 }
 
 function buttons(job) {
-  const edit = !job.ParentID && linkButton(jobLink(job, 'edit'), 'Edit');
+  const edit = !job.ParentID && guarded(lack(actions.toPlan(job)), {href: jobLink(job, 'edit')}, 'Edit');
   if (job.Stop) return [edit, actionButton(actions.purgeJob(job)), actionButton(actions.startJob(job), 'primary')];
   return [
     edit,
@@ -158,11 +164,11 @@ function top(job) {
   const parent = job.ParentID ? [[job.ParentID, jobLink({ID: job.ParentID, Namespace: job.Namespace})]] : [];
   return heading({
     title: job.ID, trail: [['Jobs', link('jobs')], ...parent], actions: buttons(job),
-    badge: own ? jobStatus(own.State) : plainStatus(job.Status),
+    badge: own ? jobStatus(own) : plainStatus(job.Status),
     details: [
       job.Name !== job.ID && job.Name, capital(job.Type), job.Namespace !== 'default' && `Namespace ${job.Namespace}`,
       [`v${job.Version}, `, when(job.SubmitTime)],
-      !isParent(job) && own?.Wanted > 0 && `${number(own.Running)} of ${number(own.Wanted)} running`,
+      !isParent(job) && own?.Wanted > 0 && `${runningOf(own, ' of ')} running`,
       job.Periodic && h('code', job.Periodic.Specs?.join(', ') || job.Periodic.Spec),
       own?.NextAt > 0 && ['Next run ', when(own.NextAt)],
       ...(own?.Services ?? []).slice(0, 3).map(service => addressLink(service.Address)),

@@ -2,15 +2,17 @@
 import {h} from '../core/dom.js';
 import {capital, number, plural, sum} from '../core/format.js';
 import {allocationLink, jobLink, link, nodeLink, parameter} from '../core/router.js';
-import {has} from '../core/session.js';
+import {has, lack} from '../core/session.js';
 import {state} from '../core/store.js';
+import {toPlan} from '../parts/actions.js';
 import {icon} from '../parts/icons.js';
 import {JOB_TONES, RESOURCES, jobKind, jobTable, legend, meter, nodeTable} from '../parts/rows.js';
 import {TONES, verdictList} from '../parts/verdicts.js';
-import {anchor, empty, filterChoice, filterField, filtered, heading, linkButton, notice, section, spoken, tag, when}
-  from '../parts/widgets.js';
+import {anchor, empty, filterChoice, filterField, filtered, guarded, heading, linkButton, notice, section, spoken,
+  tag, when} from '../parts/widgets.js';
 
-const runButton = () => h('a.button.primary', {href: link('jobs/run')}, icon('plus'), 'Run a job');
+const runButton = () =>
+  guarded(lack(toPlan({Namespace: '*'})), {class: 'primary', href: link('jobs/run')}, icon('plus'), 'Run a job');
 
 const noJobs = () => empty('No jobs yet', h('p', 'Paste a job file, or begin with a small web server.'),
   linkButton(link('jobs/run', {sample: true}), 'Try the sample job'));

@@ -5,10 +5,11 @@ import {number} from '../core/format.js';
 import {go, jobLink, link, parameter, path, qualified, withQuery} from '../core/router.js';
 import {capability, obstacle} from '../core/session.js';
 import {change, redraw, toast} from '../core/store.js';
-import {nomad, submission} from '../parts/actions.js';
+import {nomad, submission, toPlan} from '../parts/actions.js';
 import {diffView} from '../parts/diff.js';
 import {editor} from '../parts/editor.js';
-import {button, choice, command, empty, field, heading, loaded, notice, section, tag} from '../parts/widgets.js';
+import {button, choice, command, empty, field, guarded, heading, loaded, notice, section, tag}
+  from '../parts/widgets.js';
 
 const SAMPLE = `job "hello" {
   group "web" {
@@ -120,10 +121,7 @@ const UPDATES = {
   Stop: 'stopped', Preemptions: 'of other jobs evicted', Ignore: 'unchanged',
 };
 
-/** A button that says why, if it cannot be used. */
-const guarded = (label, reason, onclick) => h('button.button.primary', {
-  'aria-disabled': Boolean(reason), title: reason || null, onclick: () => reason ? toast(reason, 'warn') : onclick(),
-}, label);
+const stepButton = (label, reason, onclick) => guarded(reason, {class: 'primary', onclick}, label);
 
 function planView(key, draft) {
   const {job, Diff, Annotations, FailedTGAllocs, Warnings, JobModifyIndex} = draft.plan;
@@ -136,7 +134,7 @@ function planView(key, draft) {
       Object.entries(UPDATES).map(([name, word]) => counts[name] > 0 && tag(`${number(counts[name])} ${word}`)))),
     Diff && (JobModifyIndex ? diffView(Diff) : h('details', h('summary', 'All its settings'), diffView(Diff))),
     command(nomad(job, 'job run', fileWords(draft, job.ID, `-check-index=${JobModifyIndex}`))),
-    guarded('Run', obstacle(capability(job, 'submit-job', 'register-job')), () => submit(key, draft)));
+    stepButton('Run', obstacle(capability(job, 'submit-job', 'register-job')), () => submit(key, draft)));
 }
 
 const fileWords = (draft, name, option) => [
@@ -153,7 +151,7 @@ function form(key, draft) {
   const namespaces = (load('namespaces').data ?? []).map(({Name}) => [Name, Name]);
   if (namespaces.length && !namespaces.some(([name]) => name === draft.namespace)) [[draft.namespace]] = namespaces;
   const open = async ({target}) => target.files[0] && edit({text: await target.files[0].text(), errors: NO_ERRORS});
-  const reason = obstacle(capability({Namespace: '*'}, 'submit-job', 'plan-job')) ||
+  const reason = obstacle(toPlan({Namespace: '*'})) ||
     !draft.text.trim() && 'Paste a job file first.';
   return h('.columns.run', {onkeydown: event => {
     if (event.key === 'Enter' && (event.ctrlKey || event.metaKey) && !reason) plan(draft);
@@ -171,7 +169,7 @@ function form(key, draft) {
     draft.errors.map(({line, text}) => notice('bad', line > 0 && button(() => goTo(line), `Line ${line}`), text)),
     draft.plan ? planView(key, draft) : empty('See what would change',
       h('p', 'Nothing runs until you have seen the plan. A job that reads other files with file() needs the command.'),
-      guarded(draft.isBusy ? 'Planning…' : 'Plan', reason, () => plan(draft)),
+      stepButton(draft.isBusy ? 'Planning…' : 'Plan', reason, () => plan(draft)),
       command(nomad({Namespace: draft.namespace}, 'job plan', fileWords(draft, draft.name ?? 'job'))))));
 }
 

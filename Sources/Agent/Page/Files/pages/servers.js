@@ -1,35 +1,43 @@
 // The servers, as this agent knows them. That needs no leader, so a cluster can be watched as it forms.
+import {every, load} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {capital, plural} from '../core/format.js';
+import {capital, number, plural} from '../core/format.js';
 import {state} from '../core/store.js';
 import {icon} from '../parts/icons.js';
 import {verdictList} from '../parts/verdicts.js';
-import {command, heading, quiet, status, tag} from '../parts/widgets.js';
+import {command, facts, heading, quiet, status, tag, when} from '../parts/widgets.js';
 
 const STATES = {
   ready: ['good', 'Has a leader'], forming: ['busy', 'Forming'], leaderless: ['bad', 'No leader'],
   unreachable: ['bad', 'Unreachable'],
 };
 
-function seat(server, cluster) {
-  const isWell = server.Status === 'alive' && (!server.Note || cluster.State !== 'leaderless');
+function seat(server, cluster, health) {
+  const isWell = server.IsReachable;
   const role = server.IsLeader ? 'Leader' : server.IsVoter ? 'Voter' : cluster.Voters ? 'Not voting' : 'Waiting';
   return h('li.card.seat', {key: `${server.Name} ${server.Address}`},
     h('header', icon('nodes'), h('h2', server.Name), tag(role, server.IsLeader && 'busy')),
     h('p', status(isWell ? 'good' : server.Status === 'left' ? 'idle' : 'bad',
       server.Status === 'alive' && !isWell ? 'Silent' : capital(server.Status)), h('code', server.Address)),
+    health && facts([
+      ['Log index', number(health.LastIndex)], ['Term', health.LastTerm],
+      [health.Healthy ? 'Healthy since' : 'Unhealthy since', when(health.StableSince)],
+    ]),
     server.Note && h('p', quiet(capital(server.Note))));
 }
 
 function tolerance({State, Servers, Needed}) {
-  const spare = Servers.filter(server => server.IsVoter && server.Status === 'alive').length - Needed;
+  const spare = Servers.filter(server => server.IsVoter && server.IsReachable).length - Needed;
   if (State !== 'ready' || !Servers.length) return null;
   return spare > 0 ? `${plural(spare, 'server')} may fail` : 'No server may fail';
 }
 
 export function servers() {
-  const {Cluster: cluster, Verdicts} = state.overview;
+  const {Cluster: cluster, Rights, Verdicts} = state.overview;
   const isForming = cluster.State === 'forming';
+  // Autopilot answers with an error while a server is unwell; the verdict says more then.
+  const isWhole = cluster.State === 'ready' && cluster.Servers.every(server => server.IsReachable);
+  const healths = isWhole && Rights.Operator ? load('operator/autopilot/health', every(5)).data?.Servers : null;
   const awaited = isForming ? Math.max(0, Math.min(cluster.Expected - cluster.Present, 9)) : 0;
   return [
     heading({title: 'Servers', badge: status(...STATES[cluster.State]), details: [
@@ -40,7 +48,7 @@ export function servers() {
     ]}),
     verdictList(Verdicts.filter(verdict => /^(no-leader|forming|unreachable|server-down)$/.test(verdict.Kind))),
     h('ul.tiles', {'aria-label': 'Servers'},
-      cluster.Servers.map(server => seat(server, cluster)),
+      cluster.Servers.map(server => seat(server, cluster, healths?.find(each => each.Address === server.Address))),
       Array.from({length: awaited}, () => h('li.card.seat.awaited',
         h('header', icon('nodes'), h('h2', 'Another server')), h('p', status('busy', 'Expected'))))),
     !cluster.Servers.length && cluster.Present > 0 && h('p.note', 'Their names need agent:read or node:read.'),

@@ -34,7 +34,8 @@ function save(old) {
   const Namespace = old?.Namespace ?? (usable.length && !usable.includes('default') ? usable[0] : 'default');
   return {
     label: old ? 'Edit' : 'New variable', title: old ? `Edit ${old.Path}` : 'New variable', confirm: 'Save',
-    done: 'The variable is saved.', needs: capability({Namespace: old?.Namespace ?? '*'}, 'variables'), asks: !old,
+    done: 'The variable is saved.', asks: !old,
+    needs: capability({Namespace: old?.Namespace ?? '*'}, 'variables-write'),
     values: {Path: old?.Path, Namespace, items: items.map(([key, value]) => ({key, value}))},
     fields: values => [
       !old && field('Path', values, 'Path', {required: true, autofocus: true, placeholder: 'nomad/jobs/web'}),
@@ -54,7 +55,7 @@ function save(old) {
 
 const purge = variable => ({
   label: 'Delete', title: `Delete ${variable.Path}`, done: 'The variable is deleted.', tone: 'danger',
-  needs: capability(variable, 'variables'),
+  needs: capability(variable, 'variables-destroy'),
   effect: () => 'All its items are deleted. This cannot be undone.',
   command: () => nomad(variable, 'var purge', `-check-index=${variable.ModifyIndex}`, variable.Path),
   run: () => remove(endpoint(variable, {cas: variable.ModifyIndex}))

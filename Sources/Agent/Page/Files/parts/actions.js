@@ -14,6 +14,8 @@ export const nomad = (thing, verb, ...words) => commandLine('nomad', verb.split(
 
 const jobPath = (job, rest = '', parameters) => within(job, path`job/${job.ID}` + rest, parameters);
 const submit = (thing, narrower) => capability(thing, 'submit-job', narrower);
+export const toPlan = job => submit(job, 'plan-job');
+export const toReadLogs = job => capability(job, 'read-logs', 'read-fs');
 
 /** The file from which a version was made, or null if it came without one. */
 export const submission = (job, version) =>

@@ -3,7 +3,7 @@
 import {h} from '../core/dom.js';
 import {obstacle} from '../core/session.js';
 import {change, redraw, state, toast} from '../core/store.js';
-import {button, command, iconButton, notice} from './widgets.js';
+import {button, command, guarded, iconButton, notice} from './widgets.js';
 
 /** Opens a modal dialog with the content that `view` returns. The browser keeps the focus inside, and gives it back. */
 export function openDialog(title, view, kind) {
@@ -21,11 +21,8 @@ export const dialogView = ({title, view, kind}) => h('.dialog', {key: title, cla
  * the values of the form. A button that cannot work stays reachable, and says why.
  */
 export function actionButton(action, tone) {
-  const reason = obstacle(action.needs);
-  return h('button.button', {
-    key: action.label, type: 'button', class: tone, 'aria-disabled': Boolean(reason), 'aria-haspopup': 'dialog',
-    title: reason || action.title, onclick: () => reason ? toast(reason, 'warn') : confirm(action),
-  }, action.label);
+  const props = {key: action.label, class: tone, title: action.title, 'aria-haspopup': 'dialog'};
+  return guarded(obstacle(action.needs), {...props, onclick: () => confirm(action)}, action.label);
 }
 
 function confirm(action) {

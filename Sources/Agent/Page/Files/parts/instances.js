@@ -4,6 +4,8 @@ import {h} from '../core/dom.js';
 import {byName, capital, number, short, sum} from '../core/format.js';
 import {allocationLink, jobLink, nodeLink, parameter} from '../core/router.js';
 import {capability, has} from '../core/session.js';
+import {change, keep} from '../core/store.js';
+import {toReadLogs} from './actions.js';
 import {anchor, filterChoice, filterField, filtered, loaded, section, spoken, status, table, tag, when}
   from './widgets.js';
 
@@ -61,8 +63,19 @@ const VIEWS = {
   all: {text: 'All, with earlier ones', test: () => true},
 };
 
+/** The filter field's text as it was when typing last paused: each new one has the servers read every allocation. */
+function settledSearch() {
+  const typed = parameter('search'), search = keep('settled search', () => ({typed, text: typed}));
+  if (search.typed !== typed) {
+    search.typed = typed;
+    clearTimeout(search.timer);
+    search.timer = setTimeout(() => change(search, {text: typed}), 300);
+  }
+  return search.text;
+}
+
 function boundedPath({member, value, namespace}, view) {
-  const words = parameter('search').split(/\s+/).filter(Boolean).map(word =>
+  const words = settledSearch().split(/\s+/).filter(Boolean).map(word =>
     `(${['Name', 'NodeName', 'ID'].map(name => `${name} contains ${literal(word)}`).join(' or ')})`);
   const filter = [`${member} == ${literal(value)}`, view.filter, ...words].filter(Boolean).join(' and ');
   return within({Namespace: namespace}, 'allocations', {filter, per_page: MANY, reverse: true});
@@ -80,9 +93,9 @@ const columns = isOfJob => [
     ? {title: 'Node', order: each => each.NodeName, cell: each => anchor(nodeLink(each.NodeID), each.NodeName)}
     : {title: 'Job', cell: each => anchor(jobLink({ID: each.JobID, Namespace: each.Namespace}), each.JobID)},
   {title: 'Version', class: 'number', cell: each => `v${each.JobVersion ?? each.Job?.Version ?? 0}`},
-  {title: 'Created', class: 'number', order: each => each.CreateTime, cell: each => when(each.CreateTime)},
+  {title: 'Created', class: 'number minor', order: each => each.CreateTime, cell: each => when(each.CreateTime)},
   {title: '', class: 'end', cell: each => [
-    h('a.more', {href: allocationLink(each.ID, 'logs')}, 'Logs', spoken(` of ${each.Name}`)),
+    has(toReadLogs(each)) && h('a.more', {href: allocationLink(each.ID, 'logs')}, 'Logs', spoken(` of ${each.Name}`)),
     each.ClientStatus === 'running' && has(capability(each, 'alloc-exec')) &&
       h('a.more', {href: allocationLink(each.ID, 'shell')}, 'Shell', spoken(` in ${each.Name}`)),
   ]},

@@ -128,7 +128,8 @@ export function logView(job, {tasks, allocation, controls}) {
       quiet(!log.isLive ? !log.refusal && 'Connecting…' : [
         matcher && `${number(lines.length)} of `,
         `${plural(all.length, 'line')} from ${plural(allocations, 'instance')}`,
-        log.omitted > 0 && `; ${plural(log.omitted, 'more task')} not followed`, view.frozen && '; paused',
+        log.omitted > 0 && `; ${plural(log.omitted, 'more task')} not followed`,
+        view.frozen && `; paused, ${number(log.count - 1 - (view.frozen.at(-1)?.key ?? -1))} new`,
       ]),
       command(nomad(job, 'alloc logs', '-f', parameters.type && `-${parameters.type}`,
         allocation ? short(allocation) : ['-job', job.ID], parameters.task))));

@@ -2,6 +2,8 @@
 import {h} from '../core/dom.js';
 import {capital, megabytes, megahertz, number, relative} from '../core/format.js';
 import {jobLink, nodeLink} from '../core/router.js';
+import {has} from '../core/session.js';
+import {toReadLogs} from './actions.js';
 import {anchor, quiet, spoken, squares, status, table, tag} from './widgets.js';
 
 export const JOB_TONES = {
@@ -9,7 +11,16 @@ export const JOB_TONES = {
   complete: 'good', stopped: 'idle',
 };
 
-export const jobStatus = state => status(JOB_TONES[state] ?? 'idle', capital(state));
+/** For a job or a run of the overview. The word says how it fails. */
+export function jobStatus({State, JobID: isRun, Unplaced, Failing}) {
+  const word = State !== 'failing' ? State : isRun ? 'failed' : Unplaced > 0 && !Failing ? 'unplaced' : State;
+  return status(JOB_TONES[State] ?? 'idle', capital(word));
+}
+
+/** "2/3", or "3/3 +1" with a canary. */
+export const runningOf = ({Running, Wanted}, between) => number(Math.min(Running, Wanted)) + between + number(Wanted) +
+  (Running > Wanted ? ` +${number(Running - Wanted)}` : '');
+
 export const jobKind = job => job.IsPeriodic ? 'periodic' : job.IsParameterized ? 'parameterized' : job.Type;
 
 /** Only what looks like a host and a port becomes a link: a task chooses its own address. */
@@ -27,9 +38,9 @@ function instances(job) {
     failed ? `${failed} of ${job.Runs.length} failed` : relative(job.Runs[0].At));
   }
   if (job.State === 'stopped') return null;
-  const {Running, Starting, Failing, Unplaced, Complete, Wanted} = job;
+  const {Running, Starting, Failing, Unplaced, Complete} = job;
   return h('span.count', squares({good: Running, busy: Starting, bad: Failing, idle: Complete, missing: Unplaced}),
-    job.State === 'complete' ? `${number(Complete)} done` : `${number(Running)}/${number(Wanted)}`);
+    job.State === 'complete' ? `${number(Complete)} done` : runningOf(job, '/'));
 }
 
 export const jobTable = (jobs, {size, isBrief}) => table('Jobs', jobs, [
@@ -37,14 +48,16 @@ export const jobTable = (jobs, {size, isBrief}) => table('Jobs', jobs, [
     anchor(jobLink(job), job.ID), job.Namespace !== 'default' && tag(job.Namespace),
     jobKind(job) !== 'service' && h('small', jobKind(job)),
   ]},
-  {title: 'State', order: job => Object.keys(JOB_TONES).indexOf(job.State), cell: job => jobStatus(job.State)},
+  {title: 'State', order: job => Object.keys(JOB_TONES).indexOf(job.State), cell: jobStatus},
   {title: 'Instances', order: job => job.Running, cell: instances},
-  !isBrief && {title: 'Version', class: 'number', cell: job => `v${job.Version}`},
-  !isBrief && {title: 'CPU', class: 'number', order: job => job.CPU, cell: job => job.CPU > 0 && megahertz(job.CPU)},
-  {title: 'Memory', class: 'number', order: job => job.MemoryMB,
+  !isBrief && {title: 'Version', class: 'number minor', cell: job => `v${job.Version}`},
+  !isBrief && {title: 'CPU', class: 'number minor', order: job => job.CPU,
+    cell: job => job.CPU > 0 && megahertz(job.CPU)},
+  {title: 'Memory', class: 'number minor', order: job => job.MemoryMB,
     cell: job => job.MemoryMB > 0 && megabytes(job.MemoryMB)},
   {title: 'Address', cell: job => job.Services.length > 0 && addressLink(job.Services[0].Address)},
-  {title: '', class: 'end', cell: job => h('a.more', {href: jobLink(job, 'logs')}, 'Logs', spoken(` of ${job.ID}`))},
+  {title: '', class: 'end', cell: job => has(toReadLogs(job)) &&
+    h('a.more', {href: jobLink(job, 'logs')}, 'Logs', spoken(` of ${job.ID}`))},
 ], {key: job => job.Key, size, none: 'No jobs'});
 
 export function nodeStatus(node) {
@@ -72,8 +85,9 @@ export const legend = () => h('.legend', {'aria-hidden': true},
 export const nodeTable = (nodes, {size, isBrief}) => table('Nodes', nodes, [
   {title: 'Node', order: node => node.Name, cell: node => anchor(nodeLink(node.ID), node.Name)},
   {title: 'State', order: node => `${node.Status} ${!node.IsDraining} ${node.IsEligible}`, cell: nodeStatus},
-  !isBrief && {title: 'Place', order: node => `${node.Datacenter} ${node.Pool}`,
-    cell: node => [node.Address, h('small', node.Datacenter), node.Pool !== 'default' && tag(node.Pool)]},
+  !isBrief && {title: 'Place', order: node => `${node.Datacenter} ${node.Pool}`, class: 'minor',
+    cell: node => h('span.count', node.Address, h('small', node.Datacenter),
+      node.Pool !== 'default' && tag(node.Pool))},
   RESOURCES.slice(0, isBrief ? 2 : 3).map(resource => ({
     title: resource[0], class: 'wide', order: node => node.Free[resource[1]],
     cell: node => node.Status !== 'down' && meter(node, resource),

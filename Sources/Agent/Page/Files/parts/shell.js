@@ -50,7 +50,12 @@ function start(Terminal, host, session, allocation, task) {
     host.addEventListener('input', event => !isKeyDown && event.inputType === 'insertText' && type(event.data));
   }
   // The terminal takes every key but this one, which is the way out for a keyboard.
-  host.addEventListener('keydown', event => event.key === 'Tab' && event.shiftKey && event.stopPropagation(), true);
+  host.addEventListener('keydown', event => {
+    if (event.key !== 'Tab' || !event.shiftKey) return;
+    event.stopPropagation();
+    event.preventDefault();
+    host.previousElementSibling.querySelector('button:last-child').focus();
+  }, true);
   const observer = new ResizeObserver(() => {
     const {offsetWidth, offsetHeight} = host.querySelector('.xterm-screen');
     if (!offsetWidth || !host.clientWidth) return;

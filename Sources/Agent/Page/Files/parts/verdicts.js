@@ -1,13 +1,14 @@
 // What is wrong, why, and which button fixes it. The agent has written the sentences; `nomad status` prints the same.
 import {h} from '../core/dom.js';
-import {plural, relative} from '../core/format.js';
+import {now, plural, relative} from '../core/format.js';
 import {allocationLink, jobLink, link, nodeLink} from '../core/router.js';
+import {lack} from '../core/session.js';
 import {change, keep} from '../core/store.js';
 import * as actions from './actions.js';
 import {plain} from './colours.js';
 import {actionButton} from './dialog.js';
 import {icon} from './icons.js';
-import {anchor, button, spoken, when} from './widgets.js';
+import {anchor, button, guarded, spoken, when} from './widgets.js';
 
 export const TONES = {error: 'bad', warning: 'warn', notice: 'busy'};
 const SHOWN = 8;
@@ -42,19 +43,20 @@ function remedyButton(verdict, action) {
     return found && actionButton({...found, label: action.Label}, action.Kind === 'promote' && 'primary');
   }
   const isHere = found === location.pathname + location.search;
-  return !isHere && h('a.button', {href: found, title: action.Command || null}, action.Label);
+  const need = {edit: actions.toPlan, logs: actions.toReadLogs}[action.Kind]?.(verdict);
+  return !isHere && guarded(need && lack(need), {href: found, title: action.Command || null}, action.Label);
 }
 
 function verdictView(verdict) {
   const {Severity, Subject, Namespace, JobID, NodeID, Lines, NextAt} = verdict;
   const place = JobID ? jobLink({ID: JobID, Namespace}) : NodeID ? nodeLink(NodeID) : link('servers');
   return h('li.verdict', {key: verdict.Key, class: TONES[Severity], 'data-kind': verdict.Kind},
-    icon(TONES[Severity]),
+    icon(Severity === 'notice' ? 'info' : TONES[Severity]),
     h('.subject', spoken(`${Severity}: `), h('h3', anchor(place, Subject)),
       h('small', JobID && Namespace !== 'default' && `${Namespace} `, when(verdict.Since))),
     h('.story',
       h('p', h('strong', verdict.Summary), ' ', verdict.Cause,
-        NextAt > Date.now() && ` ${verdict.Next} ${relative(NextAt)}.`),
+        NextAt > now() && ` ${verdict.Next} ${relative(NextAt)}.`),
       Lines.length > 0 && h('pre', Lines.map(plain).join('\n')),
       verdict.Remedy && h('p.quiet', verdict.Remedy)),
     h('.actions', verdict.Actions.map(action => remedyButton(verdict, action))));

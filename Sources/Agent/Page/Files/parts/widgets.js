@@ -12,6 +12,14 @@ export const spoken = text => h('span.spoken', text);
 export const anchor = (href, ...content) => h('a', {href}, content);
 export const linkButton = (href, ...content) => h('a.button', {href}, content);
 export const button = (onclick, ...content) => h('button.button', {type: 'button', onclick}, content);
+
+/** A button, or with `href` a link, that says `reason` instead of working if there is one. */
+export function guarded(reason, props, ...content) {
+  if (!reason) return h(props.href ? 'a.button' : 'button.button', props, content);
+  const onclick = () => toast(reason, 'warn');
+  return h('button.button', {key: props.key, 'aria-disabled': true, title: reason, onclick}, content);
+}
+
 export const iconButton = (name, label, onclick) =>
   h('button.button.plain', {type: 'button', onclick, title: label, 'aria-label': label}, icon(name));
 export const toggle = (label, isOn, onclick) =>
@@ -28,7 +36,7 @@ export function heading({title, trail = [], badge, details = [], actions}) {
   return h('header.heading',
     h('.titles',
       trail.length > 0 && h('nav.trail', {'aria-label': 'Path'}, trail.map(([text, href]) => anchor(href, text))),
-      h('.title', h('h1', title), badge),
+      h('.title', h('h1', {id: 'title'}, title), badge),
       h('p.details', details.map(detail => detail && h('span', detail)))),
     actions && h('.actions', actions));
 }
@@ -113,7 +121,8 @@ export function filtered(rows, text) {
 
 /**
  * A table that draws one page of its rows, and becomes a list of cards on a phone. A column is `{title, cell}`, with
- * `order` (a row's text or number) if it can be sorted by, and `class`. `key` gives a row's identity.
+ * `order` (a row's text or number) if it can be sorted by, and `class`: 'number', 'text' (may wrap), 'wide', 'end', or
+ * 'minor' (not on a phone). `key` gives a row's identity.
  */
 export function table(name, rows, columns, {key = row => row.ID, size = 50, none = 'Nothing here'} = {}) {
   const view = keep(`table ${name}`, () => ({page: 0, title: '', sign: 1}));

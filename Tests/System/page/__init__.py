@@ -1,0 +1,46 @@
+"""The web page in Chromium, against real agents: each flow, with and without ACLs, without a leader, and at size."""
+import argparse
+import os
+import sys
+import time
+
+from harness import Failure, sandbox
+
+from . import access, flows, size
+from .browser import Browser
+from .cluster import Cluster
+
+PARTS = {"flows": flows.CHECKS, "access": access.CHECKS, "size": size.CHECKS}
+
+
+def perform(check, browser, cluster, folder):
+    began = time.monotonic()
+    try:
+        browser.expect_quiet(check(browser, cluster, folder) or r"$^")
+    except Failure as failure:
+        browser.picture(f"{sandbox.HOME}/failure.png")
+        raise Failure(f"{check.__doc__}: {failure}") from failure
+    print(f"ok  {check.__doc__} ({time.monotonic() - began:.1f} s)")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd")
+    parser.add_argument("--part", choices=PARTS, action="append")
+    parser.add_argument("--pictures", metavar="FOLDER", help="save every page in both themes and at 390 px")
+    parser.add_argument("--nomad", metavar="PATH", help="instead, measure beside Nomad's page and use that on nomadd")
+    options = parser.parse_args()
+    # Debian's Selenium is installed for Debian's Python.
+    sandbox.COMMAND[sandbox.COMMAND.index(sys.executable)] = "/usr/bin/python3"
+    os.environ["TMPDIR"] = sandbox.enter()
+    if options.pictures:
+        os.makedirs(options.pictures, exist_ok=True)
+    browser, cluster = Browser(), Cluster(os.path.abspath(f"{options.bin}/nomadd"))
+    if options.nomad:
+        return size.beside_nomad(browser, cluster, options.nomad)
+    for part in options.part or PARTS:
+        for check in PARTS[part]:
+            perform(check, browser, cluster, options.pictures)
+        browser.driver.get("about:blank")
+        for agent in [*cluster.servers, *cluster.nodes.values()]:
+            agent.kill()

@@ -1,0 +1,109 @@
+"""Signing in, and buttons that follow rights: with ACLs, and with an operator's token."""
+from harness import expect, wait
+
+from . import looks
+from .cluster import NODE, SERVER, agent, job_file, run, running
+from .flows import ENTER, paste
+
+
+def start(cluster, name, number, settings):
+    node = NODE.replace('"127.0.0.1:4647", "127.0.0.2:4647", "127.0.0.3:4647"', f'"127.0.0.{number}:4647"')
+    server = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "")
+    started = agent(cluster.program, name, number, node % (4000, 4096) + server % (1, "") + settings).start()
+    wait("a leader", lambda: started.ask("status/leader"))
+    return started
+
+
+def make_token(server, name, rules):
+    server.ask(f"acl/policy/{name}", {"Name": name, "Rules": rules})
+    return server.ask("acl/token", {"Name": name, "Type": "client", "Policies": [name]})
+
+
+def sign_in(browser, secret, label="Token (its secret ID)"):
+    browser.fill(label, secret)
+    browser.press(ENTER)
+
+
+def has_shell(browser, server, namespace):
+    identifier = server.ask(f"job/web/allocations?namespace={namespace}")[0]["ID"]
+    browser.go(f"allocations/{identifier}/shell")
+    browser.has(".xterm textarea:focus", 1)
+    browser.press("exit 7", ENTER)
+    browser.sees("ended with code 7")
+
+
+def tokens(browser, cluster, folder):
+    """With ACLs: a token or a one-time link signs in, buttons follow its rights, and its end loses no text"""
+    server = start(cluster, "guarded", 21, 'acl { enabled = true }\nui { label { text = "Production" } }\n')
+    server.token = server.ask("acl/bootstrap", {})["SecretID"]
+    server.ask("namespace/shop", {"Name": "shop"})
+    run(server, job_file("web", top='namespace = "shop"'))
+    run(server, job_file("secret"))
+    reader = make_token(server, "reader", 'namespace "shop" { policy = "read" }')
+    writer = make_token(server, "writer", 'namespace "shop" { policy = "write" }\nnode { policy = "read" }')
+
+    browser.open(server, "jobs/web@shop")
+    sign_in(browser, "00000000-0000-4000-8000-000000000000")
+    browser.sees("This token is unknown", "Production")
+    looks.show(browser, "sign-in", folder)
+    sign_in(browser, reader["SecretID"])
+    browser.sees("1 of 1 running", "reader")
+    browser.refuses("Stop", "submit-job in the namespace shop")
+    browser.refuses("Restart", "alloc-lifecycle")
+    browser.click("Logs", ".tabs")
+    browser.sees("cannot be shown")
+    browser.go("jobs")
+    browser.has("tbody tr", 1)
+    expect(browser.script("return [document.cookie, localStorage.getItem('nomadd.token')]"), ["", None])
+    browser.click("reader")
+    browser.sees("list-jobs")
+    looks.show(browser, "rights", folder)
+    browser.click("Sign out")
+    browser.sees("Sign in", scope="h1")
+
+    once = server.ask("acl/token/onetime", {}, headers={"X-Nomad-Token": writer["SecretID"]})
+    link = "?ott=" + once["OneTimeToken"]["OneTimeSecretID"]
+    browser.open(server, link)
+    browser.sees("writer", "guarded")
+    expect(browser.path(), "")
+    browser.click("guarded", "table[aria-label=Nodes]")
+    browser.refuses("Drain", "node:write")
+    has_shell(browser, server, "shop")
+    browser.go("jobs/run")
+    paste(browser, job_file("typed"))
+    browser.click("Plan")
+    browser.sees("nomad job run -namespace=shop")
+    server.ask(f"acl/token/{writer['AccessorID']}", method="DELETE")
+    browser.sees("no longer accepted")
+    sign_in(browser, server.token)
+    browser.sees('job "typed"')
+    browser.click("Run")
+    browser.sees("Namespace shop", "1 of 1 running")
+
+    browser.script("sessionStorage.clear()")
+    browser.open(server, link)
+    browser.sees("A link works once")
+    browser.driver.get("about:blank")
+    server.kill()
+    return "status of (403|500)"
+
+
+def operator(browser, cluster, folder):
+    """With an operator's token: all may look, and only who has it may change things or open a shell"""
+    server = start(cluster, "shared", 22, 'operator_token = "open-sesame-open-sesame"\n')
+    server.token = "open-sesame-open-sesame"
+    run(server, job_file("web"))
+    wait("the job", lambda: running(server, "web"))
+    browser.open(server, "jobs/web@default")
+    browser.refuses("Stop", "operator token")
+    browser.click("Access")
+    sign_in(browser, server.token, "Operator token")
+    browser.sees("Overview", scope="h1")
+    has_shell(browser, server, "default")
+    browser.go("jobs/web@default")
+    browser.act("Stop", "nomad job stop web")
+    browser.driver.get("about:blank")
+    server.kill()
+
+
+CHECKS = [tokens, operator]

@@ -1,0 +1,48 @@
+"""Every page, in both themes and on a phone: audited, and photographed on request."""
+from .cluster import running
+
+LOOKS = {"light": ("light", 1360, 860), "dark": ("dark", 1360, 860), "phone": ("light", 390, 844)}
+
+
+def show(browser, name, folder, looks=LOOKS):
+    """Audits what is open now."""
+    browser.settle()
+    for look in looks:
+        browser.look(*LOOKS[look])
+        if folder:
+            browser.picture(f"{folder}/{name}-{look}.png")
+        browser.audit()
+    browser.look()
+
+
+def pages(cluster):
+    """Name, path, and a text that shows that the page is complete."""
+    web = running(cluster.first, "web")[0]["ID"]
+    worker = cluster.first.ask("job/worker/allocations")[0]["ID"]
+    return [
+        ("overview", "", "QUEUE_URL"), ("jobs", "jobs", "metrics"), ("job", "jobs/api@default", "canary"),
+        ("periodic", "jobs/backup@default", "periodic-"), ("logs", "jobs/web@default/logs", "slow query"),
+        ("versions", "jobs/api@default/versions", "MemoryMB"),
+        ("history", "jobs/database@default/evaluations", "16384"),
+        ("definition", "jobs/web@default/definition", "raw_exec"), ("edit", "jobs/web@default/edit", "spread"),
+        ("allocation", f"allocations/{worker}", "Exit Code: 3"), ("files", f"allocations/{web}/fs/main", "local"),
+        ("shell", f"allocations/{web}/shell", "Shift+Tab"), ("nodes", "clients", "cedar"),
+        ("node", f"clients/{cluster.node_id('atlas')}", "raw_exec"), ("servers", "servers", "server3"),
+        ("services", "services", "public"), ("service", "services/web@default", "atlas"),
+        ("variables", "variables", "nomad/jobs/web"), ("variable", "variables/var/nomad/jobs/web@default", "DB_USER"),
+        ("volumes", "storage", "volume status"), ("access", "settings/tokens", "no ACLs"),
+    ]
+
+
+def every_page(browser, cluster, folder):
+    for name, path, text in pages(cluster):
+        browser.go(path)
+        browser.sees(text, scope="main")
+        show(browser, name, folder)
+    browser.go("")
+    browser.click("Promote")
+    show(browser, "dialog", folder)
+    browser.click("Cancel")
+    browser.click("Search")
+    show(browser, "search", folder)
+    browser.click("Close")

@@ -1,0 +1,130 @@
+"""How much the page loads, how soon it draws, and what 20,000 allocations do to it."""
+import statistics
+import time
+import uuid
+
+from harness import Agent, expect, rpc, wait
+
+from . import looks, proxy
+from .cluster import SERVER, agent, job_file, run
+
+# A tenth of what the page of Nomad 1.11.3 loads.
+MAXIMUM_BYTES = 140_000
+# Notes when each text of `window.awaited` is first on the screen.
+WATCH = """
+window.awaited = ['j00']; window.seen = {};
+new MutationObserver(() => {
+  for (const text of awaited.filter(text => document.body?.textContent.includes(text))) {
+    requestAnimationFrame(() => seen[text] ??= Date.now());
+  }
+}).observe(document, {childList: true, subtree: true, characterData: true});
+"""
+TRANSFERRED = """return ['navigation', 'resource'].flatMap(kind => performance.getEntriesByType(kind))
+  .filter(entry => !entry.name.includes('/v1/')).reduce((sum, entry) => sum + entry.transferSize, 0)"""
+
+
+def small(name, count=0):
+    task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "true"}, "Resources": {"CPU": 1, "MemoryMB": 10}}
+    return {"Job": {"ID": name, "TaskGroups": [{"Name": "g", "Count": count, "Tasks": [task]}]}}
+
+
+def cold_load(browser, url):
+    """Returns the milliseconds until the first job is shown."""
+    browser.driver.get("about:blank")
+    browser.tool("Network.clearBrowserCache")
+    browser.driver.get(url)
+    return wait("the first job", lambda: browser.script("return seen.j00 && seen.j00 - performance.timeOrigin"))
+
+
+def delay(browser, server, name):
+    """The milliseconds from before a job is registered until it is shown."""
+    browser.script("awaited = [arguments[0]]", name)
+    began = time.time() * 1000
+    server.ask("jobs", small(name))
+    return wait("the job", lambda: browser.script("return seen[arguments[0]]", name)) - began
+
+
+def start(cluster):
+    settings = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, 'heartbeat_grace = "1h"\n')
+    server = agent(cluster.program, "large", 23, settings).start()
+    wait("a leader", lambda: server.ask("status/leader"))
+    for number in range(5):
+        server.ask("jobs", small(f"j{number:02}"))
+    return server
+
+
+def add_node(server, number):
+    """A node that exists only in the state."""
+    cores = [{"ID": 0, "BaseSpeed": 64000, "MaxSpeed": 64000, "Grade": True}]
+    resources = {"Cpu": {"CpuShares": 64000}, "Processors": {"Topology": {"Nodes": [0], "Cores": cores}},
+                 "Memory": {"MemoryMB": 65536}, "Disk": {"DiskMB": 10**6}}
+    node = {"ID": str(uuid.uuid4()), "SecretID": str(uuid.uuid4()), "Name": f"node{number}", "Datacenter": "dc1",
+            "NodePool": "default", "Status": "initializing", "NodeResources": resources,
+            "Drivers": {"raw_exec": {"Detected": True, "Healthy": True}},
+            "Attributes": {"driver.raw_exec": "1", "kernel.name": "linux", "nomad.version": "1.11.3"}}
+    rpc.call(server.address, "Node.Register", Node=node)
+    rpc.call(server.address, "Node.UpdateStatus", node["SecretID"], NodeID=node["ID"], Status="ready")
+
+
+def large(browser, cluster, folder):
+    """The cold load is small, and 20,000 allocations are neither all fetched nor all drawn"""
+    server = start(cluster)
+    watch = browser.tool("Page.addScriptToEvaluateOnNewDocument", source=WATCH)
+    drawn = cold_load(browser, f"{server.url}/ui/")
+    wait("the other pages", lambda: browser.script("return performance.getEntriesByName(location + 'parts/logs.js')"))
+    size = browser.script(TRANSFERRED)
+    expect(size < MAXIMUM_BYTES or size, True)
+    for number in range(100):
+        add_node(server, number)
+    server.ask("jobs", small("many", 20000))
+    browser.sees("20,000 allocations")
+    delays = [delay(browser, server, f"a{number}") for number in range(5)]
+    print(f"    {size} bytes; drawn after {drawn:.0f} ms; a change shows after {statistics.median(delays):.0f} ms")
+    browser.tool("Page.removeScriptToEvaluateOnNewDocument", **watch)
+
+    browser.script("performance.clearResourceTimings()")
+    for path, text in (("clients", "1–50 of 100"), ("jobs/many@default", "of about 20,000")):
+        browser.go(path)
+        browser.sees(text)
+        expect(browser.count("*") < 3000, True)
+    looks.show(browser, "large", folder, ["light"])
+    browser.fill("Filter instances", "[12345]")
+    browser.sees("g[12345]")
+    browser.has("table[aria-label=Instances] tbody tr", 1)
+    largest = browser.script("return Math.max(...performance.getEntriesByType('resource').map(e => e.decodedBodySize))")
+    expect(largest < 10**6 or largest, True)
+    browser.driver.get("about:blank")
+    server.kill()
+
+
+def beside_nomad(browser, cluster, program):
+    """Measures both pages with the same jobs, and then uses Nomad's in front of nomadd."""
+    ours = start(cluster)
+    theirs = Agent([program, "agent", "-dev"], "theirs", "127.0.0.24").start()
+    wait("Nomad", lambda: theirs.ask("status/leader"))
+    for number in range(5):
+        theirs.ask("jobs", small(f"j{number:02}"))
+    browser.tool("Page.addScriptToEvaluateOnNewDocument", source=WATCH)
+    for name, server in (("nomadd", ours), ("Nomad", theirs)):
+        drawn = statistics.median(cold_load(browser, f"{server.url}/ui/") for _ in range(5))
+        shown = statistics.median(delay(browser, server, f"a{number}") for number in range(5))
+        print(f"{name}: {browser.script(TRANSFERRED)} bytes; drawn after {drawn:.0f} ms; a change after {shown:.0f} ms")
+
+    for server in cluster.servers:
+        server.start()
+    wait("a leader", lambda: cluster.first.ask("status/leader"))
+    cluster.start_nodes()
+    run(cluster.first, job_file("web", count=2))
+    proxy.start("127.0.0.1", 8081, lambda path: ((cluster.first if path.startswith("/v1/") else theirs).address, path))
+    first = wait("an allocation", lambda: cluster.first.ask("job/web/allocations"))[0]["ID"]
+    for path, *texts in (
+        ("jobs", "web", "Healthy"), ("jobs/web@default", "2/2"),
+        (f"allocations/{first}/main/logs", "listening on port"),
+        ("clients", "atlas", "cedar"), ("servers", "server3"), ("topology", "birch"),
+    ):
+        browser.driver.get(f"http://127.0.0.1:8081/ui/{path}")
+        browser.sees(*texts)
+        print(f"ok  Nomad's page in front of nomadd: /ui/{path}")
+
+
+CHECKS = [large]
