@@ -18,7 +18,7 @@ def forming(browser, cluster, folder):
     cluster.first.start()
     wait("the agent", lambda: cluster.first.ask("agent/self"))
     browser.open(cluster.first, "servers")
-    browser.sees("1 of 3 have met", "There is no cluster yet")
+    browser.sees("1 of 3 have met", "The cluster is forming")
     cluster.servers[1].start()
     browser.sees("2 of 3 have met", "server2")
     browser.has(".awaited", 1)

@@ -10,8 +10,8 @@ import {closeDialog, dialogView} from './parts/dialog.js';
 import {icon} from './parts/icons.js';
 import {PLACES, openHelp, openSearch} from './parts/keys.js';
 import {restartNotice} from './parts/restart.js';
-import {TONES} from './parts/verdicts.js';
-import {anchor, iconButton, notice, spoken, tag} from './parts/widgets.js';
+import {TONES, verdictList} from './parts/verdicts.js';
+import {anchor, heading, iconButton, notice, spoken, tag} from './parts/widgets.js';
 import {currentPage, fetchPages} from './routes.js';
 
 const THEME = 'nomadd.theme';
@@ -37,7 +37,8 @@ function liveness() {
 function sidebar() {
   const {overview, agent} = state, first = segments()[0] ?? '', [tone, word] = liveness();
   const label = agent?.Label, rights = overview?.Rights, worst = overview?.Verdicts[0];
-  const who = {unchecked: 'Access', anonymous: 'Sign in'}[rights?.Identity ?? 'anonymous'] ?? (rights.Name || 'Token');
+  const who = {unchecked: 'Access', unknown: 'Access', anonymous: 'Sign in'}[rights?.Identity ?? 'anonymous'] ??
+    (rights.Name || 'Token');
   return h('header.sidebar',
     h('a.brand', {href: link()}, h('img', {src: link('icon.svg'), alt: ''}), 'nomadd'),
     label?.Text && h('span.label', {style: {'background-color': label.BackgroundColor, color: label.TextColor}},
@@ -70,9 +71,13 @@ function staleness() {
 function content() {
   if (mustSignIn()) return signIn();
   if (!state.overview) return state.connection !== 'lost' && h('p.loading', 'Connecting…');
-  const region = parameter('region'), own = state.overview.Cluster.Region;
+  const {Cluster, Index, Verdicts} = state.overview, region = parameter('region'), own = Cluster.Region;
   if (region && own && region !== own) {
     return notice('warn', `This agent shows the region ${own}. For ${region}, open the page of an agent there.`);
+  }
+  // Empty lists would claim that there is nothing, when it is only not known.
+  if (Cluster.State !== 'ready' && !Index && !['servers', 'settings', undefined].includes(segments()[0])) {
+    return [heading({title: 'Waiting for a leader'}), verdictList(Verdicts)];
   }
   return currentPage();
 }
@@ -118,7 +123,7 @@ drawWith(() => {
 document.querySelector('link[rel=icon]').href = link('icon.svg');
 addEventListener('storage', showTheme);
 showTheme();
-await useOneTimeLink();
+useOneTimeLink();
 goLive();
 drawNow();
 // Ages and countdowns move, and what is read at intervals falls due.

@@ -2,25 +2,36 @@
 import {call, setToken, token} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {goLive} from '../core/live.js';
-import {go, link, parameter, root, segments, withQuery} from '../core/router.js';
+import {go, link, root, segments, withQuery} from '../core/router.js';
 import {change, state, toast} from '../core/store.js';
 import {verdictList} from '../parts/verdicts.js';
 import {button, checkbox, command, facts, field, heading, notice, section, table, tag, when} from '../parts/widgets.js';
 
 const form = {secret: '', lasts: false, error: null};
 
-/** Trades the secret of a one-time link for its token. It leaves the address first, and so the history. */
-export async function useOneTimeLink() {
-  const secret = parameter('ott');
-  if (!secret) return;
-  const rest = {...Object.fromEntries(new URLSearchParams(location.search)), ott: null};
-  history.replaceState(null, '', withQuery(location.pathname, rest));
+/** The secret of a link waits here while there is no leader to trade it, as after `nomadd init` for three servers. */
+const LINK = 'nomadd.link';
+
+async function exchange() {
   try {
-    const body = {OneTimeSecretID: secret};
+    const body = {OneTimeSecretID: sessionStorage.getItem(LINK)};
     setToken((await call('acl/token/onetime/exchange', {method: 'POST', body, secret: ''})).Token.SecretID);
   } catch (error) {
+    if (!error.status || /leader|server/i.test(error.message)) return setTimeout(exchange, 1000);
     form.error = `This link does not sign you in (${error.message}). A link works once, and for ten minutes.`;
   }
+  sessionStorage.removeItem(LINK);
+  goLive();
+}
+
+/** Trades the secret of a one-time link for its token. It leaves the address first, and so the history. */
+export function useOneTimeLink() {
+  const {ott, ...rest} = Object.fromEntries(new URLSearchParams(location.search));
+  if (ott) {
+    sessionStorage.setItem(LINK, ott);
+    history.replaceState(null, '', withQuery(location.pathname, rest));
+  }
+  if (sessionStorage.getItem(LINK)) exchange();
 }
 
 async function submit(event) {
@@ -59,18 +70,21 @@ const tokenForm = () => h('form.card.form', {onsubmit: submit},
 
 /** Stands in for any page, whose address and unsent job file stay. */
 export function signIn() {
-  return [
-    verdictList(state.overview?.Verdicts ?? []),
-    h('.narrow', heading({title: 'Sign in', details: ['This cluster asks for a token.']}),
+  const content = sessionStorage.getItem(LINK)
+    ? heading({title: 'Signing in…', details: ['Your link works as soon as the cluster has a leader.']})
+    : [
+      heading({title: 'Sign in', details: ['This cluster asks for a token.']}),
       state.refusal && token() && notice('warn', `Your token is no longer accepted: ${state.refusal}`),
-      tokenForm(), token() && button(signOut, 'Forget the old token')),
-  ];
+      tokenForm(), token() && button(signOut, 'Forget the old token'),
+    ];
+  return [verdictList(state.overview?.Verdicts ?? []), h('.narrow', content)];
 }
 
 export function account() {
   const {Identity, Name, ExpiresAt, IsManagement, Node, Agent, Operator, Namespaces} = state.overview.Rights;
   const {Access, IsOperator} = state.agent;
   const top = heading({title: 'Access', actions: token() && button(signOut, 'Sign out')});
+  if (Identity === 'unknown') return [top, notice('warn', 'No server can check a token yet.')];
   if (Identity === 'unchecked') {
     return [top, notice(IsOperator ? 'good' : 'warn',
       `This cluster has no ACLs. This browser may ${IsOperator ? 'do everything' : 'look, but change nothing'}.`),

@@ -52,7 +52,7 @@ function verdictView(verdict) {
   const place = JobID ? jobLink({ID: JobID, Namespace}) : NodeID ? nodeLink(NodeID) : link('servers');
   return h('li.verdict', {key: verdict.Key, class: TONES[Severity], 'data-kind': verdict.Kind},
     icon(Severity === 'notice' ? 'info' : TONES[Severity]),
-    h('.subject', spoken(`${Severity}: `), h('h3', anchor(place, Subject)),
+    h('.subject', spoken(`${Severity}: `), h('h2', anchor(place, Subject)),
       h('small', JobID && Namespace !== 'default' && `${Namespace} `, when(verdict.Since))),
     h('.story',
       h('p', h('strong', verdict.Summary), ' ', verdict.Cause,
