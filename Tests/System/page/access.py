@@ -40,7 +40,8 @@ def tokens(browser, cluster, folder):
     run(server, job_file("web", top='namespace = "shop"'))
     run(server, job_file("secret"))
     reader = make_token(server, "reader", 'namespace "shop" { policy = "read" }')
-    writer = make_token(server, "writer", 'namespace "shop" { policy = "write" }\nnode { policy = "read" }')
+    rules = 'namespace "shop" {\n policy = "write"\n capabilities = ["alloc-node-exec"]\n}\nnode { policy = "read" }'
+    writer = make_token(server, "writer", rules)
 
     browser.open(server, "jobs/web@shop")
     sign_in(browser, "00000000-0000-4000-8000-000000000000")
@@ -52,7 +53,10 @@ def tokens(browser, cluster, folder):
     browser.refuses("Restart", "alloc-lifecycle")
     browser.click("Logs", ".tabs")
     browser.sees("cannot be shown")
+    browser.go("variables")
+    browser.refuses("New variable", "variables-write")
     browser.go("jobs")
+    browser.refuses("Run a job", "submit-job")
     browser.has("tbody tr", 1)
     expect(browser.script("return [document.cookie, localStorage.getItem('nomadd.token')]"), ["", None])
     browser.click("reader")

@@ -23,8 +23,7 @@ class Browser:
         from selenium.common.exceptions import WebDriverException
         options = webdriver.ChromeOptions()
         for flag in ("headless=new", "no-sandbox", "disable-gpu", "no-proxy-server", "disable-dev-shm-usage",
-                     "hide-scrollbars", f"user-data-dir={sandbox.HOME}/browser",
-                     "host-resolver-rules=MAP cluster.test 127.0.0.1"):
+                     "hide-scrollbars", f"user-data-dir={sandbox.HOME}/browser"):
             options.add_argument(f"--{flag}")
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
         self.driver = webdriver.Chrome(service=webdriver.chrome.service.Service("chromedriver"), options=options)
@@ -101,8 +100,8 @@ class Browser:
         self.until(lambda: self.script("arguments[0].focus(); arguments[0].select()", self.control(label)))
         self.tool("Input.insertText", text=text)
 
-    def choose(self, label, value):
-        self.until(lambda: self.control(label).find_element("css selector", f"[value='{value}']").click())
+    def choose(self, label, text):
+        self.until(lambda: self.control(label).find_element("xpath", f"option[. = '{text}']").click())
 
     def press(self, *keys):
         self.driver.switch_to.active_element.send_keys(*keys)

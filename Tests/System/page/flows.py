@@ -1,6 +1,4 @@
 """What people do with a cluster that has no ACLs. Each check looks at the page, and at what the agent then says."""
-import time
-
 from harness import expect, expect_in, wait
 
 from . import looks, proxy
@@ -29,6 +27,10 @@ def forming(browser, cluster, folder):
     browser.go("")
     browser.sees("Nothing needs your attention", "No jobs yet", "4 of 4 nodes")
     looks.show(browser, "empty", folder)
+    browser.click("Try the sample job")
+    browser.click("Plan")
+    browser.sees("hello is new, and it fits")
+    browser.go("")
 
 
 def first_screen(browser, cluster, folder):
@@ -158,11 +160,14 @@ def runs(browser, cluster, folder):
     browser.go("")
     browser.act("Run now", "nomad job periodic force backup", verdict("runs-failed"))
     wait("a third run", lambda: len(first.ask("jobs?prefix=backup/")) == 3)
-    run(first, job_file("worker", CRASHES, group='restart { attempts = 0 }\nreschedule { delay = "30m" }'))
-    browser.act("Retry", "nomad job eval -force-reschedule worker", verdict("crashing"))
-    wait("a third allocation", lambda: len(first.ask("job/worker/allocations")) > 2)
+    waiting = first.ask("job/worker/allocations")[0]["ID"][:8]
+    browser.act("Try now", f"nomad alloc restart {waiting} main", verdict("crashing"))
     browser.click("Logs", verdict("crashing"))
-    browser.sees("worker 2.4.1 starts", "QUEUE_URL", scope=".log")
+    browser.until(lambda: expect(browser.text(".log").count("QUEUE_URL"), 2))
+    run(first, job_file("mailer", CRASHES, group='restart { attempts = 0 }\nreschedule { delay = "30m" }'))
+    browser.go("jobs/mailer@default")
+    browser.act("Retry", "nomad job eval -force-reschedule mailer")
+    wait("another allocation", lambda: len(first.ask("job/mailer/allocations")) == 2)
 
 
 def paste(browser, text):
@@ -278,7 +283,8 @@ def hostile(browser, cluster, folder):
     markup = "<img/src=x/onerror=alert(1)>"
     name = f"{markup}'%2F?#@x" + "w" * 70
     script = r"""echo '<script>alert(2)</script>' | tee 'local/<b>x.html'
-        printf '\033]8;;javascript:alert(3)\007link\033]8;;\007 \033[2J\342\200\256end %09000d\n' 1 >&2; exit 1"""
+        printf '\033]8;;javascript:alert(3)\007link\033]8;;\007 \033[2J\342\200\256end\n' >&2
+        printf '%09000d\n' 1; exit 1"""
     job = cluster.first.ask("jobs/parse", {"JobHCL": job_file("x", script), "Canonicalize": True})["TaskGroups"][0]
     job["Name"], job["Tasks"][0]["Name"] = markup, "__proto__"
     job["RestartPolicy"]["Delay"] = job["Tasks"][0]["RestartPolicy"]["Delay"] = 600 * 10**9
@@ -290,7 +296,7 @@ def hostile(browser, cluster, folder):
         looks.show(browser, "hostile", folder, ["phone"])
 
     browser.go("")
-    check(name, "link end")
+    check(name, "Task __proto__ exits")
     browser.click(name)
     check(f"{markup}[0]", "__proto__")
     browser.driver.refresh()
@@ -341,15 +347,12 @@ def addresses(browser, cluster, folder):
 def tabs(browser, cluster, folder):
     """With eight more tabs that follow logs, a change still shows at once"""
     browser.open(cluster.first)
-    browser.script("window.tabs = Array.from({length: 8}, () => open('jobs/web@default/logs'))")
-    wait("the tabs", lambda: browser.script("return tabs.every(tab => tab.document.title.includes('web'))"))
-    browser.driver.switch_to.window(browser.driver.current_window_handle)
-    began = time.monotonic()
+    browser.script("window.tabs = Array.from({length: 8}, () => open('jobs/web@default/logs', '', 'popup'))")
+    wait("the tabs", lambda: browser.script("return tabs.every(tab => tab.document.querySelector('.line'))"))
     cluster.first.ask("var/tabs", {"Items": {"a": "b"}}, "PUT")
     browser.go("variables")
+    # With streams over HTTP, this request would wait for one of them to end.
     browser.sees("tabs", scope="table")
-    # A stalled request would wait until a stream ends, which is never.
-    expect(time.monotonic() - began < 20, True)
     browser.script("tabs.forEach(tab => tab.close())")
 
 

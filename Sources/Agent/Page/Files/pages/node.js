@@ -21,12 +21,12 @@ function chart(row, samples, [title, name, format]) {
   const end = samples.at(-1)?.At, span = Math.max(SHORTEST_SPAN, end - samples[0]?.At || 0);
   const x = sample => (100 - 100 * (end - sample.At) / span).toFixed(2), y = amount => 100 - 98 * amount / top;
   const line = samples.map(sample => `${x(sample)},${y(sample[name]).toFixed(2)}`).join(' ');
-  const figure = (kind, amount) => amount !== undefined && h('div', h('dt', h('i', {class: kind}), kind),
-    h('dd', format(amount)));
+  const figure = (kind, amount, name = kind) => amount !== undefined &&
+    h('div', h('dt', h('i', {class: kind}), name), h('dd', format(amount)));
   return h('.card.tile',
     h('h2', title, h('small', format(row.Total[name]))),
     h('dl.legend.figures',
-      figure('used', used), figure('reserved', row.Reserved[name]), figure('free', row.Free[name])),
+      figure('used', used), figure('reserved', row.Reserved[name]), figure('free', row.Free[name], 'free for jobs')),
     h('svg.chart', {
       viewBox: '0 0 100 100', preserveAspectRatio: 'none', role: 'img',
       'aria-label': samples.length ? `${title} in use, at most ${format(peak)} of late` : `No history of ${title}`,

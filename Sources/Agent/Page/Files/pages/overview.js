@@ -14,7 +14,7 @@ import {anchor, empty, filterChoice, filterField, filtered, guarded, heading, li
 const runButton = () =>
   guarded(lack(toPlan({Namespace: '*'})), {class: 'primary', href: link('jobs/run')}, icon('plus'), 'Run a job');
 
-const noJobs = () => empty('No jobs yet', h('p', 'Paste a job file, or begin with a small web server.'),
+const noJobs = () => empty('No jobs yet', h('p', 'Paste a job file, or begin with a small one that says hello.'),
   linkButton(link('jobs/run', {sample: true}), 'Try the sample job'));
 
 function activity({At, Severity, Subject, Text, Namespace, JobID, AllocationID, NodeID}) {

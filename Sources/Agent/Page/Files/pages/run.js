@@ -1,41 +1,26 @@
 // Running a job: a file is parsed and planned, and then registered only if the job is still as the plan saw it.
 import {call, load, post, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {number} from '../core/format.js';
+import {capital, number} from '../core/format.js';
 import {go, jobLink, link, parameter, path, qualified, withQuery} from '../core/router.js';
-import {capability, obstacle} from '../core/session.js';
-import {change, redraw, toast} from '../core/store.js';
+import {capability, has, obstacle} from '../core/session.js';
+import {change, keep, redraw, toast} from '../core/store.js';
 import {nomad, submission, toPlan} from '../parts/actions.js';
 import {diffView} from '../parts/diff.js';
 import {editor} from '../parts/editor.js';
 import {button, choice, command, empty, field, guarded, heading, loaded, notice, section, tag}
   from '../parts/widgets.js';
 
-const SAMPLE = `job "hello" {
-  group "web" {
-    network {
-      port "http" {}
-    }
+const sample = driver => `job "hello" {
+  group "greeters" {
+    count = 2
 
-    service {
-      name     = "hello"
-      provider = "nomad"
-      port     = "http"
-    }
+    task "greet" {
+      driver = "${driver}"
 
-    task "server" {
-      driver = "docker"
-
-      config {
-        image   = "busybox:1"
-        command = "httpd"
-        args    = ["-f", "-v", "-h", "/local", "-p", "\${NOMAD_PORT_http}"]
-        ports   = ["http"]
-      }
-
-      template {
-        destination = "local/index.html"
-        data        = "<h1>It runs.</h1>"
+      config {${driver === 'docker' ? '\n        image   = "busybox:1"' : ''}
+        command = "/bin/sh"
+        args    = ["-c", "while sleep 2; do echo Hello from $NOMAD_ALLOC_NAME; done"]
       }
 
       resources {
@@ -47,6 +32,13 @@ const SAMPLE = `job "hello" {
 }
 `;
 
+/** Puts the sample into an empty draft, with a driver that the nodes have. */
+async function useSample(draft) {
+  const nodes = has({node: 'read'}) ? await call('nodes?per_page=20').catch(() => []) : [];
+  const works = name => nodes.some(node => node.Status === 'ready' && node.Drivers?.[name]?.Healthy);
+  change(draft, {text: draft.text || sample(['exec', 'raw_exec'].find(works) ?? 'docker')});
+}
+
 /** What has been typed, by job. It outlives other pages and signing in again, but not the tab. */
 const drafts = new Map();
 const NO_ERRORS = [];
@@ -56,7 +48,8 @@ const blank = values => ({text: '', variables: '', namespace: 'default', errors:
 function errorsOf(message, text) {
   const placed = [...message.matchAll(/input\.hcl:(\d+),[\d,-]+: (.*?)(?=,? *\n?input\.hcl:\d|$)/gs)];
   if (placed.length) return placed.map(([, line, said]) => ({line: Number(line), text: said.trim()}));
-  const items = message.split('\n').map(line => line.replace(/^\s*\* |:? ?\d+ errors? occurred:$/g, '').trim());
+  const items = message.split('\n')
+    .map(line => line.replace(/^\s*\* |:? ?\d+ (errors? occurred|warnings?):$/g, '').trim());
   const lines = text.split('\n');
   let line = 0;
   return items.filter(Boolean).flatMap(item => {
@@ -128,8 +121,8 @@ function planView(key, draft) {
   const failures = Object.entries(FailedTGAllocs ?? {});
   return h('.card.form', {tabindex: -1, autofocus: true, key: 'plan'},
     failures.map(([group, metrics]) => notice('warn', h('strong', group), `: ${metrics.Reason ?? 'does not fit'}.`)),
-    !failures.length && notice('good', `${job.ID} is ${JobModifyIndex ? 'updated' : 'new'}, and everything fits.`),
-    Warnings && notice('warn', h('pre', Warnings.trim())),
+    !failures.length && notice('good', JobModifyIndex ? 'The update fits.' : `${job.ID} is new, and it fits.`),
+    errorsOf(Warnings ?? '', draft.text).map(({text}) => notice('warn', capital(text))),
     Object.entries(Annotations?.DesiredTGUpdates ?? {}).map(([group, counts]) => h('p', h('strong', group),
       Object.entries(UPDATES).map(([name, word]) => counts[name] > 0 && tag(`${number(counts[name])} ${word}`)))),
     Diff && (JobModifyIndex ? diffView(Diff) : h('details', h('summary', 'All its settings'), diffView(Diff))),
@@ -158,7 +151,7 @@ function form(key, draft) {
   }},
   section('Job file', [
     namespaces.length > 1 && choice('Namespace', draft.namespace, namespaces, namespace => edit({namespace})),
-    !draft.text && button(() => edit({text: SAMPLE}), 'Sample'),
+    !draft.text && button(() => useSample(draft), 'Sample'),
     h('label.button', 'Open a file', h('input.spoken', {type: 'file', onchange: open})),
   ], draft.remark && notice('warn', draft.remark), tree,
   h('details', {open: draft.hasVariables ||= Boolean(draft.variables)}, h('summary', 'Values for its variables'),
@@ -176,7 +169,7 @@ function form(key, draft) {
 export function run() {
   if (!drafts.has('')) drafts.set('', blank());
   const draft = drafts.get('');
-  if (parameter('sample') && !draft.hasSample) Object.assign(draft, {hasSample: true, text: draft.text || SAMPLE});
+  if (parameter('sample')) keep('sample', () => useSample(draft));
   return [heading({title: 'Run a job', trail: [['Jobs', link('jobs')]]}), form('', draft)];
 }
 

@@ -3,7 +3,7 @@
 import {h} from '../core/dom.js';
 import {obstacle} from '../core/session.js';
 import {change, redraw, state, toast} from '../core/store.js';
-import {button, command, guarded, iconButton, notice} from './widgets.js';
+import {command, guarded, iconButton, notice} from './widgets.js';
 
 /** Opens a modal dialog with the content that `view` returns. The browser keeps the focus inside, and gives it back. */
 export function openDialog(title, view, kind) {
@@ -28,6 +28,8 @@ export function actionButton(action, tone) {
 function confirm(action) {
   const values = {...action.values};
   const progress = {isBusy: false, error: null};
+  // Pressing Enter twice must not destroy anything.
+  const isRisky = action.tone === 'danger';
   async function submit(event) {
     event.preventDefault();
     if (progress.isBusy) return;
@@ -49,7 +51,9 @@ function confirm(action) {
     action.fields?.(values),
     command(action.command(values)),
     progress.error && notice('bad', h('pre', progress.error.message)),
-    h('footer', button(closeDialog, 'Cancel'), h('button.button', {
-      class: action.tone ?? 'primary', 'aria-disabled': progress.isBusy, autofocus: !action.asks,
-    }, action.confirm ?? action.label))));
+    h('footer',
+      h('button.button', {type: 'button', onclick: closeDialog, autofocus: isRisky && !action.asks}, 'Cancel'),
+      h('button.button', {
+        class: action.tone ?? 'primary', 'aria-disabled': progress.isBusy, autofocus: !isRisky && !action.asks,
+      }, action.confirm ?? action.label))));
 }

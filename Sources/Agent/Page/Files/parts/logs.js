@@ -15,7 +15,10 @@ const DRAWN_LINES = 400;
 const DRAWN_COLUMNS = 2000;
 
 function open(job, parameters) {
-  const log = {lines: [], size: 0, count: 0, sources: new Map(), current: [], problems: new Map(), isLive: false};
+  const log = {
+    lines: [], size: 0, count: 0, sources: new Map(), current: [], problems: new Map(), isLive: false,
+    shades: new Map(), width: 0,
+  };
   function add(source, raw) {
     log.lines.push({key: log.count++, source, raw, text: plain(raw)});
     log.size += raw.length;
@@ -30,7 +33,12 @@ function open(job, parameters) {
     if (!log.isLive) Object.assign(log, {lines: [], size: 0, sources: new Map(), problems: new Map(), isLive: true});
     if (message.Type === 'sources') {
       Object.assign(log, {current: message.Sources, omitted: message.Omitted});
-      for (const source of message.Sources) log.sources.set(source.Source, source);
+      for (const source of message.Sources) {
+        const name = sourceName(job, source);
+        if (!log.shades.has(name)) log.shades.set(name, log.shades.size);
+        log.width = Math.max(log.width, name.length);
+        log.sources.set(source.Source, {...source, shade: log.shades.get(name)});
+      }
       for (const number of log.problems.keys()) {
         if (!message.Sources.some(source => source.Source === number)) log.problems.delete(number);
       }
@@ -67,7 +75,7 @@ function lineView(job, line, matcher) {
   const content = match && text.length <= DRAWN_COLUMNS
     ? [text.slice(0, match.index), h('mark', match[0]), text.slice(match.index + match[0].length)]
     : runs(line.raw.slice(0, DRAWN_COLUMNS)).map(([piece, kind]) => kind ? h('span', {class: kind}, piece) : piece);
-  const colour = 2 + (Number(source.Name.match(/(\d+)\]$/)?.[1] ?? 0) + source.Task.length) % 5;
+  const colour = [4, 5, 6, 2, 3][source.shade % 5];
   line.filter = matcher?.source;
   return line.tree = h('.line', {key: line.key, class: source.Stream},
     h('span.source', {class: `c${colour}`, title: `${short(source.AllocationID)} on ${source.Node}, ${source.Stream}`},
@@ -118,7 +126,7 @@ export function logView(job, {tasks, allocation, controls}) {
     problems(log),
     // The box is laid out from its end, so it follows by itself. Scrolling back pauses it.
     h('.log.card', {
-      tabindex: 0, role: 'log', 'aria-live': 'off', 'aria-label': 'Output',
+      tabindex: 0, role: 'log', 'aria-live': 'off', 'aria-label': 'Output', style: {'--width': `${log.width}ch`},
       onscroll: event => event.target.scrollTop < -40 && !view.frozen && freeze(true),
     }, h('div',
       lines.length > view.drawn && button(() => change(view, {frozen: [...all], drawn: view.drawn + 1000}), 'Earlier'),

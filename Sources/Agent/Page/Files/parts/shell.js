@@ -3,7 +3,7 @@ import {connect} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {fromBase64, short, toBase64} from '../core/format.js';
 import {parameter, path, setParameters} from '../core/router.js';
-import {capability, obstacle} from '../core/session.js';
+import {capability, lack, obstacle} from '../core/session.js';
 import {change, keep} from '../core/store.js';
 import {nomad} from './actions.js';
 import {library} from './library.js';
@@ -76,13 +76,20 @@ function start(Terminal, host, session, allocation, task) {
   };
 }
 
+/** A shell in a task without isolation is a shell on its node, and needs a right of its own. */
+function hindrance(allocation, name) {
+  const group = allocation.Job?.TaskGroups.find(each => each.Name === allocation.TaskGroup);
+  const isOnNode = group?.Tasks.find(task => task.Name === name)?.Driver === 'raw_exec';
+  return obstacle(capability(allocation, 'alloc-exec')) || isOnNode && lack(capability(allocation, 'alloc-node-exec'));
+}
+
 export function shellView(allocation) {
   const view = keep('shell', () => ({attempt: 0, isSpoken: false, hasBegun: false}));
   const tasks = Object.entries(allocation.TaskStates ?? {})
     .flatMap(([name, {State}]) => State === 'running' ? name : []);
   // A shell that is open stays, whatever happens to the task, the leader or the other socket.
   const task = view.task = parameter('task') || view.task || tasks[0];
-  const reason = !view.hasBegun && (obstacle(capability(allocation, 'alloc-exec')) || !task && 'No task is running.');
+  const reason = !view.hasBegun && (task ? hindrance(allocation, task) : 'No task is running.');
   if (reason) return empty('No shell', h('p', reason));
   const same = command(nomad(allocation, 'alloc exec', '-task', task, short(allocation.ID), '/bin/sh'));
   const xterm = library('xterm');
