@@ -161,7 +161,7 @@ def runs(browser, cluster, folder):
     browser.act("Run now", "nomad job periodic force backup", verdict("runs-failed"))
     wait("a third run", lambda: len(first.ask("jobs?prefix=backup/")) == 3)
     waiting = first.ask("job/worker/allocations")[0]["ID"][:8]
-    browser.act("Try now", f"nomad alloc restart {waiting} main", verdict("crashing"))
+    browser.act("Try now", f"nomad alloc restart -all-tasks {waiting}", verdict("crashing"))
     browser.click("Logs", verdict("crashing"))
     browser.until(lambda: expect(browser.text(".log").count("QUEUE_URL"), 2))
     run(first, job_file("mailer", CRASHES, group='restart { attempts = 0 }\nreschedule { delay = "30m" }'))

@@ -57,9 +57,9 @@ function signOut() {
   location.assign(root);
 }
 
-const tokenForm = () => h('form.card.form', {onsubmit: submit},
+const tokenForm = autofocus => h('form.card.form', {onsubmit: submit},
   field(state.agent?.Access === 'operator_token' ? 'Operator token' : 'Token (its secret ID)', form, 'secret',
-    {type: 'password', required: true, autofocus: true}),
+    {type: 'password', required: true, autofocus}),
   checkbox('Stay signed in after this tab is closed', form, 'lasts'),
   form.error && notice('bad', form.error),
   h('button.button.primary', 'Sign in'),
@@ -75,7 +75,7 @@ export function signIn() {
     : [
       heading({title: 'Sign in', details: ['This cluster asks for a token.']}),
       state.refusal && token() && notice('warn', `Your token is no longer accepted: ${state.refusal}`),
-      tokenForm(), token() && button(signOut, 'Forget the old token'),
+      tokenForm(true), token() && button(signOut, 'Forget the old token'),
     ];
   return [verdictList(state.overview?.Verdicts ?? []), h('.narrow', content)];
 }

@@ -88,6 +88,7 @@ function summary(job) {
       deploymentView(deployment, verdicts.flatMap(each => each.Actions.map(action => action.Kind))),
     section('Groups', null, groupTable(job)),
     isParent(job) ? section('Latest runs', null, runTable(job)) : instances(job),
+    command(actions.nomad(job, 'job status', job.ID)),
   ];
 }
 

@@ -140,13 +140,14 @@ export const resumeDeployment = deploymentAction('resume', 'pause', {Pause: fals
   label: 'Resume', done: 'The deployment goes on.', effect: () => 'Instances are replaced again.',
 });
 
-/** Without `task`, all tasks that run. */
+/** Without `task`, all its tasks. Only that form reaches one that waits for its next try. */
 export const restartAllocation = (allocation, task) => ({
   label: 'Restart', title: `Restart ${task ?? allocation.Name}`, done: 'It is restarting.',
   needs: capability(allocation, 'alloc-lifecycle'),
-  effect: () => `${task ? 'The task restarts' : 'Its tasks restart'} now, on the same node and with the same files.`,
-  command: () => nomad(allocation, 'alloc restart', short(allocation.ID), task),
-  run: () => post(within(allocation, path`client/allocation/${allocation.ID}/restart`), {TaskName: task}),
+  effect: () => `${task ? 'The task restarts' : 'All its tasks restart'} now, on the same node with the same files.`,
+  command: () => nomad(allocation, 'alloc restart', !task && '-all-tasks', short(allocation.ID), task),
+  run: () => post(within(allocation, path`client/allocation/${allocation.ID}/restart`),
+    {TaskName: task, AllTasks: !task}),
 });
 
 export const stopAllocation = allocation => ({

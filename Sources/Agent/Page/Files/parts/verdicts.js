@@ -25,7 +25,7 @@ function target(verdict, {Kind, Version}) {
     case 'logs': return AllocationID ? allocationLink(AllocationID, 'logs', {task: Task}) : jobLink(job, 'logs');
     case 'edit': return jobLink(job, 'edit');
     case 'diff': return jobLink(job, 'versions', {version: Version});
-    case 'restart': return actions.restartAllocation({Namespace, ID: AllocationID, Name: JobID}, Task || undefined);
+    case 'restart': return actions.restartAllocation({Namespace, ID: AllocationID, Name: `this instance of ${JobID}`});
     case 'reschedule': return actions.rescheduleJob(job);
     case 'run-now': return actions.runNow(job);
     case 'revert': return actions.revertJob(job, Version);
