@@ -1,5 +1,6 @@
 import Base
 import JSON
+import Region
 import State
 import Testing
 import Wire
