@@ -309,6 +309,8 @@ extension AgentMachine {
       streams[id]?.isCongested = isCongested
       pace(id)
     }
+    dashboard.handleBacklog(of: connection, isFull: isCongested, at: now)
+    _ = drainDashboard()
   }
 
   /// Pauses the source of a stream while its reader, or the conversion of its list, is behind.
@@ -317,7 +319,11 @@ extension AgentMachine {
       isPaused != stream.isPaused
     else { return }
     streams[id]?.isPaused = isPaused
-    switch stream.source {
+    pause(stream.source, isPaused)
+  }
+
+  mutating func pause(_ source: HTTPStream.Source, _ isPaused: Bool) {
+    switch source {
     case .server(let id): server?.pauseStream(id, isPaused, at: now, effects: &effects)
     case .client(let id): client?.pauseStream(id, isPaused, at: now.instant, effects: &effects)
     }
