@@ -6,6 +6,7 @@ import HTTP
 import Logging
 import Membership
 import Server
+import Wire
 import Workload
 
 /// What the agent says about itself, from local knowledge alone.
