@@ -14,7 +14,7 @@ from .region import Region
 REGIONS = {
     "nomadd": ([False] * 3, [False] * 2),
     "nomad": ([True] * 3, [True] * 2),
-    "our-leader": ([False, True, True], [True, False]),
+    "our-servers": ([False] * 3, [True, False]),
     "their-leader": ([True, False, False], [False, True]),
 }
 
@@ -33,6 +33,8 @@ def main():
     chosen = steps.ALL + (accidents.ALL if region.is_led_by_us else [])
     if os.environ.get("FULL") and options.region == "nomadd":
         chosen = [accidents.a_plugin_that_hangs_is_killed, *chosen]
+    if options.nomad and options.region != "nomad":
+        chosen.append(steps.the_other_program_takes_over)
     failures = 0
     for step in (each for each in chosen if options.only in each.__name__):
         start, outcome = time.monotonic(), "ok"

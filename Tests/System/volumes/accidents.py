@@ -140,7 +140,7 @@ def a_lost_node_leaves_volumes_that_can_be_freed(region):
 def volumes_and_claims_outlive_a_restore_and_a_leader(region):
     def everything():
         volumes = region.ask("volumes?type=host&namespace=*")
-        return sorted(each["ID"] for each in volumes), region.ask("volumes/claims") if region.is_ours else []
+        return sorted(each["ID"] for each in volumes), region.ask("volumes/claims")
 
     volume = region.ready(region.create("lasting", region.clients[0]))
     region.run(job("lasting", "lasting", Sticky=True))

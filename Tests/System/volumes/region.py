@@ -26,8 +26,8 @@ class Region:
         def settings(address, **role):
             return {"acl": {"enabled": True}, "advertise": dict.fromkeys(("http", "rpc", "serf"), address)} | role
 
-        self.is_led_by_us, self.is_ours = not servers[0], not any(servers + clients)
-        self.command = nomad if any(servers) else f"{folder}/nomad"
+        self.is_led_by_us, self.program, self.settings = not servers[0], program, settings
+        self.command = nomad if any(servers + clients) else f"{folder}/nomad"
         self.servers, self.clients = [], []
         for number, is_nomad in enumerate(servers, 1):
             role = {"enabled": True, "bootstrap_expect": 1} if number == 1 else {

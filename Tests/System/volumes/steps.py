@@ -4,7 +4,7 @@ import json
 import pathlib
 import urllib.request
 
-from harness import expect, expect_in, sandbox, wait
+from harness import Agent, eventually, expect, expect_in, sandbox, wait
 from .region import capabilities, job, refused
 
 SPECIFICATION = """type = "host"
@@ -173,6 +173,29 @@ def capabilities_are_checked(region):
     refused(lambda: stranger("volumes/claims"), "403")
     refused(lambda: creator(path, method="DELETE"), "403")
     deleter(path, method="DELETE")
+
+
+def the_other_program_takes_over(region):
+    """A Nomad server that joins gets the lead, with a snapshot and entries of ours. If it dies, one of ours leads."""
+    def volumes(agent):
+        return [agent.ask(f"volume/host/{each['ID']}?namespace={each['Namespace']}") | {"ModifyIndex": 0}
+                for each in agent.ask("volumes?type=host&namespace=*")]
+
+    volume = region.ready(region.create("handed", region.clients[0], PluginID="logged", Parameters={"a": "b"}))
+    region.delete(region.create("passing", region.clients[0]))
+    before, leader = volumes(region.agent), region.ask("status/leader")
+    if region.is_led_by_us:
+        role = {"enabled": True, "server_join": {"retry_join": [region.agent.address]}}
+        Agent(region.program(True), "s4", "127.0.0.14", region.settings("127.0.0.14", server=role)).start()
+    else:
+        wait("voters", lambda: all(each["Voter"] for each in region.ask("operator/raft/configuration")["Servers"]))
+        region.servers[0].kill()
+    wait("another leader", lambda: region.ask("status/leader") not in ("", leader))
+    expect(eventually(lambda: volumes(region.agent)), before)
+    region.run(job("handed", "handed"))
+    region.stop("handed")
+    eventually(lambda: region.delete(volume))
+    expect(pathlib.Path(volume["HostPath"]).exists(), False)
 
 
 ALL = [a_volume_is_created_used_and_deleted, a_plugin_makes_restores_and_deletes, a_registered_folder_stays,
