@@ -1,5 +1,10 @@
 """Signing in, and buttons that follow rights: with ACLs, and with an operator's token."""
-from harness import expect, wait
+import pathlib
+import re
+import socket
+import subprocess
+
+from harness import eventually, expect, sandbox, wait
 
 from . import looks
 from .cluster import NODE, SERVER, agent, job_file, run, running
@@ -110,4 +115,30 @@ def operator(browser, cluster, folder):
     server.kill()
 
 
-CHECKS = [tokens, operator]
+def first_link(browser, cluster, folder):
+    """The link of `nomadd init` opens over HTTPS before there is a leader, and signs in once there is one"""
+    def set_up(number, *words):
+        home = f"{sandbox.HOME}/secure{number}"
+        options = ["--config", home, "--data-dir", f"{home}/data", "--bind", f"127.0.0.{30 + number}"]
+        return subprocess.Popen([cluster.program, *words, *options, "--name", f"secure{number}"],
+                                **sandbox.log(f"secure{number}"))
+
+    def printed(pattern):
+        return wait(pattern, lambda: re.search(pattern, pathlib.Path(sandbox.HOME, "secure1.log").read_text()))[0]
+
+    agents = [set_up(1, "init", "--bootstrap-expect", "3")]
+    eventually(lambda: socket.create_connection(("127.0.0.31", 4646)).close())
+    browser.driver.get(printed(r"https://\S+ott=\S+"))
+    browser.sees("Signing in", "1 of 3 servers")
+    expect(browser.path(), "")
+    agents += [set_up(number, "join", printed(r"nj1\.s\.\S+")) for number in (2, 3)]
+    browser.sees("Leader secure", "3 of 3 servers", "Live")
+    browser.go("settings/tokens")
+    browser.sees("Management")
+    browser.driver.get("about:blank")
+    for each in agents:
+        each.kill()
+    return "exchange"
+
+
+CHECKS = [tokens, operator, first_link]

@@ -356,9 +356,24 @@ def tabs(browser, cluster, folder):
     browser.script("tabs.forEach(tab => tab.close())")
 
 
+def at_a_client(browser, cluster, folder):
+    """A client's agent serves the same page, and it stays live when the leader is lost"""
+    browser.open(cluster.nodes["atlas"], "jobs/web@default/logs")
+    browser.sees("listening on port", scope=".log")
+    browser.go("")
+    name = cluster.first.ask("overview")["Cluster"]["Leader"]
+    browser.sees(f"Leader {name}")
+    leader = next(server for server in cluster.servers if server.name == name)
+    leader.kill()
+    browser.sees(name, scope=verdict("server-down"))
+    browser.sees("Leader server", "Live")
+    leader.start()
+    browser.has(verdict("server-down"), 0)
+
+
 def outages(browser, cluster, folder):
     """Without a leader it says why and keeps the last state; it recovers from that and from a restart by itself"""
-    browser.go("")
+    browser.open(cluster.first)
     browser.sees("Live")
     browser.script("window.isSameDocument = true")
     for server in cluster.servers[1:]:
@@ -385,5 +400,5 @@ def outages(browser, cluster, folder):
 # Each goes on from the one before, and may return a pattern for the failed requests that it provokes.
 CHECKS = [
     forming, first_screen, every_page, keyboard, versions, logs, job_actions, runs, running_a_file, allocation, nodes,
-    variables, volumes, hostile, addresses, tabs, outages,
+    variables, volumes, hostile, addresses, tabs, at_a_client, outages,
 ]

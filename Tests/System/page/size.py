@@ -77,7 +77,7 @@ def large(browser, cluster, folder):
     for number in range(100):
         add_node(server, number)
     server.ask("jobs", small("many", 20000))
-    browser.sees("20,000 allocations")
+    wait("the plan", lambda: "20,000 allocations" in browser.text(".details"), 300)
     delays = [delay(browser, server, f"a{number}") for number in range(5)]
     print(f"    {size} bytes; drawn after {drawn:.0f} ms; a change shows after {statistics.median(delays):.0f} ms")
     browser.tool("Page.removeScriptToEvaluateOnNewDocument", **watch)

@@ -88,7 +88,7 @@ export function load(path, stamp = '', read = call) {
     setTimeout(() => {
       entry.isBusy = false;
       redraw();
-    }, Math.min(2 * (performance.now() - began), 3000));
+    }, Math.min(2 * (performance.now() - began), entry.error ? 1000 : 15000));
   });
   return entry;
 }

@@ -1,6 +1,6 @@
 // Numbers, sizes and times as people read them.
 
-export const number = value => value.toLocaleString('en');
+export const number = new Intl.NumberFormat('en').format;
 export const plural = (count, noun, many = `${noun}s`) => `${number(count)} ${count === 1 ? noun : many}`;
 export const short = id => id.slice(0, 8);
 export const capital = text => text.charAt(0).toUpperCase() + text.slice(1);
