@@ -129,7 +129,7 @@ def first_link(browser, cluster, folder):
     agents = [set_up(1, "init", "--bootstrap-expect", "3")]
     eventually(lambda: socket.create_connection(("127.0.0.31", 4646)).close())
     browser.driver.get(printed(r"https://\S+ott=\S+"))
-    browser.sees("Signing in", "1 of 3 servers")
+    browser.sees("The cluster is forming: 1 of 3")
     expect(browser.path(), "")
     agents += [set_up(number, "join", printed(r"nj1\.s\.\S+")) for number in (2, 3)]
     browser.sees("Leader secure", "3 of 3 servers", "Live")
