@@ -122,7 +122,7 @@ export function filtered(rows, text) {
 /**
  * A table that draws one page of its rows, and becomes a list of cards on a phone. A column is `{title, cell}`, with
  * `order` (a row's text or number) if it can be sorted by, and `class`: 'number', 'text' (may wrap), 'wide', 'end', or
- * 'minor' (not on a phone). `key` gives a row's identity.
+ * 'minor' (left out of narrow windows). `key` gives a row's identity.
  */
 export function table(name, rows, columns, {key = row => row.ID, size = 50, none = 'Nothing here'} = {}) {
   const view = keep(`table ${name}`, () => ({page: 0, title: '', sign: 1}));
