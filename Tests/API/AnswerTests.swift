@@ -156,9 +156,9 @@ import Wire
     let response = try answer("GET /v1/operator/autopilot/health", .reply(reply))
     #expect(response.status == 429)
     #expect(
-      response.text == #"{"FailureTolerance":0,"Healthy":false,"Servers":[{"Address":"","Healthy":false,"ID":"x","#
-        + #""LastContact":"-1ns","LastIndex":0,"LastTerm":0,"Leader":false,"Name":"","SerfStatus":"failed","#
-        + #""StableSince":"0001-01-01T00:00:00Z","Version":"","Voter":false}]}"#)
+      response.text == #"{"FailureTolerance":0,"Healthy":false,"Leader":"","Servers":[{"Address":"","Healthy":false,"#
+        + #""ID":"x","LastContact":"-1ns","LastIndex":0,"LastTerm":0,"Leader":false,"Name":"","SerfStatus":"failed","#
+        + #""StableSince":"0001-01-01T00:00:00Z","Version":"","Voter":false}],"Voters":[]}"#)
   }
 
   @Test func `members have their addresses as text`() throws {

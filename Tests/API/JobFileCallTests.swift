@@ -31,7 +31,7 @@ import Testing
     }
     let logs = try #require(try stream("GET /v1/client/fs/logs/ID?task=t&type=stdout&follow=true&offset=5&origin=end"))
     let fields = try JSONValue(parsing: Array(try describe(logs.request).utf8))
-    #expect(logs.method == .fileSystemLogs && fields["PlainText"] == false)
+    #expect(logs.method == .fileSystemLogs && fields["PlainText"] == nil)
     #expect(fields["Follow"] == true && fields["Offset"] == 5 && fields["Origin"] == "end")
     let file = try #require(try stream("GET /v1/client/fs/cat/ID?path=a"))
     #expect(try file.method == .fileSystemStream && describe(file.request).contains(#""PlainText":true"#))

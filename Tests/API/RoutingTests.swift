@@ -141,7 +141,7 @@ extension HTTPResponse {
         == #"{"AuthToken":"b","CAS":true,"Config":{"CleanupDeadServers":true,"CreateIndex":0,"#
         + #""DisableUpgradeMigration":false,"EnableCustomUpgrades":false,"EnableRedundancyZones":false,"#
         + #""LastContactThreshold":200000000,"MaxTrailingLogs":250,"MinQuorum":0,"ModifyIndex":9,"#
-        + #""ServerStabilizationTime":0},"Datacenter":"","Forwarded":false,"# + tail + #""Region":"global"}"#)
+        + #""ServerStabilizationTime":0},"Forwarded":false,"# + tail + #""Region":"global"}"#)
   }
 
   @Test(arguments: [

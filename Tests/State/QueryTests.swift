@@ -136,19 +136,4 @@ import Workload
     #expect(watches.takeWoken().map(\.number) == [5])
     #expect(watches.count == 0)
   }
-
-  @Test func `only old down nodes can be collected`() throws {
-    var state = StateStore()
-    for number in 1...4 { state.apply(UInt64(number), registration(identifier(number))) }
-    let time = WallTime(unixNanoseconds: 0)
-    for number in 2...4 {
-      state.apply(
-        UInt64(10 * number),
-        StateMessage.heartbeatMissed(
-          nodeID: try NodeID(identifier(number)), at: time, write: WriteRequest(region: "global")))
-    }
-    #expect(
-      state.collectableNodes(notChangedSince: 30, maximum: 10).map(\.description) == [identifier(2), identifier(3)])
-    #expect(state.collectableNodes(notChangedSince: 30, maximum: 1).count == 1)
-  }
 }

@@ -18,16 +18,6 @@ extension StateStore {
     nodes.forEach(from: start, limit: limit, body)
   }
 
-  /// Nodes that are down and have not changed since `index`: candidates for garbage collection. O(n), at most `maximum`
-  /// IDs.
-  public func collectableNodes(notChangedSince index: UInt64, maximum: Int) -> [NodeID] {
-    var ids: [NodeID] = []
-    nodes.forEach { node in
-      if ids.count < maximum, node.status == Node.down, node.modifyIndex <= index { ids.append(node.id) }
-    }
-    return ids
-  }
-
   /// Last index at which a table changed, by Nomad's name of the table; 0 when it never did.
   public func index(ofTable name: String) -> UInt64 { indexes[name] }
 

@@ -56,8 +56,8 @@ extension APIRequest {
       keys[String(parts[0]), default: []].append(parts.count == 2 ? String(parts[1]) : "*")
     }
     let headers = [HTTPHeader("Content-Type", "application/json"), HTTPHeader("Cache-Control", "no-cache")]
-    var request = EncodedFields("Topics", keys.isEmpty ? ["*": ["*"]] : keys)
-    request.append("Index", index)
+    var request = EventSubscription()
+    (request.topics, request.index) = (keys.isEmpty ? ["*": ["*"]] : keys, UInt64(index))
     return try stream(.body(headers), request)
   }
 }

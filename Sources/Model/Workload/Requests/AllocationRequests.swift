@@ -102,5 +102,6 @@ public struct AllocationRequest: Record, Sendable {
     field("Tty", &hasTerminal)
   }
 
+  /// Nomad names the task `TaskName` in some of these requests and `Task` in others.
   public mutating func finishReading() { if task.isEmpty { task = taskName } }
 }

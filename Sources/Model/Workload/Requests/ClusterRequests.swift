@@ -76,6 +76,21 @@ public struct SearchRequest: Record, Sendable {
   }
 }
 
+/// `Event.Stream`.
+public struct EventSubscription: Record, Sendable {
+  /// Keys by topic.
+  public var topics: [String: [String]] = [:]
+  /// Of the first event.
+  public var index: UInt64 = 0
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Index", &index)
+    field("Topics", &topics)
+  }
+}
+
 /// `ServiceRegistration.GetService`.
 public struct ServiceQuery: Record, Sendable {
   public var name = ""

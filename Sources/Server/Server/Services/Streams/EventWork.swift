@@ -12,24 +12,9 @@ struct EventFilter: Sendable {
   /// Gets only the events that it may read.
   var reader: Caller
 
-  /// The request of `Event.Stream`.
-  struct Subscription: Record {
-    var namespace = ""
-    /// Keys by topic.
-    var topics: [String: [String]] = [:]
-    /// Of the first event.
-    var index: UInt64 = 0
-
-    mutating func declare(_ field: inout Fields) {
-      field("Index", &index)
-      field("Namespace", &namespace)
-      field("Topics", &topics)
-    }
-  }
-
-  init(_ request: Subscription, for reader: Caller) {
+  init(_ request: EventSubscription, in namespace: String, for reader: Caller) {
     self.reader = reader
-    namespace = request.namespace.isEmpty ? "default" : request.namespace
+    self.namespace = namespace.isEmpty ? "default" : namespace
     keys = request.topics.mapValues(Set.init)
   }
 

@@ -3,6 +3,7 @@ import Base
 import Region
 import State
 import Wire
+import Workload
 
 /// The subscribers to this server's event journal.
 struct EventSubscribers: Sendable {
@@ -43,9 +44,9 @@ extension StreamService {
       return failStream(id, 500, "the event stream is disabled on this server", &core, &effects)
     }
     do throws(WireError) {
-      let fields = try EventFilter.Subscription(decoding: request.body.bytes)
+      let fields = try EventSubscription(decoding: request.body.bytes)
       let position = core.replica.watches.journal.position(ofIndex: fields.index)
-      let filter = EventFilter(fields, for: request.from)
+      let filter = EventFilter(fields, in: request.options.namespace, for: request.from)
       guard filter.isAllowed(request.from) else { return failStream(id, 403, Permission.denied, &core, &effects) }
       subscribers.list.append(.init(stream: id, filter: filter, position: position))
     } catch {
