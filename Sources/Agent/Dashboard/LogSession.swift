@@ -92,7 +92,8 @@ final class LogSession: DashboardSession {
   private let request: APIWatch.Logs
   private var options: QueryOptions
   private var sources: [Source] = []
-  private var announced: SourcesMessage?
+  /// What the viewer knows of the sources, and what it is to be told when it has room.
+  private var announced: SourcesMessage?, unannounced: SourcesMessage?
   private var query: DashboardTicket?
   /// When to ask for the allocations; nil while that, or decoding them, is under way.
   private var askAt: Instant?
@@ -120,6 +121,10 @@ final class LogSession: DashboardSession {
       // So long may a revoked token go on, if the job is quiet.
       blocking.maximumQueryTime = max(.seconds(5), rest * 4)
       query = port.call(.jobAllocations, JobRequest(id: request.job).packed(with: blocking), for: owner)
+    }
+    if let message = unannounced, !isPaused {
+      port.send(message, to: viewer)
+      (announced, unannounced) = (message, nil)
     }
     for position in sources.indices {
       if let time = sources[position].openAt, !isPaused, port.isDue(time) { open(&sources[position], &port) }
@@ -205,6 +210,8 @@ final class LogSession: DashboardSession {
         var source =
           sources.first { $0.task.id == task.id && $0.streamName == name }
           ?? Source(number: port.makeNumber(), task: task, streamName: name, openAt: port.now.instant)
+        // A task that has ended can be restarted.
+        if source.task.hasEnded, !task.hasEnded, source.stream == nil { source.openAt = port.now.instant }
         source.task = task
         return source
       }
@@ -213,8 +220,7 @@ final class LogSession: DashboardSession {
       omitted: listing.wantedCount - listing.wanted.count,
       sources: sources.sorted { $0.number < $1.number }.map { .init(number: $0.number, $0.task, stream: $0.streamName) }
     )
-    if message != announced { port.send(message, to: viewer) }
-    announced = message
+    unannounced = message == announced ? nil : message
   }
 
   // MARK: Their output
