@@ -47,7 +47,7 @@ import Workload
   }
 
   @Test func `a volume whose deletion has failed is offered again`() throws {
-    #expect(try server.refusal(.hostVolumeDelete, ["VolumeID": .string(Self.id)]) == "No path to node")
+    #expect(try server.refusal(.hostVolumeDelete, ["VolumeID": .string(Self.id)]).hasSuffix("No path to node"))
     _ = try server.call(.jobRegister, user)
     server.pass(.seconds(1))
     #expect(server.allocation != nil)

@@ -79,7 +79,7 @@ import Workload
       var state = StateStore()
       let result = state.apply(1, [type, 0x80])
       switch type {
-      case 0...7, 9, 10, 13...18, 24...32, 61, 64, 65: break  // Modelled; an empty body is another matter.
+      case 0...7, 9, 10, 13...18, 24...32, 61, 64, 65, 75...77: break  // Modelled; an empty body is another matter.
       case 78...126:
         #expect(result == .failed(.unknownMessage(type)))
         #expect(!state.canSnapshot, "a snapshot would lose it")

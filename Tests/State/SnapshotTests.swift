@@ -52,7 +52,7 @@ import Workload
 
   @Test func `foreign records are written back in order`() throws {
     var bytes: [UInt8] = [0x80]
-    for type in [UInt8(31), 40, 31, 200, 31] { bytes += [type, 0x81, 0xA1, 0x41, type & 0x7F] }
+    for type in [UInt8(18), 40, 18, 200, 18] { bytes += [type, 0x81, 0xA1, 0x41, type & 0x7F] }
     let state = try StateStore(snapshot: bytes, at: 5)
     #expect(state.hasForeignData && state.canSnapshot)
     let again = state.encodedSnapshot()

@@ -1,6 +1,7 @@
 import ACL
 import Base
 import JobRules
+import RPC
 import Raft
 import Region
 import Scheduler
@@ -199,8 +200,9 @@ struct VolumeService: Service {
       // Force is for a node that cannot be reached, not for one that says no.
       let isUnreachable = answer == .none(text) || text.hasSuffix(ServerCore.noPathToNode)
       if operation.isForced, isUnreachable { break }
-      let isPlain = text.hasPrefix(name) || text == ServerCore.noPathToNode
-      return fail(number, isPlain ? text : "\(name) error: \(text)", &core, &effects)
+      // Other endpoints answer this with 404, which here would mean that there is no such volume.
+      if text == ServerCore.noPathToNode { return fail(number, RPCErrorText.coded(500, text), &core, &effects) }
+      return fail(number, text.hasPrefix(name) ? text : "\(name) error: \(text)", &core, &effects)
     }
     write(number, &core, &effects)
   }
