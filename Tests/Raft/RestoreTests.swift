@@ -6,7 +6,7 @@ import Testing
 
 /// An operator restores a snapshot.
 @Suite struct RestoreTests {
-  private static let state: [UInt8] = [1, 2, 3]
+  private static let state: Spool = [1, 2, 3]
 
   private func single() throws -> MachineFixture {
     var node = try MachineFixture(voters: 1)
@@ -48,7 +48,7 @@ import Testing
     // The same after a restart: the snapshot, then the entries after it.
     let disk = node.disk.restored
     #expect(disk.snapshot?.index == last + 1 && disk.bounds == confirmed...confirmed)
-    #expect(node.disk.durable.state == Self.state)
+    #expect(node.disk.durable.state == Self.state.inMemory)
     let again = try MachineFixture(voters: 1, disk: node.disk)
     #expect(again.machine.log.lastIndex == confirmed && again.machine.history.latest.servers.count == 1)
   }

@@ -192,7 +192,7 @@ import Testing
     let servers = (1...3).map { RaftServer(id: "id-\($0)", address: "127.0.7.\($0):14647") }
     let request = InstallSnapshotRequest(
       header: Self.old, term: 2, leader: "127.0.7.1:14647", lastIndex: 9, lastTerm: 2,
-      configuration: RaftConfiguration(servers), configurationIndex: 1, state: [UInt8](repeating: 7, count: 457))
+      configuration: RaftConfiguration(servers), configurationIndex: 1, state: Spool([UInt8](repeating: 7, count: 457)))
     var out: [UInt8] = []
     RaftRequest.installSnapshot(request).encode(into: &out)
     #expect(out.starts(with: raftBytes("02 8aad436f6e66696775726174696f6e")))

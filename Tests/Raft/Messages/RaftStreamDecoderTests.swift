@@ -11,7 +11,7 @@ import Testing
         InstallSnapshotRequest(
           header: RaftGoldenTests.old, term: 4, leader: "a:1", lastIndex: 7, lastTerm: 3,
           configuration: RaftConfiguration([RaftServer(id: "x", address: "a:1")]), configurationIndex: 1,
-          state: (0..<1000).map { UInt8(truncatingIfNeeded: $0) })))
+          state: Spool((0..<1000).map { UInt8(truncatingIfNeeded: $0) }))))
     requests.append(requests[0])
     var bytes: [UInt8] = []
     for request in requests { request.encode(into: &bytes) }

@@ -16,6 +16,8 @@ struct EventSubscribers: Sendable {
 
   /// The most recently served subscribers are last.
   fileprivate var list: [Subscriber] = []
+  /// At least as many as there are subscribers in `list` whose stream has ended.
+  fileprivate var goneCount = 0
   fileprivate var isEncoding = false
   fileprivate var cache = EventWork.Cache()
   /// The end of the journal when the list was last looked through, and whether anybody has made room since.
@@ -125,10 +127,14 @@ extension StreamService {
     subscribers.heartbeatAt = subscribers.list.isEmpty ? nil : core.now.instant + Self.heartbeatInterval
   }
 
+  /// A thousand subscribers may hang up in one turn, so the list is tidied only when half of it is gone.
   mutating func unsubscribe(_ id: StreamTaskID, _ core: inout ServerCore) {
-    if let place = subscribers.list.firstIndex(where: { $0.stream == id }) { subscribers.list.remove(at: place) }
-    if subscribers.list.isEmpty { subscribers.cache = EventWork.Cache() }
-    core.replica.watches.journal.unread = subscribers.list.map(\.position).min()
+    subscribers.goneCount += 1
+    guard subscribers.goneCount * 2 >= subscribers.list.count else { return }
+    let kept = subscribers.list.filter { $0.stream != id && tasks[$0.stream] != nil }
+    (subscribers.list, subscribers.goneCount) = (kept, 0)
+    if kept.isEmpty { subscribers.cache = EventWork.Cache() }
+    core.replica.watches.journal.unread = kept.map(\.position).min()
   }
 
   private mutating func deliver(

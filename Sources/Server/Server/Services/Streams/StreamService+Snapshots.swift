@@ -56,24 +56,36 @@ extension StreamService {
       index: metadata.index, term: metadata.term, configuration: metadata.configuration,
       configurationIndex: metadata.configurationIndex, unixMilliseconds: milliseconds)
     isArchiving = true
+    // Reading the state back takes as long as compressing it, so two threads encode it side by side.
+    core.offLoop("check") {
+      Result { try state.writeSnapshot { _ in } }
+    } then: { server, result, effects in
+      server.streams.backup.check = result
+      server.streams.packed(id, &server.core, &effects)
+    }
     core.offLoop("pack") {
       Result {
         var archive = empty
-        try SnapshotArchive.write(description, unixSeconds: milliseconds / 1000, into: &archive) {
-          try state.writeSnapshot(to: $0)
+        try SnapshotArchive.write(description, unixSeconds: milliseconds / 1000, into: &archive) { emit in
+          var (encoder, piece, hasMore) = (SnapshotEncoder(state), [UInt8](), true)
+          while hasMore {
+            piece.removeAll(keepingCapacity: true)
+            hasMore = encoder.next(into: &piece, about: 512 << 10)
+            try emit(piece.bytes)
+          }
         }
         return (archive, try SnapshotArchive.digest(of: archive))
       }
     } then: { server, result, effects in
-      server.streams.packed(result, for: id, &server.core, &effects)
+      server.streams.backup.archive = result
+      server.streams.packed(id, &server.core, &effects)
     }
   }
 
-  private mutating func packed(
-    _ result: Result<(Spool, String), any Error>, for id: StreamTaskID, _ core: inout ServerCore,
-    _ effects: inout Effects
-  ) {
-    isArchiving = false
+  private mutating func packed(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard let check = backup.check, let archive = backup.archive else { return }
+    (isArchiving, backup) = (false, PendingBackup())
+    let result = check.flatMap { archive }
     switch result {
     case .failure(let error as SnapshotError):
       let text = "a snapshot of this state could not be restored (\(error)); please report this"

@@ -169,6 +169,7 @@ struct StreamService: Service {
   private var tally = AddressTally()
   /// One archive at a time is packed or unpacked, so that they leave threads and memory for the rest.
   var isArchiving = false
+  var backup = PendingBackup()
   var monitors: [MonitorID: StreamTaskID] = [:]
   var subscribers = EventSubscribers()
   /// The streams that are sending a list, with the addresses of their callers.
@@ -189,6 +190,12 @@ struct StreamService: Service {
     expire(&core, &effects)
     if core.isDue(subscribers.heartbeatAt) { sendEventHeartbeats(&core, &effects) }
     if core.isDue(reviewAt) { review(&core, &effects) }
+  }
+
+  /// What the two threads of a backup have finished: whether its state can be read, and the archive with its digest.
+  struct PendingBackup {
+    var check: Result<Void, any Error>?
+    var archive: Result<(Spool, String), any Error>?
   }
 
   /// A restore waiting on Raft.
