@@ -95,6 +95,8 @@ final class Player {
   }
 
   private func answer(_ request: OutgoingRequest, _ sink: (([UInt8]) -> Void)?) throws(TransportError) -> HTTPResponse {
+    // The recordings are of Nomad's agents, which do not know this path.
+    if request.target.hasPrefix("/v1/overview") { return HTTPResponse(status: 404) }
     let exchange = try take(request)
     guard let status = exchange["status"]?.integer else { throw interrupt() }
     if let send = exchange["send"] { compare(send, request) }

@@ -168,7 +168,7 @@ private struct Stage {
   @Test func `output becomes lines, whatever its pieces`() {
     var port = DashboardPort(APISettings(region: "global", isServer: true, isClient: false))
     let owner = SessionOwner(number: 1, host: .loopback)
-    var stream = LogStream(LogRequest(tail: 8), QueryOptions(), for: owner, &port)
+    var stream = LogStream(TailRequest(tail: 8), QueryOptions(), for: owner, &port)
     let long = String(repeating: "x", count: LogStream.maximumLineBytes)
     let bytes = ["ut\none\r\nt", "wo\n" + long + "y"].flatMap { StreamPiece(payload: Array($0.utf8)).packed }
     let lines =

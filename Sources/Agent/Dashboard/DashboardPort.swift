@@ -118,7 +118,7 @@ struct DashboardPort {
     return ticket
   }
 
-  mutating func open(_ request: LogRequest, _ options: QueryOptions, for owner: SessionOwner) -> DashboardTicket {
+  mutating func open(_ request: TailRequest, _ options: QueryOptions, for owner: SessionOwner) -> DashboardTicket {
     let ticket = DashboardTicket(owner: owner, number: makeNumber())
     directives.append(.open(ticket, .fileSystemLogs, request.packed(with: options)))
     return ticket

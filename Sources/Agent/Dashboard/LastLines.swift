@@ -9,7 +9,7 @@ struct LastLines {
   private struct Fetch {
     /// `Verdict.run`
     let run: String
-    var request: LogRequest
+    var request: TailRequest
     var stream: LogStream?
     var lines: [String] = []
     /// When an open stream is given up, or else when the next may be opened.
@@ -44,7 +44,7 @@ struct LastLines {
       byVerdict[key] = nil
     }
     for (key, verdict) in wanted {
-      let request = LogRequest(allocation: verdict.allocationID, task: verdict.task, stream: "stderr", tail: Self.tail)
+      let request = TailRequest(allocation: verdict.allocationID, task: verdict.task, stream: "stderr", tail: Self.tail)
       var fetch = fetches[key] ?? Fetch(run: verdict.run, request: request, until: .start)
       if fetch.stream == nil, fetch.run != verdict.run {
         fetch = Fetch(run: verdict.run, request: request, until: fetch.until)

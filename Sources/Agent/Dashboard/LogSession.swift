@@ -140,7 +140,7 @@ final class LogSession: DashboardSession {
   }
 
   private func open(_ source: inout Source, _ port: inout DashboardPort) {
-    let wanted = LogRequest(
+    let wanted = TailRequest(
       allocation: source.task.allocation, task: source.task.task, stream: source.streamName,
       tail: source.hasShownLines ? 0 : request.tail, follows: !source.task.hasEnded)
     var plain = options

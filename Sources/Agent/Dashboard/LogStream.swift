@@ -3,7 +3,7 @@ import Base
 import Wire
 
 /// The request of `FileSystem.Logs`, for plain text that begins `tail` bytes before the end.
-struct LogRequest: Record {
+struct TailRequest: Record {
   var allocation = "", task = ""
   /// `stdout` or `stderr`.
   var stream = ""
@@ -21,7 +21,7 @@ struct LogRequest: Record {
   }
 }
 
-/// Turns the stream of a `LogRequest` into lines.
+/// Turns the stream of a `TailRequest` into lines.
 struct LogStream {
   let ticket: DashboardTicket
   /// Nil while it lasts.
@@ -35,7 +35,7 @@ struct LogStream {
   /// A longer line is broken.
   static let maximumLineBytes = 16 << 10
 
-  init(_ request: LogRequest, _ options: QueryOptions, for owner: SessionOwner, _ port: inout DashboardPort) {
+  init(_ request: TailRequest, _ options: QueryOptions, for owner: SessionOwner, _ port: inout DashboardPort) {
     ticket = port.open(request, options, for: owner)
     // Clients send up to 64 KiB at once.
     cutLength = request.tail > 0 ? Int(min(request.tail, 64 << 10)) : nil
