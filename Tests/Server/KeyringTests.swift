@@ -83,10 +83,17 @@ import Workload
   }
 
   @Test func `identities are stored while the region has a server that cannot sign them later`() throws {
-    let server = try LoneServer { $0.region.deviations.isNomad = true }
+    let server = try LoneServer { ($0.region.deviations.isNomad, $0.region.build) = (true, "1.11.3") }
     try server.addNode(isOurs: true)
     try server.run(task: ["Identity": ["Env": true]])
-    #expect(WebToken(server.allocation?.identity(of: "t") ?? "")?.verified(in: server.state) != nil)
+    let (placed, index) = (try #require(server.allocation), server.state.lastIndex)
+    #expect(WebToken(placed.identity(of: "t") ?? "")?.verified(in: server.state) != nil)
+
+    // As if it had been placed before that server joined.
+    var plan = PlanResult()
+    plan.updated = [placed.withoutIdentities]
+    server.drive { machine, _, effects in machine.core.proposeOwn(plan.entry, &effects) }
+    #expect(server.allocation?.identities == placed.identities && server.allocation?.modifyIndex == index + 2)
   }
 
   @Test func `a node cannot fill the queue of deliveries`() throws {
