@@ -124,9 +124,8 @@ extension RegionMachine {
       let id = health[position].server.id
       health[position].stableSince = health[position].isHealthy ? duties?.healthySince[id] ?? now.instant : nil
       // Once it votes it may lead, and then nobody would store the identities that it lacks.
-      if facts.hasUnsignedAllocations, !health[position].server.isVoter, health[position].entry?.signsIdentities != true {
-        health[position].stableSince = nil
-      }
+      let lacksIdentities = facts.hasUnsignedAllocations && health[position].entry?.signsIdentities != true
+      if lacksIdentities, !health[position].server.isVoter { health[position].stableSince = nil }
       since[id] = health[position].stableSince
     }
     duties?.healthySince = since
