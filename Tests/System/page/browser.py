@@ -7,10 +7,11 @@ from harness import Failure, eventually, expect, expect_in, sandbox, wait
 
 # The visible control with this label: in the dialog if one is open, or else inside `scope`.
 CONTROL = """
-const [label, scope] = arguments;
+const [label, scope, mustWork] = arguments;
 const within = document.querySelector('dialog[open]') ?? document.querySelector(scope);
 const name = element => element.getAttribute('aria-label') ?? (element.labels?.[0] ?? element).innerText.trim();
 return [...within?.querySelectorAll('a, button, input, select, textarea') ?? []]
+  .filter(element => !mustWork || element.ariaDisabled !== 'true')
   .find(element => element.checkVisibility() && name(element) === label) ?? null;
 """
 AUDIT = pathlib.Path(__file__).with_name("audit.js")
@@ -22,7 +23,7 @@ class Browser:
         from selenium import webdriver
         from selenium.common.exceptions import WebDriverException
         options = webdriver.ChromeOptions()
-        for flag in ("headless=new", "no-sandbox", "disable-gpu", "no-proxy-server", "disable-dev-shm-usage",
+        for flag in ("headless=new", "disable-smooth-scrolling", "no-sandbox", "disable-gpu", "no-proxy-server", "disable-dev-shm-usage",
                      "hide-scrollbars", "ignore-certificate-errors", f"user-data-dir={sandbox.HOME}/browser"):
             options.add_argument(f"--{flag}")
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
@@ -69,13 +70,13 @@ class Browser:
             except self.trouble as error:
                 raise Failure(error.msg) from error
 
-        return eventually(guarded, seconds, pause=0.05)
+        return eventually(guarded, seconds, pause=0.1)
 
     def sees(self, *parts, scope="body"):
         self.until(lambda: expect_in(self.text(scope), *parts))
 
     def misses(self, part, scope="body"):
-        wait(f"{part!r} to go", lambda: part not in self.text(scope), 40, 0.05)
+        wait(f"{part!r} to go", lambda: part not in self.text(scope), 40)
 
     def has(self, selector, count):
         self.until(lambda: expect((selector, self.count(selector)), (selector, count)))
@@ -85,9 +86,8 @@ class Browser:
 
     def click(self, label, scope="body"):
         def attempt():
-            element = self.control(label, scope)
-            expect((label, element.get_attribute("aria-disabled") == "true"), (label, False))
-            element.click()
+            element = self.script(CONTROL, label, scope, True)
+            return element.click() if element else expect(None, f"the enabled control {label!r} in {scope}")
 
         self.until(attempt)
 

@@ -1,4 +1,6 @@
 """What people do with a cluster that has no ACLs. Each check looks at the page, and at what the agent then says."""
+import os
+
 from harness import expect, expect_in, wait
 
 from . import looks, proxy
@@ -293,8 +295,9 @@ def hostile(browser, cluster, folder):
     def check(*parts):
         browser.sees(*parts, scope="main")
         expect(browser.count("main :is(img, script, [href^=javascript])"), 0)
-        looks.show(browser, "hostile", folder, ["phone"])
+        browser.audit()
 
+    browser.look("light", 390, 844)
     browser.go("")
     check(name, "Task __proto__ exits")
     browser.click(name)
@@ -311,6 +314,7 @@ def hostile(browser, cluster, folder):
     browser.act("Stop", f"nomad job stop {quoted}")
     browser.act("Purge", f"nomad job stop -purge {quoted}")
     browser.misses(name, "main")
+    browser.look()
     return "status of 404"
 
 
@@ -400,5 +404,5 @@ def outages(browser, cluster, folder):
 # Each goes on from the one before, and may return a pattern for the failed requests that it provokes.
 CHECKS = [
     forming, first_screen, every_page, keyboard, versions, logs, job_actions, runs, running_a_file, allocation, nodes,
-    variables, volumes, hostile, addresses, tabs, at_a_client, outages,
+    variables, volumes, hostile, addresses, *([tabs] if os.environ.get("FULL") else []), at_a_client, outages,
 ]

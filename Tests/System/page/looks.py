@@ -4,10 +4,10 @@ from .cluster import running
 LOOKS = {"light": ("light", 1360, 860), "dark": ("dark", 1360, 860), "phone": ("light", 390, 844)}
 
 
-def show(browser, name, folder, looks=LOOKS):
-    """Audits what is open now."""
+def show(browser, name, folder, looks=None):
+    """Audits what is open now. Two looks cover both themes and both widths."""
     browser.settle()
-    for look in looks:
+    for look in looks or (LOOKS if folder else ["dark", "phone"]):
         browser.look(*LOOKS[look])
         if folder:
             browser.picture(f"{folder}/{name}-{look}.png")

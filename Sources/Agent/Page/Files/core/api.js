@@ -76,7 +76,9 @@ export function load(path, stamp = '', read = call) {
   const retry = entry.error && (entry.error.status === 0 || entry.error.status >= 500) ? every(3) : '';
   const wanted = `${state.epoch} ${stamp} ${retry}`;
   if (entry.stamp === wanted || entry.isBusy) return entry;
-  if (entry.data !== undefined && state.connection !== 'live') return entry;
+  // Without a leader nothing changes, and a server that has just started knows less than what is here.
+  const isCurrent = state.connection === 'live' && state.overview.Cluster.State === 'ready';
+  if (entry.data !== undefined && !isCurrent) return entry;
   Object.assign(entry, {stamp: wanted, isBusy: true});
   const began = performance.now();
   read(path).then(data => Object.assign(entry, {data, error: undefined}), error => {
