@@ -131,9 +131,10 @@ DELIBERATE = {
         and all(re.search("^names|^alloc.* unknown|^deploy.* successful", row)
                 for row in anywhere(case.ours) - anywhere(case.theirs)),
     "scaling down counts disconnected allocations and their replacements": lambda case:
-        case.is_frozen and case.has("disconnect") and case.verbs[-1] == "scale"
-        and having(case.ours, "^alloc.* v. unknown")
-        and sum(having(case.ours, "^alloc.* run running").values()) == case.actions[-1][1],
+        case.is_frozen and case.has("disconnect") and "scale" in case.verbs and having(case.ours, "^alloc.* v. unknown")
+        and sum(having(case.ours, "^alloc.* run running").values())
+        == (case.actions[-1][1] if case.verbs[-1] == "scale" else case.has("count"))
+        and (case.verbs[-1] == "scale" or having(case.only_theirs, "^names")),
     "scaling to the present count makes no version": is_scaled_to_its_count,
 }
 
