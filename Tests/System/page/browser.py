@@ -23,8 +23,9 @@ class Browser:
         from selenium import webdriver
         from selenium.common.exceptions import WebDriverException
         options = webdriver.ChromeOptions()
-        for flag in ("headless=new", "disable-smooth-scrolling", "no-sandbox", "disable-gpu", "no-proxy-server", "disable-dev-shm-usage",
-                     "hide-scrollbars", "ignore-certificate-errors", f"user-data-dir={sandbox.HOME}/browser"):
+        for flag in ("headless=new", "disable-smooth-scrolling", "no-sandbox", "disable-gpu", "no-proxy-server",
+                     "disable-dev-shm-usage", "hide-scrollbars", "ignore-certificate-errors",
+                     f"user-data-dir={sandbox.HOME}/browser"):
             options.add_argument(f"--{flag}")
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
         self.driver = webdriver.Chrome(service=webdriver.chrome.service.Service("chromedriver"), options=options)

@@ -3,7 +3,7 @@ import statistics
 import time
 import uuid
 
-from harness import Agent, expect, rpc, wait
+from harness import expect, rpc, wait
 
 from . import looks, proxy
 from .cluster import SERVER, agent, job_file, run
@@ -100,7 +100,9 @@ def large(browser, cluster, folder):
 def beside_nomad(browser, cluster, program):
     """Measures both pages with the same jobs, and then uses Nomad's in front of nomadd."""
     ours = start(cluster)
-    theirs = Agent([program, "agent", "-dev"], "theirs", "127.0.0.24").start()
+    theirs = agent(program, "theirs", 24, "server {\n enabled = true\n bootstrap_expect = 1\n}\n")
+    theirs.program.append("agent")
+    theirs.start()
     wait("Nomad", lambda: theirs.ask("status/leader"))
     for number in range(5):
         theirs.ask("jobs", small(f"j{number:02}"))
