@@ -53,7 +53,10 @@ import Workload
 
   @Test(arguments: [(Int64(100), true), (130, false)])
   mutating func `a task is well when it has run twice as long as before`(runs: Int64, isSuspect: Bool) {
-    let events: [TaskEvent] = [.exited(runs + 61, 1), .started(runs + 60), .exited(runs, 1), .started(runs)]
+    let events: [TaskEvent] = [
+      .exited(runs + 60, 1), .restarting(runs + 60), .started(runs + 60), .exited(runs, 1), .restarting(runs),
+      .started(runs),
+    ]
     scene.allocation(.running, restarts: 2, events)
     #expect(scene.verdict.cause.hasSuffix("It is running again, for now.") == isSuspect)
   }
