@@ -10,9 +10,12 @@ CONTROL = """
 const [label, scope, mustWork] = arguments;
 const within = document.querySelector('dialog[open]') ?? document.querySelector(scope);
 const name = element => element.getAttribute('aria-label') ?? (element.labels?.[0] ?? element).innerText.trim();
-return [...within?.querySelectorAll('a, button, input, select, textarea') ?? []]
+const found = [...within?.querySelectorAll('a, button, input, select, textarea') ?? []]
   .filter(element => !mustWork || element.ariaDisabled !== 'true')
-  .find(element => element.checkVisibility() && name(element) === label) ?? null;
+  .find(element => element.checkVisibility() && name(element) === label);
+// Out from under a phone's menu.
+found?.scrollIntoView({block: 'nearest'});
+return found ?? null;
 """
 AUDIT = pathlib.Path(__file__).with_name("audit.js")
 
