@@ -333,7 +333,7 @@ struct HTTPBench {
     var bench = HTTPBench()
     let (id, size) = (bench.accept(), HTTPConnection.partialBytes)
     let piece = String(repeating: "a", count: size)
-    func take(_ request: HTTPRequestID) -> String? {
+    func take(_ request: HTTPRequestID, _ bench: inout HTTPBench) -> String? {
       bench.machine.takeBody(request, at: .start, effects: &bench.effects).map { "\($0.bytes.count) \($0.isLast)" }
     }
     bench.feed(id, "PUT /v1/operator/snapshot HTTP/1.1\r\nHost: h\r\nContent-Length: \(2 * size + 1)\r\n\r\n" + piece)
@@ -342,10 +342,12 @@ struct HTTPBench {
     if isRefused { bench.machine.respond(request, HTTPResponse(status: 403), at: .start, effects: &bench.effects) }
     bench.feed(id, piece)
     #expect(bench.effects.outbox.directives.contains(.pauseReading(id)) == !isRefused)
-    #expect(take(request) == (isRefused ? nil : "\(size) false"))
+    let middle = take(request, &bench)
+    #expect(middle == (isRefused ? nil : "\(size) false"))
     #expect(bench.effects.outbox.directives.contains(.resumeReading(id)) == !isRefused)
     bench.feed(id, "aGET /next HTTP/1.1\r\nHost: h\r\n\r\n")
-    #expect(take(request) == (isRefused ? nil : "1 true"))
+    let last = take(request, &bench)
+    #expect(last == (isRefused ? nil : "1 true"))
     bench.machine.respond(request, HTTPResponse(status: 200), at: .start, effects: &bench.effects)
     #expect(bench.requests().map(\.1.path) == ["/next"])
   }

@@ -84,12 +84,13 @@ import Wire
   @Test func `only so many snapshots are made at once`() throws {
     let server = try LoneServer()
     let request = ["Region": "global"].packed
-    for number in 1...17 as ClosedRange<UInt64> {
-      #expect(server.streamed.isEmpty)
-      server.drive {
-        $0.openStream(LocalStreamID(number: number), .operatorSnapshotSave, request: request, at: $1, effects: &$2)
+    server.drive { machine, now, effects in
+      for number in 1...17 as ClosedRange<UInt64> {
+        machine.openStream(.init(number: number), .operatorSnapshotSave, request: request, at: now, effects: &effects)
       }
     }
-    #expect(String(decoding: server.streamed, as: UTF8.self).contains("16 snapshots are being saved or restored"))
+    let text = String(decoding: server.streamed, as: UTF8.self)
+    #expect(text.ranges(of: "16 snapshots are being saved or restored").count == 1)
+    #expect(text.ranges(of: "sha-256=").count == 16)
   }
 }
