@@ -14,7 +14,7 @@ struct ScaleCommand {
         deliver   the nodes fetch their allocations with identities (the first 20,000)
         list      GET /v1/allocations, plain and compressed
         reads     a page, a filter, searches, metrics and the job overview
-        events    -readers follow the event stream while 100 jobs are registered
+        events    jobs are registered until each of -readers has got 100 events
         queries   -queries blocking queries are woken by one write
         snapshot  small writes until the server has taken a snapshot
         backup    GET /v1/operator/snapshot
