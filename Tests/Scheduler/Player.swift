@@ -119,10 +119,10 @@ struct Player {
 
   private func dispatch(_ id: String, _ meta: JSONValue?) throws {
     guard let parent = cluster.job(JobKey(id: id)) else { return }
-    do {
-      var random = RandomSource(seed: 1)
-      _ = try StoredJob(parent.definition).dispatched(
-        DispatchRequest(json: ["Meta": meta ?? .null]), now: cluster.now, using: &random)
+    var (request, random) = (DispatchRequest(), RandomSource(seed: 1))
+    for (name, value) in meta?.members ?? [] { request.meta[name] = value.string }
+    do throws(JobRejection) {
+      _ = try StoredJob(parent.definition).dispatched(request, now: cluster.now, using: &random)
     } catch {
       throw Refusal(status: error.status, text: error.text)
     }

@@ -43,6 +43,12 @@ import Workload
       switch (self, other) {
       case (.level(let own, let area), .level(let wanted, let otherArea)): area == otherArea && own >= wanted
       case (.level(let level, .operator), .operation(let one)): level == .write || one == .keyringRead
+      case (.namespace(.hostVolumeWrite), .namespace(let one)):
+        [.hostVolumeWrite, .hostVolumeDelete, .hostVolumeRegister, .hostVolumeCreate, .hostVolumeRead].contains(one)
+      case (.namespace(.hostVolumeRegister), .namespace(.hostVolumeCreate)),
+        (.namespace(.hostVolumeRegister), .namespace(.hostVolumeRead)),
+        (.namespace(.hostVolumeCreate), .namespace(.hostVolumeRead)):
+        true
       default: self == other
       }
     }
@@ -93,6 +99,7 @@ import Workload
       "ID": "s", "Name": "default", "Names": ["default"], "NodePools": [["Name": "default"]], "Task": "t",
       "Job": registration("other")["Job"] ?? nil, "Path": "a", "Op": "set", "Var": ["Path": "a", "Items": ["a": "b"]],
       "Context": "jobs", "Text": "web", "Topics": ["Job": ["*"]], "OneTimeSecretID": once ?? nil,
+      "Volume": ["Name": "v"],
     ]
   }
 

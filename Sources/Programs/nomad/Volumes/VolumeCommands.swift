@@ -81,7 +81,8 @@ enum VolumeCommands {
   ) throws(ClientError) {
     func log(_ text: String) { call.console.print("==> \(Timestamp(nanoseconds: call.system.now()).text): \(text)") }
     log("Monitoring volume \"\(IDLength(isVerbose: call.flags.bool("verbose"))(volume.text("ID")))\"...")
-    var index = first
+    // A volume that was ready before its update will not change again.
+    var index = volume.text("State") == "ready" ? 1 : first
     while true {
       let query = [("index", "\(max(1, index))"), ("namespace", volume.text("Namespace")), ("wait", "5000ms")]
       let answer = try client.getIndexed(VolumeKind.host.path(volume.text("ID")), query)

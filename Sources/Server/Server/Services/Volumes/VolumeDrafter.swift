@@ -93,6 +93,8 @@ struct VolumeDrafter {
     }
     guard errors.isEmpty else { throw refusal("validating volume \(id) update failed: \(RequestError.list(errors))") }
     volume.createTime = old.createTime
+    // No change of state will follow that the caller could wait for.
+    if old.state == HostVolume.ready { volume.state = old.state }
   }
 
   private func errorInPlace(of volume: HostVolume) -> String? {
