@@ -34,7 +34,7 @@ def a_token_can_be_hidden_from_its_task(region):
 
 def templates_read_list_and_write(region):
     for version in ["old", "new"]:
-        region.vault.ask("secret/data/app/a b", {"data": {"s": version, "n": 5, "f": 1234567.5, "o": {"k": [1, 2]}}})
+        region.vault.ask("secret/data/app/a%20b", {"data": {"s": version, "n": 5, "f": 1234567.5, "o": {"k": [1, 2]}}})
     region.vault.ask("secret/data/app/c/d", {"data": {}})
     cases = {
         '{{ (secret "secret/app/a b").Data.data.s }}': "new",

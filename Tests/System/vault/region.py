@@ -20,6 +20,7 @@ class Region:
             client {
               enabled = true
               servers = ["127.0.0.2:4647"]
+              network_interface = "lo"
               cpu_total_compute = 100000
               memory_total_mb = 100000
               gc_max_allocs = 1000
@@ -96,7 +97,7 @@ class Task:
 
     @property
     def state(self):
-        return (self.region.server.ask(f"allocation/{self.id}")["TaskStates"] or {}).get("t") or {}
+        return (self.region.server.ask(f"allocation/{self.id}").get("TaskStates") or {}).get("t") or {}
 
     @property
     def events(self):
