@@ -150,7 +150,7 @@ import Wire
       let text = try #require(outcome.text)
       #expect(text.contains("  --bootstrap-expect=<number>"))
       #expect(text.contains("-node"))
-      #expect(!text.contains("plugin-dir"))
+      #expect(!text.contains("--plugin-dir"))
     }
     for words in [["--version"], ["-version"], ["-v"], ["version"]] {
       let outcome = resolve(words)

@@ -168,7 +168,8 @@ public struct ClientMachine: Sendable {
     core.allocations.handle(report, of: id, at: core.clock, &effects)
     switch report {
     // A job decides how many of these come, so all of one turn are settled together.
-    case .checked, .hook(.answered), .hook(.readFromConsul), .hook(.synchronised), .hook(.calledVault):
+    case .checked, .hook(.answered), .hook(.readFromConsul), .hook(.synchronised), .hook(.calledVault),
+      .hook(.rendered):
       core.allocations.settlesAt = now
     default: settle(&effects)
     }

@@ -1,3 +1,4 @@
+import Base
 import Client
 import Reactor
 import Workload
@@ -40,17 +41,24 @@ final class TemplateRenderer {
   private func startNext() {
     while running.count < Self.maximumThreads, let index = lanes.firstIndex(where: { !running.contains($0.owner) }) {
       var lane = lanes.remove(at: index)
-      let (task, work) = lane.items.removeFirst()
+      // The client looks at all its allocations after each turn, so quick work comes back together.
+      let items = Array(lane.items.prefix(32))
+      lane.items.removeFirst(items.count)
       if !lane.items.isEmpty { lanes.append(lane) }
       running.insert(lane.owner)
-      loop.submitWork {
-        work.carryOut()
-      } completion: { [weak self, owner = lane.owner] outcome in
+      loop.submitWork { () -> [TemplateWork.Outcome] in
+        var budget = TurnBudget(.milliseconds(20), clock: Loop.monotonicNow)
+        var outcomes: [TemplateWork.Outcome] = []
+        for item in items where budget.admits() || outcomes.isEmpty { outcomes.append(item.work.carryOut()) }
+        return outcomes
+      } completion: { [weak self, owner = lane.owner] outcomes in
         guard let self else { return }
         running.remove(owner)
         // Jobs that came meanwhile go first.
-        if let index = lanes.firstIndex(where: { $0.owner == owner }) { lanes.append(lanes.remove(at: index)) }
-        report(task, .rendered(outcome))
+        let rest = items.dropFirst(outcomes.count) + lanes.filter { $0.owner == owner }.flatMap(\.items)
+        lanes.removeAll { $0.owner == owner }
+        if !rest.isEmpty { lanes.append((owner, Array(rest))) }
+        for (item, outcome) in zip(items, outcomes) { report(item.task, .rendered(outcome)) }
         startNext()
       }
     }

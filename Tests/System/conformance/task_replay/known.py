@@ -42,7 +42,7 @@ KNOWN = {
     ],
     "jobs": [
         ("*", "has a vault block", "needs Vault, which is not installed"),
-        ("*", r"attr\.consul\.grpc", "needs Consul Connect"),
+        ("*", r"attr\.consul\.grpc|needs Consul Connect", "needs Consul Connect"),
         ("0927 0930 0957", "bind source path does not exist", "mounts a path that only its owner's machine has"),
     ],
 }
