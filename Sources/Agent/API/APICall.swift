@@ -59,6 +59,7 @@ extension APICall {
 
 /// One remote procedure call.
 public struct APIRPC: Hashable, Sendable {
+  /// Selects the handler on the server, and with it the shape of request and reply.
   public var method: RPCMethod
   /// The complete MessagePack request, with region, namespace, token and, for reads, the query options.
   public var body: [UInt8]
@@ -89,11 +90,13 @@ public struct APIStream: Hashable, Sendable {
     case verbatim
   }
 
+  /// The streaming method that is opened.
   public var method: RPCMethod
   /// The complete MessagePack request.
   public var request: [UInt8]
   /// Sent after the request.
   public var input: [UInt8] = []
+  /// How what the stream yields becomes the HTTP response.
   public var form: Form
 }
 

@@ -70,9 +70,13 @@ public enum APIOutcome: Sendable {
 
 /// What the endpoints need to know about their agent.
 public struct APISettings: Hashable, Sendable {
+  /// The agent's name, without the region.
   public var name = ""
+  /// The agent's own region, for requests that name none.
   public var region: String
+  /// Whether the agent runs a server; it may run a client too.
   public var isServer: Bool
+  /// Whether the agent runs a client; it may run a server too.
   public var isClient: Bool
   /// `enable_debug`: opens `/v1/agent/host` and the like.
   public var enableDebug: Bool

@@ -11,6 +11,7 @@ import Workload
 /// Use: call `handle(request)`. On `.call`, carry out the call and pass its answer with the context to
 /// `response(to:for:)`.
 public struct APIMachine: Sendable {
+  /// The settings that it was made with.
   public let settings: APISettings
 
   public init(settings: APISettings) { self.settings = settings }

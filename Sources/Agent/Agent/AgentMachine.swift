@@ -20,6 +20,7 @@ public struct AgentMachine: ~Copyable {
     case taskAPI
   }
 
+  /// The agent's names and limits, as the shell gave them.
   public var settings: AgentSettings
   /// What the machines of this agent want from the network, what they log, and their one source of randomness.
   public var effects: Effects

@@ -12,6 +12,7 @@ import Workload
 /// resolved. The table of settings (`SettingBlock.agent`) says which key goes where. Whatever a machine takes goes
 /// straight into its own settings; the rest is for the shell.
 public struct AgentConfiguration: Sendable {
+  /// What `AgentMachine` takes: names, roles and limits.
   public var agent = AgentSettings(
     name: "", region: "global", datacenter: "dc1", api: APISettings(region: "", isServer: false, isClient: false))
   /// Counts if `isServer`. The shell adds the ID, the resolved addresses and what is on disk.
@@ -45,12 +46,16 @@ public struct AgentConfiguration: Sendable {
     http: [HostAndPort(.address(.any4), port: defaultHTTPPort)],
     rpc: HostAndPort(.address(.any4), port: defaultRPCPort),
     serf: HostAndPort(.address(.any4), port: defaultSerfPort))
+  /// The `advertise` block: where others reach this agent.
   public var advertise: AdvertisedAddresses
   /// Loopback is advertised only because the machine has no other address yet.
   public var awaitsAddress = false
 
+  /// What the agent logs, in which form and where to.
   public var log = LogSettings()
+  /// The `tls` block.
   public var tls = TLSSettings()
+  /// The `acl` block.
   public var acl = ACLSettings()
   /// The block `client_introduction`, and a client's `intro_token`.
   public var introduction = IntroductionSettings()
@@ -64,6 +69,7 @@ public struct AgentConfiguration: Sendable {
   public var servers: [HostAndPort] = []
   /// How a client finds further ones.
   public var clientJoin = JoinSettings()
+  /// What the `client` block says about the machine.
   public var node = NodeSettings()
   /// `client.options`, with those of `plugin` blocks.
   public var driverOptions: [KeyValue] = []
@@ -75,6 +81,7 @@ public struct AgentConfiguration: Sendable {
   public var groupNetworks = NetworkSettings()
   /// Where services are answered by DNS; `nil` unless it was given.
   public var dnsAddresses: [SocketAddress]?
+  /// The `consul` block.
   public var consul = ConsulSettings()
   /// Whether the key that seals the secrets of tasks lies beside their records, and not in memory.
   public var keepsSecretsOnDisk = false
@@ -86,9 +93,13 @@ public struct AgentConfiguration: Sendable {
   var labelsMetricsWithHost = true
   var labelsMetricsWithName = false
 
+  /// For the HTTP API, unless `ports.http` is set; as in Nomad.
   public static let defaultHTTPPort: UInt16 = 4646
+  /// For RPC and Raft, unless `ports.rpc` is set; as in Nomad.
   public static let defaultRPCPort: UInt16 = 4647
+  /// For gossip over TCP and UDP, unless `ports.serf` is set; as in Nomad.
   public static let defaultSerfPort: UInt16 = 4648
+  /// For DNS queries, unless a port is configured.
   public static let defaultDNSPort: UInt16 = 4653
 
   /// The defaults.
@@ -101,9 +112,13 @@ public struct AgentConfiguration: Sendable {
 
   /// The name of this agent without its region.
   public var name: String { agent.name }
+  /// The region that the agent belongs to; `global` unless configured.
   public var region: String { agent.region }
+  /// The agent's datacenter within its region.
   public var datacenter: String { agent.datacenter }
+  /// Whether the agent runs a server; it may run a client too.
   public var isServer: Bool { agent.api.isServer }
+  /// Whether the agent runs a client; it may run a server too.
   public var isClient: Bool { agent.api.isClient }
 }
 
@@ -111,6 +126,7 @@ public struct AgentConfiguration: Sendable {
 public struct BindAddresses: Hashable, Sendable {
   /// At least one.
   public var http: [HostAndPort]
+  /// The listener for RPC, which Raft shares.
   public var rpc: HostAndPort
   /// The gossip endpoint.
   public var serf: HostAndPort
@@ -119,7 +135,9 @@ public struct BindAddresses: Hashable, Sendable {
 /// The addresses that other agents use. Servers reach each other at the host of `serf` with the port of `rpc`; clients
 /// reach servers at `rpc`.
 public struct AdvertisedAddresses: Hashable, Sendable {
+  /// Where others reach the HTTP API.
   public var http: HostAndPort
+  /// Where clients reach this server.
   public var rpc: HostAndPort
   /// The gossip endpoint.
   public var serf: HostAndPort
@@ -127,7 +145,9 @@ public struct AdvertisedAddresses: Hashable, Sendable {
 
 /// One line of a block of strings.
 public struct KeyValue: Hashable, Sendable {
+  /// What stands before the `=`.
   public var key: String
+  /// What stands after the `=`, without quotes.
   public var value: String
 }
 

@@ -13,6 +13,7 @@ public enum HostAndPort: Hashable, Sendable {
     }
   }
 
+  /// The port of either form.
   public var port: UInt16 {
     switch self {
     case .address(let address): address.port
@@ -20,6 +21,7 @@ public enum HostAndPort: Hashable, Sendable {
     }
   }
 
+  /// The address or the unresolved name, without the port.
   public var host: HostText {
     switch self {
     case .address(let address): .address(address.host)

@@ -38,9 +38,11 @@ public struct HostFacts: Sendable {
 public struct InterfaceAddress: Hashable, Sendable {
   /// Name of the interface, `eth0`.
   public var name: String
+  /// One IPv4 or IPv6 address; an interface with several is listed once for each.
   public var address: IPAddress
   /// The length of the network's prefix, in bits.
   public var prefixLength: Int
+  /// False if the interface is down.
   public var isUp: Bool
   /// The interface that the default route leaves through.
   public var hasDefaultRoute: Bool

@@ -4,14 +4,17 @@ import Base
 public struct NodeSettings: Hashable, Sendable {
   /// A `host_volume` block.
   public struct Volume: Hashable, Sendable {
+    /// What the `source` of a job's `volume` block asks for.
     public var name: String
     /// The directory on the host.
     public var path: String
+    /// Whether tasks may only read it, whatever their job asks.
     public var isReadOnly: Bool
   }
 
   /// A `host_network` block.
   public struct Network: Hashable, Sendable {
+    /// What the `host_network` of a job's port asks for.
     public var name: String
     /// Nil if the block has no `cidr`.
     public var range: IPNetwork?
@@ -43,7 +46,9 @@ public struct NodeSettings: Hashable, Sendable {
   public var interface: String?
   /// `ipv4` or `ipv6`.
   public var addressFamily = "ipv4"
+  /// The directories of the host that jobs may mount.
   public var volumes: [Volume] = []
+  /// The networks that ports can ask for by name.
   public var networks: [Network] = []
 
   /// Reads the blocks that have names.

@@ -6,6 +6,7 @@ public struct RecoveryPeer: Hashable, Sendable {
   public var id: String
   /// `ip:port` of the server's RPC listener.
   public var address: String
+  /// False if the entry says `non_voter`.
   public var isVoter: Bool
 
   public init(id: String, address: String, isVoter: Bool = true) {

@@ -20,6 +20,7 @@ public struct DashboardMachine {
   /// Feeds that nobody watches are kept, for a page that is loaded again during an outage.
   static let maximumDormant = 8
 
+  /// Starts without viewers; `settings` describe the agent that serves them.
   public init(_ settings: APISettings) {
     (greeting, port) = (Greeting(settings), DashboardPort(settings))
   }

@@ -7,6 +7,7 @@ import Workload
 
 /// The settings of a client agent.
 public struct ClientConfiguration: Sendable {
+  /// The region that the agent belongs to; `global` unless configured.
   public var region = "global"
   /// This machine as it is registered; the client itself sets `id`, `secretID` and `status`.
   public var node: NodeDescription
@@ -14,6 +15,7 @@ public struct ClientConfiguration: Sendable {
   public var machineID = ""
   /// Presented when the node registers without an identity; empty for none.
   public var introductionToken = ""
+  /// The operator's limits on what allocations may do.
   public var rules = AllocationRules()
   /// Servers given as addresses, in the order to try them.
   public var servers: [SocketAddress] = []
@@ -34,9 +36,11 @@ public struct ClientConfiguration: Sendable {
   public var allocationsDirectory = ""
   /// The agent's own environment, which tasks without an isolated file system inherit.
   public var environment: NameMap<String> = [:]
+  /// Limits and timeouts of the connections to servers.
   public var rpc = ClientConfiguration.defaultRPC
   /// Answers `Agent.Host`; nil refuses it.
   public var hostReport: HostReport?
+  /// Times the client's work, for metrics.
   public var stopwatch = Stopwatch()
   /// A deliberate bug that simulations must find: only heartbeats use an address that the servers do not list.
   package var forgetsDetours = false

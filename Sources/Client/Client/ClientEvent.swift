@@ -74,9 +74,11 @@ public enum ForwardAnswer: Hashable, Sendable {
 
 /// The state of a client, for `/v1/agent/self` and metrics.
 public struct ClientStatistics: Hashable, Sendable {
+  /// Whether a server has accepted the node's registration.
   public var isRegistered: Bool
   /// Nil before the first one.
   public var lastHeartbeat: Instant?
+  /// The time to live that servers granted, shown as `heartbeat_ttl`; a default before that.
   public var heartbeatPeriod: Interval
   /// The RPC addresses of the known servers.
   public var servers: [SocketAddress]

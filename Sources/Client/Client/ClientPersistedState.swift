@@ -6,6 +6,7 @@ import Workload
 public struct ClientPersistedState: Record, Hashable, Sendable {
   /// UUIDs of 36 characters.
   public var nodeID = ""
+  /// What the node proves its identity to servers with. Nomad's `SecretID`.
   public var secretID = ""
   /// The machine on which this identity was created; empty if unknown.
   public var machineID = ""

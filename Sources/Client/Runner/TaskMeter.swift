@@ -9,6 +9,7 @@ public final class TaskMeter {
     public let user: Double
     /// Percent of one core since the last measurement, spent in the kernel.
     public let system: Double
+    /// The memory that the task has in RAM (RSS).
     public let residentBytes: UInt64
     /// Counters of its cgroup, by Nomad's metric names.
     public let figures: [(name: String, value: Double)]

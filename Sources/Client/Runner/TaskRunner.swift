@@ -19,11 +19,13 @@ public struct RunnerSettings: Sendable {
   public var reservedCores: [UInt16] = []
   /// The command that becomes the parent of all plain processes; it must call `runSupervisor`.
   public var supervisor = ["/proc/self/exe", "task-supervisor"]
+  /// How the networks of groups are set up.
   public var network = NetworkSettings()
   /// Whether the driver `raw_exec` is enabled.
   public var runsProcesses = false
   /// Use cgroups for plain processes and a tmpfs for `secrets/`, where the machine allows it.
   public var confinesTasks = false
+  /// How artifacts are downloaded.
   public var fetching = FetchSettings()
   /// Evaluates the argument of `sockaddr` in a template.
   public var addresses: @Sendable (String) -> Result<String, TaskFailure> = { _ in
@@ -35,6 +37,7 @@ public struct RunnerSettings: Sendable {
   public var execPaths = Dictionary(
     uniqueKeysWithValues: ["/bin", "/etc", "/lib", "/lib32", "/lib64", "/sbin", "/usr"].map { ($0, $0) }
       + ["/run/resolvconf", "/run/systemd/resolve"].map { ($0, $0) })
+  /// The operator's settings for the `docker` driver.
   public var docker = DockerSettings()
 
   /// Both are directories. The records of allocations go into `allocations` below `records`.
@@ -102,6 +105,7 @@ public final class TaskRunner {
   private let networks: GroupNetworks
   private let images: ImageStore
   private let standby: StandbyLogger
+  /// Where services are announced; with nil, announcements are dropped.
   public var consul: ConsulAgent?
   /// Nil unless the agent's `vault` block is enabled.
   public var vault: VaultConnection?

@@ -12,7 +12,9 @@ public struct ConfigurationValue: Hashable, Sendable {
     case block(Block)
   }
 
+  /// Its type, with the content.
   public var kind: Kind
+  /// Where it is written, for error messages.
   public var place: ConfigurationLocation
 
   public init(_ kind: Kind, at place: ConfigurationLocation) {
@@ -39,6 +41,7 @@ public struct ConfigurationValue: Hashable, Sendable {
 
 /// The items between two braces or of a whole document, in source order.
 public struct Block: Hashable, Sendable {
+  /// Attributes and nested blocks; a key may occur more than once.
   public var items: [Item]
 
   public init(items: [Item] = []) { self.items = items }
@@ -52,10 +55,13 @@ public struct Block: Hashable, Sendable {
 
   /// An attribute or a nested block.
   public struct Item: Hashable, Sendable {
+    /// The attribute's name, or the block's type.
     public var key: String
+    /// Where it is written, for error messages.
     public var place: ConfigurationLocation
     /// Words between key and brace: `plugin "docker" { ... }`.
     public var labels: [Label]
+    /// What is assigned, or the block's body.
     public var value: ConfigurationValue
 
     public init(key: String, place: ConfigurationLocation, labels: [Label] = [], value: ConfigurationValue) {
@@ -68,7 +74,9 @@ public struct Block: Hashable, Sendable {
 
   /// A word between the key of a block and its brace.
   public struct Label: Hashable, Sendable {
+    /// The word without quotes.
     public var text: String
+    /// Where it is written, for error messages.
     public var place: ConfigurationLocation
   }
 }

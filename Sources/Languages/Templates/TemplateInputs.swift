@@ -3,8 +3,11 @@ import JSON
 
 /// The data available to a task's template.
 public struct TemplateInputs {
+  /// The job's namespace, for queries that name none.
   public var namespace = "default"
+  /// The node's region, for queries that name none.
   public var region = "global"
+  /// The present, for functions that tell the time; templates read no clock.
   public var time = WallTime(unixNanoseconds: 0)
   /// The `template` block's `error_on_missing_key`: reading a key that a map lacks is an error.
   public var failsOnMissingKey = false
@@ -45,10 +48,13 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
     case vaultCertificate = "vault.pki"
   }
 
+  /// What sort of data is asked for, and so who answers.
   public let kind: Kind
   /// A path, a prefix, or the name of a service or identity. For Consul, what follows `/v1/` in the URL.
   public let name: String
+  /// The namespace in which the name is looked up.
   public var namespace: String
+  /// The region whose servers are asked.
   public var region: String
   /// `count|key`: the servers choose `count` instances. For a write to Vault, its body.
   public var choice = ""

@@ -37,6 +37,7 @@ public struct Caller: Sendable {
   public var address: IPAddress
   /// What the TLS certificate of its connection proves.
   public var certificate: PeerStanding
+  /// Whom the request's credentials stand for.
   public var identity: Identity
   /// Everything while ACLs are off.
   public var rights: Rights

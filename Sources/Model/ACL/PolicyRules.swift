@@ -20,6 +20,7 @@ public struct PolicyRules: Hashable, Sendable {
   public struct Rule<Granted: Capability>: Hashable, Sendable {
     /// A name, or a pattern in which `*` stands for any text.
     public var name: String
+    /// What the block says about the names that its label matches.
     public var capabilities: [Granted]
 
     public init(_ name: String, _ capabilities: [Granted]) {
@@ -30,7 +31,9 @@ public struct PolicyRules: Hashable, Sendable {
 
   /// A `path` block. Both names may be patterns.
   public struct VariableRule: Hashable, Sendable {
+    /// The label of the enclosing `namespace` block.
     public var namespace: String
+    /// The pattern of paths, with its capabilities.
     public var path: Rule<VariableCapability>
 
     public init(namespace: String, path: Rule<VariableCapability>) {

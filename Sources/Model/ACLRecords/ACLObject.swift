@@ -53,6 +53,7 @@ public struct ACLNames: Sendable {
 
 /// The request and the log entry that write objects.
 public struct ACLUpsert<Object: ACLObject>: Record {
+  /// Each is created, or replaces the one with its key.
   public var objects: [Object] = []
   /// Set by replication, where a role may arrive before its policies, and a binding rule before its auth method.
   public var allowsMissingLinks = false

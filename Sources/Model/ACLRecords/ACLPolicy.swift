@@ -6,6 +6,7 @@ import Records
 public struct ACLPolicy: ACLObject {
   public static let names = ACLNames(one: "Policy", many: "Policies", key: "Name", keys: "Names", deletedKeys: "Names")
 
+  /// Unique among policies; tokens and roles refer to it.
   public var name = ""
   public var description = ""
   /// HCL version 1 or JSON.
@@ -23,8 +24,11 @@ public struct ACLPolicy: ACLObject {
   public struct JobBinding: Record, Hashable, Sendable {
     /// Empty: the policy is bound to nothing.
     public var namespace = ""
+    /// The ID of the job whose workloads get the policy.
     public var job = ""
+    /// A group of that job; empty for all.
     public var group = ""
+    /// A task of that group; empty for all.
     public var task = ""
 
     public init() {}

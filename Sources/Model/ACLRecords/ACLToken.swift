@@ -13,14 +13,17 @@ public struct ACLToken: ACLObject {
   public var accessorID = ""
   /// What its holder sends, a UUID.
   public var secretID = ""
+  /// For people; need not be unique.
   public var name = ""
   /// `client` or `management`.
   public var type = ""
   /// Names. One that does not exist grants nothing.
   public var policies: [String] = []
+  /// The roles whose policies the token has besides its own.
   public var roles: [RoleLink] = []
   /// Valid in all regions, and written in the authoritative one.
   public var isGlobal = false
+  /// When it was created, by the wall clock of the server that did so.
   public var createTime = GoTime.zero
   /// Nil or the zero time: never.
   public var expirationTime: GoTime?
@@ -33,7 +36,9 @@ public struct ACLToken: ACLObject {
 
   /// A request may name either field. The state has only the ID, and answers have both.
   public struct RoleLink: Record, Hashable, Sendable {
+    /// The role's UUID, which survives a renaming.
     public var id = ""
+    /// The role's name; empty in the state.
     public var name = ""
 
     public init() {}
@@ -119,8 +124,11 @@ public struct ACLBootstrap: Record {
 public struct OneTimeToken: Record, Hashable, Sendable {
   /// Of the token that it stands for. A token has at most one.
   public var accessorID = ""
+  /// What is presented in exchange for the token. Nomad's `OneTimeSecretID`.
   public var secretID = ""
+  /// After this time the secret is refused.
   public var expiresAt = GoTime.zero
+  /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
 
   public init() {}

@@ -7,6 +7,7 @@ public struct AuthMethod: ACLObject {
   public static let names = ACLNames(
     one: "AuthMethod", many: "AuthMethods", key: "MethodName", keys: "Names", deletedKeys: "Names")
 
+  /// Unique among auth methods; logins and binding rules refer to it.
   public var name = ""
   /// `JWT` or `OIDC`.
   public var type = ""
@@ -20,7 +21,9 @@ public struct AuthMethod: ACLObject {
   public var isDefault = false
   /// Nil if `Config` is absent.
   public var settings: Settings?
+  /// When it was created, by the wall clock of the server that did so.
   public var createTime = GoTime.zero
+  /// When it last changed, by the wall clock of the server that changed it.
   public var modifyTime = GoTime.zero
   public var hash: [UInt8] = []
   public var createIndex: UInt64 = 0
@@ -51,7 +54,9 @@ public struct AuthMethod: ACLObject {
     public var listClaims: [String: String] = [:]
     /// For all three, 0 is the default and a negative time is none.
     public var expirationLeeway = Interval.zero, notBeforeLeeway = Interval.zero, clockSkewLeeway = Interval.zero
+    /// Nomad's `OIDCClientID`.
     public var clientID = ""
+    /// Nomad's `OIDCClientSecret`.
     public var clientSecret = ""
     /// Kept as it was encoded.
     public var clientAssertion = Encoded<Untyped>()

@@ -18,7 +18,9 @@ public struct BindingRule: ACLObject {
   public var bindType = ""
   /// The name of the role or policy, with `${value.x}` filled in.
   public var bindName = ""
+  /// When it was created, by the wall clock of the server that did so.
   public var createTime = GoTime.zero
+  /// When it last changed, by the wall clock of the server that changed it.
   public var modifyTime = GoTime.zero
   public var hash: [UInt8] = []
   public var createIndex: UInt64 = 0

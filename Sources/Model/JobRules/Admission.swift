@@ -6,6 +6,7 @@ import JobSchema
 /// The agent that gets a job reads it (`read`) and sends `submitted` to the leader. That reads it
 /// too, since it trusts no caller, and stores `admitted` if `verdict(on:in:)` has no errors.
 public struct Admission: Sendable {
+  /// The operator's defaults and limits for submitted jobs.
   public var settings: AdmissionSettings
 
   public init(settings: AdmissionSettings = AdmissionSettings()) { self.settings = settings }

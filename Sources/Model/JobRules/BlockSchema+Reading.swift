@@ -3,6 +3,7 @@ import JobSchema
 
 /// Why a posted object cannot be decoded as a job. Worded as in Go's decoder, since clients show it.
 public struct JobShapeError: Error, Hashable, Sendable {
+  /// The message as the caller reads it.
   public let text: String
 
   public init(text: String) { self.text = text }

@@ -49,6 +49,7 @@ public struct ScalingRequest: Record, Sendable {
   public var target: NameMap<String> = [:]
   /// If nil, only the message is recorded.
   public var count: Int64?
+  /// Free text for the scaling event.
   public var message = ""
   /// The message reports a failure.
   public var isError = false
@@ -56,6 +57,7 @@ public struct ScalingRequest: Record, Sendable {
   public var meta: JSONValue = nil
   /// The job must have `modifyIndex`. nomadd demands that of any index above 0.
   public var enforcesIndex = false
+  /// The `JobModifyIndex` that the job must have; 0 for any.
   public var modifyIndex: UInt64 = 0
   /// For Nomad Enterprise.
   public var overridesPolicies = false

@@ -8,7 +8,9 @@ import Records
 public struct DispatchRequest: Record, Sendable {
   /// The parent.
   public var jobID = ""
+  /// The input for the child's `dispatch_payload`; empty for none.
   public var payload: [UInt8] = []
+  /// Values for the keys of `meta_required` and `meta_optional`.
   public var meta: [String: String] = [:]
   /// Becomes part of the child's ID.
   public var prefix = ""

@@ -4,6 +4,7 @@ import JobSchema
 /// Rules for registering a job whose ID is already in use. Both the old and the new job have been through
 /// `Admission.canonicalize`.
 public struct StoredJob: Sendable {
+  /// The version that is registered now.
   public let job: JobDefinition
 
   public init(_ job: JobDefinition) { self.job = job }

@@ -10,7 +10,9 @@ public protocol BlockFields: AnyObject, Sendable {
 
 /// The one instance of a class of fields, and the same fields as a table.
 public final class BlockDeclaration<Declared: Sendable>: Sendable {
+  /// The fields as typed properties.
   public let fields: Declared
+  /// The same fields as a table.
   public let schema: BlockSchema
 
   init(_ fields: Declared, _ name: String, _ traits: BlockSchema.Traits = []) {

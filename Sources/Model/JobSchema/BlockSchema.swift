@@ -19,6 +19,7 @@ public final class BlockSchema: Sendable {
 
   /// The name of Nomad's Go type, which error messages use.
   public let name: String
+  /// What holds for the block as a whole.
   public let traits: Traits
   /// All fields, in the order of their declarations.
   public let declared: [FieldDeclaration]

@@ -83,6 +83,7 @@ public struct FieldDeclaration: Sendable {
 
   /// How a diff shows the field.
   public struct Display: Sendable {
+    /// Whether diffs leave the field out.
     public var isHidden = false
     /// Of a block or a list: its position among those of its owner. Those without one follow, sorted by name.
     public var rank: Int?
@@ -96,6 +97,7 @@ public struct FieldDeclaration: Sendable {
   public let name: String
   /// In job files; nil if only the API has it, or if it is the label.
   public let fileName: String?
+  /// The type of the field's value.
   public let kind: Kind
   /// What the command posts it as: `name`, unless Nomad's API and its servers disagree about the case.
   public internal(set) var postedName: String
@@ -107,11 +109,15 @@ public struct FieldDeclaration: Sendable {
   public internal(set) var preset: JSONValue?
   /// Nomad does not have it, so a job that does not set it is stored without it.
   public internal(set) var isOwn = false
+  /// When the field is filled in, or that only job files have it.
   public internal(set) var stage = Stage.always
+  /// What is stored if the job does not set the field.
   public internal(set) var unset = Unset.null
+  /// What a second block of this kind in a job file means.
   public internal(set) var duplicates = Duplicates.rejected
   /// The safe answer, unless the declaration gives another.
   public internal(set) var effect = Effect.replaces
+  /// How diffs show the field.
   public internal(set) var display = Display()
   /// A job file writes it as the label of the block.
   public internal(set) var isLabel = false

@@ -18,9 +18,11 @@ extension Overview {
     public struct Server: Record, Hashable, Sendable {
       /// Without the region; the address if only Raft knows it.
       public var name = ""
+      /// Where the server is reached.
       public var address = ""
       /// That of gossip, or `unknown`.
       public var status = ""
+      /// Whether it has a vote in Raft, and whether it leads.
       public var isVoter = false, isLeader = false
       /// Raft often knows this long before gossip does.
       public var isReachable = true
@@ -40,7 +42,9 @@ extension Overview {
       }
     }
 
+    /// Its condition as the answering server sees it.
     public var state = State.ready
+    /// The name of the region that these servers form.
     public var region = ""
     /// The leader's name; empty for none.
     public var leader = ""
@@ -48,6 +52,7 @@ extension Overview {
     public var expected = 0, present = 0
     /// The voters, those that can be reached, and those that make a quorum.
     public var voters = 0, reachableVoters = 0, needed = 0
+    /// One row for each server that gossip or Raft knows.
     public var servers: [Server] = []
     /// The agent's own account of why there is no leader, or no answer, and of what helps; empty for none.
     public var cause = "", remedy = ""
@@ -186,6 +191,7 @@ extension Overview {
     public var name = ""
     /// When the token ends.
     public var expiresAt: Int64 = 0
+    /// Whether the caller has management rights, which allow everything.
     public var isManagement = false
     /// `read`, `write` or empty.
     public var node = "", agent = "", operating = ""

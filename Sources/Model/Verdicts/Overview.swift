@@ -7,6 +7,7 @@ import Workload
 public struct Overview: Record, Hashable, Sendable {
   /// How many there are of each, before any list was cut.
   public struct Totals: Record, Hashable, Sendable {
+    /// Counts of verdicts, jobs, nodes, and of the nodes that are ready.
     public var verdicts = 0, jobs = 0, nodes = 0, readyNodes = 0
     /// Those that have not ended.
     public var allocations = 0
@@ -30,8 +31,11 @@ public struct Overview: Record, Hashable, Sendable {
   public var asOf: Int64 = 0
   /// Says what cannot be shown; empty if everything is.
   public var limits = ""
+  /// The region's servers and their condition.
   public var cluster = Cluster()
+  /// What the caller's token allows.
   public var grants = Grants()
+  /// The full counts, for lists that were cut.
   public var totals = Totals()
   /// The worst first.
   public var verdicts: [Verdict] = []
@@ -99,6 +103,7 @@ extension Overview {
 
     /// Where one of its services is reached.
     public struct Service: Record, Hashable, Sendable {
+      /// The service's name, which all its instances share.
       public var name = ""
       /// With the port.
       public var address = ""
@@ -113,9 +118,11 @@ extension Overview {
 
     /// A child of a periodic or parameterized job.
     public struct Run: Record, Hashable, Sendable {
+      /// The job's ID, without its namespace.
       public var jobID = ""
       /// When it was launched.
       public var at: Int64 = 0
+      /// The condition of this child.
       public var state = State.starting
 
       public init() {}
@@ -127,15 +134,21 @@ extension Overview {
       }
     }
 
+    /// Namespace and ID identify the job; the name is for people.
     public var id = "", namespace = "", name = ""
+    /// The job's current version, counted from 0.
     public var version: UInt64 = 0
+    /// Which scheduler places the job.
     public var type = JobType.service
+    /// Whether the job launches children on a schedule, or when dispatched.
     public var isPeriodic = false, isParameterized = false
+    /// The job's condition in one word.
     public var state = State.starting
     /// Numbers of instances. Each is in one of the counts after `wanted`.
     public var wanted = 0, running = 0, starting = 0, failing = 0, unplaced = 0, complete = 0
     /// MHz and MB that its allocations hold.
     public var cpu: Int64 = 0, memoryMB: Int64 = 0
+    /// Where the job's services are reached.
     public var services: [Service] = []
     /// The newest first.
     public var runs: [Run] = []
@@ -178,6 +191,7 @@ extension Overview {
 
   /// MHz, and MB of memory and of disk.
   public struct Amounts: Record, Hashable, Sendable {
+    /// Processor in MHz; memory and disk in MiB.
     public var cpu: Int64 = 0, memoryMB: Int64 = 0, diskMB: Int64 = 0
 
     public init() {}
@@ -207,9 +221,11 @@ extension Overview {
 
   /// A node with its resources summed.
   public struct NodeRow: Record, Hashable, Sendable {
+    /// As the node registered them; `version` is that of its agent.
     public var id = "", name = "", address = "", datacenter = "", pool = "", version = ""
     /// As in `Node.status`.
     public var status = ""
+    /// Whether a drain is under way, and whether the node takes new allocations.
     public var isDraining = false, isEligible = true
     /// Those that have not ended.
     public var allocations = 0
@@ -244,9 +260,11 @@ extension Overview {
 
   /// Something that happened. Subject and text make a sentence: `web[1]` `moved from pi2 to pi1: drain`.
   public struct Activity: Record, Hashable, Sendable {
+    /// When it happened, in Unix milliseconds.
     public var at: Int64 = 0
     /// Nil if it is nothing to worry about.
     public var severity: Verdict.Severity?
+    /// The two halves of the sentence.
     public var subject = "", text = ""
     /// What it is about; empty if it is not.
     public var namespace = "", jobID = "", allocationID = "", nodeID = ""

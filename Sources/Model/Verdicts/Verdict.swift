@@ -37,7 +37,9 @@ public struct Verdict: Record, Hashable, Sendable {
       case runNow = "run-now"
     }
 
+    /// What pressing the button does.
     public var kind = Kind.logs
+    /// The text on the button.
     public var label = ""
     /// Quoted for a shell.
     public var command = ""
@@ -58,7 +60,9 @@ public struct Verdict: Record, Hashable, Sendable {
     }
   }
 
+  /// What sort of problem it is.
   public var kind = Kind.crashing
+  /// How urgent it is.
   public var severity = Severity.error
   /// The name of the job or the node, or `Cluster`.
   public var subject = ""
@@ -68,6 +72,7 @@ public struct Verdict: Record, Hashable, Sendable {
   public var since: Int64 = 0
   /// What happens by itself at `nextAt`, such as `Next try`; empty for nothing.
   public var next = ""
+  /// When `next` happens, in Unix milliseconds; 0 for never.
   public var nextAt: Int64 = 0
   /// The last that the task wrote. Servers do not know them; the agent that serves the overview asks the node.
   public var lines: [String] = []
@@ -75,6 +80,7 @@ public struct Verdict: Record, Hashable, Sendable {
   public var run = ""
   /// What it is about; empty if it is not.
   public var namespace = "", jobID = "", group = "", allocationID = "", task = "", deploymentID = "", nodeID = ""
+  /// What a person can do about it; may be empty.
   public var actions: [Action] = []
 
   /// The same for as long as the problem lasts.

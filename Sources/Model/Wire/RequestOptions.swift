@@ -2,7 +2,9 @@ import Base
 
 /// The common fields of read requests, flattened into the request's own map.
 public struct QueryOptions: Record, Hashable, Sendable {
+  /// The region that is to answer; other regions forward the request.
   public var region = ""
+  /// The namespace that the request is about.
   public var namespace = ""
   /// If greater than 0, the query blocks until the result's index is greater than this.
   public var minimumQueryIndex: UInt64 = 0
@@ -50,7 +52,9 @@ public struct QueryOptions: Record, Hashable, Sendable {
 
 /// The common fields of write requests, flattened into the request's own map.
 public struct WriteRequest: Record, Hashable, Sendable {
+  /// The region that is to answer; other regions forward the request.
   public var region = ""
+  /// The namespace that the request is about.
   public var namespace = ""
   /// The caller's secret, usually that of an ACL token; empty for an anonymous caller.
   public var authToken = ""

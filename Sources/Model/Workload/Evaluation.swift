@@ -48,7 +48,9 @@ public enum Trigger {
 /// A request to schedule a job, and the record of the outcome. Nomad's `Evaluation`: in the log entries that cause or
 /// update it, snapshots and the replies of `Eval.*`.
 public struct Evaluation: Record, Hashable, Sendable {
+  /// A UUID, unique in the region.
   public var id = EvaluationID.zero
+  /// The namespace and ID of the job that it is about.
   public var jobKey = JobKey(id: "")
   /// The job's type, which selects the scheduler.
   public var type = JobType.service
@@ -56,11 +58,15 @@ public struct Evaluation: Record, Hashable, Sendable {
   public var priority = 50
   /// One of `Trigger`.
   public var triggeredBy = ""
+  /// Whether it waits, is blocked or has ended.
   public var status = EvaluationStatus.pending
+  /// Explains the status to people; may be empty.
   public var statusDescription = ""
+  /// The Raft index of the job's change that caused it; 0 if none is recorded.
   public var jobModifyIndex: UInt64 = 0
   /// The node whose change caused it or that it is about; nil for none.
   public var nodeID: RecordID<NodeProfile>?
+  /// The Raft index of the node's change that caused it; 0 if none is recorded.
   public var nodeModifyIndex: UInt64 = 0
   /// The deployment that it belongs to; nil for none.
   public var deploymentID: DeploymentID?
@@ -68,6 +74,7 @@ public struct Evaluation: Record, Hashable, Sendable {
   public var wait = Interval.zero
   /// Do not process before this time; zero means no delay.
   public var waitUntil = GoTime.zero
+  /// The evaluation that follows up on this one, if any. Nomad's `NextEval`.
   public var nextEvaluation: EvaluationID?
   /// The evaluation that created it; nil for none.
   public var previousEvaluation: EvaluationID?
@@ -77,6 +84,7 @@ public struct Evaluation: Record, Hashable, Sendable {
   public var failedGroups: NameMap<PlacementMetric> = [:]
   /// Unplaced allocations, by group.
   public var queuedAllocations: NameMap<Int> = [:]
+  /// The changes that its plan makes, as counts; nil if not recorded. Nomad's `PlanAnnotations`.
   public var annotations: PlanAnnotations?
   /// Of a blocked evaluation: by computed node class, whether its nodes could run the job.
   public var classEligibility: NameMap<Bool> = [:]
@@ -86,9 +94,13 @@ public struct Evaluation: Record, Hashable, Sendable {
   public var related: [EvaluationStub] = []
   /// The log index of the state on which it was planned.
   public var snapshotIndex: UInt64 = 0
+  /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
+  /// The Raft index of the entry that last changed it.
   public var modifyIndex: UInt64 = 0
+  /// When it was created, by the wall clock of the server that did so.
   public var createTime = WallTime(unixNanoseconds: 0)
+  /// When it last changed, by the wall clock of the server that changed it.
   public var modifyTime = WallTime(unixNanoseconds: 0)
   private var rest = EncodedFields()
 

@@ -10,7 +10,9 @@ public typealias DeploymentID = RecordID<Deployment>
 
 /// Identifies a job: IDs are unique within a namespace.
 public struct JobKey: Record, Hashable, Comparable, Sendable {
+  /// The namespace's name, such as `default`.
   public var namespace: String
+  /// The job's ID, which may differ from its name.
   public var id: String
 
   public init(namespace: String = "default", id: String) {

@@ -6,9 +6,13 @@ import Wire
 public struct SchedulerConfiguration: Record, Hashable, Sendable {
   /// Which types of job may preempt jobs of a lower priority.
   public struct Preemption: Record, Hashable, Sendable {
+    /// Nomad's `BatchSchedulerEnabled`.
     public var batch = false
+    /// Nomad's `ServiceSchedulerEnabled`.
     public var service = false
+    /// Nomad's `SysBatchSchedulerEnabled`.
     public var sysbatch = false
+    /// Nomad's `SystemSchedulerEnabled`.
     public var system = false
     private var rest = EncodedFields()
 
@@ -28,11 +32,13 @@ public struct SchedulerConfiguration: Record, Hashable, Sendable {
   public var algorithm = ""
   /// Whether a task's `memory_max` takes effect.
   public var allowsMemoryOversubscription = false
+  /// Which types of job may evict others. Nomad's `PreemptionConfig`.
   public var preemption = Preemption()
   /// `PauseEvalBroker`: no evaluation is processed.
   public var pausesScheduling = false
   /// `RejectJobRegistration`: requests that register jobs are refused.
   public var rejectsRegistrations = false
+  /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
   /// For a check-and-set the index that the stored configuration must have.
   public var modifyIndex: UInt64 = 0

@@ -11,6 +11,7 @@ public struct SchedulerSettings: Hashable, Sendable {
     case spread
   }
 
+  /// Whether allocations are packed onto few nodes or spread over many.
   public var algorithm = Algorithm.binpack
   /// Tasks may use more memory than they reserve.
   public var allowsMemoryOversubscription = false

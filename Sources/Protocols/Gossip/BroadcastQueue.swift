@@ -5,6 +5,7 @@ import MessagePack
 public struct BroadcastQueue: Sendable {
   /// Listed in `finished` once its message was sent often enough or was replaced.
   public struct Token: Hashable, Sendable {
+    /// Only tells one from another; the value has no other meaning.
     public let number: UInt64
     public init(number: UInt64) { self.number = number }
   }
@@ -62,7 +63,9 @@ public struct BroadcastQueue: Sendable {
     self.maximumMessageBytes = maximumMessageBytes
   }
 
+  /// The number of messages that are still being spread.
   public var count: Int { places.count }
+  /// Whether no message waits to be sent.
   public var isEmpty: Bool { places.isEmpty }
   /// True while there is a message that was never sent.
   public var hasFresh: Bool { places.first?.transmits == 0 }

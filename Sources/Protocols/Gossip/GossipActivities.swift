@@ -11,6 +11,7 @@ public struct GossipActivities: OptionSet, Sendable {
   public static let gossiping = GossipActivities(rawValue: 2)
   /// The periodic exchange of full state (push/pull).
   public static let exchanging = GossipActivities(rawValue: 4)
+  /// Every loop, as on a member that works normally.
   public static let all: GossipActivities = [.probing, .gossiping, .exchanging]
 }
 

@@ -167,6 +167,7 @@ public struct GossipConfiguration: Sendable {
 
 /// Failure detection among neighbours: as fast as in one local network, even if the rest of the pool is far away.
 public struct NearTiming: Hashable, Sendable {
+  /// The time from one probe of a neighbour to the next.
   public var probeInterval: Interval = .seconds(1)
   /// How long to wait for a direct ack before helpers are asked.
   public var probeTimeout: Interval = .milliseconds(500)

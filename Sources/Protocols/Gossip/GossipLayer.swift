@@ -77,6 +77,7 @@ public enum Kinship: Hashable, Sendable {
 
 /// Identifies one outbound state exchange between the machine and the layer above.
 public struct ExchangeToken: Hashable, Sendable {
+  /// Only tells one from another; the value has no other meaning.
   public let number: UInt64
   public init(number: UInt64) { self.number = number }
 }

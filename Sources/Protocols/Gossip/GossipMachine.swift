@@ -8,7 +8,9 @@ import Metrics
 /// `handleTimeout` at `deadline`. Bytes leave through the outbox. The layer above hears of changes through
 /// `GossipLayer`, which is passed to every call that may cause one.
 public struct GossipMachine {
+  /// The settings that it was made with.
   public let configuration: GossipConfiguration
+  /// Running totals since the start.
   public private(set) var statistics = GossipStatistics()
   /// How long the rounds of gossip took.
   public private(set) var roundTimes = Series()
@@ -37,6 +39,7 @@ public struct GossipMachine {
   /// Addresses of nodes that we do not answer.
   var shunned: Set<SocketAddress> = []
   static let maximumShunned = 256
+  /// Whether this member has announced that it leaves the pool.
   public internal(set) var hasLeft = false
   /// Set before a leave: the gossip interval becomes `leaveGossipInterval`, so that the last messages go out soon.
   public var isHurried = false

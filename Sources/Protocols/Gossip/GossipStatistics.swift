@@ -38,13 +38,21 @@ public enum DropCause: Int, Hashable, Sendable, CaseIterable {
 
 /// Counters of a gossip machine, for telemetry. They wrap on overflow.
 public struct GossipStatistics: Hashable, Sendable {
+  /// UDP packets that arrived.
   public internal(set) var packetsReceived: UInt64 = 0
+  /// UDP packets handed to the shell.
   public internal(set) var packetsSent: UInt64 = 0
+  /// TCP streams that peers opened to this member.
   public internal(set) var streamsAccepted: UInt64 = 0
+  /// Streams whose exchange was refused, reached the wrong port or ended early.
   public internal(set) var streamsFailed: UInt64 = 0
+  /// Push/pull exchanges whose state was taken in.
   public internal(set) var exchangesMerged: UInt64 = 0
+  /// Push/pull exchanges whose state was rejected.
   public internal(set) var exchangesRefused: UInt64 = 0
+  /// Probes that were acknowledged in time.
   public internal(set) var probesSucceeded: UInt64 = 0
+  /// Probes that got no acknowledgement in time.
   public internal(set) var probesFailed: UInt64 = 0
   /// How often we contradicted a claim about ourselves.
   public internal(set) var refutations: UInt64 = 0

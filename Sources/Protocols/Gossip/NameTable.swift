@@ -19,6 +19,7 @@ public struct NameTable<Record: NameTableRecord> {
 
   public init() {}
 
+  /// The number of records that are in the table now.
   public var count: Int { order.count }
 
   /// IDs in ascending order of the names' bytes.

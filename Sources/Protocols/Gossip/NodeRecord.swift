@@ -4,12 +4,15 @@ import MessagePack
 /// What memberlist knows about one node.
 public struct NodeRecord: NameTableRecord, Sendable {
   public let name: [UInt8]
+  /// Where the member gossips, over UDP and TCP.
   public internal(set) var address: SocketAddress
   /// Encoded tags.
   public internal(set) var metadata: [UInt8]
+  /// The protocol versions that the member announced.
   public internal(set) var versions: ProtocolVersions
   /// The node's own counter that orders the claims about it; it raises it to refute one.
   public internal(set) var incarnation: UInt32
+  /// Whether the node is believed alive, suspect or gone.
   public internal(set) var state: NodeState
   /// When `state` last changed.
   public internal(set) var stateChange: Instant

@@ -12,6 +12,7 @@ public enum HTTPEvent: Hashable, Sendable {
 
 /// Limits on the resources that peers may use.
 public struct HTTPLimits: Hashable, Sendable {
+  /// Bounds on request bodies.
   public var bodies = HTTPBodyLimits()
   /// `limits.http_max_conns_per_client`; 0 means no limit. A connection above it is answered with 429 and closed.
   /// Nomad allows 100, which a proxy or a few dozen followed logs use up.

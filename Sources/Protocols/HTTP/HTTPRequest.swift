@@ -20,7 +20,9 @@ public enum HTTPMethod: String, Hashable, Sendable {
 
 /// One header field as sent; names are compared case-insensitively.
 public struct HTTPHeader: Hashable, Sendable {
+  /// In the sender's own case, without the colon.
   public var name: String
+  /// The text after the colon.
   public var value: String
 
   public init(_ name: String, _ value: String) {
@@ -38,6 +40,7 @@ extension Array where Element == HTTPHeader {
 
 /// Identifies one request on one connection, so that it can be answered.
 public struct HTTPRequestID: Hashable, Comparable, Sendable {
+  /// The connection that the request came on, and that takes the answer.
   public let connection: ConnectionID
   /// Counts the requests of the connection, starting at 0.
   public let sequence: UInt64
@@ -56,13 +59,17 @@ public struct HTTPRequestID: Hashable, Comparable, Sendable {
 public struct HTTPRequest: Hashable, Sendable {
   /// `body` is only the beginning of a large snapshot; `HTTPMachine.takeBody` gives the rest.
   public var isPartial = false
+  /// The verb of the request line.
   public var method: HTTPMethod
   /// The request target as sent, for the access log: `/v1/nodes?prefix=ab`.
   public var target: String
   /// Decoded path, always starting with `/` (or `*` for `OPTIONS *`).
   public var path: String
+  /// The decoded parameters after the `?`.
   public var query: HTTPQuery
+  /// In the order sent; a name may occur more than once.
   public var headers: [HTTPHeader]
+  /// The content without transfer framing; empty if there is none.
   public var body: [UInt8]
   /// The address of the peer that sent the request.
   public var remote: SocketAddress

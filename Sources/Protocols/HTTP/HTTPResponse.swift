@@ -6,6 +6,7 @@ public struct HTTPResponse: Hashable, Sendable {
   public var status: Int
   /// Without `Content-Length` and `Connection`, which the machine adds.
   public var headers: [HTTPHeader]
+  /// The content without transfer framing; may be empty.
   public var body: [UInt8]
 
   public init(status: Int, headers: [HTTPHeader] = [], body: [UInt8] = []) {

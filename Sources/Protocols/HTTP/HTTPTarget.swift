@@ -33,10 +33,13 @@ struct HTTPTarget {
 public struct HTTPQuery: Hashable, Sendable {
   /// One `name=value` pair, decoded.
   public struct Item: Hashable, Sendable {
+    /// The part before the `=`.
     public var name: String
+    /// The part after the `=`; empty if there is none.
     public var value: String
   }
 
+  /// In the order sent; a name may occur more than once.
   public private(set) var items: [Item] = []
   /// As sent, without the question mark.
   public let text: String

@@ -4,6 +4,7 @@ import Records
 
 /// The CA of a cluster that `nomadd init` made, and all that follows from its key. Every server has it.
 public struct ClusterAuthority: Sendable {
+  /// The CA's certificate and private key.
   public let authority: CertificateAuthority
   /// The region for which it acts here. Tokens of one region mean nothing in another, which counts its own uses.
   public let region: String

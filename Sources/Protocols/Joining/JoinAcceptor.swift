@@ -26,6 +26,7 @@ public struct JoinAcceptor: Sendable {
 
   /// What a server knows of its region at the moment.
   public struct Cluster {
+    /// The datacenter of the server that admits the machine.
     public var datacenter = ""
     /// 0 once the cluster has formed.
     public var bootstrapExpect = 0
@@ -33,6 +34,7 @@ public struct JoinAcceptor: Sendable {
     public var gossipKey: [UInt8] = []
     /// Of the servers that are alive, this one first.
     public var gossipAddresses: [SocketAddress] = []
+    /// Where the region's servers take RPCs.
     public var rpcAddresses: [SocketAddress] = []
     /// Whether the operator has banned the key with this `PublicKey.name`; nil while this server cannot know.
     public var isBanned: (String) -> Bool? = { _ in false }

@@ -48,7 +48,9 @@ public struct JoinGrant: Record, Sendable {
   public var gossipKey: [UInt8] = []
   /// For a server: its `bootstrap_expect`.
   public var bootstrapExpect = 0
+  /// The region that the machine becomes part of.
   public var region = ""
+  /// The datacenter of the server that admits the machine.
   public var datacenter = ""
   /// `ip:port` of the servers: their gossip ports for a server, their RPC ports for a client.
   public var servers: [String] = []

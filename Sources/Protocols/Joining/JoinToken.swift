@@ -35,6 +35,7 @@ public struct JoinToken: Hashable, Sendable {
     }
   }
 
+  /// The conditions under which the token admits a machine.
   public var terms: Terms
   /// The SHA-256 of the CA's public key.
   public var pin: [UInt8]

@@ -26,9 +26,13 @@ public enum MemberStatus: Int, Hashable, Sendable, CustomStringConvertible {
 public struct Member: Hashable, Sendable {
   /// Invalid UTF-8 is shown as U+FFFD.
   public var name: String
+  /// Where the member gossips, over UDP and TCP.
   public var address: SocketAddress
+  /// What the member announces about itself, such as its role and region.
   public var tags: SerfTags
+  /// Whether it is alive, leaving or gone, as gossip has it.
   public var status: MemberStatus
+  /// The protocol versions that the member announced.
   public var versions: ProtocolVersions
   /// Lamport time of the newest intent about the member; 0 if there was none.
   public var statusTime: UInt64

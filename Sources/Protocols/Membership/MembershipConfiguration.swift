@@ -11,9 +11,11 @@ public enum AdmissionRule: Hashable, Sendable {
 
 /// Settings of a membership machine. `gossip` has the name, address and timing of the layer below.
 public struct MembershipConfiguration: Sendable {
+  /// The settings of the memberlist layer.
   public var gossip: GossipConfiguration
   /// At most 512 bytes when encoded; check with `MembershipMachine.fits`.
   public var tags: [String: String]
+  /// Decides which members may be in the pool.
   public var admission = AdmissionRule.nomadServers
   /// Other regions whose servers may be in the pool; nil means all.
   public var federation: [String]?
@@ -47,12 +49,14 @@ public struct MembershipConfiguration: Sendable {
   public var bufferSlots = 512
   /// Number of different events or queries remembered for one Lamport time.
   public var maximumEntriesPerSlot = 64
+  /// The most messages that a broadcast queue holds.
   public var maximumQueuedBroadcasts = 4096
   /// Members in any status. More than memberlist's nodes, because failed members and those that left are remembered for
   /// days.
   public var maximumMembers = 20_000
   /// Total size of the names and payloads of all remembered user events.
   public var maximumRememberedEventBytes = 8 << 20
+  /// How often the Lamport clocks are noted in the snapshot.
   public var snapshotClockInterval: Interval = .milliseconds(500)
   /// Concurrent dials of all joins together.
   public var maximumConcurrentDials = 32

@@ -3,6 +3,7 @@ import Gossip
 
 /// Identifies one `join` command.
 public struct JoinID: Hashable, Sendable {
+  /// Only tells one from another; the value has no other meaning.
   public let number: UInt64
   public init(number: UInt64) { self.number = number }
 }
@@ -23,7 +24,9 @@ public struct JoinOutcome: Hashable, Sendable {
     case failed(StreamEnd)
   }
 
+  /// The address that was contacted.
   public let address: SocketAddress
+  /// How the attempt ended.
   public let result: Result
 
   public init(address: SocketAddress, result: Result) {
@@ -75,6 +78,7 @@ public enum MembershipEvent: Hashable, Sendable {
 
 /// Identifies one of our queries.
 public struct QueryID: Hashable, Sendable {
+  /// Only tells one from another; the value has no other meaning.
   public let number: UInt64
   public init(number: UInt64) { self.number = number }
 }
@@ -91,7 +95,9 @@ public enum KeyringOperation: Hashable, Sendable {
 public struct KeyringResult: Hashable, Sendable {
   /// How many members reported a key; keys are in standard base64.
   public struct Tally: Hashable, Sendable {
+    /// The key in standard base64.
     public let key: String
+    /// The number of members that reported it.
     public var members: Int
 
     public init(key: String, members: Int) {

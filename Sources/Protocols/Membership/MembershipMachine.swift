@@ -7,6 +7,7 @@ import MessagePack
 /// `init` announces us. Then call `handle...` for external events, commands at any time, and `handleTimeout` at
 /// `deadline`. Network directives go to the outbox; the owner drains `events` after each call.
 public struct MembershipMachine {
+  /// The settings that it was made with.
   public let configuration: MembershipConfiguration
   /// The layer below; public for telemetry.
   public private(set) var gossip: GossipMachine

@@ -4,7 +4,9 @@ import MessagePack
 
 /// A question to the members of the pool.
 public struct Query: Sendable {
+  /// Tells receivers what is asked.
   public var name: String
+  /// The question's argument, opaque to Serf; may be empty.
   public var payload: [UInt8]
   /// If not empty, only these members respond.
   public var nodes: [String] = []
@@ -45,7 +47,9 @@ public struct Query: Sendable {
 
 /// A query from a member; pass it to `MembershipMachine.respond` to answer it.
 public struct ReceivedQuery: Hashable, Sendable {
+  /// Tells receivers what is asked.
   public let name: String
+  /// The question's argument, opaque to Serf; may be empty.
   public let payload: [UInt8]
   /// Responses after this time are not sent.
   public let deadline: Instant

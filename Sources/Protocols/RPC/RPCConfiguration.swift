@@ -4,6 +4,7 @@ import Base
 public struct RPCConfiguration: Hashable, Sendable {
   /// Time for the first byte of an accepted connection; zero turns the limit off.
   public var handshakeTimeout = Interval.seconds(5)
+  /// How long an outgoing connection may take to open.
   public var dialTimeout = Interval.seconds(10)
   /// Maximum number of accepted connections from one address; 0 turns the limit off.
   public var connectionsPerAddress = 100

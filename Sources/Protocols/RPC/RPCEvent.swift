@@ -107,6 +107,7 @@ public enum RPCFailure: Error, Hashable, Sendable {
 /// Events and the bytes they refer to. The owner keeps one batch and swaps it with the machine's, so that steady
 /// traffic allocates nothing, and the machine may be called while the batch is read.
 public struct RPCEventBatch: Sendable {
+  /// In the order in which they happened.
   public internal(set) var events: [RPCEvent] = []
   /// The bytes that the ranges in `events` refer to.
   public internal(set) var arena: [UInt8] = []
@@ -115,6 +116,7 @@ public struct RPCEventBatch: Sendable {
 
   public init() {}
 
+  /// Whether there is no event to handle.
   public var isEmpty: Bool { events.isEmpty }
 
   /// The bytes of a range from one of the events.

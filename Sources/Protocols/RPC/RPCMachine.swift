@@ -10,6 +10,7 @@ import Wire
 /// Requests of one stream are handed out one at a time, so that answers keep their order, as peers require. Requests of
 /// different streams are independent.
 public struct RPCMachine: Sendable {
+  /// Limits and timeouts of the RPC connections.
   public internal(set) var configuration: RPCConfiguration
 
   var connections = SlotMap(vacant: RPCConnection.vacant)

@@ -22,9 +22,12 @@ public struct YamuxHeader: Hashable, Sendable {
     public static let reset = Flags(rawValue: 8)
   }
 
+  /// The length of a header on the wire.
   public static let byteCount = 12
 
+  /// The frame's type, which gives the length field its meaning.
   public var kind: Kind
+  /// The bits that open, acknowledge, close or reset a stream.
   public var flags: Flags
   /// 0 for pings and go-aways.
   public var stream: UInt32

@@ -48,6 +48,7 @@ public struct YamuxSession: Sendable {
     lastReceived = now
   }
 
+  /// The number of streams that the session keeps track of now.
   public var streamCount: Int { streams.count }
   /// When to call `handleTimeout`.
   public var deadline: Instant { pingDeadline ?? keepaliveAt }

@@ -218,12 +218,17 @@ public struct RaftNode {
   /// ID of the cluster that this log belongs to, from its first entry on; servers of another one are refused. Nil for
   /// an empty log, and for a cluster that Nomad or an earlier nomadd founded.
   public var cluster: String? { machine.cluster }
+  /// What this server is in the current term.
   public var role: RaftRole { machine.role }
+  /// The latest term that this server has seen; 0 before any.
   public var term: Term { machine.term }
   /// Nil while no leader is known.
   public var leader: RaftLeader? { machine.leader }
+  /// The index of the newest entry, committed or not.
   public var lastLogIndex: LogIndex { machine.log.lastIndex }
+  /// The term of the entry at `lastLogIndex`.
   public var lastLogTerm: Term { machine.log.lastTerm }
+  /// Where the log starts; earlier entries were compacted away.
   public var firstLogIndex: LogIndex { machine.log.firstIndex }
   /// The highest index known to be committed.
   public var commitIndex: LogIndex { machine.commitIndex }

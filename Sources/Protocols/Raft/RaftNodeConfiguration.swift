@@ -9,7 +9,9 @@ public struct RaftNodeConfiguration: Hashable, Sendable {
   public var address: String
   /// 2 or 3; written in every header.
   public var protocolVersion: Int64
+  /// The timeouts of elections and replication.
   public var timings: RaftTimings
+  /// Bounds on what Raft keeps and sends.
   public var limits: RaftLimits
   /// Stands for election only after all others had ample time to. Can be changed later with `RaftNode.standsLast`.
   public var standsLast: Bool

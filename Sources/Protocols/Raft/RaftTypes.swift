@@ -31,6 +31,7 @@ public struct RaftContact: Hashable, Sendable {
 
 /// Term and vote. They must survive a restart before anything that depends on them is sent.
 public struct HardState: Hashable, Sendable {
+  /// The latest term that this server has seen; 0 before any.
   public var term: Term
   /// Address of the candidate voted for in `term`, as bytes. A node with a new address counts as another candidate.
   public var vote: String?
@@ -67,6 +68,7 @@ public struct SnapshotMetadata: Hashable, Sendable {
 
 /// What the owner found on disk. For an empty node: `RaftRestoredState()`.
 public struct RaftRestoredState: Hashable, Sendable {
+  /// The term and vote that were last made durable.
   public var hardState: HardState
   /// First and last stored index; `nil` if no entry is stored.
   public var bounds: ClosedRange<LogIndex>?
@@ -129,6 +131,7 @@ public enum RaftDamage: Hashable, Sendable {
 
 /// Identifies one disk directive; completions arrive in the order of the tickets.
 public struct StorageTicket: Hashable, Comparable, Sendable {
+  /// Grows with each directive.
   public let number: UInt64
   @inlinable public init(number: UInt64) { self.number = number }
   @inlinable public static func < (a: StorageTicket, b: StorageTicket) -> Bool { a.number < b.number }
@@ -214,9 +217,11 @@ public enum RaftEvent: Hashable, Sendable {
 
 /// Replication state of one peer, for operators.
 public struct RaftPeerProgress: Hashable, Sendable {
+  /// The server's ID in Raft's configuration.
   public var id: String
   /// The Raft address, `ip:port`.
   public var address: String
+  /// Whether it counts in elections and for commits.
   public var isVoter: Bool
   /// The highest index known to be replicated on the peer.
   public var matchIndex: LogIndex

@@ -4,13 +4,17 @@ import Wire
 
 /// One server of the Raft configuration as the leader sees it.
 public struct ServerHealth: Hashable, Sendable {
+  /// Its entry in the configuration: ID, address and suffrage.
   public var server: RaftServer
   /// What gossip says about the server; nil if gossip does not show it.
   public var entry: ServerEntry?
+  /// Whether this server leads the region.
   public var isLeader: Bool
   /// Time since the server last answered the leader: zero for the leader itself, an hour if unknown.
   public var lastContact: Interval
+  /// The index of its last log entry, as far as the leader knows.
   public var lastIndex: LogIndex
+  /// Whether it meets autopilot's conditions for a healthy server.
   public var isHealthy: Bool
   /// When it became healthy.
   public var stableSince: Instant?

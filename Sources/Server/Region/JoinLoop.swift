@@ -66,7 +66,9 @@ public struct JoinLoop: Sendable {
   private var eagerSince: Instant
   private var startedAt: Instant
   private var delay = Self.firstDelay
+  /// How many rounds of joining were started.
   public private(set) var attempts = 0
+  /// Whether a join has ever worked.
   public private(set) var hasSucceeded = false
   private var lastFailure = "no address has answered"
 

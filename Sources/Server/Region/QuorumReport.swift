@@ -6,11 +6,15 @@ import Wire
 public struct QuorumReport: Hashable, Sendable {
   /// One server's line in the report.
   public struct Server: Hashable, Sendable {
+    /// The server's name, for people.
     public var name: String
+    /// The server's ID in Raft's configuration.
     public var id: String
+    /// The server's Raft address, as `ip:port`.
     public var address: String
     /// Gossip status, or `unknown` for a Raft peer that gossip does not show.
     public var status: String
+    /// Whether it counts in elections and for commits.
     public var isVoter: Bool
     /// The server's `bootstrap_expect`.
     public var expect: Int
@@ -32,6 +36,7 @@ public struct QuorumReport: Hashable, Sendable {
   public var voters: Int
   /// Number of voters that make a quorum; 0 while there is no configuration.
   public var needed: Int
+  /// One line for each server that the report covers.
   public var servers: [Server]
   /// One sentence.
   public var summary: String

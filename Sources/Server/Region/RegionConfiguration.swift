@@ -10,11 +10,13 @@ public struct RegionConfiguration: Sendable {
   public var name: String
   /// Name of this server; its gossip name is `serverName.name`.
   public var serverName: String
+  /// The datacenter that the server is in.
   public var datacenter: String
   /// Lower-case UUID from the data directory.
   public var id: String
   /// Version without `v`, as the gossip tag `build` carries it.
   public var build: String
+  /// The source revision of this build; may be empty.
   public var revision: String = ""
 
   /// What gossip announces; its host with the port of `rpcAdvertise` is the Raft address too.
@@ -28,6 +30,7 @@ public struct RegionConfiguration: Sendable {
   public var bootstrapExpect: Int = 0
   /// Where the value was set (`server.hcl:4:3`, `--bootstrap-expect`), for the error about a mismatch.
   public var bootstrapExpectPlace: String = "bootstrap_expect"
+  /// False for a server that receives the log but is not to vote.
   public var isVoter = true
   /// Votes, and leads only while no other server can.
   public var isWitness = false
@@ -35,6 +38,7 @@ public struct RegionConfiguration: Sendable {
   public var raftProtocol: Int = 3
   /// The setting `raft_multiplier`, which scales Raft's timers.
   public var raftMultiplier: Int = 1
+  /// Bounds on what Raft keeps and sends.
   public var raftLimits = RaftLimits()
   /// Written by the first leader; the replicated settings apply from then on.
   public var autopilot = AutopilotConfiguration()
@@ -48,6 +52,7 @@ public struct RegionConfiguration: Sendable {
   public var redundancyZone: String = ""
   /// The setting `upgrade_version`; empty if there is none.
   public var upgradeVersion: String = ""
+  /// Which addresses to join, and how often to retry.
   public var join = JoinLoop.Configuration()
   /// Nil: gossip is not encrypted.
   public var keyring: GossipKeyring?

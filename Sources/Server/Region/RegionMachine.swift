@@ -19,12 +19,17 @@ public struct RegionMachine {
   /// a server signs the default identities of tasks when their client fetches them.
   public static let protocolVersion = 3
 
+  /// The settings that it was made with.
   public let configuration: RegionConfiguration
   /// The owner sets it before passing anything to the machine.
   public var now: Moment
+  /// The gossip pool, as this server sees it.
   public internal(set) var membership: MembershipMachine
+  /// This server's part in the consensus.
   public var raft: RaftNode
+  /// The servers that gossip knows, by their tags.
   public internal(set) var directory: ServerDirectory
+  /// What this server currently knows about its region.
   public internal(set) var facts: RegionFacts
   /// Exists while this server leads and everything that earlier leaders committed is applied.
   var duties: LeaderDuties?

@@ -5,7 +5,9 @@ import Wire
 
 /// What the disk held at start, as far as the region is concerned.
 public struct RegionRestoredState: Sendable {
+  /// Raft's state as it was read from disk.
   public var raft = RaftRestoredState()
+  /// What this server has promised about the first configuration.
   public var bootstrap = BootstrapRecord()
   /// Lines of the gossip snapshot file.
   public var gossipSnapshot: [String] = []
@@ -33,6 +35,7 @@ public struct RegionFacts: Hashable, Sendable {
 
 /// Identifies a request that the shell makes of its own server, for HTTP or for the client in the same process.
 public struct LocalCallID: Hashable, Sendable {
+  /// Only tells one from another; the value has no other meaning.
   public var number: UInt64
   /// The host at the other end of the HTTP connection.
   public var host: IPAddress
@@ -83,9 +86,13 @@ public struct RegionQuery: Sendable {
     case voters(of: String)
   }
 
+  /// Why it is asked; comes back with the answer.
   public var purpose: Purpose
+  /// Selects the handler on the server, and with it the shape of request and reply.
   public var method: RPCMethod
+  /// Where the other server takes RPCs.
   public var address: SocketAddress
+  /// The call fails if it has no answer after this long.
   public var timeout: Interval
   /// The request, encoded as MessagePack.
   public var body: [UInt8]

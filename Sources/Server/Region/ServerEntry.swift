@@ -11,7 +11,9 @@ public struct ServerEntry: Hashable, Sendable {
 
   /// `name.region`
   public var gossipName: String
+  /// Where the member gossips, over UDP and TCP.
   public var gossipAddress: SocketAddress
+  /// Whether it is alive, leaving or gone, as gossip has it.
   public var status: Status
   /// The tag `id`, or `unknown` without one.
   public var id: String

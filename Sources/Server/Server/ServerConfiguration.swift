@@ -8,7 +8,9 @@ import Workload
 
 /// Server settings, fixed at startup.
 public struct ServerConfiguration: Sendable {
+  /// The server's identity, addresses and the settings of gossip and Raft.
   public var region: RegionConfiguration
+  /// Limits and timeouts of the RPC connections.
   public var rpc = RPCConfiguration()
   /// Answers `Agent.Host`; nil refuses it.
   public var hostReport: HostReport?
@@ -33,10 +35,13 @@ public struct ServerConfiguration: Sendable {
   public var heartbeatFailoverTTL: Interval?
   /// Nodes that have been down for this long are deregistered.
   public var nodeGCThreshold = Interval.hours(24)
+  /// The operator's defaults and limits for submitted jobs.
   public var admission = AdmissionSettings()
   /// Written by the first leader of a region.
   public var scheduler = SchedulerConfiguration.standard
+  /// How long finished work is kept before it is collected.
   public var retention = Retention()
+  /// The limits of `Search.FuzzySearch`.
   public var search = FuzzySearchSettings()
   /// Plans are written in parts of this size, which bounds the time that applying one takes.
   public var allocationsPerWrite = 256

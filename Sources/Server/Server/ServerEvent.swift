@@ -35,12 +35,14 @@ public indirect enum ServerEvent: Sendable {
 
 /// The text of a failed call as a peer or an HTTP client sees it.
 public struct RPCErrorMessage: Error, Hashable, Sendable {
+  /// The message as the caller reads it.
   public var text: String
   public init(_ text: String) { self.text = text }
 }
 
 /// What the disk held at start. An empty data directory gives the default value.
 public struct ServerRestoredState: Sendable {
+  /// What Raft and the bootstrap had stored.
   public var region = RegionRestoredState()
   /// Restored from the snapshot named in `region.raft`, else empty.
   public var state = StateStore()

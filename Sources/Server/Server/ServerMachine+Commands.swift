@@ -8,7 +8,9 @@ import Wire
 
 /// Commands and accessors for the enclosing agent.
 extension ServerMachine {
+  /// The settings that it was made with.
   public var configuration: ServerConfiguration { core.configuration }
+  /// The server's view of members and leader, borrowed and not copied.
   public var region: RegionMachine { _read { yield core.region } }
   /// This server's copy of the replicated state, which may lag behind the leader's.
   public var state: StateStore { _read { yield core.replica.state } }

@@ -3,6 +3,7 @@ public struct ForeignTables: OptionSet, Hashable, Sendable {
   public let rawValue: UInt8
   public init(rawValue: UInt8) { self.rawValue = rawValue }
 
+  /// The state models everything that the region has.
   public static let none: ForeignTables = []
   /// CSI volumes and their plugins, and the accessors of Vault and Consul tokens.
   public static let other = ForeignTables(rawValue: 2)
@@ -10,5 +11,6 @@ public struct ForeignTables: OptionSet, Hashable, Sendable {
   public static let allocations = ForeignTables(rawValue: 4)
   /// Root keys that are kept outside the log, or that only an external key service can unwrap.
   public static let variables = ForeignTables(rawValue: 8)
+  /// Every kind of data that is not modelled.
   public static let all: ForeignTables = [.other, .allocations, .variables]
 }

@@ -57,24 +57,35 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
   public static let scalingEvent = MessageType(rawValue: 38)
   /// The other messages about ACLs are in `ACLStorage`.
   public static let aclBootstrap = MessageType(rawValue: 23)
+  /// Stores a one-time token.
   public static let oneTimeTokenUpsert = MessageType(rawValue: 44)
+  /// Deletes one-time tokens.
   public static let oneTimeTokenDelete = MessageType(rawValue: 45)
+  /// Deletes the one-time tokens that have expired.
   public static let oneTimeTokenExpiry = MessageType(rawValue: 46)
+  /// Stores registrations of services.
   public static let serviceUpsert = MessageType(rawValue: 47)
+  /// Deletes a service registration by its ID.
   public static let serviceDelete = MessageType(rawValue: 48)
+  /// Deletes all service registrations of one node.
   public static let serviceDeleteByNode = MessageType(rawValue: 49)
   /// The body is a `VariableChange`.
   public static let variable = MessageType(rawValue: 50)
   /// The body is a `RootKeyChange`, for a key in the format of older versions of Nomad.
   public static let legacyKeyUpsert = MessageType(rawValue: 51)
+  /// Deletes a root key from the keyring.
   public static let rootKeyDelete = MessageType(rawValue: 52)
+  /// Creates or replaces node pools.
   public static let nodePoolUpsert = MessageType(rawValue: 59)
+  /// Deletes node pools by name.
   public static let nodePoolDelete = MessageType(rawValue: 60)
   /// The body is a `VersionTagChange`.
   public static let jobVersionTag = MessageType(rawValue: 61)
   /// The body is a `RootKeyChange`.
   public static let rootKeyUpsert = MessageType(rawValue: 62)
+  /// Creates or replaces namespaces.
   public static let namespaceUpsert = MessageType(rawValue: 64)
+  /// Deletes namespaces by name.
   public static let namespaceDelete = MessageType(rawValue: 65)
   /// The body is a `VolumeUpsert`.
   public static let hostVolumeUpsert = MessageType(rawValue: 75)

@@ -11,6 +11,7 @@ public struct StateCheck: Hashable, Sendable {
     case agreed(at: LogIndex, digest: UInt64)
   }
 
+  /// A mark, or the digest that was agreed for an index.
   public var content: Content
   public init(_ content: Content) { self.content = content }
 

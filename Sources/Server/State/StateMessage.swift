@@ -68,6 +68,7 @@ public enum StateMessage {
 
 /// The identity of a region's cluster, created once by its first leader.
 public struct ClusterMetadata: Record, Hashable, Sendable {
+  /// A UUID that never changes.
   public var clusterID = ""
   /// Unix nanoseconds.
   public var createTime: Int64 = 0

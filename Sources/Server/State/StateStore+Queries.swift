@@ -4,6 +4,7 @@ import Workload
 
 /// Reads. None changes the state; costs other than O(log n) are noted.
 extension StateStore {
+  /// The number of registered nodes, whatever their status; O(1).
   public var nodeCount: Int { nodes.count }
 
   /// Nil if no such node is registered.

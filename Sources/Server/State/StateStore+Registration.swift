@@ -73,6 +73,7 @@ extension StateStore {
 
 /// What tells two agents with one node ID apart.
 public struct Registrant: Hashable, Sendable {
+  /// The node's name, for people; unlike its ID it need not be unique.
   public var name: String
   /// `ip:port` of its HTTP interface.
   public var httpAddress: String

@@ -3,6 +3,7 @@ import Workload
 
 /// Identifies a blocking query to its owner, which picks the number and never reuses it.
 public struct WaiterID: Hashable, Comparable, Sendable {
+  /// Only tells one from another; the value has no other meaning.
   public let number: UInt64
   public init(number: UInt64) { self.number = number }
   public static func < (a: WaiterID, b: WaiterID) -> Bool { a.number < b.number }
@@ -46,6 +47,7 @@ public struct WatchTable: Sendable {
   private var woken: [WaiterID] = []
   /// Changes since the last `takeChanges`. Nil when not tracked; only the leader tracks them.
   private var changes: [RecordChange]?
+  /// The recent events, for subscribers of the event stream.
   public var journal = EventJournal()
 
   public init() {}

@@ -1,5 +1,6 @@
 /// The text is not base64 from this byte on, not counting line breaks.
 public struct Base64Error: Error, Hashable, Sendable {
+  /// Counted in bytes from 0.
   public var offset: Int
 
   public init(offset: Int) { self.offset = offset }

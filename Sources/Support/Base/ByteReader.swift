@@ -9,6 +9,7 @@ public struct ByteReader: ~Escapable {
   @inlinable public var offset: Int { position }
   @usableFromInline var position: Int
 
+  /// Starts at the first of `bytes`, which must outlive the reader.
   @_lifetime(copy bytes)
   @inlinable public init(_ bytes: RawSpan) { self.init(bytes, at: 0) }
 
@@ -22,6 +23,7 @@ public struct ByteReader: ~Escapable {
 
   /// Number of bytes not read yet.
   @inlinable public var remaining: Int { bytes.byteCount - position }
+  /// Whether every byte has been read.
   @inlinable public var isAtEnd: Bool { position == bytes.byteCount }
 
   /// Moves past `count` bytes. Throws `.truncated` if fewer remain or `count` is negative.

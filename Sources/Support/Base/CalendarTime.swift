@@ -3,6 +3,7 @@
 /// The conversions are those of Howard Hinnant's "chrono-Compatible Low-Level Date Algorithms". They count eras of 400
 /// years that begin on 1 March, so that a leap day is the last day of its year.
 public struct CalendarTime: Hashable, Sendable {
+  /// The full year, such as 2026.
   public var year: Int
   /// 1 to 12.
   public var month: Int
@@ -10,7 +11,9 @@ public struct CalendarTime: Hashable, Sendable {
   public var day: Int
   /// 0 to 23.
   public var hour: Int
+  /// Within the hour, from 0.
   public var minute: Int
+  /// Within the minute, from 0.
   public var second: Int
 
   public init(year: Int, month: Int, day: Int, hour: Int = 0, minute: Int = 0, second: Int = 0) {

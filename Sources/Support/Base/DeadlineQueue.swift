@@ -35,6 +35,7 @@ public struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
 
   /// Number of keys with a deadline; stale entries do not count.
   @inlinable public var count: Int { timers.count }
+  /// Whether no key has a deadline.
   @inlinable public var isEmpty: Bool { timers.isEmpty }
 
   /// Entries in memory, stale ones included: at most twice `count` plus `spare`.

@@ -4,6 +4,7 @@ public struct Heap<Element: Comparable> {
 
   public init() {}
 
+  /// The number of elements, equal ones included; O(1).
   @inlinable public var count: Int { elements.count }
   /// The least element; nil if the heap is empty.
   @inlinable public var first: Element? { elements.first }

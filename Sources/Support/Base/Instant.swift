@@ -2,6 +2,7 @@
 ///
 /// Machines never read a clock: the shell (or the simulator) passes the current instant to every `handle...` call.
 public struct Instant: Comparable, Hashable, Sendable {
+  /// Since the clock's arbitrary start, so only differences mean something.
   public let nanoseconds: Int64
 
   @inlinable public init(nanoseconds: Int64) { self.nanoseconds = nanoseconds }

@@ -6,17 +6,21 @@ public enum LogLevel: Int, Comparable, Sendable, CaseIterable {
 
 /// One structured log line: `2026-01-02T03:04:05.678Z [INFO]  nomad.raft: election won: term=2 tally=2`.
 public struct LogLine: Hashable, Sendable {
+  /// How severe it is; decides whether the line is printed.
   public var level: LogLevel
   /// Dotted name of the component that logs, the same as Nomad's where it has one: `nomad`, `nomad.raft`, `client`,
   /// `agent`.
   public var module: String
+  /// The text before the fields.
   public var message: String
   /// In the order given. The formatter quotes values that contain spaces.
   public var fields: [Field]
 
   /// One `key=value` after the message.
   public struct Field: Hashable, Sendable {
+    /// What is printed before the `=`.
     public var key: String
+    /// What is printed after the `=`.
     public var value: String
   }
 }

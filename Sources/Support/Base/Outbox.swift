@@ -1,5 +1,6 @@
 /// Identifies a byte stream (a TCP connection) between a machine and its shell. Never reused while the process runs.
 public struct ConnectionID: Hashable, Comparable, Sendable, CustomStringConvertible {
+  /// Only tells one from another; the value has no other meaning.
   public let number: UInt64
   @inlinable public init(number: UInt64) { self.number = number }
   @inlinable public static func < (a: ConnectionID, b: ConnectionID) -> Bool { a.number < b.number }
@@ -55,6 +56,7 @@ public struct Outbox: Sendable {
 
   /// The shell takes them out.
   public var transfers: [(stream: ConnectionID, transfer: Transfer)] = []
+  /// What the shell has yet to carry out, oldest first.
   public private(set) var directives: [Directive] = []
   /// The payloads that the ranges in `directives` refer to.
   public private(set) var arena: [UInt8] = []
@@ -62,6 +64,7 @@ public struct Outbox: Sendable {
 
   public init() {}
 
+  /// Whether the shell has nothing to do.
   public var isEmpty: Bool { directives.isEmpty }
 
   /// Returns a fresh ID; the shell uses it for accepted connections too.

@@ -1,7 +1,9 @@
 /// An IP address and port. IPv4 is never stored as an IPv4-mapped IPv6 address, so that equal peers have equal values
 /// whatever socket they came through.
 public struct SocketAddress: Hashable, Sendable {
+  /// IPv4 or IPv6; never a name.
   public var host: IPAddress
+  /// As a number, not in network byte order.
   public var port: UInt16
 
   @inlinable public init(_ host: IPAddress, port: UInt16) {

@@ -5,6 +5,7 @@
 public struct Spool: Hashable, Sendable, ExpressibleByArrayLiteral {
   /// The bytes before those of `file`.
   public private(set) var inMemory: [UInt8]
+  /// Holds the bytes after those in memory, shared by copies; nil if all stays in memory.
   public let file: (any SpoolFile)?
   private var fileBytes = 0
 
@@ -17,7 +18,9 @@ public struct Spool: Hashable, Sendable, ExpressibleByArrayLiteral {
   /// `count` is the number of bytes that the file has already.
   public init(file: any SpoolFile, count: Int = 0) { (inMemory, self.file, fileBytes) = ([], file, count) }
 
+  /// The number of bytes, in memory and in the file together.
   public var count: Int { inMemory.count + fileBytes }
+  /// Whether there are no bytes, in memory or in the file.
   public var isEmpty: Bool { count == 0 }
 
   /// The bytes wait in memory until `spill`.

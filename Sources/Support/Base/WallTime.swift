@@ -1,6 +1,7 @@
 /// Wall-clock time: nanoseconds since 1970-01-01T00:00:00Z. Only for what people and peers read (timestamps in node
 /// records, certificates, log lines); never for deadlines.
 public struct WallTime: Comparable, Hashable, Sendable {
+  /// Negative before 1970.
   public let unixNanoseconds: Int64
 
   @inlinable public init(unixNanoseconds: Int64) { self.unixNanoseconds = unixNanoseconds }
@@ -22,7 +23,9 @@ public struct WallTime: Comparable, Hashable, Sendable {
 
 /// The time the shell passes to a machine: the monotonic instant for deadlines, the wall-clock time for records.
 public struct Moment: Hashable, Sendable {
+  /// Monotonic: for deadlines and durations.
   public let instant: Instant
+  /// May jump: only for timestamps.
   public let wall: WallTime
 
   @inlinable public init(instant: Instant, wall: WallTime) {

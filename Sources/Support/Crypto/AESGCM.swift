@@ -5,7 +5,9 @@ import COpenSSL
 ///
 /// A value is a key; equal keys are equal values. Each operation uses its own context, so a value may be shared.
 public struct AESGCM: Hashable, Sendable {
+  /// The length of a nonce, which must never repeat under one key.
   public static let nonceBytes = 12
+  /// The length of the authentication tag, by which a ciphertext is longer than its text.
   public static let tagBytes = 16
 
   /// 16, 24 or 32 bytes.

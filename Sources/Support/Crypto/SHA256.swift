@@ -2,6 +2,7 @@ import COpenSSL
 
 /// SHA-256 digests, using OpenSSL.
 public enum SHA256 {
+  /// The length of every digest, whatever the input.
   public static let digestBytes = 32
 
   /// The digest of the bytes; nil when the library cannot compute it (a build without the algorithm).
@@ -20,6 +21,7 @@ public enum SHA256 {
   private let context = unsafe EVP_MD_CTX_new()
   private var isUsable: Bool
 
+  /// Starts with no bytes. If OpenSSL cannot set the digest up, the value is unusable but does not trap.
   public init() { isUsable = unsafe context != nil && EVP_DigestInit_ex(context, EVP_sha256(), nil) == 1 }
   deinit { unsafe EVP_MD_CTX_free(context) }
 

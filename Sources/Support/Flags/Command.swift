@@ -16,7 +16,9 @@ public struct Command: Sendable {
   public let usage: String
   /// Paragraphs; long lines are wrapped.
   public let help: String
+  /// What the command takes besides options.
   public let arguments: Arguments
+  /// The options that it accepts; any other is an error.
   public let options: [Option]
   /// How help writes options: `-` or `--`. Both are accepted.
   let dashes: String

@@ -8,6 +8,7 @@ public enum FlagError: Error {
 
 /// Exits a program that has already printed its output.
 public struct ExitStatus: Error {
+  /// The exit code of the process.
   public let code: Int32
 
   public init(_ code: Int32) { self.code = code }

@@ -4,6 +4,7 @@ import Base
 /// or `-name=value`, switches never take the next word, `--` ends the options. Every option has a value: the last one
 /// given, or the default, or an empty one (false, 0, "").
 public struct Flags: Sendable {
+  /// The command whose options were parsed.
   public let command: Command
   private var given: [String: [String]] = [:]
   /// The words that are not options.

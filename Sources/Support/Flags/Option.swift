@@ -29,6 +29,7 @@ public struct Option: Sendable {
 
   /// Without dashes.
   public let name: String
+  /// What sort of value the option takes, if any.
   public let kind: Kind
   /// Placeholder for the value in help texts: `<number>`.
   public let value: String
@@ -38,7 +39,9 @@ public struct Option: Sendable {
   public let help: String
   /// Other names for the same option.
   public var aliases: [String] = []
+  /// Whether the option is honoured, ignored with a warning, or refused.
   public var use = Use.honoured
+  /// Whether leaving it out is an error.
   public var isRequired = false
   /// Shared by all commands of a program; help texts list these separately.
   public var isGeneral = false

@@ -4,9 +4,11 @@ import Base
 public struct JSONNode: Sendable {
   /// A name and its value.
   public struct Member: Sendable {
+    /// The key, with its escapes resolved.
     public var name: String
     /// With its quotes.
     public var nameRange: Range<Int>
+    /// What follows the colon.
     public var value: JSONNode
 
     /// From the name to the end of the value.
@@ -24,6 +26,7 @@ public struct JSONNode: Sendable {
     case object([Member])
   }
 
+  /// Its JSON type, with the content.
   public var kind: Kind
   /// Byte offsets into the document.
   public var range: Range<Int>

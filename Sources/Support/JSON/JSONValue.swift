@@ -23,6 +23,7 @@ public enum JSONValue: Hashable, Sendable {
   public var array: [JSONValue]? { if case .array(let elements) = self { elements } else { nil } }
   /// Nil for any other kind of value; nothing is converted.
   public var object: JSONObject? { if case .object(let object) = self { object } else { nil } }
+  /// True only for JSON's `null`, not for empty values.
   public var isNull: Bool { self == .null }
 
   /// `nil` unless the value is an integer that fits.
@@ -67,7 +68,9 @@ public enum JSONValue: Hashable, Sendable {
 public struct JSONObject: Hashable, Sendable {
   /// One name with its value.
   public struct Member: Hashable, Sendable {
+    /// The key, with its escapes resolved.
     public var name: String
+    /// What follows the colon.
     public var value: JSONValue
 
     public init(name: String, value: JSONValue) {
@@ -76,6 +79,7 @@ public struct JSONObject: Hashable, Sendable {
     }
   }
 
+  /// In the order in which they are printed.
   public var members: [Member] = []
 
   public init() {}

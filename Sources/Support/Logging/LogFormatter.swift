@@ -10,6 +10,7 @@ public struct LogFormatter: Sendable {
     case json
   }
 
+  /// Which of the two formats is written.
   public let form: Form
   private var time = TimestampFormatter()
 

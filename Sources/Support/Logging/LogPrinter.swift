@@ -11,6 +11,7 @@ public enum LogDestination: Hashable, Sendable {
 
 /// The log file cannot be opened.
 public struct LogFileError: Error, Hashable, Sendable, CustomStringConvertible {
+  /// The file that could not be opened.
   public let path: String
   /// The errno value.
   public let code: Int32
@@ -25,6 +26,7 @@ public struct LogFileError: Error, Hashable, Sendable, CustomStringConvertible {
 /// When the destination accepts no more (a full disk, a closed pipe), lines are lost and counted, but the process goes
 /// on.
 public struct LogPrinter: ~Copyable {
+  /// Where `flush` writes.
   public let destination: LogDestination
   private var rotation: LogRotation
   /// Bytes that could not be written.

@@ -16,6 +16,7 @@ public enum MessagePack {
 public struct MessagePackReader: ~Escapable {
   @usableFromInline var input: ByteReader
 
+  /// Starts at the first of `bytes`, which must outlive the reader.
   @_lifetime(copy bytes)
   public init(_ bytes: RawSpan) { input = ByteReader(bytes) }
 
@@ -27,6 +28,7 @@ public struct MessagePackReader: ~Escapable {
   public var offset: Int { input.offset }
   /// Number of bytes not read yet.
   public var remaining: Int { input.remaining }
+  /// Whether every byte has been read.
   public var isAtEnd: Bool { input.isAtEnd }
 
   // MARK: Scalars

@@ -20,6 +20,7 @@ public enum WireError: Error, Hashable, Sendable {
 }
 
 extension WireError {
+  /// Turns the error of a `ByteReader` into the decoder's own.
   @inlinable public init(_ error: ByteError) {
     switch error {
     case .truncated: self = .truncated

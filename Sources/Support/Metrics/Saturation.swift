@@ -2,6 +2,7 @@ import Base
 
 /// The share of time that something was busy, from 0 to 1, between one reading and the next.
 public struct Saturation: Sendable {
+  /// The shares measured so far, one for each interval between readings.
   public private(set) var series = Series()
   private var last: (busy: Double, at: Instant)?
 

@@ -62,7 +62,9 @@ public struct Series: Sendable {
 
 /// Summary of a series of measurements: enough for mean and deviation, in constant space.
 public struct Summary: Hashable, Sendable {
+  /// The number of measurements.
   public private(set) var count = 0
+  /// All measurements added up, in their own unit.
   public private(set) var sum = 0.0
   /// 0 while `count` is 0.
   public private(set) var minimum = 0.0

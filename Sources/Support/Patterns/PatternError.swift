@@ -2,6 +2,7 @@ import CPatterns
 
 /// Why a regular expression is invalid.
 public struct PatternError: Error, Hashable, Sendable, CustomStringConvertible {
+  /// What is wrong with the pattern, for its author.
   public var reason: String
   /// The offending part of the pattern.
   public var part: String

@@ -5,6 +5,7 @@
 @frozen public struct NameMap<Value> {
   @usableFromInline var pairs: [(name: String, value: Value)]
 
+  /// A map without names.
   @inlinable public init() { pairs = [] }
 
   /// The last value of a name wins.
@@ -18,7 +19,9 @@
   /// Precondition: the names are sorted and unique.
   @inlinable public init(sorted pairs: [(name: String, value: Value)]) { self.pairs = pairs }
 
+  /// Whether no name has a value.
   @inlinable public var isEmpty: Bool { pairs.isEmpty }
+  /// The number of names; O(1).
   @inlinable public var count: Int { pairs.count }
   /// In ascending order.
   @inlinable public var names: [String] { pairs.map(\.name) }

@@ -47,10 +47,13 @@ public indirect enum Shape: Sendable {
 
   /// One field of a struct.
   public struct Field: Sendable {
+    /// The field's key on the wire.
     public let name: String
     /// The bytes of `name`.
     public let utf8: [UInt8]
+    /// The type of its value.
     public let shape: Shape
+    /// How the field departs from the usual encoding.
     public let options: FieldOptions
     /// What `Fields.note` attached.
     public internal(set) var notes: [any Sendable] = []

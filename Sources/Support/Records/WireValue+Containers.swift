@@ -79,6 +79,7 @@ extension Dictionary: WireValue where Key == String, Value: WireValue {
 
 /// A map as the list of its pairs, for keys that are not names and for an order that matters.
 public struct Pairs<Key: WireValue, Value: WireValue>: WireValue {
+  /// Keys and values in the order of the wire.
   public var list: [(Key, Value)]
 
   @inlinable public init(_ list: [(Key, Value)] = []) { self.list = list }

@@ -20,6 +20,7 @@ public final class LogStore: Sendable {
     public init() {}
   }
 
+  /// The directory that holds the store's files.
   public let directory: String
   private let limits: Limits
   private let database: Database

@@ -3,6 +3,7 @@ import Base
 /// A small file that is always read and replaced as a whole: identity, server lists, promises. After a crash, a
 /// replacement is there either completely or not at all.
 public struct SmallFile: Hashable, Sendable {
+  /// Where the file is; it need not exist yet.
   public let path: String
 
   /// The parent directory must exist; see `makeDirectory`.
@@ -98,6 +99,7 @@ public final class DirectoryLock: Sendable {
 
 /// A directory for state that must not outlive the process (development mode); deleted with the value.
 public final class EphemeralDirectory: Sendable {
+  /// Where the directory was made.
   public let path: String
 
   /// Creates `<name>-<random>` in `/dev/shm`, or in `/tmp` if that is not writable. Throws if it cannot.

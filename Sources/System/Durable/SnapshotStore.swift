@@ -6,7 +6,9 @@ public struct StoredSnapshot: Hashable, Sendable {
   public var index: UInt64
   /// The term of the last log entry that the snapshot covers.
   public var term: UInt64
+  /// Stored with the state and not interpreted.
   public var metadata: [UInt8]
+  /// The encoded state, which may be too large for memory.
   public var state: Spool
 
   public init(index: UInt64, term: UInt64, metadata: [UInt8], state: Spool) {
@@ -20,6 +22,7 @@ public struct StoredSnapshot: Hashable, Sendable {
 /// Snapshot files in their own directory. A file gets its final name only once it is complete and durable; the two
 /// newest are kept. All calls block, so use them on a worker thread or before the loop starts.
 public struct SnapshotStore: Sendable {
+  /// The directory that holds the snapshot files.
   public let directory: String
 
   /// Number of files kept.

@@ -1,9 +1,12 @@
 /// A log entry as plain data, because the store knows nothing about Raft.
 public struct StoredEntry: Hashable, Sendable {
+  /// Its position in the log, counted from 1.
   public var index: UInt64
   /// The term of the leader that created the entry.
   public var term: UInt64
+  /// The owner's code for the type of entry.
   public var kind: UInt8
+  /// The entry's payload, not interpreted.
   public var data: [UInt8]
   /// Opaque bytes that travel with the entry; usually empty.
   public var extensions: [UInt8]
@@ -19,6 +22,7 @@ public struct StoredEntry: Hashable, Sendable {
 
 /// Term and vote.
 public struct StoredHardState: Hashable, Sendable {
+  /// The latest term that this server has seen; 0 before any.
   public var term: UInt64
   /// Nil if no vote was cast in `term`.
   public var vote: [UInt8]?

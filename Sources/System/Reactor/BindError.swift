@@ -24,9 +24,13 @@ public struct BindError: Error, Hashable, Sendable, CustomStringConvertible {
     case other(String)
   }
 
+  /// Which of the agent's listeners it was.
   public let tag: ListenerTag
+  /// The address and port that were asked for.
   public let address: SocketAddress
+  /// Whether it was for TCP or UDP.
   public let transport: Transport
+  /// Why the system refused.
   public let reason: Reason
 
   init(_ tag: ListenerTag, _ address: SocketAddress, _ transport: Transport, code: Int32) {

@@ -5,10 +5,13 @@ import Glibc
 
 /// One address of a network interface, as listed by the system.
 public struct HostInterface: Hashable, Sendable {
+  /// The interface's name, such as `eth0`.
   public var name: String
+  /// One IPv4 or IPv6 address; an interface with several is listed once for each.
   public var address: IPAddress
   /// Number of bits in the network part of `address`.
   public var prefixLength: Int
+  /// Whether the host's default route leads through this interface.
   public var hasDefaultRoute: Bool
 }
 

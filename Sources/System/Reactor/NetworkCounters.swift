@@ -1,6 +1,8 @@
 /// Totals of a network shell since it was created.
 public struct NetworkCounters: Hashable, Sendable {
+  /// UDP packets that arrived.
   public var datagramsReceived = 0
+  /// UDP packets that were sent.
   public var datagramsSent = 0
   /// Rejected by the system because of their destination or size: no route, not permitted, too long.
   public var datagramsFailed = 0
@@ -11,7 +13,9 @@ public struct NetworkCounters: Hashable, Sendable {
   /// Errors while receiving.
   public var datagramErrors = 0
 
+  /// Connections that peers opened.
   public var streamsAccepted = 0
+  /// Connections that this side dialled.
   public var streamsDialled = 0
   /// Accepted and closed at once, because of `outOfDescriptors` or `maximumStreams`.
   public var streamsShed = 0
@@ -20,6 +24,8 @@ public struct NetworkCounters: Hashable, Sendable {
   /// Streams closed because the peer did not read: `NetworkShell.maximumQueuedBytes`.
   public var streamsOverflowed = 0
 
+  /// Bytes read from streams.
   public var bytesReceived = 0
+  /// Bytes written to streams.
   public var bytesSent = 0
 }

@@ -16,7 +16,9 @@ import Glibc
   /// kernel's buffer megabytes at a time.
   var stallWithin = Interval.seconds(60)
 
+  /// The loop that runs all its sockets and callbacks.
   public let loop: Loop
+  /// Running totals since the start.
   public internal(set) var counters = NetworkCounters()
   /// A stream is ended (`.local`) if its peer does not read and more than this is queued for it.
   public var maximumQueuedBytes = Outbox.maximumQueuedBytes

@@ -6,12 +6,15 @@ import Glibc
 public enum ServiceLookup {
   /// The host name and port of one SRV record.
   public struct Target: Hashable, Sendable {
+    /// A name that has yet to be resolved.
     public var host: String
+    /// Where the service listens on that host.
     public var port: UInt16
   }
 
   /// Why a lookup failed, in words.
   public struct Failure: Error, Hashable, Sendable {
+    /// The cause, for the log or the operator.
     public var text: String
   }
 

@@ -23,6 +23,7 @@ public enum APIAnswer: Hashable, Sendable {
 
 /// An error sent to the client: its text is the whole body.
 public struct APIFailure: Error, Hashable, Sendable {
+  /// The body of the response, as plain text.
   public var text: String
   /// `nil` lets the text decide: 403 for `Permission denied` and `ACL token not found`, else 500.
   public var status: Int?
@@ -65,6 +66,7 @@ public struct AgentSelfAnswer: Hashable, Sendable {
   /// Section -> key -> value: `nomad`, `raft`, `serf`, `runtime`, `client`.
   public var stats: [String: [String: String]]
 
+  /// `member` is nil on an agent without a server, which then shows an empty member.
   public init(configuration: JSONValue, member: ServerMember?, stats: [String: [String: String]]) {
     self.configuration = configuration
     self.member = Encoded(member ?? ServerMember())
@@ -89,6 +91,7 @@ public struct JoinAnswer: Hashable, Sendable {
 public struct HealthAnswer: Hashable, Sendable {
   /// The verdict on one role of the agent.
   public struct Check: Hashable, Sendable {
+    /// False if the role cannot do its work at the moment.
     public var isHealthy: Bool
     /// `ok`, `no leader`, `No cluster leader`, `no known servers`, `server not enabled`, `client not enabled`
     public var message: String

@@ -56,9 +56,11 @@ public struct APIWatch: Hashable, Sendable {
 
   /// Which output of a job is wanted.
   public struct Logs: Hashable, Sendable {
+    /// The job's ID, without its namespace.
     public var job: String
     /// Empty for all.
     public var group = "", task = "", allocation = ""
+    /// `stdout`, `stderr` or both.
     public var streams = ["stdout", "stderr"]
     /// How many bytes before its end each source begins.
     public var tail: Int64 = 16 << 10
@@ -68,6 +70,7 @@ public struct APIWatch: Hashable, Sendable {
     public init(job: String) { self.job = job }
   }
 
+  /// What the caller wants to follow.
   public var subject: Subject
   /// Region, namespace and token.
   public var options: QueryOptions

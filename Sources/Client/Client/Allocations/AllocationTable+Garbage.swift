@@ -10,6 +10,7 @@ public struct AllocationRules: Hashable, Sendable {
   public var allowsExec = true
   /// Checks of one job that run at the same time.
   public var runningChecksMax = 256
+  /// What the operator allows templates to do.
   public var templates = TemplateRules()
   /// The agent's `vault` block.
   public var vault = VaultSettings()

@@ -2,9 +2,11 @@ import Workload
 
 /// Asks for the network namespace that the tasks of an allocation share.
 public struct NetworkRequest: Hashable, Sendable {
+  /// The allocation whose tasks will share it.
   public var allocation: AllocationID
   /// `bridge`, `none` or `cni/NAME`.
   public var mode: String
+  /// The `hostname` of the group's `network` block; empty if it sets none.
   public var hostname = ""
   /// The host ports that are assigned to the allocation.
   public var ports: [AllocatedPort] = []
@@ -24,6 +26,7 @@ public struct GroupNetwork: Hashable, Sendable {
   public var address: String
   /// The container that owns the namespace; empty if the group has no containers.
   public var container: String
+  /// The host name that tasks see inside the namespace.
   public var hostname: String
 
   /// The name of the network device inside the namespace.
@@ -39,6 +42,7 @@ public struct GroupNetwork: Hashable, Sendable {
 
 /// A container's address in one of the engine's networks.
 public struct ContainerAddress: Record, Hashable, Sendable {
+  /// The container's IP address, without a port.
   public var host = ""
   /// Services use it by default.
   public var isAdvertised = false

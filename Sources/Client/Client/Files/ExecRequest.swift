@@ -3,6 +3,7 @@ import Wire
 
 /// An additional program to run inside a task.
 public struct ExecRequest: Hashable, Sendable {
+  /// The running task in whose surroundings the program starts.
   public var task: TaskID
   /// The program and its arguments; not empty.
   public var command: [String]

@@ -51,7 +51,9 @@ public enum FileQuery: Hashable, Sendable {
 
 /// Why a file cannot be read, with the matching HTTP status.
 public struct FileFailure: Error, Hashable, Sendable {
+  /// An HTTP status code, such as 404.
   public var status: Int
+  /// The message as the caller reads it.
   public var text: String
 
   public init(_ status: Int, _ text: String) {
@@ -69,7 +71,9 @@ public struct FileRequest: Hashable, Sendable {
     case file(path: String)
   }
 
+  /// The allocation whose directory is read.
   public var allocation: AllocationID
+  /// What is read: a task's log or a file.
   public var content: Content
   /// In bytes, from the start or, with `isFromEnd`, from the end.
   public var offset: Int64

@@ -8,11 +8,15 @@ public struct CheckRequest: Hashable, Sendable {
     case tcp, http, grpc, script
   }
 
+  /// How the service is probed.
   public var kind: Kind
   /// An IP address or a name.
   public var host: String
+  /// The TCP port that is probed.
   public var port: UInt16
+  /// The check fails if it has no result after this long.
   public var timeout: Interval
+  /// Whether the probe connects with TLS.
   public var usesTLS = false
   /// False accepts any certificate. Counts only with `usesTLS`.
   public var verifiesCertificate = true

@@ -5,6 +5,7 @@ import Workload
 
 /// A service as registered with a Consul agent. Consul runs the checks too, so they continue while this agent is down.
 public struct ConsulService: Hashable, Sendable {
+  /// Identifies the registration at the Consul agent.
   public let id: String
   /// The body of `/v1/agent/service/register`.
   public let registration: JSONValue

@@ -10,6 +10,7 @@ public struct DriverCapabilities: Hashable, Sendable {
     case image
   }
 
+  /// How much of the host's files the driver's tasks see.
   public let fileSystem: FileSystem
   /// The keys of `config` with which a task mounts directories that it chooses.
   let mountKeys: [String]

@@ -3,6 +3,7 @@ import Workload
 
 /// Identifies one task of one allocation.
 public struct TaskID: Hashable, Comparable, Sendable {
+  /// The allocation that the task is part of.
   public var allocation: AllocationID
   /// The task's name in its group.
   public var task: String
@@ -69,6 +70,7 @@ public struct TaskExit: Hashable, Sendable {
   public var signal: Int
   /// Whether it was killed for exceeding its memory limit.
   public var isOutOfMemory: Bool
+  /// What the driver says about the exit; may be empty.
   public var message: String
 
   public init(code: Int, signal: Int = 0, isOutOfMemory: Bool = false, message: String = "") {

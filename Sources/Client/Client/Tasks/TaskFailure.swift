@@ -5,7 +5,9 @@ public struct TaskFailure: Error, Hashable, Sendable {
     case validation, hook, setup, driver
   }
 
+  /// How far the start had come.
   public var step: Step
+  /// The cause, as the task's events show it.
   public var text: String
   /// Retrying cannot help.
   public var isFinal: Bool

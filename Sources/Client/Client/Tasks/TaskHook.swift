@@ -56,6 +56,7 @@ public struct Artifact: Hashable, Sendable {
   public var destination: String
   /// `any`, `file` or `dir`.
   public var mode = "any"
+  /// The block's `options`, such as `checksum`.
   public var options: NameMap<String> = [:]
   /// Sent with HTTP requests.
   public var headers: NameMap<String> = [:]
@@ -72,7 +73,9 @@ public struct Artifact: Hashable, Sendable {
 
 /// The `change_script` of a template: a command that runs in the task when the template has changed.
 public struct ChangeScript: Hashable, Sendable {
+  /// The program to run, without its arguments.
   public let command: String
+  /// The block's `args`.
   public let arguments: [String]
   /// Positive: 5 s if the block has none.
   public let timeout: Interval
@@ -94,6 +97,7 @@ public struct TaskMount: Hashable, Sendable {
   public let source: String
   /// The path in the task.
   public let destination: String
+  /// Whether the task is kept from writing to it.
   public let isReadOnly: Bool
   /// `rprivate`, `rslave` or `rshared`.
   public let propagation: String

@@ -14,6 +14,7 @@ public struct TaskSpecification: Hashable, Sendable {
   public struct File: Hashable, Sendable {
     /// Relative to the task's directory. It may point elsewhere in the allocation's directory.
     public var path: String
+    /// The whole content of the file.
     public var bytes: [UInt8]
     /// Mode bits, such as `0o644`.
     public var permissions: UInt32
@@ -33,16 +34,21 @@ public struct TaskSpecification: Hashable, Sendable {
     }
   }
 
+  /// The task and its allocation.
   public var id: TaskID
   /// The task's restart count, which identifies this run.
   public var run: UInt64 = 0
+  /// The driver's name as in the job, such as `docker`.
   public var driver = ""
   /// The task's `user`; empty if the job names none.
   public var user = ""
   /// The task's `config` block, which only the driver understands.
   public var config: NameMap<DriverValue> = [:]
+  /// The task's environment variables, by name.
   public var environment: NameMap<String> = [:]
+  /// Written before the task starts.
   public var files: [File] = []
+  /// The host volumes that the task mounts.
   public var mounts: [TaskMount] = []
   /// While this task starts, another could replace a directory that it mounts with a link.
   public var hasExposedPaths = false
@@ -50,6 +56,7 @@ public struct TaskSpecification: Hashable, Sendable {
   public var cpu: Int64 = 0
   /// The numbers of the cores that are reserved for it; empty for none.
   public var cores: [UInt16] = []
+  /// The memory reserved for the task, in MiB.
   public var memoryMB: Int64 = 0
   /// 0: no more than `memoryMB`; -1: no limit.
   public var memoryMaxMB: Int64 = 0
@@ -98,19 +105,27 @@ public struct TaskSpecification: Hashable, Sendable {
 public struct TaskHost: Hashable, Sendable {
   /// False while driver attributes are still missing, which must not prevent a task from being recovered.
   var isFingerprinted = true
+  /// For `${node.unique.id}`.
   public var nodeID = ""
+  /// For `${node.unique.name}`.
   public var nodeName = ""
+  /// For `${node.class}`; empty if the node has none.
   public var nodeClass = ""
+  /// For `${node.pool}`.
   public var nodePool = ""
+  /// For `${node.datacenter}`.
   public var datacenter = ""
+  /// For `${node.region}`.
   public var region = ""
   /// The values of `${attr.NAME}`.
   public var attributes: NameMap<String> = [:]
   /// The values of `${meta.NAME}`.
   public var meta: NameMap<String> = [:]
+  /// The directories of the host that jobs may mount.
   public var volumes: [NodeVolume] = []
   /// The names of those that a plugin works on, or that could not be restored. No task starts on them.
   var busyVolumes: Set<String> = []
+  /// The operator's limits on what allocations may do.
   public var rules = AllocationRules()
   /// Contains a directory for each allocation.
   public var allocationsDirectory = ""

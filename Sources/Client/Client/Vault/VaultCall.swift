@@ -39,6 +39,7 @@ public struct VaultAddress: Hashable, Sendable {
   public let authority: String
   /// What follows the authority, without a slash at its end.
   public let path: String
+  /// True for `https://`.
   public let usesTLS: Bool
 
   /// Nil if the text is no such URL.

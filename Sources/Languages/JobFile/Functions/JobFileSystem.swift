@@ -11,7 +11,9 @@ public struct JobFileSystem: Sendable {
   public var read: @Sendable (String) -> Result<[UInt8], Problem>
   /// All files (no directories) below a directory, relative to it, in any order.
   public var list: @Sendable (String) -> [String]
+  /// What relative paths are made absolute with.
   public var currentDirectory: String
+  /// What `~` in a path stands for.
   public var homeDirectory: String
 
   public init(

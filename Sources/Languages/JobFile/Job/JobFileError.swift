@@ -1,5 +1,6 @@
 /// Why a job file is rejected.
 public struct JobFileError: Error, Hashable, Sendable {
+  /// The problems that were found, each with its place.
   public var diagnostics: [Diagnostic]
   /// For errors in syntax or in free-form content, Nomad shows the first one and counts the others.
   private var showsFirstOnly: Bool

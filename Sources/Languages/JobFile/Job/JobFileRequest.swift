@@ -14,10 +14,13 @@ public struct JobFileRequest: Sendable {
 
   /// For messages, without its directory.
   public var name: String
+  /// The file's content, not yet parsed.
   public var bytes: [UInt8]
+  /// The syntax that `bytes` are read in.
   public var format = Format.language
   /// `name=value` from the command line, in order. One without `=` is ignored.
   public var arguments: [String] = []
+  /// The files of `-var-file`.
   public var variableFiles: [VariableFile] = []
   /// Only `NOMAD_VAR_...` entries are used.
   public var environment: [String: String] = [:]

@@ -2,6 +2,7 @@
 public struct VariableFile: Hashable, Sendable {
   /// For messages.
   public var name: String
+  /// The file's content, not yet parsed.
   public var bytes: [UInt8]
 
   public init(name: String, bytes: [UInt8]) {

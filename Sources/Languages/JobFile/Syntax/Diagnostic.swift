@@ -2,7 +2,9 @@
 public struct Diagnostic: Hashable, Sendable, CustomStringConvertible {
   /// `FILE:LINE,COLUMN-COLUMN`, or `<nil>` when there is no location.
   public var place: String
+  /// The problem in a few words.
   public var summary: String
+  /// The explanation that is printed after the summary.
   public var detail: String
 
   init(_ summary: String, _ detail: String, at place: String = Self.nowhere) {

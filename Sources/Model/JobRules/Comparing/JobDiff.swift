@@ -12,8 +12,11 @@ public struct JobDiff: Hashable, Sendable {
 
   /// A value as text; empty when there is none.
   public struct Field: Hashable, Sendable {
+    /// The field's name as the diff prints it.
     public var name: String
+    /// The value in the old job; empty if there was none.
     public var old: String
+    /// The value in the new job; empty if there is none.
     public var new: String
     /// Notes on what the change causes, as `job plan` prints them.
     public var annotations: [String] = []
@@ -27,17 +30,25 @@ public struct JobDiff: Hashable, Sendable {
 
   /// A block inside a job, a group, a task or another block.
   public struct Object: Hashable, Sendable {
+    /// The kind of block as the diff prints it, such as `Resources`.
     public var name: String
+    /// Whether it was added, deleted, edited or left alone.
     public var change: Change
+    /// The differences in its own plain values.
     public var fields: [Field] = []
+    /// The differences in the blocks inside it.
     public var objects: [Object] = []
   }
 
   /// How one task differs: Nomad's `TaskDiff`.
   public struct Task: Hashable, Sendable {
+    /// The task's name, by which old and new are paired.
     public var name: String
+    /// Whether it was added, deleted, edited or left alone.
     public var change: Change
+    /// The differences in its own plain values.
     public var fields: [Field]
+    /// The differences in the blocks inside it.
     public var objects: [Object]
     /// Notes on what the change causes, as `job plan` prints them.
     public var annotations: [String] = []
@@ -45,10 +56,15 @@ public struct JobDiff: Hashable, Sendable {
 
   /// How one group differs: Nomad's `TaskGroupDiff`.
   public struct Group: Hashable, Sendable {
+    /// The group's name, by which old and new are paired.
     public var name: String
+    /// Whether it was added, deleted, edited or left alone.
     public var change: Change
+    /// The differences in its own plain values.
     public var fields: [Field]
+    /// The differences in the blocks inside it.
     public var objects: [Object]
+    /// The differences in the group's tasks.
     public var tasks: [Task]
     /// The number of allocations per kind of update; `nil` when the scheduler was not run.
     public var updates: [Update]?
@@ -56,15 +72,21 @@ public struct JobDiff: Hashable, Sendable {
 
   /// How many of a group's allocations get one kind of update.
   public struct Update: Hashable, Sendable {
+    /// The kind of update as `job plan` prints it, such as `in-place update`.
     public var label: String
+    /// The number of allocations.
     public var count: Int64
   }
 
   /// The job's ID.
   public var id: String
+  /// Whether it was added, deleted, edited or left alone.
   public var change: Change
+  /// The differences in its own plain values.
   public var fields: [Field]
+  /// The differences in the blocks inside it.
   public var objects: [Object]
+  /// The differences in the job's groups. Nomad's `TaskGroups`.
   public var groups: [Group]
 }
 

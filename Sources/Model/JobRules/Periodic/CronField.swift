@@ -96,6 +96,7 @@ public enum CronError: Error, Hashable, Sendable {
   case syntax(field: String, element: String)
   case interval(String)
 
+  /// The message for the job's author.
   public var text: String {
     switch self {
     case .missingFields: "missing field(s)"

@@ -21,6 +21,7 @@ public struct ValidationContext: Sendable {
   public var hasNamespace: @Sendable (String) -> Bool
   /// Whether a node pool of this name exists.
   public var hasNodePool: @Sendable (String) -> Bool
+  /// Where the time zone of a `periodic` block is looked up.
   public var zones: TimeZones
   /// Why a regular expression is invalid; `nil` if it is valid.
   public var regularExpressionError: @Sendable (String) -> String?

@@ -21,7 +21,9 @@ public struct NodeUpdateResponse: Record, Hashable, Sendable {
   /// Nonzero only when something was committed. After its first heartbeat, a client takes a nonzero index as a sign
   /// that it missed one.
   public var index: UInt64 = 0
+  /// How long ago the answering server heard from the leader; zero on the leader.
   public var lastContact = Interval.zero
+  /// Whether the answering server knows of a leader.
   public var knownLeader = false
   /// From newer servers; the client adopts it if it is not empty. Never sent.
   public var schedulingEligibility = ""
@@ -58,6 +60,7 @@ public struct NodeUpdateResponse: Record, Hashable, Sendable {
 public struct NodeChangeResponse: Record, Hashable, Sendable {
   /// The log index of the change.
   public var index: UInt64 = 0
+  /// The Raft index at which the node changed.
   public var nodeModifyIndex: UInt64 = 0
 
   public init(index: UInt64, nodeModifyIndex: UInt64 = 0) {

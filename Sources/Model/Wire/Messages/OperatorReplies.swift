@@ -6,12 +6,15 @@ public struct ServerMember: Record, Sendable {
   public var name = ""
   /// The 4 or 16 bytes of its gossip address.
   public var address: [UInt8] = []
+  /// The port on which the member gossips.
   public var port: UInt16 = 0
   /// `alive`, `leaving`, `left` or `failed`.
   public var status = "none"
+  /// What the member announces about itself, such as `region` and `dc`.
   public var tags: NameMap<String> = [:]
   /// The versions of each protocol that it understands, and the one that it speaks.
   public var memberlist = (oldest: 0, newest: 0, current: 0)
+  /// The Serf protocol versions that it speaks. Nomad's `DelegateMin`, `DelegateMax` and `DelegateCur`.
   public var serf = (oldest: 0, newest: 0, current: 0)
 
   public init() {}
@@ -33,9 +36,13 @@ public struct ServerMember: Record, Sendable {
 
 /// The reply to `Status.Members`, with the server that answers.
 public struct MemberList: Record, Sendable {
+  /// The members that the answering server knows, itself included.
   public var members: [ServerMember] = []
+  /// The name of the server that answers.
   public var name = ""
+  /// The region of the server that answers.
   public var region = ""
+  /// The datacenter of the server that answers.
   public var datacenter = ""
 
   public init() {}
@@ -50,7 +57,9 @@ public struct MemberList: Record, Sendable {
 
 /// A server of Raft's configuration. A request names it by one of these.
 public struct RaftPeer: Record, Sendable {
+  /// The server's ID in Raft's configuration.
   public var id = ""
+  /// The server's Raft address, as `ip:port`.
   public var address = ""
 
   public init() {}
@@ -64,6 +73,7 @@ public struct RaftPeer: Record, Sendable {
 
 /// The reply to `Operator.RaftGetConfiguration`.
 public struct RaftConfigurationReply: Record, Sendable {
+  /// The voters and non-voters of the configuration.
   public var servers: [RaftServerReport] = []
 
   public init() {}
@@ -76,10 +86,13 @@ public struct RaftConfigurationReply: Record, Sendable {
 
 /// A server in Raft's configuration.
 public struct RaftServerReport: Record, Sendable {
+  /// Its Raft ID and address.
   public var peer = RaftPeer()
   /// In gossip.
   public var name = ""
+  /// Whether this server leads the region.
   public var isLeader = false
+  /// Whether it counts in elections and for commits.
   public var isVoter = false
   /// A number, or `unknown`.
   public var raftProtocol = ""
@@ -97,7 +110,9 @@ public struct RaftServerReport: Record, Sendable {
 
 /// The reply to `Operator.TransferLeadershipToPeer`.
 public struct LeadershipTransferReply: Record, Sendable {
+  /// The server that led when the request came.
   public var from = RaftPeer()
+  /// The server that was asked to take over.
   public var to = RaftPeer()
 
   public init() {}
@@ -112,9 +127,11 @@ public struct LeadershipTransferReply: Record, Sendable {
 
 /// The reply to `Operator.ServerHealth`.
 public struct ClusterHealthReply: Record, Sendable {
+  /// Autopilot's verdict on the servers as a whole.
   public var isHealthy = false
   /// How many voters can fail.
   public var failureTolerance = 0
+  /// One report for each server of Raft's configuration.
   public var servers: [ServerHealthReport] = []
   /// Its Raft ID.
   public var leader = ""
@@ -132,19 +149,27 @@ public struct ClusterHealthReply: Record, Sendable {
 
 /// A server as the leader sees it.
 public struct ServerHealthReport: Record, Sendable {
+  /// Its Raft ID and address.
   public var peer = RaftPeer()
   /// In gossip.
   public var name = ""
+  /// The version that the server announces in gossip.
   public var version = ""
   /// 1 alive, 2 leaving, 3 left, 4 failed; 0 if gossip does not know it.
   public var status = 0
+  /// Whether this server leads the region.
   public var isLeader = false
+  /// Whether it counts in elections and for commits.
   public var isVoter = false
+  /// Whether it meets autopilot's conditions for a healthy server.
   public var isHealthy = false
   /// When `isHealthy` last changed.
   public var stableSince = GoTime.zero
+  /// The time since it was last in contact with the leader.
   public var lastContact = Interval.zero
+  /// The index of its last log entry, as far as the leader knows.
   public var lastIndex: UInt64 = 0
+  /// The term of its last log entry, as far as the leader knows.
   public var lastTerm: UInt64 = 0
 
   public init() {}

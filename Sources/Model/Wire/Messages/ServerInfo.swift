@@ -4,8 +4,11 @@ import Base
 public struct ServerInfo: Record, Hashable, Sendable {
   /// `ip:port` that clients can reach, built from the tags `rpc_addr` (or the gossip address without it) and `port`.
   public var rpcAdvertiseAddress = ""
+  /// Nomad's `RPCMajorVersion`; our servers announce 1.
   public var rpcMajorVersion: Int32 = 0
+  /// Nomad's `RPCMinorVersion`; our servers announce 1.
   public var rpcMinorVersion: Int32 = 0
+  /// The datacenter that the server is in.
   public var datacenter = ""
 
   /// A server that announces RPC version 1.1.

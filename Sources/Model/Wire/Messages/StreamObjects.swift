@@ -6,6 +6,7 @@ import Base
 public struct StreamPiece: Record, Hashable, Sendable {
   /// The error that ends a stream: Nomad's `RpcError`.
   public struct Failure: Record, Hashable, Sendable {
+    /// The message as the caller reads it.
     public var text = ""
     /// An HTTP status; nil if the error has none.
     public var code: Int64?
@@ -65,6 +66,7 @@ public struct SnapshotReply: Record, Hashable, Sendable {
   public var errorText = ""
   /// `sha-256=` and the base64 digest of the archive; only for a save.
   public var checksum = ""
+  /// The index and leader contact that replies to reads carry.
   public var meta = QueryMeta()
 
   public init() {}
@@ -83,6 +85,7 @@ public struct SnapshotReply: Record, Hashable, Sendable {
 
 /// The request of `Agent.Monitor`, as far as we support it; the common fields are in `options`.
 public struct MonitorRequest: Record, Hashable, Sendable {
+  /// The least severe level to send, by name, such as `debug`.
   public var logLevel = ""
   /// Whether each line is a JSON object.
   public var isJSON = false
@@ -92,6 +95,7 @@ public struct MonitorRequest: Record, Hashable, Sendable {
   public var nodeID = ""
   /// The server whose log is wanted; empty for none.
   public var serverID = ""
+  /// The fields that all reads have, such as region and token.
   public var options = QueryOptions()
 
   public init() {}

@@ -4,6 +4,7 @@ import Wire
 /// Instances of one kind of device assigned to a task. Nomad's `AllocatedDeviceResource`, in the resources of an
 /// allocation.
 public struct AllocatedDevice: Record, Hashable, Sendable {
+  /// Vendor, type and model.
   public var kind = DeviceKind()
   /// The IDs of the instances, as the node reports them.
   public var ids: [String] = []
@@ -25,8 +26,11 @@ public struct AllocatedDevice: Record, Hashable, Sendable {
 
 /// The name of a device kind: `nvidia/gpu/1080ti`.
 public struct DeviceKind: Record, Hashable, Sendable {
+  /// The maker, such as `nvidia`.
   public var vendor = ""
+  /// The class of device, such as `gpu`.
   public var type = ""
+  /// The model, such as `1080ti`.
   public var name = ""
 
   public init(vendor: String, type: String = "", name: String = "") {

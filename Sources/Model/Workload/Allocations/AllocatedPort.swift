@@ -3,6 +3,7 @@ import Wire
 
 /// A host port assigned to an allocation. Nomad's `AllocatedPortMapping`, in the resources of an allocation.
 public struct AllocatedPort: Record, Hashable, Sendable {
+  /// The label of the `port` block, by which tasks and services refer to it.
   public var label = ""
   /// The port's number on the host.
   public var value = 0

@@ -9,10 +9,13 @@ public struct AllocatedResources: Record, Hashable, Sendable {
     public var cpu: Int64 = 0
     /// The numbers of the cores that are reserved for it; empty for none.
     public var cores: [UInt16] = []
+    /// The memory reserved for the task, in MiB.
     public var memoryMB: Int64 = 0
     /// 0: no more than `memoryMB`; -1: no limit.
     public var memoryMaxMB: Int64 = 0
+    /// Networks assigned to the task itself, not to its group.
     public var networks: [NetworkResource] = []
+    /// The device instances assigned to the task.
     public var devices: [AllocatedDevice] = []
 
     public init() {}
@@ -41,6 +44,7 @@ public struct AllocatedResources: Record, Hashable, Sendable {
   public var diskMB: Int64 = 0
   /// The networks of the group, as opposed to those of single tasks.
   public var networks: [NetworkResource] = []
+  /// The host ports assigned to the group.
   public var ports: [AllocatedPort] = []
 
   public init() {}

@@ -40,26 +40,35 @@ public struct Allocation: Record, Hashable, Sendable {
 
   private static let noClaim = Shared(ResourceClaim())
 
+  /// A UUID, unique in the region.
   public var id = AllocationID.zero
   /// `JOB.GROUP[INDEX]`
   public var name = ""
+  /// The name that its node had when it was placed.
   public var nodeName = ""
+  /// The node that it is placed on; nil if the record names none.
   public var nodeID: RecordID<NodeProfile>?
 
   /// What the servers want; `clientStatus` says what is the case.
   public var desiredStatus = DesiredStatus.run
+  /// What the scheduler is asked to do with it, such as migrate. Nomad's `DesiredTransition`.
   public var transition = DesiredTransition()
+  /// How it is doing: reported by its client, or set by servers that lost the node.
   public var clientStatus = ClientStatus.pending
   /// The reason for `clientStatus`, for people.
   public var clientDescription = ""
   /// `DeploymentStatus`; nil while nothing is recorded.
   public var health: AllocationHealth?
 
+  /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
+  /// The Raft index of the entry that last changed it.
   public var modifyIndex: UInt64 = 0
   /// The last change that the client has to see.
   public var allocModifyIndex: UInt64 = 0
+  /// When it was created, by the wall clock of the server that did so.
   public var createTime = WallTime(unixNanoseconds: 0)
+  /// When it last changed, by the wall clock of the server that changed it.
   public var modifyTime = WallTime(unixNanoseconds: 0)
 
   var origin = Origin.empty

@@ -7,7 +7,9 @@ public struct AllocationHealth: Record, Hashable, Sendable {
   public var isHealthy: Bool?
   /// When the verdict was made; the zero time before that.
   public var timestamp = GoTime.zero
+  /// Whether it was placed as a canary and has not been promoted.
   public var isCanary = false
+  /// The Raft index of the entry that last changed it.
   public var modifyIndex: UInt64 = 0
 
   public init(isCanary: Bool) { self.isCanary = isCanary }

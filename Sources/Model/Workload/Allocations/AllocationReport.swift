@@ -3,8 +3,11 @@ import Wire
 
 /// A client's update for one allocation: an element of `Node.UpdateAlloc`.
 public struct AllocationReport: Record, Hashable, Sendable {
+  /// The allocation that is reported on.
   public var id = AllocationID.zero
+  /// The ID of the reporting node.
   public var nodeID = ""
+  /// Nomad's `ClientStatus`.
   public var status = ClientStatus.pending
   public var description = ""
   /// By task name.
@@ -37,7 +40,9 @@ public struct AllocationReport: Record, Hashable, Sendable {
 /// Where a group with a network of its own can be reached; empty for others. Nomad's `AllocNetworkStatus`, which a
 /// client reports with an allocation.
 public struct NetworkStatus: Record, Hashable, Sendable {
+  /// The group's IP address inside its network.
   public var address = ""
+  /// The interface that has `address`.
   public var interfaceName = ""
 
   public init() {}

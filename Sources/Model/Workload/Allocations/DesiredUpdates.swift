@@ -10,6 +10,7 @@ public struct DesiredUpdates: Record, Hashable, Sendable {
   public var place = 0
   /// Allocations that move to another node.
   public var migrate = 0
+  /// Allocations that will be stopped.
   public var stop = 0
   /// Allocations that take the new version without being replaced.
   public var inPlaceUpdate = 0

@@ -4,9 +4,13 @@ import Wire
 public struct LegacyResources: Record, Hashable, Sendable {
   /// MHz.
   public var cpu: Int64 = 0
+  /// Reserved memory, in MiB.
   public var memoryMB: Int64 = 0
+  /// The limit with oversubscription, in MiB; 0 for none.
   public var memoryMaxMB: Int64 = 0
+  /// Reserved disk space, in MiB.
   public var diskMB: Int64 = 0
+  /// The networks with their ports.
   public var networks: [NetworkResource] = []
 
   /// Also the zeros of the rarer fields are written, as in a node. Allocations save those bytes.

@@ -5,6 +5,7 @@ import Wire
 public struct PlacementMetric: Record, Hashable, Sendable {
   /// The scores of one node.
   public struct NodeScore: Record, Hashable, Sendable {
+    /// The node that was scored.
     public var node: RecordID<NodeProfile>?
     /// `binpack`, `job-anti-affinity`, ...
     public var scores: NameMap<Double> = [:]
@@ -21,11 +22,13 @@ public struct PlacementMetric: Record, Hashable, Sendable {
     }
   }
 
+  /// How many nodes the search looked at.
   public var nodesEvaluated = 0
   /// Nodes that were ruled out by a constraint or another requirement.
   public var nodesFiltered = 0
   /// Nodes in the job's pool.
   public var nodesInPool = 0
+  /// The pool whose nodes were searched.
   public var nodePool = ""
   /// By datacenter.
   public var nodesAvailable: NameMap<Int> = [:]

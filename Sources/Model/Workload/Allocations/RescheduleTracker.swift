@@ -5,6 +5,7 @@ import Wire
 public struct RescheduleTracker: Record, Hashable, Sendable {
   /// One attempt: Nomad's `RescheduleEvent`.
   public struct Event: Record, Hashable, Sendable {
+    /// When the allocation was rescheduled.
     public var time = WallTime(unixNanoseconds: 0)
     /// The allocation that failed.
     public var previousAllocation: AllocationID?

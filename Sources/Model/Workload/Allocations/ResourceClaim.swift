@@ -4,7 +4,9 @@ import Base
 public struct ResourceClaim: Hashable, Sendable {
   /// One port on one address of the host.
   public struct Port: Hashable, Sendable {
+    /// The host's IP address, as text.
     public var address: String
+    /// The port number on that address.
     public var number: Int
     /// Whether other allocations may hold the same port.
     public var ignoresCollision: Bool
@@ -18,13 +20,17 @@ public struct ResourceClaim: Hashable, Sendable {
 
   /// MHz.
   public var cpu: Int64 = 0
+  /// Reserved memory, in MiB.
   public var memoryMB: Int64 = 0
+  /// Reserved disk space, in MiB.
   public var diskMB: Int64 = 0
   /// Bandwidth, in megabits per second.
   public var megabits: Int64 = 0
   /// The numbers of the reserved cores.
   public var cores: [UInt16] = []
+  /// The host ports that nobody else can have meanwhile.
   public var ports: [Port] = []
+  /// The device instances that nobody else can have meanwhile.
   public var devices: [AllocatedDevice] = []
 
   public init() {}

@@ -7,6 +7,7 @@ public struct StatusChange: Record, Hashable, Sendable {
   public var kind: UInt8 = 0
   /// The new client status, as its word on the wire.
   public var value = ""
+  /// When the status changed.
   public var time = GoTime.zero
 
   public init(_ status: ClientStatus, at time: WallTime) {

@@ -5,6 +5,7 @@ import Wire
 public struct TaskEvent: Record, Hashable, Sendable {
   /// `Started`, `Terminated` and so on; tools match on these strings.
   public var type = ""
+  /// When it happened, by the wall clock.
   public var time = WallTime(unixNanoseconds: 0)
   /// Human-readable.
   public var message = ""

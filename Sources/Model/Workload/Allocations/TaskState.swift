@@ -9,6 +9,7 @@ public struct TaskState: Record, Hashable, Sendable {
     case unset = ""
   }
 
+  /// Whether the task is pending, running or dead.
   public var state = State.unset
   /// Final: the task will not be started again.
   public var hasFailed = false

@@ -5,6 +5,7 @@ import Wire
 public struct JobSource: Record, Hashable, Sendable {
   /// `hcl1`, `hcl2` or `json`.
   public var format = ""
+  /// The file's content, before variables are replaced.
   public var text = ""
   /// The content of variable files.
   public var variables = ""
@@ -23,9 +24,13 @@ public struct JobSource: Record, Hashable, Sendable {
 
 /// The source of one job version. Nomad's `JobSubmission`: in a job's registration, and in snapshots.
 public struct JobSubmission: Record, Hashable, Sendable {
+  /// The namespace and ID of the job that it is about.
   public var job = JobKey()
+  /// The version of the job that this source produced.
   public var version: UInt64 = 0
+  /// The job's `JobModifyIndex` at that version.
   public var jobModifyIndex: UInt64 = 0
+  /// The file as it was submitted.
   public var source = JobSource()
   private var rest = EncodedFields()
 
@@ -43,6 +48,7 @@ public struct JobSubmission: Record, Hashable, Sendable {
 
 /// The name of a job version that is kept for ever. Nomad's `JobVersionTag`, in a job and in a `VersionTagChange`.
 public struct VersionTag: Record, Hashable, Sendable {
+  /// Unique among the versions of one job.
   public var name = ""
   public var description = ""
   /// When the tag was set.
@@ -59,11 +65,13 @@ public struct VersionTag: Record, Hashable, Sendable {
 
 /// `Job.TagVersion`, and its log entry.
 public struct VersionTagChange: Record, Hashable, Sendable {
+  /// The namespace and ID of the job that it is about.
   public var job = JobKey()
   /// The tag's name.
   public var name = ""
   /// Nil removes the tag of that name.
   public var tag: VersionTag?
+  /// The version of the job that the change is about.
   public var version: UInt64 = 0
   /// The current version is meant. Nomad before 2.0 does not know it.
   public var isLatest = false
@@ -83,6 +91,7 @@ public struct VersionTagChange: Record, Hashable, Sendable {
 /// A request to scale a group. Only people and autoscalers read what it says. Nomad's `ScalingEvent`, in a
 /// `ScalingEventChange` and in `JobScalingEvents`.
 public struct ScalingEvent: Record, Hashable, Sendable {
+  /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
   private var rest = EncodedFields()
 
@@ -96,8 +105,11 @@ public struct ScalingEvent: Record, Hashable, Sendable {
 
 /// The log entry that adds a scaling event.
 public struct ScalingEventChange: Record, Hashable, Sendable {
+  /// The namespace and ID of the job that it is about.
   public var job = JobKey()
+  /// The name of the group that was scaled.
   public var group = ""
+  /// What is added to the group's history.
   public var event = ScalingEvent()
 
   public init() {}
@@ -112,9 +124,11 @@ public struct ScalingEventChange: Record, Hashable, Sendable {
 
 /// The last scaling events of a job. Nomad's `JobScalingEvents`, a record of snapshots.
 public struct JobScalingEvents: Record, Hashable, Sendable {
+  /// The namespace and ID of the job that it is about.
   public var job = JobKey()
   /// By group, newest first.
   public var events: NameMap<[ScalingEvent]> = [:]
+  /// The Raft index of the entry that last changed it.
   public var modifyIndex: UInt64 = 0
   private var rest = EncodedFields()
 

@@ -4,12 +4,14 @@ import Wire
 /// A set of jobs and variables with names and permissions of their own. Nomad's `Namespace`: in the RPCs `Namespace.*`,
 /// log entries of type 64 and snapshots.
 public struct Namespace: Record, Hashable, Sendable {
+  /// Unique in the region; jobs and variables refer to it.
   public var name = ""
   /// The name of a quota of Nomad Enterprise; empty for none.
   public var quota = ""
   /// Nil restricts nothing.
   public var capabilities: NamespaceCapabilities?
   public var description = ""
+  /// The operator's own keys and values; nil if there are none.
   public var meta: NameMap<String>?
   /// Nomad compares it to see what it must replicate to other regions.
   public var hash: [UInt8] = []
@@ -51,9 +53,13 @@ public struct Namespace: Record, Hashable, Sendable {
 
 /// The drivers and network modes that the jobs of a namespace may use. An empty list enables all.
 public struct NamespaceCapabilities: Record, Hashable, Sendable {
+  /// Drivers that tasks may use; empty for all.
   public var enabledDrivers: [String] = []
+  /// Drivers that tasks must not use.
   public var disabledDrivers: [String] = []
+  /// Network modes that groups may use; empty for all.
   public var enabledModes: [String] = []
+  /// Network modes that groups must not use.
   public var disabledModes: [String] = []
   /// Restrictions of later versions.
   public var rest = EncodedFields()

@@ -9,6 +9,7 @@ public struct NodePool: Record, Hashable, Sendable {
   /// Of the identities of its nodes.
   public var identityLifetime = Interval.zero
   public var description = ""
+  /// The operator's own keys and values; nil if there are none.
   public var meta: NameMap<String>?
   /// Nomad compares it to see what it must replicate to other regions.
   public var hash: [UInt8] = []

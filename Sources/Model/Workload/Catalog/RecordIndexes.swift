@@ -2,7 +2,9 @@ import Wire
 
 /// The log entries that created a record and that last changed it.
 public struct RecordIndexes: Record, Hashable, Sendable {
+  /// The Raft index of the entry that created it.
   public var create: UInt64 = 0
+  /// The Raft index of the entry that last changed it.
   public var modify: UInt64 = 0
 
   public init() {}
@@ -20,7 +22,9 @@ public struct RecordIndexes: Record, Hashable, Sendable {
 
 /// A name within a namespace.
 public struct ScopedName: Hashable, Comparable, Sendable {
+  /// The namespace's name, such as `default`.
   public var namespace: String
+  /// Unique only within `namespace`.
   public var name: String
 
   public init(_ name: String, in namespace: String) { (self.name, self.namespace) = (name, namespace) }

@@ -5,13 +5,21 @@ import Wire
 public struct ServiceRegistration: Record, Hashable, Sendable {
   /// Its ID, in its namespace.
   public var key = ScopedName("", in: "")
+  /// The service's name, which all its instances share.
   public var name = ""
+  /// The allocation that provides this instance.
   public var allocationID = ""
+  /// The node that runs the allocation.
   public var nodeID = ""
+  /// The job's ID, without its namespace.
   public var jobID = ""
+  /// The datacenter of that node.
   public var datacenter = ""
+  /// The host at which the instance is reached, without the port.
   public var address = ""
+  /// The port at which it is reached; 0 if the service names none.
   public var port: Int64 = 0
+  /// The `tags` of the `service` block.
   public var tags: [String] = []
   public var indexes = RecordIndexes()
   private var rest = EncodedFields()

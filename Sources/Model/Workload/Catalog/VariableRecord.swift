@@ -13,7 +13,9 @@ public struct VariableRecord: Record, Hashable, Sendable {
   public var data: [UInt8] = []
   /// The plain items; nil in the state.
   public var items: NameMap<String>?
+  /// When it was created, by the wall clock of the server that did so.
   public var createTime = WallTime(unixNanoseconds: 0)
+  /// When it last changed, by the wall clock of the server that changed it.
   public var modifyTime = WallTime(unixNanoseconds: 0)
   public var indexes = RecordIndexes()
   private var rest = EncodedFields()
@@ -55,6 +57,7 @@ public struct VariableRecord: Record, Hashable, Sendable {
 
 /// Whoever knows its ID holds it. Nomad's `VariableLock`, a field of a variable.
 public struct VariableLock: Record, Hashable, Sendable {
+  /// The secret that renews and releases the lock.
   public var id = ""
   /// `TTL`: how long the lock is held without being renewed.
   public var lifetime = Interval.zero
@@ -78,6 +81,7 @@ public enum VariableOperation: String, Sendable {
   case acquireLock = "lock-acquire"
   case releaseLock = "lock-release"
 
+  /// Whether it removes the variable, with or without a check of its index.
   public var deletes: Bool { self == .delete || self == .checkedDelete }
   /// Whether it is a check-and-set, which applies only if the caller knows the variable's modify index.
   public var isChecked: Bool { self == .checkedSet || self == .checkedDelete }
@@ -87,6 +91,7 @@ public enum VariableOperation: String, Sendable {
 public struct VariableChange: Record, Hashable, Sendable {
   /// A `VariableOperation`, or one of a later version.
   public var operation = ""
+  /// The variable that the operation applies to, with any new content.
   public var variable = VariableRecord()
   /// nomadd only: the stored items stay.
   public var keepsItems = false

@@ -3,13 +3,17 @@ import Wire
 
 /// What anybody may know about a root key. Nomad's `RootKeyMeta`, in the replies of `Keyring.*`.
 public struct RootKeyMetadata: Record, Hashable, Sendable {
+  /// The key's UUID, by which ciphertexts and signed identities name it.
   public var id = ""
+  /// The cipher's name, such as `aes256-gcm`.
   public var algorithm = ""
   /// `active`, `inactive`, `rekeying`, `prepublished` or `deprecated`.
   public var state = ""
+  /// When it was created, by the wall clock of the server that did so.
   public var createTime = WallTime(unixNanoseconds: 0)
   /// When a prepublished key becomes active.
   public var publishTime = WallTime(unixNanoseconds: 0)
+  /// The Raft indexes of its creation and last change.
   public var indexes = RecordIndexes()
 
   public init() {}
@@ -26,6 +30,7 @@ public struct RootKeyMetadata: Record, Hashable, Sendable {
 
 /// A root key as the log holds it.
 public struct WrappedRootKey: Record, Hashable, Sendable {
+  /// The part that is not secret.
   public var metadata = RootKeyMetadata()
   /// The secret, once for each provider.
   public var wrapped: [WrappedSecret] = []
@@ -43,6 +48,7 @@ public struct WrappedRootKey: Record, Hashable, Sendable {
   }
 
   public var key: String { metadata.id }
+  /// The key's state in its rotation, such as `active`.
   public var state: String { metadata.state }
   /// Whether this is the key that encrypts and signs from now on.
   public var isActive: Bool { state == "active" }
@@ -54,10 +60,13 @@ public struct WrappedRootKey: Record, Hashable, Sendable {
 
 /// The secrets of a root key, encrypted by one provider.
 public struct WrappedSecret: Record, Hashable, Sendable {
+  /// The kind of provider, such as `aead`.
   public var provider = ""
+  /// Tells apart providers of one kind. Nomad's `ProviderID`.
   public var providerID = ""
   /// Empty if an external key service has it.
   public var wrappingKey: [UInt8] = []
+  /// The root key itself, sealed. Nomad's `WrappedDataEncryptionKey`.
   public var encryptionKey: SealedKey?
   /// Nil in keys from before Nomad 1.7.
   public var signingKey: SealedKey?
@@ -99,6 +108,7 @@ public struct SealedKey: Record, Hashable, Sendable {
 
 /// The log entry that stores a root key.
 public struct RootKeyChange: Record, Hashable, Sendable {
+  /// Replaces any stored key with the same ID.
   public var key = WrappedRootKey()
   /// All variables are to be encrypted again.
   public var rekeys = false
@@ -118,6 +128,7 @@ public struct RootKeyChange: Record, Hashable, Sendable {
 
 /// What verifies the identities that a root key has signed, in the reply to `Keyring.ListPublic`.
 public struct PublicRootKey: Record, Sendable {
+  /// The key's UUID, by which ciphertexts and signed identities name it.
   public var id = ""
   /// `RS256` or `EdDSA`.
   public var algorithm = ""
@@ -125,6 +136,7 @@ public struct PublicRootKey: Record, Sendable {
   public var bytes: [UInt8] = []
   /// As a key set says it.
   public var use = "sig"
+  /// When it was created, by the wall clock of the server that did so.
   public var createTime = WallTime(unixNanoseconds: 0)
 
   public init() {}
@@ -142,10 +154,13 @@ public struct PublicRootKey: Record, Sendable {
 public struct OpenIDProvider: Record, Sendable {
   /// The `iss` of its identities, a URL.
   public var issuer = ""
+  /// Where the public keys are published. Nomad's `JWKS`.
   public var keySetURL = ""
   /// What it supports; the defaults are ours.
   public var algorithms = ["RS256", "EdDSA"]
+  /// OpenID Connect's `response_types_supported`.
   public var responseTypes = ["code"]
+  /// OpenID Connect's `subject_types_supported`.
   public var subjects = ["public"]
 
   public init() {}

@@ -14,9 +14,13 @@ public enum DeploymentStatus: String, WireWord, Sendable {
 /// Tracks the rollout of a new job version. Nomad's `Deployment`: in plans, snapshots and the replies of
 /// `Deployment.*`.
 public struct Deployment: Record, Hashable, Sendable {
+  /// A UUID, unique in the region.
   public var id = DeploymentID.zero
+  /// The namespace and ID of the job that it is about.
   public var jobKey = JobKey(id: "")
+  /// The version of the job that is rolled out.
   public var jobVersion: UInt64 = 0
+  /// The job's `JobModifyIndex` at that version.
   public var jobModifyIndex: UInt64 = 0
   /// The job's `jobModifyIndex` when the deployment was created.
   public var jobSpecModifyIndex: UInt64 = 0
@@ -24,13 +28,19 @@ public struct Deployment: Record, Hashable, Sendable {
   public var jobCreateIndex: UInt64 = 0
   /// By group name.
   public var groups: NameMap<DeploymentGroup> = [:]
+  /// Whether the rollout goes on, waits or has ended.
   public var status = DeploymentStatus.running
+  /// Explains the status to people; may be empty.
   public var statusDescription = ""
   /// The priority of the evaluations that it causes.
   public var priority = 0
+  /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
+  /// The Raft index of the entry that last changed it.
   public var modifyIndex: UInt64 = 0
+  /// When it was created, by the wall clock of the server that did so.
   public var createTime = WallTime(unixNanoseconds: 0)
+  /// When it last changed, by the wall clock of the server that changed it.
   public var modifyTime = WallTime(unixNanoseconds: 0)
   private var rest = EncodedFields()
 

@@ -13,14 +13,19 @@ public struct DeploymentGroup: Record, Hashable, Sendable {
   public var progressDeadline = Interval.zero
   /// The next allocation must be healthy by then.
   public var requireProgressBy = GoTime.zero
+  /// Whether the canaries were accepted, so that the rest may be replaced.
   public var isPromoted = false
+  /// The allocations that were placed as canaries.
   public var placedCanaries: [AllocationID] = []
+  /// How many canaries the group wants; 0 for a rollout without any.
   public var desiredCanaries = 0
   /// How many allocations of the new version the group is to have.
   public var desiredTotal = 0
   /// How many allocations have been placed for this deployment.
   public var placed = 0
+  /// How many of the deployment's allocations were found healthy.
   public var healthy = 0
+  /// How many of the deployment's allocations were found unhealthy.
   public var unhealthy = 0
 
   /// Takes `auto_revert`, `auto_promote` and `progress_deadline` from the block; all counts are 0.

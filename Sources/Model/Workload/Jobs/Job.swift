@@ -10,6 +10,7 @@ import Wire
 public struct Job: Sendable {
   /// As shown by the CLI; computed by every server from allocations and evaluations (`JobStatus`).
   public var status = ""
+  /// Explains the status to people; may be empty.
   public var statusDescription = ""
   /// A deployment of this version has succeeded.
   public var isStable = false
@@ -17,11 +18,14 @@ public struct Job: Sendable {
   public var version: UInt64 = 0
   /// When this version was submitted.
   public var submitTime = WallTime(unixNanoseconds: 0)
+  /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
+  /// The Raft index of the entry that last changed it.
   public var modifyIndex: UInt64 = 0
   /// The index of the last specification change; status and stability do not affect it.
   public var jobModifyIndex: UInt64 = 0
 
+  /// What the job's author asked for, shared by all copies.
   public private(set) var specification: JobSpecification
 
   /// A field of the job's definition, read only.
@@ -31,7 +35,9 @@ public struct Job: Sendable {
 
   /// Its namespace and ID.
   public var key: JobKey { specification.key }
+  /// Which scheduler places the job.
   public var type: JobType { specification.type }
+  /// The specification's task groups.
   public var groups: [JobGroup] { specification.groups }
   /// Whether it has a `periodic` block, enabled or not.
   public var isPeriodic: Bool { specification.definition.has(\.periodic) }

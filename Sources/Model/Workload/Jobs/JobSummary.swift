@@ -10,9 +10,13 @@ public struct JobSummary: Record, Hashable, Sendable {
     public var queued = 0
     /// Allocations that are placed and still pending.
     public var starting = 0
+    /// Allocations that their clients report as running.
     public var running = 0
+    /// Allocations that have ended without failing.
     public var complete = 0
+    /// Allocations that have ended in failure.
     public var failed = 0
+    /// Allocations that were given up with their node.
     public var lost = 0
     /// Allocations on a disconnected node.
     public var unknown = 0
@@ -52,8 +56,11 @@ public struct JobSummary: Record, Hashable, Sendable {
 
   /// Children of periodic and parameterized jobs, by status.
   public struct Children: Record, Hashable, Sendable {
+    /// Children that have not started yet.
     public var pending = 0
+    /// Children that are under way.
     public var running = 0
+    /// Children that have ended or were stopped.
     public var dead = 0
 
     public init() {}
@@ -65,11 +72,15 @@ public struct JobSummary: Record, Hashable, Sendable {
     }
   }
 
+  /// The namespace and ID of the job that it is about.
   public var jobKey = JobKey(id: "")
   /// By group name.
   public var groups: NameMap<Counts> = [:]
+  /// All zero for a job that launches no others.
   public var children = Children()
+  /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
+  /// The Raft index of the entry that last changed it.
   public var modifyIndex: UInt64 = 0
 
   /// A summary with zero counts for each of the job's groups, created at the log index `index`.

@@ -7,8 +7,11 @@ public struct NetworkResource: Record, Hashable, Sendable {
   public var mode = ""
   /// The name of the host's interface.
   public var device = ""
+  /// A node's block of addresses, such as `10.0.0.5/32`; empty in requests.
   public var cidr = ""
+  /// The host's address, as text; empty in requests.
   public var ip = ""
+  /// The `hostname` of the group's `network` block; empty if it sets none.
   public var hostname = ""
   /// Bandwidth, in megabits per second.
   public var megabits = 0
@@ -45,6 +48,7 @@ public struct ResolverSettings: Record, Hashable, Sendable {
   public var servers: [String] = []
   /// The search domains.
   public var searches: [String] = []
+  /// The words of the `options` line, such as `ndots:2`.
   public var options: [String] = []
 
   public init() {}

@@ -3,6 +3,7 @@ import Wire
 
 /// A requested or assigned port. Nomad's `Port`, in a `NetworkResource`.
 public struct PortRequest: Record, Hashable, Sendable {
+  /// The label of the `port` block, by which tasks and services refer to it.
   public var label = ""
   /// The host port; 0 for a dynamic port.
   public var value = 0

@@ -7,6 +7,7 @@ public struct TaskLifecycle: Record, Hashable, Sendable {
   /// The `hook` of a `lifecycle` block; `none` for a main task.
   public typealias Hook = LifecycleFields.Hook
 
+  /// The phase in which the task runs; `none` for a main task.
   public var hook = Hook.none
   /// A prestart task that keeps running alongside the main tasks.
   public var isSidecar = false

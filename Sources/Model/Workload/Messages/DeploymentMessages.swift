@@ -43,6 +43,7 @@ public struct DeploymentChange: WorkMessage {
 
 /// Old deployments are deleted (type 17).
 public struct DeploymentDeletion: WorkMessage {
+  /// The deployments to delete.
   public var ids: [DeploymentID] = []
 
   public init() {}
@@ -53,8 +54,11 @@ public struct DeploymentDeletion: WorkMessage {
 
 /// Whether a version of a job is known to be good (type 18).
 public struct JobStability: WorkMessage {
+  /// The namespace and ID of the job that it is about.
   public var key = JobKey(id: "")
+  /// The version of the job that is marked.
   public var version: UInt64 = 0
+  /// True marks the version as stable; false removes the mark.
   public var isStable = false
 
   public init() {}

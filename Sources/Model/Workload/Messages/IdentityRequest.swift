@@ -2,6 +2,7 @@ import Wire
 
 /// One identity that a client asks `Alloc.SignIdentities` for. The reply repeats these fields.
 public struct IdentityRequest: Record, Hashable, Sendable {
+  /// The allocation that the identity is for.
   public var allocationID = ""
   /// The name of the `identity` block.
   public var name = ""

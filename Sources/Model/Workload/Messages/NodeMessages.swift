@@ -6,7 +6,9 @@ import Wire
 
 /// `Node.Register` (type 0).
 public struct NodeRegistration: Record, Sendable {
+  /// The node's whole record, as its client describes it.
   public var node = Encoded<Node>()
+  /// What to add to the node's events, if anything.
   public var event = Encoded<NodeEvent>()
   /// Set by the leader when the node's pool does not exist yet.
   public var createsPool = false
@@ -23,6 +25,7 @@ public struct NodeRegistration: Record, Sendable {
 
 /// A request that names one node: `Node.Deregister` (type 1), `Node.Evaluate`, `Node.GetNode`, `Node.GetClientAllocs`.
 public struct NodeRequest: Record, Sendable {
+  /// The UUID of the node that it is about.
   public var nodeID = ""
   /// Only where a client asks for itself.
   public var secretID = ""
@@ -38,6 +41,7 @@ public struct NodeRequest: Record, Sendable {
 
 /// `Node.BatchDeregister` (type 31).
 public struct NodeBatchDeregistration: Record, Sendable {
+  /// The UUIDs of the nodes to remove.
   public var nodeIDs: [String] = []
 
   public init() {}
@@ -50,11 +54,13 @@ public struct NodeBatchDeregistration: Record, Sendable {
 
 /// `Node.UpdateStatus`, the heartbeat (type 2).
 public struct NodeStatusUpdate: Record, Sendable {
+  /// The UUID of the node that it is about.
   public var nodeID = ""
   /// One of `Node.initializing`, `ready`, `down` and `disconnected`.
   public var status = ""
   /// Unix seconds; the leader sets it.
   public var updatedAt: Int64 = 0
+  /// What to add to the node's events, if anything.
   public var event = Encoded<NodeEvent>()
 
   public init() {}
@@ -70,11 +76,13 @@ public struct NodeStatusUpdate: Record, Sendable {
 
 /// `Node.UpdateEligibility` (type 28).
 public struct NodeEligibilityUpdate: Record, Sendable {
+  /// The UUID of the node that it is about.
   public var nodeID = ""
   /// `Node.eligible` or `Node.ineligible`.
   public var eligibility = ""
   /// Unix seconds; the leader sets it.
   public var updatedAt: Int64 = 0
+  /// What to add to the node's events, if anything.
   public var event = Encoded<NodeEvent>()
 
   public init() {}
@@ -105,12 +113,15 @@ public struct DrainUpdate: Record, Sendable {
 
 /// `Node.UpdateDrain` (type 3).
 public struct NodeDrainUpdate: Record, Sendable {
+  /// The UUID of the node that it is about.
   public var nodeID = ""
+  /// The drain to start, change or end.
   public var drain = DrainUpdate()
   /// The operator's notes, which are kept in the node's `lastDrain`.
   public var meta: NameMap<String> = [:]
   /// Unix seconds; the leader sets it.
   public var updatedAt: Int64 = 0
+  /// What to add to the node's events, if anything.
   public var event = Encoded<NodeEvent>()
 
   public init() {}

@@ -5,6 +5,7 @@ import Wire
 public struct PlanResult: Record, Sendable {
   /// An allocation to stop.
   public struct Ending: Record, Sendable {
+    /// The existing allocation that is to end.
     public var id = AllocationID.zero
     /// Why it is stopped, for people.
     public var description = ""
@@ -14,6 +15,7 @@ public struct PlanResult: Record, Sendable {
     public var followUpEvaluation: EvaluationID?
     /// The allocation for which it is evicted; nil for a regular stop.
     public var preemptedBy: AllocationID?
+    /// Becomes the allocation's `modifyTime`.
     public var modifyTime = WallTime(unixNanoseconds: 0)
 
     public init(_ id: AllocationID) { self.id = id }
@@ -33,17 +35,21 @@ public struct PlanResult: Record, Sendable {
 
   /// New and updated allocations, complete except for the job.
   public var updated: [Allocation] = []
+  /// Existing allocations that are told to stop.
   public var stopped: [Ending] = []
   /// Allocations that are evicted to make room.
   public var preempted: [Ending] = []
+  /// The job of the placed allocations; nil if the entry carries none.
   public var job: Job?
   /// A deployment that the plan creates; nil for none.
   public var deployment: Deployment?
   /// Status changes of existing deployments.
   public var deploymentUpdates: [DeploymentUpdate] = []
+  /// The evaluation that made the plan. Nomad's `EvalID`.
   public var evaluationID: EvaluationID?
   /// Evaluations for the jobs that lose allocations by preemption.
   public var preemptionEvaluations: [Evaluation] = []
+  /// The leader's time for the entry, so that all servers store the same.
   public var updatedAt = WallTime(unixNanoseconds: 0)
 
   public init() {}
@@ -96,7 +102,9 @@ public struct PlanResult: Record, Sendable {
 
 /// A deployment status change. Nomad's `DeploymentStatusUpdate`, in a `PlanResult` or a `DeploymentChange`.
 public struct DeploymentUpdate: Record, Hashable, Sendable {
+  /// The deployment to change.
   public var id = DeploymentID.zero
+  /// The status that it gets.
   public var status = DeploymentStatus.running
   public var description = ""
 

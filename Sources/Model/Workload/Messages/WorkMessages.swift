@@ -43,11 +43,13 @@ public struct JobRegistration: WorkMessage {
 
 /// A job is stopped, or deleted with everything that belongs to it (type 5).
 public struct JobDeregistration: WorkMessage {
+  /// The namespace and ID of the job that it is about.
   public var key = JobKey(id: "")
   /// True deletes the job; false only stops it.
   public var purges = false
   /// Whether its tasks stop without their `shutdown_delay`.
   public var skipsShutdownDelay = false
+  /// Stored with the change, to stop the job's allocations; nil for none.
   public var evaluation: Evaluation?
   /// Of the stopped version; zero from Nomad before 1.7.
   public var submitTime = WallTime(unixNanoseconds: 0)
@@ -80,6 +82,7 @@ public struct JobBatchDeregistration: WorkMessage {
   }
 
   private var options = Pairs<JobKey, Options>()
+  /// Stored in the same entry, so that the scheduler reacts to the change.
   public var evaluations: [Evaluation] = []
 
   /// The entries as single deregistrations, which have no evaluation.
@@ -97,6 +100,7 @@ public struct JobBatchDeregistration: WorkMessage {
 
 /// New or updated evaluations (type 6).
 public struct EvaluationUpdate: WorkMessage {
+  /// Each is created, or replaces the one with its ID.
   public var evaluations: [Evaluation] = []
 
   public init() {}
@@ -109,7 +113,9 @@ public struct EvaluationUpdate: WorkMessage {
 
 /// Old evaluations and allocations are deleted (type 7).
 public struct WorkDeletion: WorkMessage {
+  /// The evaluations to delete.
   public var evaluations: [EvaluationID] = []
+  /// The allocations to delete.
   public var allocations: [AllocationID] = []
 
   public init() {}
@@ -126,7 +132,9 @@ public struct WorkDeletion: WorkMessage {
 
 /// Allocation updates from clients (type 9), and the evaluations they trigger.
 public struct ClientReport: WorkMessage {
+  /// Partial allocations, with the fields that clients report.
   public var allocations: [Allocation] = []
+  /// Stored in the same entry, so that the scheduler reacts to the change.
   public var evaluations: [Evaluation] = []
 
   public init() {}
@@ -143,7 +151,9 @@ public struct ClientReport: WorkMessage {
 
 /// Marks allocations to be migrated or rescheduled (type 27).
 public struct TransitionUpdate: WorkMessage {
+  /// What is asked of each allocation, by its ID.
   public var transitions = Pairs<AllocationID, DesiredTransition>()
+  /// Stored in the same entry, so that the scheduler reacts to the change.
   public var evaluations: [Evaluation] = []
 
   public init() {}

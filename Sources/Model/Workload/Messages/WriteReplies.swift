@@ -34,6 +34,7 @@ public struct EvaluationReply: WriteReply {
 
 /// The reply to `Job.Register`, `Evaluate`, `Revert` and `Scale`.
 public struct JobRegistrationReply: WriteReply {
+  /// The evaluation that the write caused, and its indexes.
   public var change = EvaluationReply()
   /// Set beforehand if the job itself is not written.
   public var jobModifyIndex: UInt64 = 0
@@ -62,6 +63,7 @@ public struct JobRegistrationReply: WriteReply {
 
 /// The reply to `Job.Deregister`.
 public struct JobDeregistrationReply: WriteReply {
+  /// The evaluation that the write caused, and its indexes.
   public var change = EvaluationReply()
 
   public init() {}
@@ -81,6 +83,7 @@ public struct JobDeregistrationReply: WriteReply {
 
 /// The reply to `Job.Dispatch`.
 public struct JobDispatchReply: WriteReply {
+  /// The evaluation that the write caused, and its indexes.
   public var change = EvaluationReply()
   /// The ID of the new job.
   public var child = ""
@@ -121,6 +124,7 @@ public struct JobValidationReply: Record, Sendable {
 
 /// The reply to `Job.Plan`, which writes nothing.
 public struct JobPlanReply: Record, Sendable {
+  /// What the scheduler would do to each group, as counts.
   public var annotations = PlanAnnotations()
   /// Those that the plan would leave for later.
   public var evaluations: [Evaluation] = []
@@ -130,6 +134,7 @@ public struct JobPlanReply: Record, Sendable {
   public var failedGroups: NameMap<PlacementMetric> = [:]
   /// Of the stored job; 0 for a new one.
   public var jobModifyIndex: UInt64 = 0
+  /// When a periodic job would launch next; nil for others. Nomad's `NextPeriodicLaunch`.
   public var nextLaunch: GoTime?
   /// All warnings as one text; empty for none.
   public var warnings = ""
@@ -150,6 +155,7 @@ public struct JobPlanReply: Record, Sendable {
 
 /// The reply to every change of a deployment.
 public struct DeploymentChangeReply: WriteReply {
+  /// The evaluation that the write caused, and its indexes.
   public var change = EvaluationReply()
   /// The version that a failed deployment rolls back to.
   public var revertedVersion: UInt64?
@@ -172,7 +178,9 @@ public struct DeploymentChangeReply: WriteReply {
 
 /// The reply to `Alloc.Stop`.
 public struct AllocationStopReply: WriteReply {
+  /// The evaluation that reacts to the stop.
   public var evaluation: EvaluationID?
+  /// The Raft index of the write.
   public var index: UInt64 = 0
 
   public init() {}
@@ -191,6 +199,7 @@ public struct AllocationStopReply: WriteReply {
 public struct EvaluationDeletionReply: WriteReply {
   /// How many evaluations were deleted.
   public var count = 0
+  /// The Raft index of the write.
   public var index: UInt64 = 0
 
   public init() {}

@@ -10,6 +10,7 @@ public struct DrainStrategy: Record, Hashable, Sendable {
   public var ignoresSystemJobs = false
   /// When the remaining allocations are stopped. Zero: never.
   public var forceDeadline = GoTime.zero
+  /// When the drain began.
   public var startedAt = GoTime.zero
   private var rest = EncodedFields()
 
@@ -45,7 +46,9 @@ public struct DrainStrategy: Record, Hashable, Sendable {
 /// The outcome of a node's last drain. Fields of later versions are not kept: the record is the store's own. Nomad's
 /// `DrainMetadata`, a field of a node.
 public struct LastDrain: Record, Hashable, Sendable {
+  /// When the drain began.
   public var startedAt = GoTime(unixSeconds: 0)
+  /// When the drain's status last changed.
   public var updatedAt = GoTime(unixSeconds: 0)
   /// `draining`, `complete` or `canceled`.
   public var status = ""

@@ -13,8 +13,11 @@ public struct Node: Record, Hashable, Sendable {
   public var spelledID = ""
   /// Proves that a request comes from this node.
   public var secretID = ""
+  /// The node's name, for people; unlike its ID it need not be unique.
   public var name = ""
+  /// Matched against the `datacenters` of jobs.
   public var datacenter = ""
+  /// The operator's `node_class`, for constraints; empty for none.
   public var nodeClass = ""
   /// Empty for clients older than node pools.
   public var nodePool = ""
@@ -25,7 +28,9 @@ public struct Node: Record, Hashable, Sendable {
   /// The attribute `nomad.version`, once the record was read.
   public private(set) var version = ""
 
+  /// What the client found out about its machine, for `${attr.*}`.
   public var attributes = Encoded<NameMap<String>>()
+  /// The operator's keys and values, for `${meta.*}`.
   public var meta = Encoded<NameMap<String>>()
   var drivers = Encoded<NameMap<DriverReport>>()
   var hostVolumes = Encoded<NameMap<NodeVolume>>()
@@ -40,6 +45,7 @@ public struct Node: Record, Hashable, Sendable {
 
   /// One of `Node.initializing`, `ready`, `down` and `disconnected`.
   public var status = ""
+  /// Explains the status to people; may be empty.
   public var statusDescription = ""
   /// Unix seconds.
   public var statusUpdatedAt: Int64 = 0
@@ -47,10 +53,13 @@ public struct Node: Record, Hashable, Sendable {
   public var eligibility = ""
   /// Empty when the node is not draining.
   public var drainStrategy = Encoded<DrainStrategy>()
+  /// The most recent drain; absent if there was none.
   public var lastDrain = Encoded<LastDrain>()
   /// The last `maximumEvents`, oldest first.
   public var events = Encoded<[NodeEvent]>()
+  /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
+  /// The Raft index of the entry that last changed it.
   public var modifyIndex: UInt64 = 0
   /// Fields of newer versions that survive a registration; nil when the record never had them.
   public var lastMissedHeartbeatIndex: UInt64?

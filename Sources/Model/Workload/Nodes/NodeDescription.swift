@@ -8,8 +8,11 @@ public struct NodeDescription: Hashable, Sendable {
   public var id: String
   /// Proves that a request comes from this node.
   public var secretID: String
+  /// The node's name, for people; unlike its ID it need not be unique.
   public var name: String
+  /// Matched against the `datacenters` of jobs.
   public var datacenter: String
+  /// The operator's `node_class`, for constraints; empty for none.
   public var nodeClass = ""
   /// Sent only when not empty, because older servers do not know it.
   public var nodePool = ""
@@ -20,7 +23,9 @@ public struct NodeDescription: Hashable, Sendable {
   /// Must not be empty: `kernel.name`, `nomad.version`, `unique.hostname`, `cpu.arch` and so on, in the order to send
   /// them.
   public var attributes: [NodeAttribute] = []
+  /// The node's names in other systems, such as Consul. Nomad's `Links`.
   public var links: [NodeAttribute] = []
+  /// The operator's keys and values, for `${meta.*}`.
   public var meta: [NodeAttribute] = []
   /// MHz of all cores.
   public var cpuShares: Int64 = 0
@@ -28,7 +33,9 @@ public struct NodeDescription: Hashable, Sendable {
   public var cores: UInt16 = 0
   /// Nil: all.
   public var reservableCores: [UInt16]?
+  /// What is kept back from the scheduler.
   public var reserved = NodeReservation()
+  /// The directories of the host that jobs may mount.
   public var volumes: [NodeVolume] = []
   /// `gc_volumes_on_node_gc`
   public var takesVolumesAlong = false
@@ -36,10 +43,13 @@ public struct NodeDescription: Hashable, Sendable {
   public var dynamicPorts: ClosedRange<Int>?
   /// 0: no limit.
   public var allocationsMax = 0
+  /// All the node's memory in MiB, the reserved part included.
   public var memoryMB: Int64 = 0
+  /// The disk space for allocations in MiB, the reserved part included.
   public var diskMB: Int64 = 0
   /// The interface that holds the advertised address; nil if unknown.
   public var network: NodeNetwork?
+  /// The task drivers that the client reports, healthy or not.
   public var drivers: [NodeDriver] = []
   /// `initializing` or `ready`
   public var status = "initializing"

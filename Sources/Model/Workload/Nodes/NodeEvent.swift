@@ -4,11 +4,15 @@ import Wire
 /// Something that happened to a node, as `nomad node status` lists it. Nomad's `NodeEvent`: in a node, and in the log
 /// entries that change one.
 public struct NodeEvent: Record, Hashable, Sendable {
+  /// What happened, for people; the usual texts are the constants of this type.
   public var message = ""
   /// Where it comes from, such as `NodeEvent.cluster` or `NodeEvent.drain`.
   public var subsystem = ""
+  /// Further facts by name; nil if there are none.
   public var details: NameMap<String>?
+  /// When it happened, by the wall clock.
   public var time = GoTime.zero
+  /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
   private var rest = EncodedFields()
 
@@ -34,15 +38,24 @@ public struct NodeEvent: Record, Hashable, Sendable {
   /// The subsystem of events about drains.
   public static let drain = "Drain"
 
+  /// The message for a node's first registration.
   public static let registered = "Node registered"
+  /// The message for a known node that registers again.
   public static let reregistered = "Node re-registered"
+  /// The message for a node whose heartbeat did not come in time.
   public static let heartbeatMissed = "Node heartbeat missed"
+  /// The message for a node that comes back with a heartbeat.
   public static let reregisteredByHeartbeat = "Node reregistered by heartbeat"
+  /// The message for a node that takes new allocations again.
   public static let markedEligible = "Node marked as eligible for scheduling"
+  /// The message for a node that is closed to new allocations.
   public static let markedIneligible = "Node marked as ineligible for scheduling"
+  /// The message for the start of a drain.
   public static let drainSet = "Node drain strategy set"
   /// Spelled as Nomad spells it.
   public static let drainUpdated = "Node drain stategy updated"
+  /// The message for a drain that was cancelled.
   public static let drainDisabled = "Node drain disabled"
+  /// The message for a drain that has finished.
   public static let drainComplete = "Node drain complete"
 }

@@ -9,6 +9,7 @@ public struct NodeNetwork: Hashable, Sendable {
   public var hardwareAddress = ""
   /// Its speed, in megabits per second.
   public var megabits: Int64 = 1000
+  /// The IP addresses that the interface has.
   public var addresses: [IPAddress] = []
   /// Further networks of the node whose main interface this is.
   public var named: [NamedNetwork] = []

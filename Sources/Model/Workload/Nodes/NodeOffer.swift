@@ -2,9 +2,11 @@ import Wire
 
 /// A directory of a node that jobs may mount. Nomad's `ClientHostVolumeConfig`, in the record of a node.
 public struct NodeVolume: Record, Hashable, Sendable {
+  /// What the `source` of a job's `volume` block asks for.
   public var name = ""
   /// The directory on the host.
   public var path = ""
+  /// Whether tasks may only read it, whatever their job asks.
   public var isReadOnly = false
   /// That of a dynamic volume; empty for one from the agent's configuration.
   public var id = ""
@@ -46,7 +48,9 @@ public struct NodeReservation: Record, Hashable, Sendable {
   public var cpu: Int64 = 0
   /// The numbers of whole cores.
   public var cores: [UInt16] = []
+  /// Memory that allocations cannot have, in MiB.
   public var memoryMB: Int64 = 0
+  /// Disk space that allocations cannot have, in MiB.
   public var diskMB: Int64 = 0
   /// `22,8500-8600`
   public var ports = ""
@@ -67,6 +71,7 @@ public struct NodeReservation: Record, Hashable, Sendable {
 /// Addresses that a port can ask for by name, with `host_network`. Nomad's `ClientHostNetworkConfig`, in the record of
 /// a node.
 public struct NamedNetwork: Record, Hashable, Sendable {
+  /// What the `host_network` of a job's port asks for.
   public var name = ""
   /// In CIDR notation; empty if it is not given.
   public var range = ""
@@ -98,17 +103,23 @@ public struct NamedNetwork: Record, Hashable, Sendable {
 public struct NodeCapacity: Record, Hashable, Sendable {
   /// MHz of all cores.
   public var cpu: Int64 = 0
+  /// The number of processor cores. Nomad's `TotalCpuCores`.
   public var coreCount: UInt16 = 0
   /// Those that tasks may reserve.
   public var cores: [UInt16] = []
+  /// All the node's memory in MiB, the reserved part included.
   public var memoryMB: Int64 = 0
+  /// The disk space for allocations in MiB, the reserved part included.
   public var diskMB: Int64 = 0
   /// Zero: the scheduler's default.
   public var firstDynamicPort = 0
   /// `MaxDynamicPort`, inclusive; 0 if the node does not report it.
   public var lastDynamicPort = 0
+  /// The node's networks in the older form. Nomad's `Networks`.
   public var networks: [NetworkResource] = []
+  /// The node's interfaces with their addresses. Nomad's `NodeNetworks`.
   public var interfaces: [NetworkInterface] = []
+  /// The devices that tasks can ask for, grouped by kind.
   public var devices: [NodeResources.Devices] = []
   /// Only Nomad's schedulers read it.
   public var processors = Encoded<Untyped>()

@@ -11,13 +11,19 @@ public struct NodeProfile: Hashable, Sendable {
     case unset = ""
   }
 
+  /// The node's UUID.
   public var id: RecordID<NodeProfile>
+  /// The node's name, for people; unlike its ID it need not be unique.
   public var name = ""
+  /// Matched against the `datacenters` of jobs.
   public var datacenter = ""
   /// `default` for clients that predate node pools.
   public var pool = "default"
+  /// The operator's `node_class`, for constraints; empty for none.
   public var nodeClass = ""
+  /// The node's status as the servers have recorded it.
   public var status = Status.unset
+  /// False if the node is closed to new allocations.
   public var isEligible = true
   /// Nil if the node is not draining.
   public var drain: DrainStrategy?
@@ -33,6 +39,7 @@ public struct NodeProfile: Hashable, Sendable {
   public var volumeIDs: NameMap<String> = [:]
   /// For the same names. The node's record does not have this: `StateStore.profile` fills it in.
   public var dynamicVolumes: NameMap<VolumeOffer> = [:]
+  /// What the node has, and what it keeps back.
   public var resources = NodeResources()
 
   public init(id: RecordID<NodeProfile>, name: String) {

@@ -7,6 +7,7 @@ public struct NodeResources: Hashable, Sendable {
   public struct Address: Hashable, Sendable {
     /// The host network name, usually `default`.
     public var alias: String
+    /// The host's IP address, as text.
     public var address: String
     /// Reserved ports.
     public var reservedPorts: PortRanges
@@ -20,9 +21,11 @@ public struct NodeResources: Hashable, Sendable {
 
   /// Devices of one kind.
   public struct Devices: Record, Hashable, Sendable {
+    /// Vendor, type and model.
     public var kind = DeviceKind()
     /// Healthy instances.
     public var ids: [String] = []
+    /// What constraints and affinities on devices can test, by name.
     public var attributes: NameMap<DeviceAttribute> = [:]
 
     private struct Instance: Record {
@@ -48,16 +51,21 @@ public struct NodeResources: Hashable, Sendable {
 
   /// Total MHz across all cores.
   public var cpu: Int64 = 0
+  /// The number of processor cores. Nomad's `TotalCpuCores`.
   public var coreCount = 0
   /// The numbers of the cores that tasks may reserve.
   public var cores: [UInt16] = []
+  /// All the node's memory in MiB, the reserved part included.
   public var memoryMB: Int64 = 0
+  /// The disk space for allocations in MiB, the reserved part included.
   public var diskMB: Int64 = 0
   /// MHz that are kept back from the scheduler.
   public var reservedCPU: Int64 = 0
   /// The numbers of the cores that are kept back.
   public var reservedCores: [UInt16] = []
+  /// Memory that allocations cannot have, in MiB.
   public var reservedMemoryMB: Int64 = 0
+  /// Disk space that allocations cannot have, in MiB.
   public var reservedDiskMB: Int64 = 0
   /// Ports that no allocation gets, on any address.
   public var reservedPorts = PortRanges()
@@ -67,7 +75,9 @@ public struct NodeResources: Hashable, Sendable {
   public var networkModes: [String] = []
   /// From the legacy network format.
   public var megabits: Int64 = 0
+  /// Where ports can be assigned.
   public var addresses: [Address] = []
+  /// The devices that tasks can ask for, grouped by kind.
   public var devices: [Devices] = []
   /// 0: no limit.
   public var maximumAllocations = 0

@@ -1,5 +1,6 @@
 /// A port list as nodes report it: `22,80,8500-8600`.
 public struct PortRanges: Hashable, Sendable {
+  /// Both ends are included; a single port is a range of one.
   public private(set) var ranges: [ClosedRange<Int>] = []
 
   /// The empty list.

@@ -14,7 +14,9 @@ public struct AllocationListRequest: Record, Sendable {
 
 /// The optional parts of the allocations in a list.
 public struct AllocationStubFields: Record, Sendable {
+  /// Whether each entry includes its allocated resources.
   public var resources = false
+  /// Whether each entry includes the states of its tasks.
   public var taskStates = false
 
   public init() {}
@@ -27,7 +29,9 @@ public struct AllocationStubFields: Record, Sendable {
 
 /// `Alloc.Stop`.
 public struct AllocationStopRequest: Record, Sendable {
+  /// The UUID of the allocation to stop.
   public var id = ""
+  /// Whether tasks are stopped without waiting for `shutdown_delay`. Nomad's `NoShutdownDelay`.
   public var skipsShutdownDelay = false
   /// It counts as a failure for its reschedule policy.
   public var reschedules = false
@@ -43,8 +47,11 @@ public struct AllocationStopRequest: Record, Sendable {
 
 /// Every request that a client answers about one allocation or its own log. Only the fields that are set are sent.
 public struct AllocationRequest: Record, Sendable {
+  /// The caller's secret, for the check of permissions.
   public var token = ""
+  /// The ID of the node that is to answer.
   public var node = ""
+  /// The ID of the allocation; empty for requests about the node.
   public var allocation = ""
   /// Empty: all tasks.
   public var task = ""
@@ -52,6 +59,7 @@ public struct AllocationRequest: Record, Sendable {
   public var taskName = ""
   /// A restart includes the tasks that have ended.
   public var isAllTasks = false
+  /// The name of the signal to send, such as `SIGHUP`.
   public var signal = ""
   /// Below the allocation's directory.
   public var path = ""
@@ -59,19 +67,25 @@ public struct AllocationRequest: Record, Sendable {
   public var logType = ""
   /// In bytes from `origin`, which is `start` or `end`.
   public var offset: Int64 = 0
+  /// `start` or `end`: where the offset counts from.
   public var origin = ""
   /// In bytes; 0 for none.
   public var limit: Int64 = 0
   /// The content itself is sent, and not frames of JSON.
   public var isPlain = false
+  /// Whether the stream stays open for what is written later.
   public var follows = false
   /// What to run in the task, unless it is the `action` of the job `jobID`.
   public var command: [String] = []
+  /// The name of a job's `action` to run; empty for a plain command.
   public var action = ""
+  /// The job that defines `action`.
   public var jobID = ""
+  /// Whether the command gets a pseudo-terminal.
   public var hasTerminal = false
   /// For `Agent.Monitor`.
   public var logLevel = ""
+  /// Whether the agent's log lines come as JSON. Nomad's `LogJSON`.
   public var isJSON = false
 
   public init() {}

@@ -5,6 +5,7 @@ import Wire
 public struct NodeListRequest: Record, Sendable {
   /// Empty for all.
   public var pool = ""
+  /// The optional parts to include in each entry; nil for none.
   public var fields: NodeStubFields?
 
   public init() {}
@@ -17,6 +18,7 @@ public struct NodeListRequest: Record, Sendable {
 
 /// `NodeMeta.Apply`.
 public struct NodeMetaApplyRequest: Record, Sendable {
+  /// The UUID of the node that it is about.
   public var nodeID = ""
   /// Nil unsets a key.
   public var meta: NameMap<String?> = [:]
@@ -31,7 +33,9 @@ public struct NodeMetaApplyRequest: Record, Sendable {
 
 /// `Agent.Host`, about a node or a server, which may be named `leader`.
 public struct AgentRequest: Record, Sendable {
+  /// The node that is asked; empty if a server is.
   public var nodeID = ""
+  /// The server that is asked, or `leader`; empty if a node is.
   public var serverID = ""
 
   public init() {}
@@ -46,6 +50,7 @@ public struct AgentRequest: Record, Sendable {
 public struct NodeIntroduction: Record, Sendable {
   /// Empty: any name.
   public var name = ""
+  /// The node pool that the new node may join.
   public var pool = ""
   /// Zero: the servers' default.
   public var lifetime = Interval.zero
@@ -63,6 +68,7 @@ public struct NodeIntroduction: Record, Sendable {
 public struct SearchRequest: Record, Sendable {
   /// The kind of object, or `all`.
   public var context = ""
+  /// What the IDs must start with, for `Search.PrefixSearch`.
   public var prefix = ""
   /// For a fuzzy search.
   public var text = ""
@@ -93,6 +99,7 @@ public struct EventSubscription: Record, Sendable {
 
 /// `ServiceRegistration.GetService`.
 public struct ServiceQuery: Record, Sendable {
+  /// The service's name, which all its instances share.
   public var name = ""
   /// `COUNT|KEY` selects some instances, always the same for one key; empty for all.
   public var choice = ""
@@ -107,7 +114,9 @@ public struct ServiceQuery: Record, Sendable {
 
 /// `Variables.RenewLock`.
 public struct LockRenewal: Record, Sendable {
+  /// The path of the locked variable.
   public var path = ""
+  /// Proves that the caller holds the lock.
   public var lockID = ""
 
   public init() {}
@@ -138,6 +147,7 @@ public struct KeyRotation: Record, Sendable {
 
 /// `Keyring.Delete`.
 public struct KeyDeletion: Record, Sendable {
+  /// The UUID of the root key to delete.
   public var keyID = ""
   /// Even if it is in use.
   public var isForced = false

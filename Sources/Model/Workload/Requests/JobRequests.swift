@@ -9,6 +9,7 @@ import Wire
 public struct JobListRequest: Record, Sendable {
   /// Empty for all.
   public var pool = ""
+  /// Whether each entry includes the job's `meta`.
   public var withMeta = false
 
   public init() {}
@@ -23,6 +24,7 @@ public struct JobListRequest: Record, Sendable {
 public struct JobStatusesRequest: Record, Sendable {
   /// Empty for all.
   public var jobs: [NamespacedID] = []
+  /// Whether the children of periodic and parameterized jobs are listed too.
   public var includesChildren = false
 
   public init() {}
@@ -35,6 +37,7 @@ public struct JobStatusesRequest: Record, Sendable {
 
 /// A job in a `JobStatusesRequest`.
 public struct NamespacedID: Record, Sendable {
+  /// The job's ID, which may differ from its name.
   public var id = ""
   /// Empty: that of the request.
   public var namespace = ""
@@ -67,10 +70,13 @@ public struct JobQuery: Record, Sendable {
 
 /// `Job.GetJobVersions`.
 public struct JobVersionsRequest: Record, Sendable {
+  /// The job's ID, which may differ from its name.
   public var jobID = ""
   /// Each version is compared with the one before it, or with the one that has `baseTag` or `baseVersion`.
   public var wantsDiffs = false
+  /// The tag of the version to compare with; empty for none. Nomad's `DiffTagName`.
   public var baseTag = ""
+  /// The version to compare with; nil for none. Nomad's `DiffVersion`.
   public var baseVersion: UInt64?
 
   public init() {}
@@ -87,9 +93,11 @@ public struct JobVersionsRequest: Record, Sendable {
 public struct JobRegisterRequest: Record, Sendable {
   /// As it came: its fields are not checked yet.
   public var job: JobDefinition?
+  /// The job file, to be kept with the version; nil if not sent. Nomad's `Submission`.
   public var source: JobSource?
   /// The stored job must have `modifyIndex`; 0: there must be none.
   public var enforcesIndex = false
+  /// The `JobModifyIndex` that the stored job must have, if that is enforced.
   public var modifyIndex: UInt64 = 0
   /// 0: the job's.
   public var evaluationPriority: Int64 = 0
@@ -130,6 +138,7 @@ public struct JobDeregisterRequest: Record, Sendable {
   public var purges = false
   /// In all regions of a multiregion job.
   public var isGlobal = false
+  /// Whether tasks are stopped without waiting for `shutdown_delay`. Nomad's `NoShutdownDelay`.
   public var skipsShutdownDelay = false
   /// 0: the job's.
   public var evaluationPriority: Int64 = 0
@@ -162,9 +171,11 @@ public struct JobEvaluateRequest: Record, Sendable {
 /// `Job.Revert` and `Job.Stable`.
 public struct JobVersionRequest: Record, Sendable {
   public var jobID = ""
+  /// The version to go back to, or to mark.
   public var version: UInt64 = 0
   /// A revert is refused unless this is the current version.
   public var priorVersion: UInt64?
+  /// True marks the version as stable; false removes the mark.
   public var isStable = false
 
   public init() {}
@@ -179,6 +190,7 @@ public struct JobVersionRequest: Record, Sendable {
 
 /// `Scaling.ListPolicies`. Empty fields select all.
 public struct ScalingPolicyListRequest: Record, Sendable {
+  /// Selects those of one job; empty for all.
   public var jobID = ""
   /// A prefix.
   public var type = ""
@@ -193,14 +205,17 @@ public struct ScalingPolicyListRequest: Record, Sendable {
 
 /// Every change of a deployment. Each method reads the ID and its own fields.
 public struct DeploymentRequest: Record, Sendable {
+  /// The deployment to change.
   public var id = ""
   /// `Deployment.Promote`: all groups, or else `groups`.
   public var promotesAll = false
+  /// The names of the groups to promote, unless all are.
   public var groups: [String] = []
   /// `Deployment.Pause`: false resumes.
   public var pauses = false
   /// `Deployment.SetAllocHealth`: the IDs of allocations.
   public var healthy: [String] = []
+  /// The IDs of the allocations to mark as unhealthy.
   public var unhealthy: [String] = []
 
   public init() {}
@@ -217,6 +232,7 @@ public struct DeploymentRequest: Record, Sendable {
 
 /// `Eval.GetEval`.
 public struct EvaluationQuery: Record, Sendable {
+  /// The UUID of the evaluation to read.
   public var id = ""
   /// Also those before and after it.
   public var withRelated = false
@@ -231,7 +247,9 @@ public struct EvaluationQuery: Record, Sendable {
 
 /// `Eval.List`. Empty fields select all.
 public struct EvaluationListRequest: Record, Sendable {
+  /// Selects those of one job; empty for all.
   public var jobID = ""
+  /// Selects those with one status, such as `blocked`; empty for all.
   public var status = ""
 
   public init() {}
@@ -244,7 +262,9 @@ public struct EvaluationListRequest: Record, Sendable {
 
 /// `Eval.Delete`, with either IDs or a filter expression.
 public struct EvalDeleteRequest: Record, Sendable {
+  /// The evaluations to delete.
   public var ids: [String] = []
+  /// Deletes the evaluations that match this expression; empty if `ids` are given.
   public var filter = ""
 
   public init() {}

@@ -10,9 +10,13 @@ public struct RequestField<Value: WireValue>: Sendable {
 extension RequestField<String> {
   /// In the request's namespace.
   public static let jobID = Self(name: "JobID")
+  /// The UUID of the allocation that a request is about.
   public static let allocationID = Self(name: "AllocID")
+  /// The UUID of the evaluation that a request is about.
   public static let evaluationID = Self(name: "EvalID")
+  /// The UUID of the deployment that a request is about.
   public static let deploymentID = Self(name: "DeploymentID")
+  /// The UUID of the node that a request is about.
   public static let nodeID = Self(name: "NodeID")
   /// Of a root key.
   public static let keyID = Self(name: "KeyID")

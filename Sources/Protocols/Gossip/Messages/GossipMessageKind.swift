@@ -25,14 +25,20 @@ public enum GossipLimits {
   public static let packetBudget = 1400
   /// Applies to the encoded tags of a node.
   public static let maximumMetadataBytes = 512
+  /// The longest name that a member may have.
   public static let maximumNameBytes = 512
   /// Older peers compute the size of the length table in eight bits and misread every part of a packet with 128 or
   /// more.
   public static let maximumCompoundParts = 127
+  /// The most that is buffered for one message of a TCP stream.
   public static let maximumStreamBytes = 40 << 20
+  /// The most that a compressed stream message may expand to.
   public static let maximumDecompressedStreamBytes = 40 << 20
+  /// The longest length that an encrypted stream message may declare.
   public static let maximumEncryptedMessageBytes = 20 << 20
+  /// The most that the layer above may send in a stream.
   public static let maximumUserStateBytes = 20 << 20
+  /// The most members that one state exchange may list.
   public static let maximumPushPullNodes = 1_048_576
   /// Fields examined in one struct; more than any version of any peer sends.
   public static let maximumStructFields = 64

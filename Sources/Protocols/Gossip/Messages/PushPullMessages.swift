@@ -67,9 +67,11 @@ public struct PushPullHeader: Hashable, Sendable {
 
 /// One entry of a push/pull list, borrowed.
 public struct PushPullNode: ~Escapable {
+  /// The member's name, as unchecked bytes of the message.
   public let name: RawSpan
   /// The IP address in network byte order, without the port (`Addr`).
   public let address: RawSpan
+  /// The port on which the member gossips.
   public let port: UInt16
   /// The node's encoded tags (`Meta`).
   public let metadata: RawSpan
@@ -77,6 +79,7 @@ public struct PushPullNode: ~Escapable {
   public let incarnation: UInt32
   /// `nil` for an unknown number; such entries are ignored.
   public let state: NodeState?
+  /// The protocol versions that the member speaks; nil if the entry has none.
   public let versions: ProtocolVersions?
 
   static let fields: StructFields = ["Name", "Addr", "Port", "Meta", "Incarnation", "State", "Vsn"]

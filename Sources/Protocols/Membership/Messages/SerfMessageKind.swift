@@ -14,9 +14,13 @@ public enum SerfMessageKind: UInt8, Hashable, Sendable {
 
 /// Size limits of the Serf layer.
 public enum SerfLimits {
+  /// The largest encoded query that may be sent.
   public static let maximumQueryBytes = 1024
+  /// The largest encoded response that is sent or relayed.
   public static let maximumResponseBytes = 1024
+  /// The most filters that one query may have.
   public static let maximumFilters = 16
+  /// The longest regular expression in a filter on tags.
   public static let maximumPatternBytes = 256
   /// Lamport times from here on come from a faulty peer or an attack on the clock, and are ignored.
   public static let lamportCeiling: UInt64 = 1 << 63

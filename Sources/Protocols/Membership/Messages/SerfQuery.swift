@@ -22,7 +22,9 @@ public struct SerfQuery: ~Escapable {
   public let relayFactor: UInt8
   /// How long the sender waits for responses, in nanoseconds.
   public let timeout: Int64
+  /// Tells receivers what is asked.
   public let name: RawSpan
+  /// The question's argument, opaque to Serf; may be empty.
   public let payload: RawSpan
 
   /// Bit of `flags`: members acknowledge the query when they receive it.
@@ -137,6 +139,7 @@ public struct SerfQueryResponse: ~Escapable {
   public let from: RawSpan
   /// A bit set; see `isAck`.
   public let flags: UInt32
+  /// The answer, opaque to Serf; empty in an acknowledgement.
   public let payload: RawSpan
 
   /// Bit of `flags`: this only acknowledges the query.

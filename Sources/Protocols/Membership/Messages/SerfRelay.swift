@@ -6,6 +6,7 @@ import MessagePack
 public struct SerfRelay: ~Escapable {
   /// `nil` when the address is invalid.
   public let destination: SocketAddress?
+  /// The name of the member that is to get the inner message.
   public let destinationName: RawSpan
   /// The complete inner Serf message.
   public let message: RawSpan

@@ -6,7 +6,9 @@ import MessagePack
 public struct SerfUserEvent: ~Escapable {
   /// The sender's event clock (`LTime`).
   public let lamportTime: UInt64
+  /// Tells receivers what kind of event it is.
   public let name: RawSpan
+  /// The event's content, opaque to Serf; may be empty.
   public let payload: RawSpan
   /// Whether receivers may keep only the latest of several events with this name (`CC`).
   public let mayCoalesce: Bool

@@ -3,6 +3,7 @@ import MessagePack
 
 /// Replicates entries, announces the commit index and serves as heartbeat (type 00).
 public struct AppendEntriesRequest: Hashable, Sendable {
+  /// The sender's protocol version and, if sent, its identity.
   public var header: RaftHeader
   /// The leader's term.
   public var term: Term
@@ -80,6 +81,7 @@ public struct AppendEntriesRequest: Hashable, Sendable {
 
 /// Answer to `AppendEntriesRequest`.
 public struct AppendEntriesResponse: Hashable, Sendable {
+  /// The responder's protocol version and, if sent, its identity.
   public var header: RaftHeader
   /// The responder's term; a higher one makes the sender step down.
   public var term: Term

@@ -4,6 +4,7 @@ import MessagePack
 /// A complete snapshot for a follower whose next entry has been compacted away (type 02). On the wire, exactly
 /// `state.count` raw bytes follow the object.
 public struct InstallSnapshotRequest: Hashable, Sendable {
+  /// The sender's protocol version and, if sent, its identity.
   public var header: RaftHeader
   /// 1 for every protocol version in use.
   public var snapshotVersion: Int64
@@ -24,6 +25,7 @@ public struct InstallSnapshotRequest: Hashable, Sendable {
   /// Length of the state in bytes.
   public var size: Int
 
+  /// Makes a request in snapshot version 1; `state` is what follows it on the wire.
   public init(
     header: RaftHeader, term: Term, leader: String, lastIndex: LogIndex, lastTerm: Term,
     configuration: RaftConfiguration, configurationIndex: LogIndex, state: Spool
@@ -101,9 +103,11 @@ public struct InstallSnapshotRequest: Hashable, Sendable {
 
 /// Answer to `InstallSnapshotRequest`. Go nodes send version 0 in its header, and no peer checks it.
 public struct InstallSnapshotResponse: Hashable, Sendable {
+  /// The responder's protocol version and, if sent, its identity.
   public var header: RaftHeader
   /// The responder's term; a higher one makes the sender step down.
   public var term: Term
+  /// Whether the follower has installed the snapshot.
   public var success: Bool
 
   public init(header: RaftHeader = RaftHeader(protocolVersion: 0), term: Term, success: Bool) {

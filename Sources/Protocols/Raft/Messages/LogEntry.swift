@@ -29,9 +29,11 @@ public struct LogEntry: Hashable, Sendable {
     public var isConfiguration: Bool { self == .configuration || self == .addPeer || self == .removePeer }
   }
 
+  /// Its position in the log, counted from 1.
   public var index: LogIndex
   /// The term of the leader that created the entry.
   public var term: Term
+  /// Says how the entry's data is to be read.
   public var kind: Kind
   /// Sent as nil when empty.
   public var data: [UInt8]

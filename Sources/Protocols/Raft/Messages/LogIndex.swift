@@ -2,6 +2,7 @@
 ///
 /// Arithmetic saturates, because indexes also come from peers.
 public struct LogIndex: Hashable, Comparable, Sendable, ExpressibleByIntegerLiteral, CustomStringConvertible {
+  /// The index as it is sent and stored.
   public let value: UInt64
 
   @inlinable public init(_ value: UInt64) { self.value = value }
@@ -33,6 +34,7 @@ public struct LogIndex: Hashable, Comparable, Sendable, ExpressibleByIntegerLite
 
 /// Number of an election term; 0 means "none yet".
 public struct Term: Hashable, Comparable, Sendable, ExpressibleByIntegerLiteral, CustomStringConvertible {
+  /// The term as it is sent and stored.
   public let value: UInt64
 
   @inlinable public init(_ value: UInt64) { self.value = value }

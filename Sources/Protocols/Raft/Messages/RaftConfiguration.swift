@@ -15,6 +15,7 @@ public struct RaftServer: Hashable, Sendable {
   public var id: String
   /// `ip:port` of the server's RPC listener; compared as text.
   public var address: String
+  /// Whether the server votes or only receives the log.
   public var suffrage: Suffrage
 
   public init(id: String, address: String, suffrage: Suffrage = .voter) {
@@ -29,11 +30,14 @@ public struct RaftServer: Hashable, Sendable {
 
 /// The set of servers that share a log, in the order of the configuration entry.
 public struct RaftConfiguration: Hashable, Sendable {
+  /// Voters and non-voters alike.
   public var servers: [RaftServer]
 
   public init(_ servers: [RaftServer] = []) { self.servers = servers }
 
+  /// True while no servers are configured, as before bootstrap.
   public var isEmpty: Bool { servers.isEmpty }
+  /// The number of servers that count towards a quorum.
   public var voterCount: Int { servers.reduce(0) { $0 + ($1.isVoter ? 1 : 0) } }
   /// Number of voters that must agree.
   public var quorum: Int { voterCount / 2 + 1 }

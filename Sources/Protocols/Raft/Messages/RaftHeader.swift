@@ -23,7 +23,9 @@ public enum RaftWire {
 public struct RaftHeader: Hashable, Sendable {
   /// Server ID and Raft address of the sender. Sent only by newer versions of HashiCorp's library.
   public struct Identity: Hashable, Sendable {
+    /// The server's ID in Raft's configuration.
     public var id: String
+    /// The server's Raft address, as `ip:port`.
     public var address: String
 
     public init(id: String, address: String) {

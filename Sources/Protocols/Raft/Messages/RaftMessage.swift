@@ -29,6 +29,7 @@ public enum RaftRequest: Hashable, Sendable {
     }
   }
 
+  /// The header of whichever request this is.
   public var header: RaftHeader {
     switch self {
     case .appendEntries(let request): request.header
@@ -71,6 +72,7 @@ public enum RaftResponse: Hashable, Sendable {
   case timeoutNow(TimeoutNowResponse)
   case requestPreVote(RequestPreVoteResponse)
 
+  /// The header of whichever response this is.
   public var header: RaftHeader {
     switch self {
     case .appendEntries(let response): response.header
@@ -86,8 +88,10 @@ public enum RaftResponse: Hashable, Sendable {
 public struct RaftReply: Hashable, Sendable {
   /// Empty if there is no error.
   public var error: String
+  /// Nil if the peer sent none, as it may with an error.
   public var response: RaftResponse?
 
+  /// A reply without an error.
   public init(_ response: RaftResponse) {
     error = ""
     self.response = response

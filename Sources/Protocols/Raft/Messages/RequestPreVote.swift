@@ -3,6 +3,7 @@ import MessagePack
 
 /// Asks whether a real election could be won (type 04). Changes nothing on the receiver.
 public struct RequestPreVoteRequest: Hashable, Sendable {
+  /// The sender's protocol version and, if sent, its identity.
   public var header: RaftHeader
   /// The term that the real election would have: the sender's current term plus 1.
   public var term: Term
@@ -46,7 +47,9 @@ public struct RequestPreVoteRequest: Hashable, Sendable {
 
 /// Answer to `RequestPreVoteRequest`.
 public struct RequestPreVoteResponse: Hashable, Sendable {
+  /// The responder's protocol version and, if sent, its identity.
   public var header: RaftHeader
+  /// The term that the responder answers with.
   public var term: Term
   /// Whether the responder would vote for the candidate; it promises nothing.
   public var granted: Bool

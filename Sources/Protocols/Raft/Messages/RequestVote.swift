@@ -3,6 +3,7 @@ import MessagePack
 
 /// Asks for a vote in a real election (type 01).
 public struct RequestVoteRequest: Hashable, Sendable {
+  /// The sender's protocol version and, if sent, its identity.
   public var header: RaftHeader
   /// The term in which the candidate stands.
   public var term: Term
@@ -60,9 +61,11 @@ public struct RequestVoteRequest: Hashable, Sendable {
 
 /// Answer to `RequestVoteRequest`. The legacy field `Peers` is sent as nil and ignored.
 public struct RequestVoteResponse: Hashable, Sendable {
+  /// The responder's protocol version and, if sent, its identity.
   public var header: RaftHeader
   /// The responder's term; a higher one makes the sender step down.
   public var term: Term
+  /// Whether the candidate has the responder's vote.
   public var granted: Bool
 
   public init(header: RaftHeader, term: Term, granted: Bool) {

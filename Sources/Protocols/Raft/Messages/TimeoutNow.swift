@@ -3,6 +3,7 @@ import MessagePack
 
 /// Tells a server to start an election now (type 03): the last step of a leadership transfer.
 public struct TimeoutNowRequest: Hashable, Sendable {
+  /// The sender's protocol version and, if sent, its identity.
   public var header: RaftHeader
 
   public init(header: RaftHeader) { self.header = header }
@@ -26,6 +27,7 @@ public struct TimeoutNowRequest: Hashable, Sendable {
 
 /// Answer to `TimeoutNowRequest`; contains only a header with version 0.
 public struct TimeoutNowResponse: Hashable, Sendable {
+  /// The responder's protocol version and, if sent, its identity.
   public var header: RaftHeader
 
   public init(header: RaftHeader = RaftHeader(protocolVersion: 0)) { self.header = header }

@@ -15,6 +15,7 @@ public struct BootstrapMachine: Sendable {
   public struct Configuration: Hashable, Sendable {
     /// This server as the first configuration would list it.
     public var own: BootstrapServer
+    /// The server's name, for people.
     public var name: String
     /// 0: never bootstraps. 1: alone, as soon as it is sure that there is no other cluster.
     public var expect: Int

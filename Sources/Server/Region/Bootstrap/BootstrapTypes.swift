@@ -2,7 +2,9 @@ import Base
 
 /// A server as the first configuration lists it: Raft ID and Raft address (`ip:port`).
 public struct BootstrapServer: Hashable, Comparable, Sendable {
+  /// The server's ID in Raft's configuration.
   public var id: String
+  /// The server's Raft address, as `ip:port`.
   public var address: String
 
   public init(id: String, address: String) {
@@ -16,6 +18,7 @@ public struct BootstrapServer: Hashable, Comparable, Sendable {
 /// Identifies one proposal for the first configuration. Unique forever: the counter is durable with the proposer's
 /// record.
 public struct Ballot: Hashable, Sendable {
+  /// Grows with each proposal of one server.
   public var counter: UInt64
   /// The Raft ID of the server that proposes.
   public var proposer: String
@@ -30,12 +33,14 @@ public struct Ballot: Hashable, Sendable {
 ///
 /// `nil` ballot: nothing is promised. The counter only grows, so that a ballot is never used twice by its proposer.
 public struct BootstrapRecord: Hashable, Sendable {
+  /// The counter of this server's latest ballot; 0 before its first.
   public var counter: UInt64 = 0
   /// Nil if nothing is promised.
   public var promise: Promise?
 
   /// The one proposal that this server is bound to.
   public struct Promise: Hashable, Sendable {
+    /// Identifies the proposal that was promised.
     public var ballot: Ballot
     /// Sorted by ID.
     public var servers: [BootstrapServer]
@@ -52,11 +57,15 @@ public struct BootstrapRecord: Hashable, Sendable {
 public struct BootstrapView: Hashable, Sendable {
   /// A server of our own region known to gossip, in any state but left.
   public struct Peer: Hashable, Sendable {
+    /// Its Raft ID and address.
     public var server: BootstrapServer
+    /// The server's name, for people.
     public var name: String
     /// 0 when the server announces none.
     public var expect: Int
+    /// Whether gossip believes that it is running.
     public var isAlive: Bool
+    /// False if it announces itself as a non-voter.
     public var isVoter: Bool
     /// Carries the tag `bootstrap`: it has made, or will make, a cluster alone.
     public var bootstrapsAlone: Bool
@@ -115,8 +124,11 @@ public struct BootstrapRequest: Hashable, Sendable {
     case query
   }
 
+  /// The step of the protocol.
   public var kind: Kind
+  /// The proposal that the request is about.
   public var ballot: Ballot
+  /// The Raft ID and address of the server that asks.
   public var sender: BootstrapServer
   /// The sender's `bootstrap_expect`.
   public var expect: Int
@@ -149,6 +161,7 @@ public struct BootstrapReply: Hashable, Sendable {
     case decided, aborted, undecided
   }
 
+  /// What the asked server says to the request.
   public var answer: Answer
   /// Why the answer is `no`, in words; may be empty.
   public var reason: String
@@ -173,12 +186,14 @@ public enum BootstrapDirective: Hashable, Sendable {
 
 /// Matches a reply, or its absence, to the request that the machine sent.
 public struct BootstrapCallID: Hashable, Sendable {
+  /// Only tells one from another; the value has no other meaning.
   public var number: UInt64
   public init(number: UInt64) { self.number = number }
 }
 
 /// Chosen by the owner to find the request again that a delayed reply answers.
 public struct BootstrapRequestToken: Hashable, Sendable {
+  /// Only tells one from another; the value has no other meaning.
   public var number: UInt64
   public init(number: UInt64) { self.number = number }
 }

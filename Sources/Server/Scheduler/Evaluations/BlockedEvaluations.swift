@@ -11,6 +11,7 @@ public struct BlockedEvaluations: Sendable {
 
   public init() {}
 
+  /// Whether no evaluation waits for capacity.
   public var isEmpty: Bool { waiting.isEmpty }
 
   /// Adds an evaluation. Returns the one that it supersedes, ready to be written.

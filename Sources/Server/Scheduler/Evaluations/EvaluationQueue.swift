@@ -47,6 +47,7 @@ public struct EvaluationQueue: Sendable {
 
   public init() {}
 
+  /// Whether the queue holds no evaluation at all.
   public var isEmpty: Bool { items.isEmpty }
 
   /// Adds a pending evaluation. Its delay counts from its creation, so a leader change does not extend it.

@@ -34,8 +34,11 @@ public struct PlacementFailure: Hashable, Sendable {
 
   /// The name of the task group.
   public var group: String
+  /// How many allocations were asked for.
   public var wanted: Int
+  /// How many of those found a node.
   public var placed: Int
+  /// What kept the others from being placed.
   public var reason: Reason
 
   public init(group: String, wanted: Int, placed: Int, reason: Reason) {

@@ -10,6 +10,7 @@ public struct DrainRound: Sendable {
     public var marks: [AllocationID: DesiredTransition] = [:]
     /// Nothing is left to migrate.
     public var isDone = false
+    /// Whether the drain's deadline has passed, so that what remains is stopped.
     public var hasReachedDeadline = false
   }
 

@@ -6,15 +6,18 @@ import Workload
 public struct Plan: Hashable, Sendable {
   /// An allocation to stop.
   public struct Stop: Hashable, Sendable {
+    /// The existing allocation that is to end.
     public var id: AllocationID
     public var description: String
     /// Set when the server overrides the client status.
     public var clientStatus: ClientStatus?
+    /// The evaluation that will replace it later; nil for none.
     public var followUpEvaluation: EvaluationID?
   }
 
   /// An allocation preempted by one of higher priority.
   public struct Eviction: Hashable, Sendable {
+    /// The allocation that has to give way.
     public var id: AllocationID
     /// The allocation that takes its place.
     public var by: AllocationID
@@ -22,7 +25,9 @@ public struct Plan: Hashable, Sendable {
 
   /// A new status for an existing deployment.
   public struct DeploymentUpdate: Hashable, Sendable {
+    /// The deployment to change.
     public var id: DeploymentID
+    /// The status that it gets.
     public var status: DeploymentStatus
     public var description: String
   }
@@ -31,14 +36,19 @@ public struct Plan: Hashable, Sendable {
   public var evaluation: Evaluation
   /// A blocked evaluation made no progress, so there is nothing to write.
   public var isNoOp = false
+  /// The version of the job that was planned for; nil if there is no such job.
   public var job: Job?
+  /// The allocations that the plan puts on nodes.
   public var placed: [Allocation] = []
   /// The complete records of allocations updated in place.
   public var updated: [Allocation] = []
+  /// Existing allocations that are told to stop.
   public var stopped: [Stop] = []
+  /// Allocations that are stopped to make room.
   public var evicted: [Eviction] = []
   /// A newly created deployment.
   public var deployment: Deployment?
+  /// Changes to the status of existing deployments.
   public var deploymentUpdates: [DeploymentUpdate] = []
   /// Follow-up evaluations, blocked or delayed, and earlier ones that are canceled.
   public var followUps: [Evaluation] = []

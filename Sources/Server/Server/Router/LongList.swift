@@ -53,6 +53,7 @@ extension Rows {
 public struct ListInPieces: Record, Sendable {
   /// The number of elements, by which a list that has broken off is recognized.
   public var count: Int64 = 0
+  /// The index and leader contact of the whole list.
   public var meta = QueryMeta()
 
   /// The end of the error's text.

@@ -6,7 +6,9 @@ public struct EventJournal: Sendable {
   public struct Line: Sendable {
     /// The log index of the entry that caused them.
     public let index: UInt64
+    /// The event type that these events share.
     public let type: String
+    /// In the order in which they were recorded.
     public let events: [StateEvent]
   }
 

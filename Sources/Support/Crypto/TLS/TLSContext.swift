@@ -13,6 +13,7 @@ import COpenSSL
   public struct Credentials: Hashable, Sendable {
     /// The certificate, then the intermediates that lead to its CA.
     public let chain: [Certificate]
+    /// The private half of the certificate's key.
     public let key: PrivateKey
 
     /// Nil unless the key belongs to the first certificate.

@@ -13,6 +13,7 @@ import COpenSSL
     case failed(TLSFailure)
   }
 
+  /// Which end this is, and what it demands of the peer.
   public let handshake: TLSHandshake
   /// Set when the handshake has succeeded.
   public private(set) var peer: TLSPeer?

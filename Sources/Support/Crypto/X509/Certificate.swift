@@ -5,10 +5,13 @@ import COpenSSL
 public struct Certificate: Hashable, Sendable {
   /// The binary (DER) encoding.
   public let der: [UInt8]
+  /// The key that the certificate vouches for.
   public let publicKey: PublicKey
   /// In decimal.
   public let serialNumber: String
+  /// Whom the certificate is for.
   public let subject: DistinguishedName
+  /// The subject of the CA that claims to have signed it.
   public let issuer: DistinguishedName
   /// The first and last second of its life, counted from 1970.
   public let notBefore: Int64

@@ -3,7 +3,9 @@ import COpenSSL
 
 /// A CA with its key. It signs certificates like those of `nomad tls`, which Nomad's agents accept.
 public struct CertificateAuthority: Hashable, Sendable {
+  /// The CA's own certificate, which peers must trust.
   public let certificate: Certificate
+  /// Signs the certificates that the CA issues.
   public let key: PrivateKey
 
   /// Throws unless the certificate is a CA's and the key belongs to it.

@@ -4,6 +4,7 @@ import COpenSSL
 public struct CertificateRequest: Hashable, Sendable {
   /// The binary (DER) encoding.
   public let der: [UInt8]
+  /// The key that is to be certified.
   public let publicKey: PublicKey
 
   /// Signs a new request with the key and SHA-256. Throws if OpenSSL cannot load the key or sign.

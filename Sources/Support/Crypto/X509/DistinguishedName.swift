@@ -5,7 +5,9 @@ import COpenSSL
 public struct DistinguishedName: Hashable, Sendable, CustomStringConvertible {
   /// One attribute, by OpenSSL's short name: `C`, `ST`, `L`, `street`, `postalCode`, `O`, `OU`, `CN`.
   public struct Part: Hashable, Sendable {
+    /// The attribute's short name, such as `CN`.
     public var key: String
+    /// The attribute's text.
     public var value: String
 
     public init(_ key: String, _ value: String) { (self.key, self.value) = (key, value) }

@@ -7,6 +7,7 @@ import Wire
 
 /// Identifies a streaming RPC that the shell opened for HTTP.
 public struct LocalStreamID: Hashable, Sendable {
+  /// Only tells one from another; the value has no other meaning.
   public var number: UInt64
   /// The HTTP client's address.
   public var host: IPAddress
