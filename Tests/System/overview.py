@@ -1,5 +1,6 @@
 """What the agent offers the web page, without a browser: verdicts, their WebSocket, merged logs, usage, rights."""
 import argparse
+import concurrent.futures
 import os
 import pathlib
 import re
@@ -203,6 +204,26 @@ def first_link(options):
     return [server]
 
 
+def restarted(options):
+    """While a whole region starts again, no server says that a job does not exist"""
+    servers = [server.start() for server in Cluster(options.nomadd).servers]
+    eventually(lambda: servers[0].ask("jobs", size.small("web")))
+
+    def first_answer(server):
+        def attempt():
+            status = server.request("/v1/job/web?stale")[0]
+            return status != 500 and status
+
+        return wait("an answer", attempt, pause=0.001)
+
+    for _ in range(3):
+        for server in servers:
+            server.kill()
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            expect(list(pool.map(first_answer, [server.start() for server in servers])), [200] * 3)
+    return servers
+
+
 def large(options):
     """With 20,000 allocations the overview is small, and 50 tabs see a change as soon as one"""
     server = size.start(Cluster(options.nomadd))
@@ -241,7 +262,7 @@ def beside_nomad(options):
     return [server, client]
 
 
-PARTS = {part.__name__: part for part in (verdicts, rights, operators, first_link, large, beside_nomad)}
+PARTS = {part.__name__: part for part in (verdicts, rights, operators, first_link, restarted, large, beside_nomad)}
 
 
 def main():

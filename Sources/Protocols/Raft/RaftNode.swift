@@ -234,8 +234,12 @@ public struct RaftNode {
   public var commitIndex: LogIndex { machine.commitIndex }
   /// Last index that was put into `events`. Only the owner knows how far it has applied them.
   public var deliveredIndex: LogIndex { machine.deliveredIndex }
-  /// True if a leader was heard from since the start, and everything it reported as committed is in `events`.
-  public var hasCaughtUp: Bool { machine.namedCommit.map { $0 <= machine.deliveredIndex } ?? false }
+  /// True if a leader was heard from since the start, and everything it reported as committed is in `events`. That
+  /// must include an entry of the current term: until then a leader may itself know of no commit (Raft thesis, 6.4).
+  public var hasCaughtUp: Bool {
+    guard let named = machine.namedCommit, named <= machine.deliveredIndex else { return false }
+    return machine.log.term(at: machine.deliveredIndex) == machine.term
+  }
   /// The entry on this server, durable or not; for checkers.
   package func entry(at index: LogIndex) -> LogEntry? {
     machine.log.entries(from: index, through: index, count: 1, bytes: .max).first
