@@ -106,6 +106,8 @@ def operator(browser, cluster, folder):
     browser.open(server, "jobs/web@default")
     browser.refuses("Stop", "operator token")
     browser.click("Access")
+    sign_in(browser, "open-barley", "Operator token")
+    browser.sees("This is not the operator token")
     sign_in(browser, server.token, "Operator token")
     browser.sees("Overview", scope="h1")
     has_shell(browser, server, "default")

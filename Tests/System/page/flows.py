@@ -43,6 +43,7 @@ def first_screen(browser, cluster, folder):
     browser.sees("backup", "Run now", scope=verdict("runs-failed"))
     browser.sees("api", "Promote", scope=verdict("canary"))
     browser.sees("pi", scope=verdict("node-down"))
+    browser.sees("To promote", "Unplaced", scope="table[aria-label=Jobs]")
     browser.until(lambda: expect(browser.driver.title, "(5) Overview · nomadd"))
     browser.until(lambda: expect_in(browser.text(".verdicts"), *(
         each["Summary"] for each in cluster.first.ask("overview")["Verdicts"])))
@@ -227,6 +228,10 @@ def nodes(browser, cluster, folder):
     """A node has charts, is drained and enabled again; a lost one is forgotten"""
     name = running(cluster.first, "web")[0]["NodeName"]
     identifier = cluster.node_id(name)
+    # A drain waits for batch work, so it is still there to be stopped.
+    here = 'constraint {\n attribute = "${node.unique.name}"\n value = "%s"\n}' % name
+    run(cluster.first, job_file("chore", memory=32, top='type = "batch"\n' + here))
+    wait("the batch job", lambda: running(cluster.first, "chore"))
     browser.go("clients")
     browser.click(name)
     browser.has(".chart polyline", 3)
@@ -314,6 +319,8 @@ def hostile(browser, cluster, folder):
     browser.act("Stop", f"nomad job stop {quoted}")
     browser.act("Purge", f"nomad job stop -purge {quoted}")
     browser.misses(name, "main")
+    browser.go("variables/var/..%2Fsystem%2Fgc@default")
+    browser.sees("cannot ask for")
     browser.look()
     return "status of 404"
 

@@ -17,7 +17,13 @@ export function setToken(secret, lasts = false) {
 // Signing out in one tab signs out those that shared its token.
 addEventListener('storage', ({key, oldValue}) => key === TOKEN && oldValue && location.reload());
 
-const address = path => new URL(`../v1/${path}`, root);
+/** Browsers resolve "..", so a name from a stranger's link could turn a read into any request, with the token. */
+function address(path) {
+  if (/(^|\/)\.\.?(\/|$)/.test(path.split('?')[0])) {
+    throw Object.assign(new Error('A browser cannot ask for the names "." and "..". Use the command.'), {status: 400});
+  }
+  return new URL(`../v1/${path}`, root);
+}
 
 /** Returns the response for a path below /v1/. Throws an Error with a sentence and `status`, 0 without an answer. */
 export async function request(path, {method = 'GET', body, secret = token()} = {}) {
@@ -43,10 +49,10 @@ export const remove = path => call(path, {method: 'DELETE'});
 export const within = (thing, path, parameters) => withQuery(path, {namespace: thing.Namespace, ...parameters});
 
 /** Opens a WebSocket whose first frame is the token; a browser cannot put it into a header. */
-export function connect(path, parameters, {onopen, onmessage, onclose}) {
+export function connect(path, parameters, {onopen, onmessage, onclose, secret = token()}) {
   const socket = new WebSocket(address(withQuery(path, parameters)).href.replace('http', 'ws'));
   socket.onopen = () => {
-    socket.send(JSON.stringify({version: 1, auth_token: token()}));
+    socket.send(JSON.stringify({version: 1, auth_token: secret}));
     onopen?.();
   };
   socket.onmessage = event => onmessage(JSON.parse(event.data));
@@ -73,7 +79,7 @@ export const every = seconds => Math.floor(Date.now() / 1000 / seconds);
 export function load(path, stamp = '', read = call) {
   const entry = keep(`load ${path}`, () => ({}));
   // A failure that may pass is tried again.
-  const retry = entry.error && (entry.error.status === 0 || entry.error.status >= 500) ? every(3) : '';
+  const retry = [0, 429].includes(entry.error?.status) || entry.error?.status >= 500 ? every(3) : '';
   const wanted = `${state.epoch} ${stamp} ${retry}`;
   if (entry.stamp === wanted || entry.isBusy) return entry;
   // Without a leader nothing changes, and a server that has just started knows less than what is here.

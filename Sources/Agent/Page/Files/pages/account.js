@@ -1,5 +1,5 @@
 // Signing in, and who is signed in.
-import {call, setToken, token} from '../core/api.js';
+import {call, connect, setToken, token} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {goLive} from '../core/live.js';
 import {go, link, root, segments, withQuery} from '../core/router.js';
@@ -34,12 +34,24 @@ export function useOneTimeLink() {
   if (sessionStorage.getItem(LINK)) exchange();
 }
 
+/** Without ACLs anybody may read, so only the socket's greeting tells whether a secret is the operator's. */
+const checkOperator = secret => new Promise((resolve, reject) => {
+  const socket = connect('overview/live', {}, {
+    secret, onclose: () => reject(new Error('The agent does not answer.')),
+    onmessage({IsOperator}) {
+      socket.close();
+      if (IsOperator) resolve();
+      else reject(new Error('This is not the operator token.'));
+    },
+  });
+});
+
 async function submit(event) {
   event.preventDefault();
   const secret = form.secret.trim();
   try {
     if (!/^[ -~]+$/.test(secret)) throw new Error('A token has only letters, digits and punctuation.');
-    await call('overview', {secret});
+    await (state.agent?.Access === 'operator_token' ? checkOperator(secret) : call('overview', {secret}));
   } catch (error) {
     return change(form, {error: error.status === 403 ? 'This token is unknown, or has expired.' : error.message});
   }

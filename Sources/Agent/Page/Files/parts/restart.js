@@ -14,10 +14,12 @@ async function restart(allocation, progress) {
   if (!before.length) return;
   await post(within(allocation, path`client/allocation/${allocation.ID}/restart`));
   for (const end = Date.now() + PATIENCE; !progress.isCancelled;) {
-    const {TaskStates: tasks, ClientStatus} = await read();
+    // An election must not leave the job half restarted.
+    const {TaskStates: tasks, ClientStatus} = await read().catch(error =>
+      (!error.status || error.status >= 500) && Date.now() < end ? {} : Promise.reject(error));
     if (ClientStatus === 'failed' || Date.now() > end) throw new Error(`${allocation.Name} does not run again.`);
     const isBack = ([name, old]) => tasks[name].StartedAt !== old.StartedAt && tasks[name].State !== 'pending';
-    if (before.every(isBack)) return;
+    if (tasks && before.every(isBack)) return;
     await new Promise(resolve => setTimeout(resolve, 300));
   }
 }

@@ -3,6 +3,7 @@ import {h} from '../core/dom.js';
 import {capital, megabytes, megahertz, number, relative} from '../core/format.js';
 import {jobLink, nodeLink} from '../core/router.js';
 import {has} from '../core/session.js';
+import {state} from '../core/store.js';
 import {toReadLogs} from './actions.js';
 import {anchor, quiet, spoken, squares, status, table, tag} from './widgets.js';
 
@@ -11,8 +12,12 @@ export const JOB_TONES = {
   complete: 'good', stopped: 'idle',
 };
 
-/** For a job or a run of the overview. The word says how it fails. */
-export function jobStatus({State, JobID: isRun, Unplaced, Failing}) {
+/** For a job or a run of the overview. The word says how it fails, or that it waits for a person. */
+export function jobStatus({ID, Namespace, State, JobID: isRun, Unplaced, Failing}) {
+  const awaits = kind => State === 'deploying' && state.overview.Verdicts.some(each =>
+    each.JobID === ID && each.Namespace === Namespace && each.Actions.some(action => action.Kind === kind));
+  if (awaits('promote')) return status('busy', 'To promote');
+  if (awaits('resume')) return status('warn', 'Paused');
   const word = State !== 'failing' ? State : isRun ? 'failed' : Unplaced > 0 && !Failing ? 'unplaced' : State;
   return status(JOB_TONES[State] ?? 'idle', capital(word));
 }
