@@ -96,6 +96,28 @@ import Workload
     #expect(need.isEmpty ? error.isEmpty : error.contains("needs " + need), "\(error)")
   }
 
+  @Test func `what only Nomad's clients can do is not placed on ours`() throws {
+    let server = try LoneServer()
+    let job = registration(task: ["Artifacts": [["GetterSource": "s3::https://s3.amazonaws.com/b/k"]]])
+    try server.addNode()
+    _ = try server.call(.nodeUpdateEligibility, ["NodeID": LoneServer.nodeID, "Eligibility": "ineligible"])
+    _ = try server.call(.jobRegister, job)
+    try server.addNode(isOurs: true)
+    _ = try server.call(.nodeUpdateEligibility, ["NodeID": LoneServer.nodeID, "Eligibility": "eligible"])
+    server.pass(.seconds(1))
+    let key = JobKey(id: "web")
+    #expect(server.state.allocations(of: key).isEmpty)
+    try server.addNode()
+    server.pass(.seconds(1))
+    #expect(server.state.allocations(of: key).count == 1)
+  }
+
+  @Test func `a gateway hears that Connect is missing, not a task`() throws {
+    let service: JSONValue = ["Name": "s", "Connect": ["Gateway": ["Proxy": [:], "Mesh": [:]]]]
+    let job = registration(group: ["Networks": [["Mode": "bridge"]], "Services": [service], "Tasks": []])
+    #expect(try LoneServer().refusal(.jobRegister, job).contains("needs Consul Connect"))
+  }
+
   @Test(arguments: [false, true]) func `only a client of Nomad runs Connect`(isOurs: Bool) throws {
     let server = try LoneServer()
     try server.addNode(isOurs: isOurs, attributes: ["consul.version": "1.20.0"])

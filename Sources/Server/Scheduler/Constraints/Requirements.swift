@@ -21,7 +21,8 @@ struct Requirements {
   static let distinctOperands: Set<String> = ["distinct_hosts", "distinct_property"]
 
   init(_ group: JobGroup, of job: Job) {
-    let constraints = job.constraints + group.constraints + group.tasks.flatMap(\.constraints)
+    var constraints = job.constraints + group.constraints + group.tasks.flatMap(\.constraints)
+    constraints += NomadFeature.constraints(for: group)
     let all = constraints.filter { !Self.distinctOperands.contains($0.operand) }.map(Condition.init)
     conditions = all.filter { !$0.isUnique }
     uniqueConditions = all.filter(\.isUnique)

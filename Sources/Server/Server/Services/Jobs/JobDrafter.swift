@@ -222,7 +222,9 @@ struct JobDrafter: Sendable {
     if let namespace = state.namespace(job.key.namespace) {
       errors += namespace.capabilities?.violations(to: job, in: namespace.name) ?? []
     }
-    if errors.isEmpty, let text = SpecialNeed.refusal(of: job, in: state) { errors = [text] }
+    // A gateway of Connect has no task of its own, and to hear that one is missing would not help.
+    let hasGateway = job.groups.contains { $0.tasks.isEmpty && $0.services.contains { $0.has(\.connect) } }
+    if errors.isEmpty || hasGateway, let text = SpecialNeed.refusal(of: job, in: state) { errors = [text] }
     return (job, errors, verdict.warningText)
   }
 }

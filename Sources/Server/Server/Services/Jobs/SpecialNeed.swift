@@ -1,4 +1,5 @@
 import Base
+import Scheduler
 import State
 import Wire
 import Workload
@@ -10,10 +11,8 @@ enum SpecialNeed: Hashable {
   case device(String)
   case network(String)
   case secretProvider(String)
-  case connect
   case signal(String)
-  /// What every client of Nomad can do: its name, and what to use instead.
-  case nomadClient(String, instead: String)
+  case feature(NomadFeature)
   case storageVolume
 
   private static let ownDrivers = ["docker", "podman", "exec", "raw_exec"]
@@ -37,10 +36,7 @@ enum SpecialNeed: Hashable {
   private static func needs(of group: JobGroup) -> [(need: SpecialNeed, place: String)] {
     var own: [SpecialNeed] = group.networks.map(\.mode).filter { !ownNetworks.contains($0) }.map { .network($0) }
     if group.volumes.values.contains(where: { $0.type == "csi" }) { own.append(.storageVolume) }
-    if group.allServices.contains(where: { $0.has(\.connect) }) { own.append(.connect) }
-    if group.allServices.contains(where: { $0.addressMode == "alloc_ipv6" }) {
-      own.append(.nomadClient("the address mode \"alloc_ipv6\"", instead: "\"alloc\" or \"host\""))
-    }
+    own += NomadFeature.needed(byServicesOf: group).map { .feature($0) }
     for constraint in group.constraints where constraint.left == "${attr.os.signals}" {
       if constraint.operand == "set_contains" {
         own += constraint.right.split(whereSeparator: ", ".contains).map { .signal("\($0)") }
@@ -51,33 +47,10 @@ enum SpecialNeed: Hashable {
       own = task.resources.devices.map { .device($0.name) }
       own += task.secrets.map(\.provider).filter { $0 != "nomad" && $0 != "vault" }.map { .secretProvider($0) }
       if !ownDrivers.contains(task.driver) { own.append(.driver(task.driver)) }
-      if task.has(\.storagePlugin) { own.append(.nomadClient("support for CSI plugins", instead: "host volumes")) }
-      if task.artifacts.contains(where: { isForeign(source: $0.source) }) {
-        own.append(.nomadClient("an artifact from S3, GCS or Mercurial", instead: "an https:// or git:: source"))
-      }
-      if task.templates.contains(where: asksConnect) { own.append(.connect) }
+      own += NomadFeature.needed(by: task).map { .feature($0) }
       all += own.map { (need: $0, place: "task \(task.name.quoted) of group \(group.name.quoted)") }
     }
     return all
-  }
-
-  private static func isForeign(source: String) -> Bool {
-    let host = source.prefix { $0 != "/" }
-    return ["s3:", "gcs::", "hg::"].contains(where: source.hasPrefix)
-      || (!host.contains(":") && [".amazonaws.com", ".googleapis.com"].contains(where: host.hasSuffix))
-  }
-
-  /// Parsing is too slow for the loop. This looks at each action up to its first string or comment, so it misses a few
-  /// calls, which then fail their task, and takes nothing else for one.
-  private static func asksConnect(_ template: TemplateBlock) -> Bool {
-    guard template.leftDelimiter == "{{", template.rightDelimiter == "}}" else { return false }
-    let text = Array(template.data.utf8)
-    let (ends, gaps) = (Array("{}\"`/".utf8), Array(" \t\n()|-".utf8))
-    return text.indices.dropFirst(2).contains { start in
-      guard text[start - 2] == UInt8(ascii: "{"), text[start - 1] == UInt8(ascii: "{") else { return false }
-      let words = text[start...].prefix(128).prefix { !ends.contains($0) }.split(whereSeparator: gaps.contains)
-      return words.contains { word in ["connect", "caLeaf", "caRoots"].contains { word.elementsEqual($0.utf8) } }
-    }
   }
 
   /// The node may be down or unhealthy for now; the job's status then says so.
@@ -89,9 +62,9 @@ enum SpecialNeed: Hashable {
     case .device(let name): node.resources.devices.contains { $0.kind.matches(name) }
     case .network(let mode): node.resources.networkModes.contains(mode)
     case .secretProvider(let name): node.attributes["plugins.secrets.\(name).version"] != nil
-    case .connect: isNomad && node.attributes["consul.version"] != nil
+    case .feature(.connect): isNomad && node.attributes["consul.version"] != nil
     case .signal(let name): node.attributes["os.signals"]?.split(separator: ",").contains { $0 == name } ?? true
-    case .nomadClient: isNomad
+    case .feature: isNomad
     case .storageVolume: false
     }
   }
@@ -111,9 +84,13 @@ enum SpecialNeed: Hashable {
         + "or put its configuration into a client's cni_config_dir first"
     case .secretProvider(let name):
       "the secret provider \(name.quoted), \(lacking); use \"nomad\" or \"vault\", or add a Nomad client that has it"
-    case .connect: "Consul Connect, \(lacking); do without it, or add a Nomad client with Consul"
+    case .feature(.connect): "Consul Connect, \(lacking); do without it, or add a Nomad client with Consul"
     case .signal(let name): "the signal \(name.quoted), which no node of this region knows; write it like \"SIGHUP\""
-    case .nomadClient(let what, let instead): "\(what), \(lacking); use \(instead), or add a Nomad client"
+    case .feature(.ipv6Address):
+      "the address mode \"alloc_ipv6\", \(lacking); use \"alloc\" or \"host\", or add a Nomad client"
+    case .feature(.storagePlugin): "support for CSI plugins, \(lacking); use host volumes, or add a Nomad client"
+    case .feature(.foreignArtifact):
+      "an artifact from S3, GCS or Mercurial, \(lacking); use an https:// or git:: source, or add a Nomad client"
     case .storageVolume: "a CSI volume, which nomadd's servers cannot attach; use a host volume ('nomad volume create')"
     }
   }
