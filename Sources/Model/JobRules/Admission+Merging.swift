@@ -46,6 +46,9 @@ extension Admission {
         task.changeEach(\.services) { Self.mergeService(&$0, name: "\(name)-\(groupName)-\(taskName)") }
         task.changeEach(\.artifacts, Self.completeArtifact)
         task.changeEach(\.templates, Self.completeTemplate)
+        if let signal = task.vault?.changeSignal, signal != signal.uppercased() {
+          task.vault?.changeSignal = signal.uppercased()
+        }
         if task.resources.cores != 0 { task.resources.fill(\.cpu, 0) }
       }
     }

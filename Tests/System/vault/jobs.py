@@ -80,7 +80,7 @@ def secret_blocks_fill_env_and_config(region):
 
 def a_revoked_token_is_replaced(region):
     region.vault.role("brief", token_period="8s")
-    blocks = 'vault {\nrole = "brief"\nchange_mode = "signal"\nchange_signal = "SIGUSR1"\n}'
+    blocks = 'vault {\nrole = "brief"\nchange_mode = "signal"\nchange_signal = "sigusr1"\n}'
     task = region.run("revoked", blocks, "show() { cat secrets/vault_token; echo; }; trap show USR1; show")
     region.vault.ask("auth/token/revoke", {"token": task.lines(1)[0]})
     old, new = task.lines(2)[:2]
