@@ -141,6 +141,7 @@ struct Dispatcher {
   /// Nomad's commands that are not implemented here, each with what to use instead.
   private static let unavailable: KeyValuePairs<String, String> = [
     "plugin": "", "quota": "", "recommendation": "", "sentinel": "", "license": "",
+    "setup vault": " The few commands that Vault needs are in docs/guide/vault.md.",
     "setup": "", "operator client-state": "",
     "operator utilization": "", "operator snapshot redact": "",
     "volume deregister": "", "volume detach": "", "volume snapshot": "",
