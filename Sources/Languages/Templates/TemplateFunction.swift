@@ -111,7 +111,7 @@ struct TemplateFunction: Sendable {
       let end = given.count > 2 ? Int(clamping: try given[2].integer()) : count
       let capacity = given.count > 3 ? min(try given[0].list().count, Int(clamping: try given[3].integer())) : count
       guard 0 <= start, start <= end, end <= capacity else { throw TemplateError("index out of range") }
-      if case .string(let text) = given[0] { return .string(String(bytes: Array(text.utf8)[start..<end])) }
+      if case .string(let text) = given[0].underlying { return .string(String(bytes: Array(text.utf8)[start..<end])) }
       return .list(Array(try given[0].list()[start..<end]))
     },
     "print": Self(0, to: .max) { given, _ in .string(GoFormat.print(given)) },
@@ -122,8 +122,7 @@ struct TemplateFunction: Sendable {
   ]
 
   private static func isEqual(_ a: TemplateValue, _ b: TemplateValue) throws(TemplateError) -> Bool {
-    if a.numeral != nil, case .string(let text) = b { return a.text == text }
-    if b.numeral != nil, case .string(let text) = a { return b.text == text }
+    let (a, b) = (a.underlying, b.underlying)
     guard a == .null || b == .null || (a.kind == b.kind && a.kind != "slice" && a.kind != "map") else {
       throw TemplateError("incompatible types for comparison: \(a.kind) and \(b.kind)")
     }
@@ -131,7 +130,7 @@ struct TemplateFunction: Sendable {
   }
 
   private static func isLess(_ a: TemplateValue, _ b: TemplateValue) throws(TemplateError) -> Bool {
-    switch (a, b) {
+    switch (a.underlying, b.underlying) {
     case (.integer(let a), .integer(let b)): return a < b
     case (.number(let a), .number(let b)): return a < b
     case (.string(let a), .string(let b)): return a < b
@@ -141,7 +140,7 @@ struct TemplateFunction: Sendable {
 
   /// The API writes an empty list or map as null, so null counts as empty here and in `element`.
   private static func length(_ value: TemplateValue) throws(TemplateError) -> Int {
-    switch value {
+    switch value.underlying {
     case .null: 0
     case .string(let text): text.utf8.count
     case .list(let list): list.count
@@ -162,4 +161,9 @@ struct TemplateFunction: Sendable {
       return .integer(Int64(text.utf8[text.utf8.index(text.startIndex, offsetBy: index)]))
     }
   }
+}
+
+extension TemplateValue {
+  /// To Go's built-in functions, a `json.Number` from Vault is its text.
+  fileprivate var underlying: TemplateValue { numeral == nil ? self : .string(text) }
 }
