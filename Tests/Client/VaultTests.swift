@@ -137,6 +137,31 @@ import Workload
     #expect(world.messages.contains("Template failed: vault.read(none): no secret exists at none"))
   }
 
+  @Test func `a path that is made of a secret is in no event`() throws {
+    var world = try VaultPlayer(
+      [VaultPlayer.template("{{with secret `db/creds`}}{{secret .Data.password}}{{end}}")],
+      vault: SimulatedVault(tokenTTL: 3600, leaseTTL: 3600))
+    world.run(for: .minutes(7))
+    let words = "vault.read([redacted])"
+    #expect(world.messages.contains("Missing: \(words) (no secret exists at [redacted])"))
+    #expect(world.messages.contains("Template failed: \(words): no secret exists at [redacted]"))
+  }
+
+  @Test func `a token that may expire stays as it is when the agent has restarted`() throws {
+    var world = try VaultPlayer([password], block: ["Cluster": "default", "AllowTokenExpiration": true])
+    world.run(for: .seconds(1))
+    try world.restartAgent()
+    world.run(for: .minutes(10))
+    #expect(world.vault.times(of: "login").count == 1)
+  }
+
+  @Test func `numbers from Vault are texts to the built-in functions`() throws {
+    let source = "{{with (secret `kv/a`).Data.data.n}}{{len .}} {{lt . `6`}} {{eq . `5`}} {{slice . 0 1}}{{end}}"
+    var world = try VaultPlayer([VaultPlayer.template(source)])
+    world.run(for: .seconds(1))
+    #expect(world.files["f"] == "1 true true 5")
+  }
+
   /// Faults first, under which the task must only survive. Then none, and all must become valid and stay so.
   @Test(arguments: 1...20 as ClosedRange<UInt64>)
   func `a task outlives a Vault that is sealed, slow or revokes, and agents that restart`(seed: UInt64) throws {

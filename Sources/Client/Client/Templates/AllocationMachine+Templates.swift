@@ -47,8 +47,9 @@ extension AllocationMachine {
         if tasks[index].takesChanges { try applyChanges(&state, of: index, host, at: now, &effects, into: &out) }
         templates[name] = state
       } catch {
+        let text = redacted(error.text, of: index, templates[name])
         dropTemplates(of: index, into: &out)
-        tasks[index].fail("Template failed: \(error.text)", at: now)
+        tasks[index].fail("Template failed: \(text)", at: now)
         isChanged = true
       }
     }
@@ -136,7 +137,7 @@ extension AllocationMachine {
       let due = state.noticeAt ?? now.instant + TaskTemplates.noticeDelay
       state.noticeAt = due
       guard now.instant >= due else { return }
-      tasks[index].note("Template", "Missing: \(text)", at: now)
+      tasks[index].note("Template", "Missing: \(redacted(text, of: index, state))", at: now)
       isChanged = true
     }
     state.notice = text

@@ -53,10 +53,13 @@ extension AllocationMachine {
   ) {
     let news = tasks[index].vault.handle(reply, to: call, rules.vault, at: now, using: &effects.random)
     let name = tasks[index].task.name
-    if let failure = news.failure, tasks[index].phase == .rendering {
-      tasks[index].fail(failure, at: now)
-    } else if let text = news.notice ?? news.failure, tasks[index].state.decodedEvents().last?.message != text {
-      tasks[index].note("Vault", text, ["message": text], at: now)
+    if let words = news.notice ?? news.failure {
+      let text = redacted(words, of: index, templates[name])
+      if news.failure != nil, tasks[index].phase == .rendering {
+        tasks[index].fail(text, at: now)
+      } else if tasks[index].state.decodedEvents().last?.message != text {
+        tasks[index].note("Vault", text, ["message": text], at: now)
+      }
     }
     if news.isChanged || !tasks[index].unlogged.isEmpty { isChanged = true }
     guard var state = templates[name] else { return }
@@ -64,16 +67,42 @@ extension AllocationMachine {
     for (query, answer) in tasks[index].vault.answers { state.take(answer, to: query) }
     templates[name] = state
   }
+
+  /// For words about queries. A template may build a path or an argument from a secret, and Vault's errors quote them.
+  func redacted(_ text: String, of index: Int, _ state: TaskTemplates?) -> String {
+    let run = tasks[index]
+    guard run.holdsSecrets, let state else { return text }
+    let values = state.answers.flatMap { query, answer -> [String] in
+      switch query.kind {
+      case .variable: answer["Items"]?.strings ?? []
+      case .vaultRead, .vaultWrite, .vaultCertificate:
+        (answer["data"]?.strings ?? []) + [answer["auth"]?.clientToken ?? ""]
+      default: []
+      }
+    }
+    // What the job itself says is no secret, though a secret may well have such a value, like the name of a database.
+    let sources = state.list.lazy.flatMap(\.block.data.utf8).prefix(TaskRun.searchedBytesMax)
+    return run.redacted(text, also: values, unlessIn: String(decoding: Array(sources), as: UTF8.self))
+  }
+}
+
+extension JSONValue {
+  /// At any depth.
+  fileprivate var strings: [String] {
+    string.map { [$0] } ?? (array ?? object?.members.map(\.value) ?? []).flatMap(\.strings)
+  }
 }
 
 extension TaskRun {
   /// Shorter values would match all over a sentence.
   private static let shortestSecretBytes = 4
+  fileprivate static let searchedBytesMax = 16 << 10
 
   /// For the words of a driver or a download, which may quote what was interpolated.
-  func redacted(_ text: String) -> String {
-    guard holdsSecrets else { return text }
-    var values: [String] = []
+  func redacted(_ text: String) -> String { holdsSecrets ? redacted(text, also: [], unlessIn: "") : text }
+
+  fileprivate func redacted(_ text: String, also more: [String], unlessIn known: String) -> String {
+    var values = more
     for (position, definition) in TemplateDefinition.all(of: task).enumerated() {
       guard let output = rendered[position] else { continue }
       values += definition.secrets(in: output).map(\.value)
@@ -81,10 +110,12 @@ extension TaskRun {
       values += ((try? TaskTemplate.variables(of: definition, in: output)) ?? []).map(\.value)
       if case .vaultToken = definition.origin { values.append(output) }
     }
-    var text = String(decoding: text.utf8.prefix(16 << 10), as: UTF8.self)
+    var text = String(decoding: text.utf8.prefix(Self.searchedBytesMax), as: UTF8.self)
+    values.removeAll { [size = text.utf8.count] in $0.utf8.count > size }
     for value in values.sorted(by: { $0.utf8.count > $1.utf8.count }).prefix(256)
     where value.utf8.count >= Self.shortestSecretBytes {
-      for form in [value, String(value.quoted.dropFirst().dropLast()), value.percentEncoded()] {
+      for form in [value, String(value.quoted.dropFirst().dropLast()), value.percentEncoded()]
+      where text.contains(form) && !known.contains(value) {
         text = text.replacing(form, with: "[redacted]")
       }
     }

@@ -62,7 +62,7 @@ struct VaultToken: Hashable, Sendable {
   /// Continues with the token of an earlier agent. Renewals are not stored, so the first one is due at once.
   mutating func restore(_ secret: String, _ lease: VaultLease?) {
     (self.secret, self.lease) = (secret, lease)
-    (schedule.renews, schedule.dueAt) = (true, lease == nil ? nil : .start)
+    (schedule.renews, schedule.dueAt) = (lease != nil, lease == nil ? nil : .start)
   }
 
   mutating func handle(identity token: String, at now: Instant) {
