@@ -19,7 +19,9 @@ DEB = $(DIST)/nomadd_$(VERSION)_$(ARCHITECTURE).deb
 ARCHIVE = $(DIST)/nomadd-$(VERSION)-linux-$(ARCHITECTURE).tar.gz
 # The package manager locks its directory. With one of its own, a release can be built while the tests run.
 OPTIMISED = $(SCRATCH)/optimised
-RELEASE := -c release --static-swift-stdlib --disable-local-rpath -debug-info-format none --scratch-path $(OPTIMISED)
+# Nothing looks up the programs' symbols, whose names alone take 2 MB.
+RELEASE := -c release --static-swift-stdlib --disable-local-rpath -debug-info-format none --scratch-path $(OPTIMISED) \
+  -Xlinker --no-export-dynamic -Xlinker --icf=safe
 # What make up and make test share. Debug information takes time to write, and neither reads it.
 QUICK := -debug-info-format none --scratch-path $(SCRATCH)
 # The compiler remarks for each module that it is compiled whole, which Package.swift asks for.
