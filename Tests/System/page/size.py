@@ -6,7 +6,7 @@ import uuid
 from harness import expect, rpc, wait
 
 from . import looks, proxy
-from .cluster import SERVER, agent, job_file, run
+from .cluster import SERVER, agent, job_file, run, running
 
 # A tenth of what the page of Nomad 1.11.3 loads.
 MAXIMUM_BYTES = 140_000
@@ -127,6 +127,33 @@ def beside_nomad(browser, cluster, program):
         browser.driver.get(f"http://127.0.0.1:8081/ui/{path}")
         browser.sees(*texts)
         print(f"ok  Nomad's page in front of nomadd: /ui/{path}")
+    use_nomads_buttons(browser, cluster.first)
+
+
+def use_nomads_buttons(browser, server):
+    def press(path, labels, outcome):
+        if path:
+            browser.driver.get(f"http://127.0.0.1:8081/ui/{path}")
+        for label in labels:
+            browser.until(lambda: browser.driver.find_element(
+                "xpath", f"//button[not(@disabled)][starts-with(normalize-space(), '{label}')]").click())
+        wait(f"the effect of {labels}", outcome)
+        print(f"ok  Nomad's page in front of nomadd: {', '.join(labels)}")
+
+    run(server, job_file("web", count=2, memory=128, canaries=1))
+    press("jobs/web@default", ["Promote Canary"],
+          lambda: server.ask("job/web/deployment")["TaskGroups"]["app"]["Promoted"])
+    press("jobs/web@default/versions", ["Revert", "Yes"], lambda: server.ask("job/web")["Version"] == 2)
+    press("jobs/web@default/definition", ["Edit", "Plan", "Run"], lambda: "definition" not in browser.path())
+    each = running(server, "web")[0]
+    press(f"allocations/{each['ID']}", ["Restart Alloc", "Yes"],
+          lambda: server.ask(f"allocation/{each['ID']}")["TaskStates"]["main"]["Restarts"])
+    press("jobs/web@default", ["Stop Job", "Yes"], lambda: server.ask("job/web")["Stop"])
+    press("jobs/web@default", ["Start Job", "Yes"], lambda: not server.ask("job/web")["Stop"])
+    node = f"node/{each['NodeID']}"
+    browser.driver.get(f"http://127.0.0.1:8081/ui/clients/{each['NodeID']}")
+    browser.until(lambda: browser.driver.find_element("xpath", "//*[@role='button'][contains(., 'Drain')]").click())
+    press(None, ["Drain"], lambda: server.ask(node)["SchedulingEligibility"] == "ineligible")
 
 
 CHECKS = [large]
