@@ -117,6 +117,8 @@ struct ACLService: Service {
 
   /// `ACL.ExchangeOneTimeToken`. Of two requests at the same moment, the second waits and then finds nothing.
   static func exchange(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    // The link of `nomadd init` may have waited for this leader, which has only just proposed it.
+    if core.defers(request, until: [.accessRules], &effects) { return }
     let (access, now) = (core.replica.state.access, core.now.wall)
     guard let found = access.oneTimeToken(secret: try OneTimeToken(decoding: request.body).secretID),
       found.expiresAt.wall >= now, access.tokens[found.accessorID]?.isExpired(at: now) == false
