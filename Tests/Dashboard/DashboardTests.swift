@@ -175,6 +175,7 @@ private struct Stage {
       stream.take(.bytes(Array(bytes[..<5]))) + stream.take(.bytes(Array(bytes[5...]))) + stream.take(.end(nil))
     #expect(lines == ["one", "two", long, "y"])
     #expect(LastLines.plain("\u{1B}[1;31mfatal\u{1B}[0m:\tno\u{7}") == "fatal: no")
+    #expect(LastLines.plain("\u{1B}]0;title\u{7}see \u{1B}]8;;http://x\u{1B}\\this\u{202E}") == "see this")
   }
 
   @Test mutating func `usage is kept for fifteen minutes`() {

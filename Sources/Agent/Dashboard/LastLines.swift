@@ -105,7 +105,11 @@ struct LastLines {
     while let scalar = rest.popFirst() {
       if scalar == "\u{1B}", rest.first == "[" {
         rest = rest.dropFirst().drop { $0.value < 0x40 }.dropFirst()
-      } else if scalar == "\t" || scalar.properties.generalCategory != .control {
+      } else if scalar == "\u{1B}", rest.first == "]" {
+        // A title or a link's address, which ends with a bell or with an escape and a backslash.
+        rest = rest.drop { $0 != "\u{7}" && $0 != "\u{1B}" }
+        if rest.starts(with: "\u{1B}\\".unicodeScalars) { rest = rest.dropFirst(2) }
+      } else if scalar == "\t" || (scalar.properties.generalCategory != .control && !scalar.properties.isBidiControl) {
         text.append(scalar == "\t" ? " " : scalar)
       }
     }

@@ -15,7 +15,7 @@ enum VerdictReport {
     if omitted > 0 { call.console.print("... and \(omitted) more\n") }
     if overview["Cluster"]?.text("State") == "ready" { return true }
     let jobs = (overview["Jobs"]?.array ?? []).map { job in
-      ["Key", "Type", "State"].map { job.text($0).withoutControls } + ["\(job["Running"]?.integer ?? 0)"]
+      ["Key", "Type", "State"].map { job.text($0).withoutControls() } + ["\(job["Running"]?.integer ?? 0)"]
     }
     if let time = overview["AsOf"]?.integer, (1..<max(1, now)).contains(time), !jobs.isEmpty {
       call.console.print("The jobs as they were \(GoDuration.text(.seconds((now - time) / 1000))) ago:")
@@ -25,26 +25,19 @@ enum VerdictReport {
   }
 
   private static func text(of verdict: JSONValue, at now: Int64, _ console: Console) -> String {
-    func plain(_ name: String) -> String { verdict.text(name).withoutControls }
+    func plain(_ name: String) -> String { verdict.text(name).withoutControls() }
     let namespace = ["", "default"].contains(verdict.text("Namespace")) ? "" : "@" + plain("Namespace")
     let severity = verdict.text("Severity")
     let mark = console.styled(
-      severity.withoutControls, .bold, severity == "error" ? .red : severity == "warning" ? .yellow : .blue)
+      severity.withoutControls(), .bold, severity == "error" ? .red : severity == "warning" ? .yellow : .blue)
     var details = [plain("Cause")]
-    details += (verdict["Lines"]?.array ?? []).compactMap(\.string).map { "| " + $0.withoutControls }
+    details += (verdict["Lines"]?.array ?? []).compactMap(\.string).map { "| " + $0.withoutControls() }
     if let time = verdict["NextAt"]?.integer, time > now {
       details.append("\(plain("Next")) in \(GoDuration.text(.seconds((time - max(0, now)) / 1000 + 1))).")
     }
     details.append(plain("Remedy"))
-    details += (verdict["Actions"]?.array ?? []).map { "$ " + $0.text("Command").withoutControls }
+    details += (verdict["Actions"]?.array ?? []).map { "$ " + $0.text("Command").withoutControls() }
     let head = "\(mark) \(console.styled(plain("Subject") + namespace, .bold)): \(plain("Summary"))"
     return ([head] + details.filter { !$0.isEmpty }.map { "  " + $0 }).joined(separator: "\n")
-  }
-}
-
-extension String {
-  /// Names and messages come from jobs, and must not steer the terminal.
-  fileprivate var withoutControls: String {
-    String(String.UnicodeScalarView(unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : $0 }))
   }
 }

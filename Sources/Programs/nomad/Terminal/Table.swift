@@ -2,7 +2,7 @@
 ///
 /// - Parameter emptyCell: the text shown in an empty cell.
 func table(_ rows: [[String]], emptyCell: String = "<none>") -> String {
-  let cells = rows.map { row in row.map { $0.isEmpty ? emptyCell : $0 } }
+  let cells = rows.map { row in row.map { $0.isEmpty ? emptyCell : $0.withoutControls(but: "\n\t") } }
   var widths: [Int] = []
   for row in cells {
     for (column, cell) in row.enumerated() {
@@ -39,4 +39,14 @@ func binarySize(_ bytes: UInt64) -> String {
   let tenths = UInt64(Double(bytes) / Double(divisor) * 10 + 0.5)
   if tenths < 100 { return "\(tenths / 10).\(tenths % 10) \(units[unit])" }
   return "\(UInt64(Double(bytes) / Double(divisor) + 0.5)) \(units[unit])"
+}
+
+extension String {
+  /// Names and messages come from jobs, and must not steer the terminal.
+  func withoutControls(but kept: String = "") -> String {
+    func isHarmless(_ scalar: Unicode.Scalar) -> Bool {
+      scalar.properties.generalCategory != .control || kept.unicodeScalars.contains(scalar)
+    }
+    return String(String.UnicodeScalarView(unicodeScalars.map { isHarmless($0) ? $0 : "?" }))
+  }
 }
