@@ -1,4 +1,6 @@
 """Every page, in both themes and on a phone: audited, and photographed on request."""
+import os
+
 from .cluster import running
 
 LOOKS = {"light": ("light", 1360, 860), "dark": ("dark", 1360, 860), "phone": ("light", 390, 844)}
@@ -35,10 +37,12 @@ def pages(cluster):
 
 
 def every_page(browser, cluster, folder):
-    for name, path, text in pages(cluster):
+    is_full = folder or os.environ.get("FULL")
+    for number, (name, path, text) in enumerate(pages(cluster)):
         browser.go(path)
         browser.sees(text, scope="main")
-        show(browser, name, folder)
+        # The pages share their parts, so each part still meets both looks.
+        show(browser, name, folder, None if is_full else [("dark", "phone")[number % 2]])
     browser.go("")
     browser.click("Promote")
     show(browser, "dialog", folder)

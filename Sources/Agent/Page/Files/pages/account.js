@@ -18,7 +18,7 @@ async function exchange() {
     setToken((await call('acl/token/onetime/exchange', {method: 'POST', body, secret: ''})).Token.SecretID);
   } catch (error) {
     if (!error.status || /leader|server/i.test(error.message)) return setTimeout(exchange, 1000);
-    form.error = `This link does not sign you in (${error.message}). A link works once, and for ten minutes.`;
+    form.error = `This link does not sign you in (${error.message}). A link works once, and not for long.`;
   }
   sessionStorage.removeItem(LINK);
   goLive();
