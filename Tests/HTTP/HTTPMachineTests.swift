@@ -398,6 +398,15 @@ struct HTTPBench {
     #expect(bench.requests().count == 1)
   }
 
+  @Test func `a stream to an old client does not promise to keep the connection`() {
+    var bench = HTTPBench()
+    let id = bench.accept()
+    bench.feed(id, "GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
+    bench.machine.beginStreaming(
+      bench.requests()[0].0, status: 200, headers: [], at: bench.now, effects: &bench.effects)
+    #expect(bench.sent(id) == "HTTP/1.0 200 OK\r\nConnection: close\r\n\r\n")
+  }
+
   @Test func `survives random bytes`() {
     var random = RandomSource(seed: 7)
     for _ in 0..<2000 {

@@ -385,6 +385,8 @@ struct HTTPConnection {
   mutating func beginStreaming(_ sequence: UInt64, status: Int, headers: [HTTPHeader]) {
     edit(sequence) { exchange in
       guard case .awaited = exchange.reply else { return }
+      // Only the end of the connection can end a stream to an HTTP/1.0 client.
+      if exchange.minorVersion == 0 { exchange.keepAlive = false }
       var bytes: [UInt8] = []
       bytes.appendHead(
         status: status, headers: headers, minorVersion: exchange.minorVersion,
@@ -481,8 +483,7 @@ struct HTTPConnection {
         sentBytes += bytes.count
         effects.outbox.send(id, bytes: bytes)
         guard ended else { return exchanges[0].reply = .streaming([], ended: false) }
-        // Only the end of the connection can end a stream to an HTTP/1.0 client.
-        if !first.keepAlive || first.minorVersion == 0 { return close(effects: &effects) }
+        if !first.keepAlive { return close(effects: &effects) }
       case .complete(let head, let body):
         sentBytes += head.count + body.count
         effects.outbox.send(id, bytes: head)
