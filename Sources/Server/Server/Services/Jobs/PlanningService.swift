@@ -285,10 +285,11 @@ struct PlanningService: Service {
     while case .idle = stage {
       core.activity.plannerIdle()
       if takeOver(&core, &effects) || plan(&core, &effects) || reviewDeployment(&core, &effects) { continue }
-      if storeIdentities(&core, &effects) { continue }
       if !hasJustLaunched, launch(&core, &effects) { continue }
       hasJustLaunched = false
-      guard collectWhenDue(&core, &effects) || drain(&core, &effects) || launch(&core, &effects) else { break }
+      if collectWhenDue(&core, &effects) || drain(&core, &effects) || launch(&core, &effects) { continue }
+      // Last, because it may go on for minutes.
+      guard storeIdentities(&core, &effects) else { break }
     }
     updateDeadline(core)
   }

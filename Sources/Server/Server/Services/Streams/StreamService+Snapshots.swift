@@ -223,7 +223,8 @@ extension StreamService {
         core.replica.snapshots.checked = Box(state)
         restores[confirmed] = PendingRestore(task: restore.task)
       } catch {
-        failRestore(restore.task, error.text, &core, &effects)
+        let busy = "the leader is busy with another restore or with its log; nothing was changed, try again"
+        failRestore(restore.task, error == .busy ? busy : error.text, &core, &effects)
       }
     }
   }
