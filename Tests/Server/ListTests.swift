@@ -1,3 +1,4 @@
+import Base
 import JSON
 import Region
 import Server
@@ -25,6 +26,21 @@ import Wire
 
   private func names(_ method: RPCMethod, _ fields: JSONObject) throws -> String {
     (try server.call(method, fields)["Jobs"]?.array ?? []).compactMap { $0["ID"]?.string }.joined(separator: " ")
+  }
+
+  @Test(arguments: [("127.0.0.1", 64), ("192.0.2.1", 16)])
+  func `readers that stall hold up only other lists in pieces, which wait`(address: String, room: Int) throws {
+    let host = try #require(IPAddress(address))
+    let meta: JSONValue = ["text": .string(String(repeating: "x", count: 200_000))]
+    for id: JSONValue in ["a", "b", "c"] { try register(id, ["Meta": meta]) }
+    var request: JSONObject = ["Filter": "Priority == 50", "NomaddTakesPieces": true, "Fields": ["Meta": true]]
+    for _ in 0..<room + 2 { _ = server.send(.jobList, request, from: host) }
+    request["Fields"] = ["Meta": false]
+    #expect(try server.answer(to: server.send(.jobList, request, from: host))["Jobs"]?.array?.count == 3)
+    try #require(server.stalledLists.count == room)
+    let first = server.stalledLists[0]
+    server.drive { $0.closeStream(first, at: $1, effects: &$2) }
+    #expect(server.stalledLists.count == room + 1)
   }
 
   private func refusal(_ body: () throws -> Void) -> String {

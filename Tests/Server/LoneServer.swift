@@ -21,6 +21,8 @@ final class LoneServer {
   /// What there is outside the cluster; anything else is empty.
   var lookups: [Lookup: [UInt8]] = [:]
   private(set) var streamed: [UInt8] = []
+  /// The lists that have begun to come in pieces. Nobody reads them.
+  private(set) var stalledLists: [LocalStreamID] = []
   /// For requests that name none.
   var defaultToken = ""
 
@@ -96,11 +98,11 @@ final class LoneServer {
   }
 
   /// Makes a call, and leaves the disk and the planner where they are.
-  func send(_ method: RPCMethod, _ fields: JSONObject) -> UInt64 {
+  func send(_ method: RPCMethod, _ fields: JSONObject, from host: IPAddress = .loopback) -> UInt64 {
     let body = encode(fields)
     let id = nextCall
     nextCall += 1
-    machine.call(LocalCallID(number: id), method.name, body, at: now, effects: &effects)
+    machine.call(LocalCallID(number: id, host: host), method.name, body, at: now, effects: &effects)
     return id
   }
 
@@ -152,6 +154,9 @@ final class LoneServer {
     case .work(let work): machine.finished(work.carryOut(), at: now, effects: &effects)
     case .lookUp(let lookup): machine.lookedUp(lookup, .success(lookups[lookup] ?? []), at: now, effects: &effects)
     case .encodeEvents(let work): machine.eventsEncoded(work.carryOut { $0 }, at: now, effects: &effects)
+    case .answeredInPieces(_, let stream):
+      stalledLists.append(stream)
+      machine.pauseStream(stream, true, at: now, effects: &effects)
     case .streamBytes(_, let bytes): streamed += bytes
     case .region(.persistBootstrap):
       machine.withRegion(at: now, effects: &effects) { region, _ in region.bootstrapPersisted() }

@@ -128,6 +128,8 @@ struct LongLists {
   private static let maximumPerAddress = 64
 
   private var queue = FairQueue<IPAddress, LongList>(capacity: .max)
+  /// Those that turned out to need a stream when there was no room for one. They hold up no other read.
+  private var postponed: [(host: IPAddress, lists: [LongList])] = []
   private var waiting = AddressTally()
   fileprivate var running = 0
   /// Those of the queue whose callers still wait.
@@ -137,11 +139,33 @@ struct LongLists {
     guard waiting.total < Self.maximumWaiting, isTrusted || waiting[list.host] < Self.maximumPerAddress,
       queue.append(list, bytes: 1, to: list.host)
     else { throw .tooManyLists }
+    count(list)
+  }
+
+  fileprivate mutating func postpone(_ list: LongList) {
+    let turn = postponed.firstIndex { $0.host == list.host } ?? postponed.count
+    if turn == postponed.count { postponed.append((list.host, [])) }
+    postponed[turn].lists.append(list)
+    count(list)
+  }
+
+  private mutating func count(_ list: LongList) {
     waiting.add(1, to: list.host)
     if case .call(.local(let id), _) = list.asker { localCalls.insert(id) }
   }
 
-  fileprivate mutating func next() -> LongList? {
+  /// The turn of the first address with a postponed list for which there is room now.
+  fileprivate func turn(where hasRoom: (IPAddress) -> Bool) -> Int? { postponed.firstIndex { hasRoom($0.host) } }
+
+  /// A postponed list of that turn, or else the next of the queue.
+  fileprivate mutating func next(_ turn: Int?) -> LongList? {
+    if let turn {
+      var address = postponed.remove(at: turn)
+      let list = address.lists.removeFirst()
+      if !address.lists.isEmpty { postponed.append(address) }
+      waiting.add(-1, to: list.host)
+      return list
+    }
     guard !queue.isEmpty, let list = queue.popFirst() else { return nil }
     waiting.add(-1, to: list.host)
     return list
@@ -155,7 +179,9 @@ extension RequestError {
 extension ServerMachine {
   /// Starts what waits, as far as there is room.
   mutating func startLongLists() {
-    while core.longLists.running < LongLists.maximumRunning, streams.hasRoomForList, let list = core.longLists.next() {
+    while core.longLists.running < LongLists.maximumRunning {
+      let turn = core.longLists.turn { streams.hasRoomForList(from: $0, core) }
+      guard let list = core.longLists.next(turn) else { return }
       let isWanted =
         switch list.asker {
         case .call(.local(let id), _): core.longLists.localCalls.remove(id) != nil
@@ -180,16 +206,14 @@ extension ServerMachine {
       case (.whole(let bytes), .call(let caller, _)): core.respond(caller, &effects) { $0 += bytes }
       case (.whole, .stream): throw RequestError.refused("this method has no list to stream")
       case (.pieces, .call(.remote, _)): throw RequestError.refused(ListInPieces.invitation)
+      case (.pieces, _) where !streams.hasRoomForList(from: list.host, core): core.longLists.postpone(list)
       case (.pieces(let rows), .call(.local(let call), _)):
-        try streams.admitList(from: list.host, core)
         let local = LocalStreamID(number: call.number, host: call.host)
         let id = streams.insert(StreamTask(.local(local), .unrecognized, from: core.origin(ofLocal: call.host)))
         core.activity.calls.answered(.local(call), at: core.now.instant)
         core.events.append(.answeredInPieces(call, local))
         streams.send(rows, list.meta, to: id, &core, &effects)
-      case (.pieces(let rows), .stream(let id)):
-        try streams.admitList(from: list.host, core)
-        streams.send(rows, list.meta, to: id, &core, &effects)
+      case (.pieces(let rows), .stream(let id)): streams.send(rows, list.meta, to: id, &core, &effects)
       }
     } catch {
       switch list.asker {

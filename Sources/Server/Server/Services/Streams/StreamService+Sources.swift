@@ -56,15 +56,14 @@ extension StreamService {
 extension StreamService {
   /// Each holds the order of its rows, and keeps a version of the state alive. Further lists wait.
   private static let maximumLists = 64
-  /// For an address that is not trusted; further lists are refused.
+  /// For an address that is not trusted.
   private static let maximumListsPerAddress = 16
   private static let pieceBytes = 96 << 10
 
-  var hasRoomForList: Bool { lists.count < Self.maximumLists }
-
-  func admitList(from host: IPAddress, _ core: borrowing ServerCore) throws(RequestError) {
-    if core.isTrusted(host) { return }
-    guard lists.values.count(where: { $0 == host }) < Self.maximumListsPerAddress else { throw .tooManyLists }
+  func hasRoomForList(from host: IPAddress, _ core: borrowing ServerCore) -> Bool {
+    guard lists.count < Self.maximumLists else { return false }
+    if lists.values.count(where: { $0 == host }) < Self.maximumListsPerAddress { return true }
+    return core.isTrusted(host)
   }
 
   /// A read that another agent was invited to repeat as a stream. It has done its waiting, so this does not block.
