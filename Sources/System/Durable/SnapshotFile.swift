@@ -82,7 +82,9 @@ final class SnapshotFile: SpoolFile {
         return try Files.read(range.count, at: gap + range.lowerBound, of: disk.descriptor, path)
       }
     } catch {
-      throw SpoolError("\(error)")
+      // Unlike the log, this needs no restart.
+      guard case .full(let path, let reason) = error else { throw SpoolError("\(error)") }
+      throw SpoolError("no space to write to \(path): \(reason); free disk space and try again")
     }
   }
 
