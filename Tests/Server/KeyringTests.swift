@@ -94,6 +94,13 @@ import Workload
     plan.updated = [placed.withoutIdentities]
     server.drive { machine, _, effects in machine.core.proposeOwn(plan.entry, &effects) }
     #expect(server.allocation?.identities == placed.identities && server.allocation?.modifyIndex == index + 2)
+
+    // A stop that is on its way to the log is not undone by that.
+    server.withBusyPlanner {
+      server.drive { machine, _, effects in machine.core.proposeOwn(plan.entry, &effects) }
+      _ = server.send(.allocationStop, ["AllocID": .string("\(placed.id)")])
+    }
+    #expect(server.state.allocation(placed.id)?.transition.migrates == true)
   }
 
   @Test func `a node cannot fill the queue of deliveries`() throws {

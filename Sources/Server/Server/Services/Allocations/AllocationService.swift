@@ -79,5 +79,6 @@ enum AllocationService {
     core.write(
       .allocationTransition, TransitionUpdate([(id, transition)], [evaluation]), AllocationStopReply(evaluation.id),
       caller, &effects)
+    core.noteChange(to: [.job(job.key)])
   }
 }

@@ -111,8 +111,8 @@ extension PlanningService {
 
   mutating func store(identitiesOf signed: [Allocation], _ core: inout ServerCore, _ effects: inout Effects) {
     var parts: [PlanResult] = []
-    // A plan replaces the whole record, and would undo a report that is on its way. Those are signed again.
-    for one in signed where !core.pending.contains(.report(one.id)) {
+    // A plan replaces the whole record, and would undo a change that is on its way. Those are signed again.
+    for one in signed where core.pending.first(of: [.report(one.id), .job(one.jobKey)]) == nil {
       guard var current = core.replica.state.allocation(one.id) else { continue }
       current.identities = one.identities
       let position = parts.firstIndex { $0.job == current.job } ?? parts.count
