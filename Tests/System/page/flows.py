@@ -170,7 +170,8 @@ def runs(browser, cluster, folder):
     run(first, job_file("mailer", CRASHES, group='restart { attempts = 0 }\nreschedule { delay = "30m" }'))
     browser.go("jobs/mailer@default")
     browser.act("Retry", "nomad job eval -force-reschedule mailer")
-    wait("another allocation", lambda: len(first.ask("job/mailer/allocations")) == 2)
+    wait("one more allocation, after which the delay counts again", lambda: [True, True] == [
+        bool(each["NextAllocation"] or each["FollowupEvalID"]) for each in first.ask("job/mailer/allocations")])
 
 
 def paste(browser, text):

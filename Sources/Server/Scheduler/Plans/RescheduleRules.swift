@@ -27,7 +27,8 @@ struct RescheduleRules {
   }
 
   private func delay(_ events: [RescheduleTracker.Event], ended: WallTime) -> Interval {
-    guard let last = events.last else { return policy.delay }
+    // An attempt that was forced had no delay, and doubling that would never give one again.
+    guard let last = events.last, last.delay > .zero else { return policy.delay }
     let delay: Interval =
       switch policy.delayFunction {
       case .exponential: last.delay * 2
