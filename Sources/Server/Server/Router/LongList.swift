@@ -129,7 +129,7 @@ struct LongLists {
 
   private var queue = FairQueue<IPAddress, LongList>(capacity: .max)
   /// Those that turned out to need a stream when there was no room for one. They hold up no other read.
-  private var postponed: [(host: IPAddress, lists: [LongList])] = []
+  fileprivate var postponed: [(host: IPAddress, lists: [LongList])] = []
   private var waiting = AddressTally()
   fileprivate var running = 0
   /// Those of the queue whose callers still wait.
@@ -154,10 +154,7 @@ struct LongLists {
     if case .call(.local(let id), _) = list.asker { localCalls.insert(id) }
   }
 
-  /// The turn of the first address with a postponed list for which there is room now.
-  fileprivate func turn(where hasRoom: (IPAddress) -> Bool) -> Int? { postponed.firstIndex { hasRoom($0.host) } }
-
-  /// A postponed list of that turn, or else the next of the queue.
+  /// A postponed list of the address at this position, or else the next of the queue.
   fileprivate mutating func next(_ turn: Int?) -> LongList? {
     if let turn {
       var address = postponed.remove(at: turn)
@@ -176,11 +173,23 @@ extension RequestError {
   static let tooManyLists = RequestError.refused(RPCErrorText.coded(429, "too many large list requests; try again"))
 }
 
+extension StreamService {
+  /// The position of the first address that has room for a list now.
+  fileprivate func firstWithRoom(of waiting: [(host: IPAddress, lists: [LongList])], _ core: borrowing ServerCore)
+    -> Int?
+  {
+    for turn in waiting.indices {
+      if hasRoomForList(from: waiting[turn].host, core) { return turn }
+    }
+    return nil
+  }
+}
+
 extension ServerMachine {
   /// Starts what waits, as far as there is room.
   mutating func startLongLists() {
     while core.longLists.running < LongLists.maximumRunning {
-      let turn = core.longLists.turn { streams.hasRoomForList(from: $0, core) }
+      let turn = streams.firstWithRoom(of: core.longLists.postponed, core)
       guard let list = core.longLists.next(turn) else { return }
       let isWanted =
         switch list.asker {
