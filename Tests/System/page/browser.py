@@ -120,7 +120,13 @@ class Browser:
         self.until(lambda: expect(self.text("dialog[open]"), ""))
 
     def act(self, label, command, scope="main"):
-        self.click(label, scope)
+        def attempt():
+            # A click misses if a notice comes or goes above the button at that moment, or an election disables it.
+            if not self.count("dialog[open]"):
+                self.click(label, scope)
+            expect(self.count("dialog[open]"), 1)
+
+        self.until(attempt)
         self.confirm(command)
 
     def downloaded(self, name):
