@@ -165,6 +165,23 @@ private struct Stage {
     #expect(Array(stage.refusals.keys) == [share])
   }
 
+  @Test mutating func `a flood of output waits for later turns, with its stream paused`() {
+    stage.watch(1)
+    let ticket = stage.calls[0].ticket
+    func pauses() -> [Bool] {
+      stage.machine.takeDirectives().compactMap { if case .pause(ticket, let isPaused) = $0 { isPaused } else { nil } }
+    }
+    let piece = [UInt8](repeating: 0, count: DashboardMachine.bytesPerTurn)
+    for _ in 0..<3 { stage.machine.handleStream(ticket, piece, at: stage.now) }
+    var seen = [pauses()]
+    for _ in 0..<2 {
+      #expect(stage.machine.deadline == stage.now.instant)
+      stage.machine.handleTimeout(at: stage.now)
+      seen.append(pauses())
+    }
+    #expect(seen == [[true], [], [false]] && stage.machine.deadline != stage.now.instant)
+  }
+
   @Test func `output becomes lines, whatever its pieces`() {
     var port = DashboardPort(APISettings(region: "global", isServer: true, isClient: false))
     let owner = SessionOwner(number: 1, host: .loopback)

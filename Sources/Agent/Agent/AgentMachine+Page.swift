@@ -1,4 +1,5 @@
 import API
+import Base
 import Dashboard
 import HTTP
 import Region
@@ -14,12 +15,18 @@ struct DashboardLinks {
 
   private(set) var tickets: [Link: DashboardTicket] = [:]
   private(set) var links: [DashboardTicket: Link] = [:]
+  /// By the address of the viewers.
+  private(set) var streamCounts: [IPAddress: Int] = [:]
 
-  mutating func add(_ link: Link, for ticket: DashboardTicket) { (tickets[link], links[ticket]) = (ticket, link) }
+  mutating func add(_ link: Link, for ticket: DashboardTicket) {
+    (tickets[link], links[ticket]) = (ticket, link)
+    if case .stream = link { streamCounts[ticket.host, default: 0] += 1 }
+  }
 
   mutating func remove(_ link: Link) -> DashboardTicket? {
     guard let ticket = tickets.removeValue(forKey: link) else { return nil }
     links[ticket] = nil
+    if case .stream = link { streamCounts[ticket.host] = streamCounts[ticket.host].flatMap { $0 > 1 ? $0 - 1 : nil } }
     return ticket
   }
 }
@@ -48,6 +55,9 @@ extension AgentMachine {
       dashboardLinks.add(.call(call), for: ticket)
       start(method, request, call)
     case .open(let ticket, let method, let request):
+      if let text = refusal(of: method, request, for: ticket.host) {
+        return dashboard.handleStreamEnd(ticket, text, at: now)
+      }
       guard let source = openSource(method, request, input: [], for: ticket.host) else { return }
       dashboardLinks.add(.stream(source), for: ticket)
     case .cancel(let ticket):

@@ -36,15 +36,19 @@ struct HTTPStream {
 /// Files, logs, events, programs in tasks and snapshots over HTTP, by streaming RPCs to whoever answers them.
 extension AgentMachine {
   mutating func open(_ stream: APIStream, _ id: HTTPRequestID, _ context: APIContext) {
-    if server == nil || client?.serves(stream.method, request: stream.request) == true,
-      let refusal = settings.streams.refusal(
-        open: 0, ofAddress: streams.values.count { $0.context.host == context.host })
-    {
+    if let refusal = refusal(of: stream.method, stream.request, for: context.host) {
       return respond(id, context, .failure(APIFailure(refusal, status: 429)))
     }
     guard let source = openSource(stream.method, stream.request, input: stream.input, for: context.host) else { return }
     streams[id] = HTTPStream(source: source, method: stream.method, form: stream.form, context: context)
     streamRequests[source] = id
+  }
+
+  /// Why the address may not have one more stream of this agent's client. A server counts its own.
+  func refusal(of method: RPCMethod, _ request: [UInt8], for host: IPAddress) -> String? {
+    guard server == nil || client?.serves(method, request: request) == true else { return nil }
+    let count = streams.values.count { $0.context.host == host } + dashboardLinks.streamCounts[host, default: 0]
+    return settings.streams.refusal(open: 0, ofAddress: count)
   }
 
   /// Begins a streaming RPC at this agent's client if it is about that, else at its server, else through its client.

@@ -14,7 +14,12 @@ public struct DashboardMachine {
   private var feeds: [OverviewFeed.Key: OverviewFeed] = [:]
   private var viewers: [ConnectionID: [HTTPRequestID: SessionNumber]] = [:]
   private let greeting: Greeting
+  /// What has arrived on streams and waits for a later turn, oldest first. Its streams are paused.
+  private var unread: ArraySlice<(ticket: DashboardTicket, news: StreamNews)> = []
+  private var bytesLeft = bytesPerTurn
 
+  /// Of logs. Each byte may be a line, and viewers decide how many streams there are.
+  static let bytesPerTurn = 64 << 10
   /// Feeds and log sessions, of which one address may have a quarter.
   static let maximumSessions = 512
   /// Feeds that nobody watches are kept, for a page that is loaded again during an outage.
@@ -26,7 +31,7 @@ public struct DashboardMachine {
   }
 
   /// When to call `handleTimeout`.
-  public var deadline: Instant? { port.deadline }
+  public var deadline: Instant? { unread.isEmpty ? port.deadline : port.now.instant }
   /// Whether anybody is being served.
   public var hasViewers: Bool { !viewers.isEmpty }
 
@@ -100,12 +105,24 @@ public struct DashboardMachine {
 
   /// Bytes of a stream of `.open`, in any chunks.
   public mutating func handleStream(_ ticket: DashboardTicket, _ bytes: [UInt8], at now: Moment) {
-    change(ticket.owner.number, at: now) { $0.received(ticket, .bytes(bytes), &$1) }
+    receive(.bytes(bytes), on: ticket, at: now)
   }
 
   /// That stream has ended, with an error of the transport or none.
   public mutating func handleStreamEnd(_ ticket: DashboardTicket, _ error: String?, at now: Moment) {
-    change(ticket.owner.number, at: now) { $0.received(ticket, .end(error), &$1) }
+    receive(.end(error), on: ticket, at: now)
+  }
+
+  private mutating func receive(_ news: StreamNews, on ticket: DashboardTicket, at now: Moment) {
+    if unread.isEmpty, bytesLeft > 0 { return deliver(news, on: ticket, at: now) }
+    port.now = now
+    unread.append((ticket, news))
+    port.hold(ticket)
+  }
+
+  private mutating func deliver(_ news: StreamNews, on ticket: DashboardTicket, at now: Moment) {
+    if case .bytes(let bytes) = news, sessions[ticket.owner.number] != nil { bytesLeft -= bytes.count }
+    change(ticket.owner.number, at: now) { $0.received(ticket, news, &$1) }
   }
 
   /// The outcome of `.work`.
@@ -120,8 +137,15 @@ public struct DashboardMachine {
     }
   }
 
-  /// Does what is due. Harmless if nothing is.
+  /// Does what is due. Harmless if nothing is. Call it once in a turn at most: it renews the turn's budget.
   public mutating func handleTimeout(at now: Moment) {
+    bytesLeft = Self.bytesPerTurn
+    while bytesLeft > 0, let (ticket, news) = unread.popFirst() {
+      deliver(news, on: ticket, at: now)
+      port.release(ticket, staysPaused: sessions[ticket.owner.number]?.isPaused ?? true)
+      if unread.isEmpty { unread = [] }
+    }
+    guard let due = port.deadline, due <= now.instant else { return }
     port.deadline = nil
     for number in sessions.keys.sorted() { change(number, at: now) { _, _ in } }
   }

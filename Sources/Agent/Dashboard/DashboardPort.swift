@@ -74,6 +74,8 @@ protocol DashboardSession: AnyObject {
   var owner: SessionOwner { get }
   /// It has no viewer, call or stream left, and can be forgotten.
   var isOver: Bool { get }
+  /// Its streams wait for a slow viewer.
+  var isPaused: Bool { get }
 
   func remove(_ viewer: HTTPRequestID, _ port: inout DashboardPort)
   func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardPort)
@@ -93,6 +95,8 @@ struct DashboardPort {
   var deadline: Instant?
   private var dismissed: [HTTPRequestID] = []
   private var lastNumber: UInt64 = 0
+  /// How many arrivals of a stream wait for a later turn.
+  private var held: [DashboardTicket: Int] = [:]
 
   /// A WebSocket is silent for no longer than this, so that its page can tell when the agent is gone.
   static let keepAlive = Interval.seconds(4)
@@ -125,6 +129,22 @@ struct DashboardPort {
   }
 
   mutating func cancel(_ ticket: DashboardTicket?) { if let ticket { directives.append(.cancel(ticket)) } }
+
+  /// A stream that is held stays paused.
+  mutating func pause(_ ticket: DashboardTicket, _ isPaused: Bool) {
+    if held[ticket] == nil { directives.append(.pause(ticket, isPaused)) }
+  }
+
+  /// Pauses a stream until `release` has been called as often.
+  mutating func hold(_ ticket: DashboardTicket) {
+    pause(ticket, true)
+    held[ticket, default: 0] += 1
+  }
+
+  mutating func release(_ ticket: DashboardTicket, staysPaused: Bool) {
+    held[ticket] = held[ticket].flatMap { $0 > 1 ? $0 - 1 : nil }
+    if !staysPaused { pause(ticket, false) }
+  }
 
   mutating func work(for owner: SessionOwner, _ make: @escaping @Sendable () -> DashboardWork.Product) {
     directives.append(.work(DashboardWork(session: owner.number, make: make)))

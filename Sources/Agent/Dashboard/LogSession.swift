@@ -99,7 +99,7 @@ final class LogSession: DashboardSession {
   private var askAt: Instant?
   private var rest = Interval.zero
   private var problem = ""
-  private var isPaused = false
+  private(set) var isPaused = false
   private var sentAt: Instant
 
   static let maximumTasks = 32
@@ -157,7 +157,7 @@ final class LogSession: DashboardSession {
   func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardPort) {
     guard isPaused != self.isPaused else { return }
     self.isPaused = isPaused
-    for ticket in sources.compactMap(\.stream?.ticket) { port.directives.append(.pause(ticket, isPaused)) }
+    for ticket in sources.compactMap(\.stream?.ticket) { port.pause(ticket, isPaused) }
   }
 
   private func end(_ failure: APIFailure, _ port: inout DashboardPort) {

@@ -24,6 +24,8 @@ final class OverviewFeed: DashboardSession {
   let owner: SessionOwner
   let key: Key
   private(set) var isOver = false
+  /// Last lines are read whatever the viewers do.
+  let isPaused = false
   /// Nil while it has viewers.
   private(set) var dormantSince: Instant?
   private var viewers: [Viewer] = []
