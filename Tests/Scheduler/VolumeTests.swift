@@ -55,6 +55,14 @@ import Workload
     #expect(try plan(job(count: 2, single)).nodes.count == 1)
   }
 
+  @Test func `allocations whose own volume is missing fail together, and leave the others their place`() throws {
+    player.cluster.change("b") { $0.hostVolumes["data[2]"] = false }
+    let plan = try player.dryRun(Job(job(count: 5000, ["PerAlloc": true])))
+    #expect(plan.placed.map { $0.index } == [2] && plan.placed.first?.nodeName == "b")
+    #expect(plan.evaluation.failedGroups["g"]?.coalescedFailures == 4998)
+    #expect(plan.answers.first?.description.contains("data[0]") == true)
+  }
+
   @Test func `a sticky group returns to its volumes, and only then claims more`() throws {
     claim("b")
     #expect(try plan(job(count: 1, ["Sticky": true])).nodes == ["b"])

@@ -33,7 +33,7 @@ struct Condition {
     case "<=": comparison = .atMost
     case ">": comparison = .greater
     case ">=": comparison = .atLeast
-    case "regexp": comparison = .pattern(literal.flatMap { try? Pattern($0) })
+    case "regexp": comparison = .pattern(literal.flatMap(CompiledPatterns.pattern))
     case "version", "semver":
       let isSemantic = constraint.operand == "semver"
       comparison = .version(
@@ -64,7 +64,7 @@ struct Condition {
     case .atMost: return !Self.isLess(right, left)
     case .greater: return Self.isLess(right, left)
     case .atLeast: return !Self.isLess(left, right)
-    case .pattern(let pattern): return (pattern ?? (try? Pattern(right)))?.matches(left) == true
+    case .pattern(let pattern): return (pattern ?? CompiledPatterns.pattern(right))?.matches(left) == true
     case .version(let range, let isSemantic):
       guard let version = VersionNumber(left) else { return false }
       return (range ?? VersionRange(right, isSemantic: isSemantic))?.contains(version) == true

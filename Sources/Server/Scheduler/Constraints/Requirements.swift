@@ -35,12 +35,15 @@ struct Requirements {
     devices = group.tasks.flatMap(\.resources.devices).map(DeviceDemand.init)
     (datacenters, namespace) = (job.datacenters, job.key.namespace)
     canLackConsul = ConsulSubstitute.serves(group)
-    pool = job.nodePool.isEmpty ? "default" : job.nodePool
+    pool = job.nodePool
   }
 
   /// Whether nodes of the kind are considered at all.
-  func isInScope(_ kind: NodeKind) -> Bool {
-    (pool == "all" || pool == kind.pool)
+  func isInScope(_ kind: NodeKind) -> Bool { Self.isInScope(kind, pool: pool, datacenters: datacenters) }
+
+  /// The same, without the cost of preparing a job's constraints. An empty pool is the default one.
+  static func isInScope(_ kind: NodeKind, pool: String, datacenters: [String]) -> Bool {
+    (pool == "all" || kind.pool == (pool.isEmpty ? "default" : pool))
       && (datacenters.isEmpty || datacenters.contains { Self.matches(kind.datacenter[...], $0[...]) })
   }
 

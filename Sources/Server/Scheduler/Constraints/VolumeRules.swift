@@ -27,17 +27,41 @@ struct VolumeRules {
   /// By the volume's name and then by fleet index: the stored allocations that write to it. Filled when needed.
   private var writers: [String: [Int: [AllocationID]]] = [:]
 
+  /// The volumes of the group in hand that need a look for each allocation.
+  private var current: (group: String, version: UInt64, perAllocation: [VolumeRequest], guarded: [VolumeRequest])?
+  /// The wish of that group's first allocation whose own volume is on no node. It stands for all such, or each would
+  /// have the fleet searched in vain.
+  private var hopeless: VolumeWish?
+  /// The names of all volumes of the fleet. Filled when needed.
+  private var offered: Set<String>?
+
+  /// Whether the last wish depended on the allocation's name.
+  var dependsOnNameIndex: Bool { current?.perAllocation.isEmpty == false }
+
   /// `plan` is what has been decided so far. O(nodes) for a group with such volumes.
   mutating func wish(
     for request: PlacementRequest, of group: JobGroup, _ plan: Plan, on snapshot: some SchedulerSnapshot
   ) -> VolumeWish {
     var wish = VolumeWish()
-    for (_, volume) in group.volumes where volume.type == "host" {
-      if volume.isPerAllocation { wish.index = Allocation.index(in: request.name) ?? 0 }
+    let fleet = snapshot.fleet
+    if current?.version != request.job.version || current?.group != group.name {
+      let all = group.volumes.values.filter { $0.type == "host" }
+      let guarded = all.filter { $0.isSticky || $0.accessMode == HostVolume.Capability.singleWriter }
+      (current, hopeless) = ((group.name, request.job.version, all.filter(\.isPerAllocation), guarded), nil)
+    }
+    if let own = current?.perAllocation, !own.isEmpty {
+      wish.index = Allocation.index(in: request.name) ?? 0
+      let names = offered ?? Set(fleet.kinds.flatMap { $0?.value.hostVolumes.map { $0.name } ?? [] })
+      offered = names
+      if own.contains(where: { !names.contains($0.sourceName(forIndex: wish.index)) }) {
+        if let hopeless { return hopeless }
+        hopeless = wish
+        return wish
+      }
+    }
+    for volume in current?.guarded ?? [] {
       let isExclusive = volume.accessMode == HostVolume.Capability.singleWriter
-      guard isExclusive || volume.isSticky else { continue }
       let name = volume.sourceName(forIndex: wish.index)
-      let fleet = snapshot.fleet
       let slots = (0..<fleet.count).filter { fleet.kind(at: $0)?.hostVolumes[name] != nil }
       if isExclusive {
         let dynamic = slots.filter { fleet.details(at: $0).volumeIDs[name] != nil }

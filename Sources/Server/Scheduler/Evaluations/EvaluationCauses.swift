@@ -31,7 +31,7 @@ public enum EvaluationCauses {
     }
     let kind = NodeKind(node)
     for job in systemJobs where job.type == .system && !job.isStopped && node.status == .ready {
-      if Requirements(JobGroup(), of: job).isInScope(kind) { jobs[job.key] = job }
+      if Requirements.isInScope(kind, pool: job.nodePool, datacenters: job.datacenters) { jobs[job.key] = job }
     }
     return jobs.sorted { $0.key < $1.key }.map { _, job in
       var evaluation = evaluation(of: job, Trigger.nodeUpdate, at: now, using: &random)

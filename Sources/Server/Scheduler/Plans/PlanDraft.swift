@@ -31,6 +31,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   private(set) var oversized: Set<String> = []
 
   private var volumeRules = VolumeRules()
+  /// The job version of which any further allocation without a predecessor would fail, as long as nothing is placed.
+  private var stuckVersion: UInt64?
   /// By group: that of its first allocation that found no node.
   private(set) var failedWishes: [String: VolumeWish] = [:]
 
@@ -161,7 +163,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   /// Begins a group, which starts from the capacity that the earlier ones have left.
   mutating func beginGroup(placing count: Int) {
     searches = [:]
-    exhausted = []
+    (exhausted, stuckVersion) = ([], nil)
     uncharged = count
   }
 
@@ -176,10 +178,15 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   /// Places an allocation and records the result. Returns false if no node has capacity.
   mutating func place(_ request: PlacementRequest, of group: JobGroup) -> Bool {
     let replaced: Allocation? = if case .replaces = request.succession { request.previous } else { nil }
+    let isPlain = request.previous == nil && request.slot == nil
+    if (!oversized.isEmpty && oversized.contains(group.name)) || (isPlain && stuckVersion == request.job.version) {
+      failures[group.name]?.coalescedFailures += 1
+      return false
+    }
     let wish = volumeRules.wish(for: request, of: group, plan, on: snapshot)
     let key = SearchKey(version: request.job.version, wish: wish)
-    let isOversized = !oversized.isEmpty && oversized.contains(group.name)
-    if isOversized || (replaced == nil && request.slot == nil && exhausted.contains(key)) {
+    if replaced == nil, request.slot == nil, exhausted.contains(key) {
+      if isPlain, !volumeRules.dependsOnNameIndex { stuckVersion = key.version }
       failures[group.name]?.coalescedFailures += 1
       return false
     }
@@ -203,6 +210,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     }
     if case .replaces(let reason) = request.succession, let replaced { recordStop(replaced, reason) }
     if replaced != nil || !victims.isEmpty { exhausted = [] }
+    stuckVersion = nil
     take(allocation.claim, allocation.groupName, at: choice.slot, &search)
     plan.placed.append(allocation)
     return true

@@ -1,0 +1,30 @@
+import Patterns
+import Synchronization
+
+/// The regular expressions that were compiled lately. Conditions are made anew for each group and each search, so a job
+/// could otherwise multiply the cost of compiling at will. It changes no result.
+enum CompiledPatterns {
+  private struct Memory {
+    /// Nil: the text is invalid.
+    var patterns: [String: Pattern?] = [:]
+    var weight = 0
+  }
+
+  private static let memory = Mutex(Memory())
+  /// In `Pattern.size`. It holds all that admission allows one job, and is emptied when it is full.
+  private static let weightMax = 2_000_000
+  private static let weightOfEach = 64
+
+  /// Nil if the text is invalid.
+  static func pattern(_ text: String) -> Pattern? {
+    if let known = memory.withLock({ $0.patterns[text] }) { return known }
+    let pattern = try? Pattern(text)
+    let weight = weightOfEach + text.utf8.count / 8 + (pattern?.size ?? 0)
+    memory.withLock {
+      if $0.weight + weight > weightMax { $0 = Memory() }
+      $0.patterns.updateValue(pattern, forKey: text)
+      $0.weight += weight
+    }
+    return pattern
+  }
+}
