@@ -54,6 +54,15 @@ import Workload
     #expect(try refusal(["Constraints": .array(patterns)]).contains("regular expressions of a job are limited"))
   }
 
+  @Test func `constraints times groups is limited`() throws {
+    let constraint: JSONValue = [
+      "LTarget": "a", "Operand": "!=", "RTarget": .string(String(repeating: "x", count: 1 << 20)),
+    ]
+    let groups: [JSONValue] = (0..<20).map { ["Name": .string("g\($0)"), "Tasks": [["Name": "t", "Driver": "exec"]]] }
+    let job: JSONObject = ["ID": "web", "Constraints": [constraint], "TaskGroups": .array(groups)]
+    #expect(try server.refusal(.jobRegister, ["Job": .object(job)]).contains("for each of 20 groups"))
+  }
+
   @Test func `secrets must fit into the memory`() throws {
     let text = try refusal(task: ["Resources": ["MemoryMB": 32, "SecretsMB": 33]])
     #expect(text.contains("SecretsMB value (33) cannot be larger than MemoryMB value (32)"))

@@ -40,6 +40,18 @@ import Workload
     #expect(server.allocation != nil && server.state.hostVolumes.count == 1)
   }
 
+  @Test func `the regular expressions of a volume are small`() throws {
+    let constraints: JSONValue = [["LTarget": "a", "Operand": "regexp", "RTarget": "a{999}b{999}c{999}"]]
+    let volume: JSONValue = ["Name": "new", "PluginID": "mkdir", "Constraints": constraints]
+    #expect(try server.refusal(.hostVolumeCreate, ["Volume": volume]).contains("of a volume are limited"))
+  }
+
+  @Test func `a job with a regular expression is drafted off the loop`() {
+    let (plain, costly) = (Array("version".utf8), Array("regexp".utf8))
+    let sizes = [DraftQueue.isLarge(plain.bytes), DraftQueue.isLarge(costly.bytes)]
+    #expect(sizes == [false, true])
+  }
+
   @Test func `nothing is placed on a volume that is being deleted`() throws {
     for result in server.together([(.jobRegister, user), (.hostVolumeDelete, deletion)]) { _ = try result.get() }
     server.pass(.seconds(1))

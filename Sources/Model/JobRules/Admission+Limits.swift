@@ -26,6 +26,16 @@ extension Admission {
     if bytes > Self.jobBytesMax {
       errors.append("the job has \(bytes) bytes, the limit is \(Self.jobBytesMax): fetch large files as artifacts")
     }
+    // The planner prepares these for each group anew.
+    let conditions = job.constraints + job.affinities.map(\.condition)
+    var shared: Int = conditions.reduce(0) { $0 + 128 + $1.left.utf8.count + $1.right.utf8.count }
+    for spread in job.spreads { shared += 128 + spread.byteCount }
+    for name in job.datacenters { shared += 16 + name.utf8.count }
+    if shared * job.groups.count > 2 * Self.jobBytesMax {
+      errors.append(
+        "the job's constraints, affinities, spreads and datacenters take \(shared) bytes for each of "
+          + "\(job.groups.count) groups, the limit is \(2 * Self.jobBytesMax) in all: have fewer, or split the job")
+    }
     for (noun, number) in [("count", count), ("canary count", canaries)]
     where settings.countMax > 0 && number > Int128(settings.countMax) {
       errors.append("total \(noun) was greater than configured job_max_count: \(number) > \(settings.countMax)")

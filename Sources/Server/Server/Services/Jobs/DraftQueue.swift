@@ -92,10 +92,11 @@ extension DraftQueue {
   private static let smallMapsMax = 512
 
   /// Maps count, because defaults turn a map of one byte into a whole group. Every byte that could begin one is taken
-  /// for one.
+  /// for one. A regular expression of ten bytes can take a third of a second to compile.
   static func isLarge(_ body: RawSpan) -> Bool {
     body.byteCount > smallBytesMax
       || (0..<body.byteCount).count { body.byte(at: $0) >> 4 == 8 || body.byte(at: $0) >> 1 == 0x6f } > smallMapsMax
+      || body.copy().contains("regexp".utf8)
   }
 
   /// Whether a stored job among these is large.

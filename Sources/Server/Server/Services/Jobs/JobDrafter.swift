@@ -212,7 +212,8 @@ struct JobDrafter: Sendable {
   ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
     let job = admission.admitted(given, isMerged: isMerged)
     try submitter?.requirePermission(in: job.namespace)
-    let patternErrors = Pattern.errors(in: Admission.regularExpressions(in: job))
+    let patternErrors = Pattern.errors(
+      in: Admission.regularExpressions(in: job), of: "a job", sizeMax: Pattern.sizePerJobMax)
     let surroundings = ValidationContext(
       hasNamespace: { [state] in state.hasNamespace($0) },
       hasNodePool: { [state] in $0.isEmpty || state.nodePool($0) != nil }, zones: zones,

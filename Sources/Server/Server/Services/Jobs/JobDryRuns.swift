@@ -70,22 +70,24 @@ struct JobDryRuns {
 
 extension Pattern {
   /// In `size`, which is what compiling costs. An ordinary expression has a few dozen.
-  private static let sizePerJobMax = 500_000
+  static let sizePerJobMax = 500_000
+  /// Those of a volume are compiled on the loop.
+  static let sizePerVolumeMax = 2000
 
-  /// Why the regular expressions of one job are invalid; the valid ones are left out.
-  static func errors(in texts: [String]) -> [String: String] {
+  /// Why the regular expressions of one `owner`, such as "a job", are invalid; the valid ones are left out.
+  static func errors(in texts: [String], of owner: String, sizeMax: Int) -> [String: String] {
     var errors: [String: String] = [:]
-    var room = sizePerJobMax
+    var room = sizeMax
     for text in texts {
       if room >= 0 {
-        do throws(PatternError) { room -= try Pattern(text).size } catch {
+        do throws(PatternError) { room -= try Pattern(text, memoryMax: min(8 << 20, 24 * sizeMax)).size } catch {
           // It may have failed for its size, after much work.
-          room -= sizePerJobMax / 8
+          room -= sizeMax / 8
           errors[text] = "\(error)"
           continue
         }
       }
-      if room < 0 { errors[text] = "the regular expressions of a job are limited to \(sizePerJobMax) instructions" }
+      if room < 0 { errors[text] = "the regular expressions of \(owner) are limited to \(sizeMax) instructions" }
     }
     return errors
   }

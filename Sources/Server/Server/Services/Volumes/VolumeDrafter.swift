@@ -56,7 +56,8 @@ struct VolumeDrafter {
       }
     }
     let constraints = volume.conditions.map(\.constraint)
-    let patternErrors = Pattern.errors(in: constraints.filter { $0.operand == "regexp" }.map(\.right))
+    let patterns = constraints.filter { $0.operand == "regexp" }.map(\.right)
+    let patternErrors = Pattern.errors(in: patterns, of: "a volume", sizeMax: Pattern.sizePerVolumeMax)
     let context = ValidationContext(
       hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: query.configuration.timeZones,
       regularExpressionError: { patternErrors[$0] })
