@@ -17,7 +17,8 @@ extension EndToEnd {
         user 4 nomadd --client --servers 10.0.0.1 >4.log 2>&1 &
         await "Data: /run/home1/.local/state/nomadd" cat 1.log
         await "Data: /run/home4/.local/state/nomadd" cat 4.log
-        for n in 1 4; do refused "Hint: There is no cluster yet" user $n nomad status; done
+        for n in 1 4; do refused "Hint: There is no cluster yet" user $n nomad job status; done
+        refused "The cluster is forming: 1 of 3" user 1 nomad status
         for role in --server --client; do
           refused "another agent is already running on /run/home1/.local/state/nomadd;" user 1 nomadd $role
           [ "$(wc -l <answer)" = 1 ]

@@ -42,7 +42,7 @@ import Workload
     #expect(try story.ask(stranger, .jobDeregister, ("JobID", "web")).errorText?.contains("403,") == true)
   }
 
-  @Test(arguments: ["/v1/agent/self", "/v1/metrics", "/v1/jobs"])
+  @Test(arguments: ["/v1/agent/self", "/v1/jobs"])
   func `pipelined requests are spread over turns`(path: String) throws {
     let story = Story(servers: 1)
     story.simulation.requestsPerTurn = 4
@@ -53,6 +53,15 @@ import Workload
     try story.wait("all answers", within: .milliseconds(20)) {
       requests.allSatisfy { server.responses[$0]?.status == 200 }
     }
+  }
+
+  @Test func `pipelined requests for metrics are answered off the loop`() throws {
+    let story = Story(servers: 1)
+    try story.form()
+    let server = story.servers[0]
+    let requests = story.simulation.request(server, Array(repeating: ("GET", "/v1/metrics", []), count: 40))
+    #expect(requests.allSatisfy { server.responses[$0] == nil })
+    try story.wait("all answers") { requests.allSatisfy { server.responses[$0]?.status == 200 } }
   }
 
   @Test func `a huge registration is refused`() throws {
