@@ -28,6 +28,16 @@ import Testing
     }
   }
 
+  @Test func `an only voter leads at once after a restart`() throws {
+    let cluster = formed(1)
+    let only = try #require(lead(cluster))
+    cluster.run(until: cluster.now + .seconds(1))
+    cluster.crash(only)
+    cluster.start(only)
+    #expect(cluster.run(for: .milliseconds(60)) { cluster.leader != nil })
+    #expect(cluster.checker.violations.isEmpty)
+  }
+
   @Test func `the first leader appears soon even when the first candidate is down`() {
     let cluster = VirtualCluster(count: 3, seed: 5)
     cluster.crash(0)

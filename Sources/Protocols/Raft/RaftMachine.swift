@@ -100,6 +100,8 @@ struct RaftMachine {
     // The log cannot have a higher term than the stored one, because the term is written first.
     if log.lastTerm > hardState.term { hardState = HardState(term: log.lastTerm) }
     restartElectionTimer(at: now, effects: &effects)
+    // An only voter has no leader to wait for.
+    if isVoter, history.latest.voterCount == 1, !standsLast { electionDeadline = now }
     if !isPristine { promisedUntil = now + timings.leaderLeaseTimeout }
   }
 
