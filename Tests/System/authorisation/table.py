@@ -4,9 +4,11 @@ Each is asked with no token, with an unknown one, with all capabilities but thos
 smallest set that it names.
 """
 import collections
+import contextlib
 import re
 
 from harness import Failure, sandbox
+from harness.websocket import Closed, WebSocket
 
 from .world import rules
 
@@ -23,6 +25,8 @@ OPERATIONS = ["operator:snapshot-save", "operator:keyring-read", "operator:keyri
 INCLUDED = {
     "node:write": ["node:read"], "agent:write": ["agent:read"], "plugin:read": ["plugin:list"],
     "operator:read": ["operator:keyring-read"], "operator:write": ["operator:read", *OPERATIONS],
+    "host-volume-create": ["host-volume-read"], "host-volume-register": ["host-volume-create", "host-volume-read"],
+    "host-volume-write": ["host-volume-" + each for each in ("register", "create", "delete", "read")],
 }
 ALL = {*IN_NAMESPACE, *VARIABLES, *INCLUDED, *sum(INCLUDED.values(), []), "pool:read", "pool:write", "pool:delete"}
 # The thing that a path is about, by how it begins.
@@ -30,15 +34,18 @@ THINGS = {
     "job": "<+job>", "allocation": "<+alloc>", "client": "<alloc>", "evaluation": "<eval>", "node/pool": "<+pool>",
     "deployment": "<+deployment>", "scaling": "<scaling>", "service": "<+service>", "var": "<+var>", "node": "<+node>",
     "namespace": "default", "acl/token": "<+token>", "acl/policy": "<+policy>", "acl/role": "<+role>",
-    "acl/auth-method": "<+method>", "acl/binding-rule": "<+rule>", "": "<eval>",
+    "acl/auth-method": "<+method>", "acl/binding-rule": "<+rule>", "logs": "<+job>", "": "<eval>",
 }
 # Rows that refuse more, or less, than their permission says.
 EXCEPTIONS = {
     # The task has no isolation.
     **dict.fromkeys(("/v1/job/*id/action", "/v1/client/allocation/:id/exec"), "alloc-exec and alloc-node-exec"),
+    # That opens the socket. The right to each log is checked by its client, which the suite `overview` tries.
+    "/v1/logs/*id": "read-job",
     # The list is filtered; only the client that has the disk answers; the body has no valid secret.
     **dict.fromkeys(("/v1/vars", "/v1/client/allocation/:id/snapshot", "/v1/acl/token/onetime/exchange"), "none;"),
 }
+PAGE_SOCKETS = ("/v1/overview/live", "/v1/logs/*id")
 Row = collections.namedtuple("Row", "verb path needs answerer")
 
 
@@ -88,6 +95,18 @@ def cases(place, row):
         yield "management", place.tokens["management"], False
 
 
+def refuses_page(agent, target, token):
+    """The page's sockets take the token in their first message, and refuse by their close code."""
+    with contextlib.closing(WebSocket(agent.address, target)) as socket:
+        socket.send({"version": 1, "auth_token": token})
+        try:
+            while socket.receive()["Type"] in ("hello", "alive"):
+                pass
+        except Closed as end:
+            return end.code == 1008
+    return False
+
+
 def is_refused(place, agent, row, token):
     thing = place.fill(next(thing for start, thing in THINGS.items() if row.path[4:].startswith(start)))
     path, _, query = row.path.partition("?")
@@ -98,6 +117,8 @@ def is_refused(place, agent, row, token):
     body |= {"Job": place.specification(thing), "Items": {"a": "b"}, "EvalIDs": [thing], "Meta": {"a": "b"}}
     headers = {"X-Nomad-Token": token}
     target = re.sub(r"[:*]\w+", thing, path) + "?" + place.fill(query)
+    if row.path in PAGE_SOCKETS:
+        return refuses_page(agent, target, token)
     if "WebSocket" in row.answerer:
         return "Permission denied" in agent.converse(target, [], headers)
     status, _, data = agent.request(target, None if row.verb == "GET" else body, row.verb, headers, is_stream=True)

@@ -11,7 +11,7 @@ extension APIRequest {
     Route(.get, "/v1/overview/live", .upgrade(.nomaddOverview, liveOverview), "Follows the same (nomadd only)."),
     Route(
       .get, "/v1/logs/*id", .upgrade(.fileSystemLogs, mergedLogs),
-      "Follows the output of all tasks of a job (nomadd only)."),
+      "Follows the output of all tasks of a job; also needs read-job (nomadd only)."),
   ]
 
   private func overview() throws(APIFailure) -> RouteAction { try watch(.overview(isLive: false)) }

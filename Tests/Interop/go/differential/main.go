@@ -100,6 +100,7 @@ func (rules grammar) expand(name string, depth int) string {
 
 // A job that no node can run.
 func job(id string) object {
-	task := object{"Name": "t", "Driver": "none"}
+	never := []object{{"LTarget": "${attr.kernel.name}", "Operand": "=", "RTarget": "none"}}
+	task := object{"Name": "t", "Driver": "raw_exec", "Config": object{"command": "true"}, "Constraints": never}
 	return object{"ID": id, "Type": "batch", "TaskGroups": []object{{"Name": "g", "Tasks": []object{task}}}}
 }
