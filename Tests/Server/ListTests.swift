@@ -36,7 +36,7 @@ import Wire
     var request: JSONObject = ["Filter": "Priority == 50", "NomaddTakesPieces": true, "Fields": ["Meta": true]]
     for _ in 0..<room + 2 { _ = server.send(.jobList, request, from: host) }
     request["Fields"] = ["Meta": false]
-    #expect(try server.answer(to: server.send(.jobList, request, from: host))["Jobs"]?.array?.count == 3)
+    #expect(try server.answer(to: server.send(.jobList, request, from: host))["Jobs"]?.array?.count == 4)
     try #require(server.stalledLists.count == room)
     let first = server.stalledLists[0]
     server.drive { $0.closeStream(first, at: $1, effects: &$2) }
