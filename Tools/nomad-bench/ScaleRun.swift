@@ -127,12 +127,13 @@ final class ScaleRun {
     try nodes.callOnce(.register)
     try nodes.callOnce(.heartbeat)
     // Servers scale the TTL for 50 heartbeats a second, with a minimum of 10 s. That of our own is longer than a run.
-    let interval = Interval.seconds(max(8, Int64(size.nodes / 60)))
+    let interval = Interval.seconds(server == nil ? max(8, Int64(size.nodes / 60)) : 3)
     var due = MonotonicClock.now() + interval
     api.meanwhile = { [unowned self] in
-      if let server { return peakBytes = max(peakBytes, server.memory) }
+      if let server { peakBytes = max(peakBytes, server.memory) }
       guard due <= MonotonicClock.now() else { return }
-      try nodes.callOnce(.heartbeat)
+      // Nomad closes a session that does not answer its pings.
+      if server == nil { try nodes.callOnce(.heartbeat) } else { nodes.wait(.milliseconds(1)) }
       due = MonotonicClock.now() + interval
     }
     if try !api.ask([.init("/v1/jobs?prefix=\(name)-")])[0].elements.isEmpty {
