@@ -53,15 +53,14 @@ import Testing
     }
   }
 
-  /// Machines use no clock, socket, file or environment, so they import nothing that could.
+  /// Machines use no clock, socket, file or environment, so they import nothing that could. No program
+  /// needs Foundation, which is large, and makes the linker warn.
   @Test func `machines do not import the platform`() {
-    let withFoundation: Set<String> = [
-      "Configuration", "API", "Daemon", "nomadd", "nomad", "nomad-bench", "nomad-fuzz", "Harness",
-    ]
     let withLibrary: Set<String> = [
-      "Flags", "Reactor", "Runner", "Durable", "Logging", "nomad-simulate",
+      "Flags", "Reactor", "Runner", "Durable", "Logging", "Configuration", "Daemon", "nomadd", "nomad", "Harness",
+      "nomad-bench", "nomad-fuzz", "nomad-simulate",
     ]
-    for file in SourceTree.sources where !withFoundation.contains(file.module) {
+    for file in SourceTree.sources {
       for name in file.imports where Self.platform.contains(name) {
         #expect(["Glibc", "Musl"].contains(name) && withLibrary.contains(file.module), "\(file.path) imports \(name)")
       }

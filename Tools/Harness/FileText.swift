@@ -1,4 +1,3 @@
-import FoundationEssentials
 import Glibc
 
 /// Reads and writes small text files.
@@ -33,6 +32,19 @@ public enum FileText {
     }
   }
 
+  /// The names in a directory, sorted.
+  public static func names(in directory: String) throws(HarnessError) -> [String] {
+    guard let stream = unsafe opendir(directory) else { throw .system("list \(directory)") }
+    defer { unsafe closedir(stream) }
+    var names: [String] = []
+    while let entry = unsafe readdir(stream) {
+      // An entry is only as long as its name, so its array must not be copied.
+      let name = unsafe UnsafeRawPointer(entry) + MemoryLayout<dirent>.offset(of: \.d_name)!
+      names.append(unsafe String(cString: name.assumingMemoryBound(to: CChar.self)))
+    }
+    return names.filter { $0 != "." && $0 != ".." }.sorted()
+  }
+
   /// Returns the last `count` lines of a file, or an empty string when it cannot be read.
   public static func tail(_ path: String, lines count: Int = 15) -> String {
     guard let text = try? read(path) else { return "" }
@@ -45,14 +57,21 @@ public final class TemporaryDirectory {
   public let path: String
 
   public init(prefix: String) throws(HarnessError) {
-    let parent = ProcessInfo.processInfo.environment["TMPDIR"] ?? "/tmp"
+    let parent = unsafe getenv("TMPDIR").map { unsafe String(cString: $0) } ?? "/tmp"
     var template = Array("\(parent)/\(prefix)-XXXXXX".utf8CString)
     guard let made = unsafe mkdtemp(&template) else { throw .system("make a temporary directory") }
     path = unsafe String(cString: made)
   }
 
   /// Files that cannot be removed are left behind: temporary files are no reason to fail.
-  deinit { try? FileManager.default.removeItem(atPath: path) }
+  deinit { Self.remove(path) }
+
+  /// Links are removed, not followed.
+  private static func remove(_ path: String) {
+    guard unsafe unlink(path) != 0, errno == EISDIR else { return }
+    for name in (try? FileText.names(in: path)) ?? [] { remove("\(path)/\(name)") }
+    unsafe rmdir(path)
+  }
 
   /// Creates a directory inside and returns its path.
   public func makeDirectory(_ name: String) throws(HarnessError) -> String {

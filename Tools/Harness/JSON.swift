@@ -1,8 +1,7 @@
-import FoundationEssentials
+import JSON
 
-/// A JSON value, for inspecting responses whose shape is under test. Parsed by Foundation instead of the product's own
-/// parser, which might tolerate bugs in the product's writer.
-public enum JSON: Equatable, Sendable, Decodable {
+/// A JSON value in which a missing member is null, for looking into the answers of agents.
+public enum JSON: Equatable, Sendable {
   case null
   case bool(Bool)
   case number(Double)
@@ -10,24 +9,17 @@ public enum JSON: Equatable, Sendable, Decodable {
   case array([JSON])
   case object([String: JSON])
 
-  /// Parses a whole document.
-  public init(parsing bytes: [UInt8]) throws { self = try JSONDecoder().decode(JSON.self, from: Data(bytes)) }
+  /// Parses a document with the product's reader.
+  public init(parsing bytes: [UInt8]) throws { self.init(try JSONValue(parsing: bytes)) }
 
-  public init(from decoder: any Decoder) throws {
-    let container = try decoder.singleValueContainer()
-    // Most frequent types first: every wrong guess is an error, and the test library records a backtrace for each.
-    if container.decodeNil() {
-      self = .null
-    } else if let value = try? container.decode(String.self) {
-      self = .string(value)
-    } else if let value = try? container.decode(Double.self) {
-      self = .number(value)
-    } else if let value = try? container.decode([String: JSON].self) {
-      self = .object(value)
-    } else if let value = try? container.decode(Bool.self) {
-      self = .bool(value)
-    } else {
-      self = .array(try container.decode([JSON].self))
+  private init(_ value: JSONValue) {
+    switch value {
+    case .null: self = .null
+    case .bool(let flag): self = .bool(flag)
+    case .integer, .unsigned, .number: self = .number(value.number ?? 0)
+    case .string(let text): self = .string(text)
+    case .array(let elements): self = .array(elements.map(JSON.init))
+    case .object(let object): self = .object(Dictionary(object.members.map { ($0.name, JSON($0.value)) }) { $1 })
     }
   }
 

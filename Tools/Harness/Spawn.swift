@@ -1,4 +1,3 @@
-import FoundationEssentials
 import Glibc
 
 /// `posix_spawn` as the harness needs it: with a new process group and an empty signal mask. Descriptors are not
@@ -40,8 +39,7 @@ enum Spawn {
     unsafe posix_spawnattr_setflags(&attributes, Int16(flags))
 
     var pid: pid_t = 0
-    let variables = ProcessInfo.processInfo.environment.merging(environment) { _, added in added }
-      .map { "\($0)=\($1)" }.sorted()
+    let variables = inherited(without: Set(environment.keys)) + environment.map { "\($0)=\($1)" }.sorted()
     let result = unsafe withCStrings(arguments) { argv in
       unsafe withCStrings(variables) { envp in
         unsafe posix_spawnp(&pid, arguments[0], &actions, &attributes, argv, envp)
@@ -49,6 +47,13 @@ enum Spawn {
     }
     guard result == 0 else { throw .system("start \(arguments[0])", code: result) }
     return pid
+  }
+
+  /// The variables of this process, as `name=value`.
+  private static func inherited(without names: Set<String>) -> [String] {
+    var variables: [String] = []
+    while let variable = unsafe environ[variables.count] { variables.append(unsafe String(cString: variable)) }
+    return variables.filter { !names.contains(String($0.prefix { $0 != "=" })) }
   }
 
   private static func redirect(

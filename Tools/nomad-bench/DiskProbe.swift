@@ -3,7 +3,7 @@ import Glibc
 import Harness
 
 /// The time that the disk needs for the smallest durable write: 512 bytes in place and `fdatasync`.
-struct DiskProbe: Encodable {
+struct DiskProbe {
   static let rounds = 400
   private static let blockBytes = 512
   private static let fileBytes = 1 << 20

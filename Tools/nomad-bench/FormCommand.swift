@@ -1,7 +1,7 @@
 import Base
 import Flags
-import FoundationEssentials
 import Harness
+import JSON
 
 /// `nomad-bench form`: how fast and how reliably agents form a cluster.
 struct FormCommand {
@@ -78,7 +78,7 @@ struct FormCommand {
       }
     }
     let report = FormReport(plan, results: results, failures: failures)
-    try tell(text: report.text, json: { try report.json }, flags)
+    try tell(text: report.text, of: report, flags)
     if case .interrupted(let signal) = interruption { throw ExitStatus(128 + signal) }
     guard failures.isEmpty, isWithinBudgets(report.summary) else { throw ExitStatus(1) }
   }
@@ -112,9 +112,28 @@ struct FormCommand {
 
 /// Prints the result of a measurement. With `-json` it is also written to that file, or printed alone on standard
 /// output.
-func tell(text: String, json: () throws -> String, _ flags: Flags) throws {
+func tell(text: String, of report: Any, _ flags: Flags) throws {
   let path = flags.string("json")
-  if path == "-" { return print(try json(), terminator: "") }
-  if !path.isEmpty { try FileText.write(try json(), to: path) }
+  let json = properties(of: report).sorted.text(pretty: true)
+  if path == "-" { return print(json, terminator: "") }
+  if !path.isEmpty { try FileText.write(json, to: path) }
   print(text, terminator: "")
+}
+
+/// A report as JSON, with the names of its properties as keys. Those that are nil are left out.
+private func properties(of value: Any) -> JSONValue {
+  let mirror = Mirror(reflecting: value)
+  let parts = mirror.children.map { JSONObject.Member(name: $0.label ?? "", value: properties(of: $0.value)) }
+  switch mirror.displayStyle {
+  case .optional: return parts.first?.value ?? .null
+  case .collection: return .array(parts.map(\.value))
+  case .struct: return .object(JSONObject(members: parts.filter { !$0.value.isNull }))
+  default: break
+  }
+  switch value {
+  case let flag as Bool: return .bool(flag)
+  case let number as Double: return .number(number)
+  case let count as any BinaryInteger: return .integer(Int64(clamping: count))
+  default: return .string("\(value)")
+  }
 }

@@ -1,8 +1,7 @@
 import Base
-import FoundationEssentials
 
 /// Minimum, median and maximum of one quantity over the rounds.
-struct Distribution: Encodable, Equatable {
+struct Distribution: Equatable {
   var min: Double
   var median: Double
   var max: Double
@@ -19,8 +18,8 @@ struct Distribution: Encodable, Equatable {
 }
 
 /// The results of all rounds, as text and as JSON. Times are in milliseconds, memory in bytes.
-struct FormReport: Encodable {
-  struct Round: Encodable {
+struct FormReport {
+  struct Round {
     var leaderKnownMillis: Double
     var agreedMillis: Double
     var firstRegistrationMillis: Double?
@@ -30,7 +29,7 @@ struct FormReport: Encodable {
     var anonymousBytes: [Int]
   }
 
-  struct Summary: Encodable {
+  struct Summary {
     var leaderKnownMillis: Distribution?
     var agreedMillis: Distribution?
     var firstRegistrationMillis: Distribution?
@@ -76,14 +75,6 @@ struct FormReport: Encodable {
       failoverMillis: Distribution(rounds.compactMap(\.failoverMillis)),
       residentBytes: Distribution(rounds.flatMap(\.residentBytes).map(Double.init)),
       anonymousBytes: Distribution(rounds.flatMap(\.anonymousBytes).map(Double.init)))
-  }
-
-  var json: String {
-    get throws {
-      let encoder = JSONEncoder()
-      encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-      return String(decoding: try encoder.encode(self), as: UTF8.self) + "\n"
-    }
   }
 
   var text: String {

@@ -1,7 +1,6 @@
 import Base
 import CBench
 import Flags
-import FoundationEssentials
 import Harness
 
 /// `nomad-bench gossip`: gossip pings answered per second, compared with a bare echo and optionally HashiCorp's
@@ -66,8 +65,7 @@ struct GossipCommand {
     }
     try enter("libuv echo") { [program, "gossip-peer", "--echo", "--address", "\($0):4648"] }
     try enter("our member") { [program, "gossip-peer", "--address", "\($0):4648"] }
-    let agent = "\(URL(fileURLWithPath: program).deletingLastPathComponent().path)/nomadd"
-    if FileManager.default.isExecutableFile(atPath: agent) {
+    if let agent = neighbouringAgent() {
       try enter("nomadd") { [agent] + (try Self.agentArguments($0, in: directory)) }
     }
     for text in flags.strings("peer") {

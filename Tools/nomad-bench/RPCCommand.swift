@@ -52,7 +52,7 @@ struct RPCCommand {
     } else {
       try measureCalls(target, &report)
     }
-    try tell(text: report.text, json: { try report.json }, flags)
+    try tell(text: report.text, of: report, flags)
     guard report.errors == 0 else { throw ExitStatus(1) }
   }
 

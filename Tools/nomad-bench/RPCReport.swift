@@ -1,9 +1,8 @@
 import Base
-import FoundationEssentials
 
 /// The results of `nomad-bench rpc`, as text and as JSON. Times are in milliseconds, memory in bytes.
-struct RPCReport: Encodable {
-  struct Memory: Encodable {
+struct RPCReport {
+  struct Memory {
     var empty: Int
     /// After establishing all connections.
     var connected: Int
@@ -66,14 +65,6 @@ struct RPCReport: Encodable {
       empty: empty, connected: connected, registered: registered, waiting: waiting,
       perConnection: share(empty, connected), perNode: share(connected, registered),
       perWaitingQuery: share(registered, waiting), perClient: share(empty, waiting))
-  }
-
-  var json: String {
-    get throws {
-      let encoder = JSONEncoder()
-      encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-      return String(decoding: try encoder.encode(self), as: UTF8.self) + "\n"
-    }
   }
 
   var text: String {

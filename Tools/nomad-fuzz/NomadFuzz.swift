@@ -1,6 +1,5 @@
 import Base
 import Flags
-import FoundationEssentials
 import Glibc
 import Harness
 
@@ -99,9 +98,8 @@ import Harness
 
   /// Reads one hexadecimal input per line; the rest of a line after `#` is a comment.
   private static func read(_ directory: String) throws -> [[UInt8]] {
-    let files = try FileManager.default.contentsOfDirectory(atPath: directory).sorted()
     var result: [[UInt8]] = []
-    for file in files where file.hasSuffix(".txt") {
+    for file in try FileText.names(in: directory) where file.hasSuffix(".txt") {
       for line in try FileText.read("\(directory)/\(file)").split(separator: "\n") {
         let digits = line.prefix { $0 != "#" }.filter { !$0.isWhitespace }.utf8.compactMap { Self.digit($0) }
         guard !digits.isEmpty else { continue }

@@ -98,7 +98,7 @@ final class AgentProcess {
   func get(_ target: String) async throws -> JSON {
     let answer = try await request("GET", target)
     guard answer.status == 200 else { throw HarnessError.badAnswer("\(answer.status) \(answer.text)") }
-    return try JSON(parsing: answer.body)
+    return try JSON(checking: answer.body)
   }
 
   private func arguments() throws -> [String] {
