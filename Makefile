@@ -22,8 +22,8 @@ OPTIMISED = $(SCRATCH)/optimised
 # Nothing looks up the programs' symbols, whose names alone take 2 MB.
 RELEASE := -c release --static-swift-stdlib --disable-local-rpath -debug-info-format none --scratch-path $(OPTIMISED) \
   -Xlinker --no-export-dynamic -Xlinker --icf=safe
-# What make up and make test share. Debug information takes time to write, and neither reads it.
-QUICK := -debug-info-format none --scratch-path $(SCRATCH)
+# What make up and make test share. Debug information and an editor's index take time, and neither reads them.
+QUICK := -debug-info-format none --disable-index-store --scratch-path $(SCRATCH)
 # The compiler remarks for each module that it is compiled whole, which Package.swift asks for.
 QUIET := 2>&1 | sed -u '/^remark: Incremental compilation has been disabled/d'
 SHELL := bash
@@ -42,8 +42,7 @@ build: deps ## Build everything for development
 	$(SWIFT) build $(QUICK) $(QUIET)
 
 release: deps ## Build the programs for installation, in .build/dist
-	$(SWIFT) build $(RELEASE) --product nomadd
-	$(SWIFT) build $(RELEASE) --product nomad
+	$(SWIFT) build $(RELEASE) --target Product
 	$(SWIFT) build $(RELEASE) --product nomad-bench
 	@mkdir -p $(DIST)
 	@for program in nomadd nomad nomad-bench; do \
@@ -57,10 +56,7 @@ test: deps ## Run all tests, including the end-to-end suite; FILTER=GossipTests 
 up: deps ## Form a cluster of three servers and a client on 127.0.0.1 to 127.0.0.4
 	@SWIFT="$(SWIFT)" scripts/deps.sh page || echo "Going on: the web page will lack only its shell or its editor's colours."
 	@echo "Building without optimisation, which is quick to build and slow to run. 'make release' is for real use."
-	@echo "1 of 2: the agent"
-	@$(SWIFT) build $(QUICK) --product nomadd $(QUIET)
-	@echo "2 of 2: the command"
-	@$(SWIFT) build $(QUICK) --product nomad $(QUIET)
+	@$(SWIFT) build $(QUICK) --target Product $(QUIET)
 	@NOMADD_BIN_DIR="$(abspath $(SCRATCH))/debug" scripts/up.sh
 
 down: ## Stop that cluster; its data stays until make clean

@@ -4,16 +4,23 @@ import PackageDescription
 // The groups below are the folders of Sources. Dependencies point one way, from the later to the earlier
 // (docs/ARCHITECTURE.md). Tests/Tidy reads the import statements and enforces it.
 
+/// These shorten an unoptimised build, and change nothing in what it does (docs/internals/build-time.md).
+let quickly: [String] = [
+  // One compiler for a module, its interface included, instead of many that each read the whole module again.
+  "-whole-module-optimization", "-disable-batch-mode", "-no-emit-module-separately-wmo", "-suppress-remarks",
+  // The helpers that copy and destroy values are made once for a module, and not for each of its files.
+  "-num-threads", "2", "-Xfrontend", "-enable-single-module-llvm-emission",
+  // The compiler neither checks its own intermediate code nor hashes it. It does both for a release.
+  "-Xfrontend", "-disable-llvm-verify", "-Xfrontend", "-disable-incremental-llvm-codegen",
+  "-index-ignore-system-modules",
+]
+
 let settings: [SwiftSetting] = [
   .swiftLanguageMode(.v6),
   .strictMemorySafety(),
   .enableExperimentalFeature("Lifetimes"),
   .enableUpcomingFeature("ExistentialAny"),
-  // One compiler per module takes well under half the processor time of one per batch of files, each of which parses
-  // the whole module again. Nothing is optimised by this.
-  .unsafeFlags(
-    ["-whole-module-optimization", "-num-threads", "2", "-disable-batch-mode", "-suppress-remarks"]
-      + ["-index-ignore-system-modules"], .when(configuration: .debug)),
+  .unsafeFlags(quickly, .when(configuration: .debug)),
 ]
 
 func module(_ path: String, _ dependencies: [Target.Dependency] = [], in folder: String = "Sources") -> Target {
@@ -118,6 +125,7 @@ let package = Package(
     executable("Programs/nomadd", ["Daemon"]),
     executable("Programs/nomad", ["Archive", "Flags", "HTTP", "JobRules", "Templates"]),
 
+    module("Product", ["nomad", "nomadd"], in: "Tools"),
     // The baseline of the gossip bench.
     .target(name: "CBench", path: "Tools/CBench", linkerSettings: [.linkedLibrary("uv")]),
     // Counts what a program allocates.

@@ -20,19 +20,8 @@ public struct AgentMachine: ~Copyable {
     case taskAPI
   }
 
-  /// The agent's names and limits, as the shell gave them.
-  public var settings: AgentSettings
-  /// What the machines of this agent want from the network, what they log, and their one source of randomness.
-  public var effects: Effects
-  var server: ServerMachine?
-  /// Nil on an agent that is only a server.
-  public internal(set) var client: ClientMachine?
-  /// Set by the shell before the first turn.
-  public var membership = ClusterMembership()
-  var http: HTTPMachine
   let api: APIMachine
   var pageFiles = PageFiles()
-  var dashboard: DashboardMachine
   var dashboardLinks = DashboardLinks()
   var now: Moment
   let startedAt: Instant
@@ -84,6 +73,20 @@ public struct AgentMachine: ~Copyable {
   var isLeaving = false
   /// True once the agent has finished shutting down.
   public internal(set) var hasEnded = false
+
+  // The large properties come last, which compiles several times faster (docs/internals/build-time.md).
+
+  /// What the machines of this agent want from the network, what they log, and their one source of randomness.
+  public var effects: Effects
+  var http: HTTPMachine
+  var dashboard: DashboardMachine
+  /// The agent's names and limits, as the shell gave them.
+  public var settings: AgentSettings
+  /// Set by the shell before the first turn.
+  public var membership = ClusterMembership()
+  /// Nil on an agent that is only a server.
+  public internal(set) var client: ClientMachine?
+  var server: ServerMachine?
 
   struct WaitingRequest {
     var request: HTTPRequestID
