@@ -55,8 +55,6 @@ public struct Checker {
   /// Distinct first configurations that were committed or are stored on a disk, by region.
   public func firstSets(ofRegion name: String) -> [[String]] { regions[name]?.firstSets ?? [] }
 
-  public func committedCount(ofRegion name: String) -> Int { regions[name]?.committed.count ?? 0 }
-
   /// Agents need not log below this level.
   let logLevel = LogLevel.error
   /// How often each line was logged.

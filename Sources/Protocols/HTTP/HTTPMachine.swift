@@ -231,16 +231,6 @@ public struct HTTPMachine {
     forget(connection)
   }
 
-  /// Closes every connection once its queued answers are sent; open requests are abandoned. Used when the agent shuts
-  /// down.
-  public mutating func closeAll(effects: inout Effects) {
-    for id in connections.keys.sorted() {
-      guard let connection = connections.removeValue(forKey: id) else { continue }
-      effects.outbox.close(id)
-      forget(connection)
-    }
-  }
-
   // MARK: Helpers
 
   private mutating func change(

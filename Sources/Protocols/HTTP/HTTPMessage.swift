@@ -18,7 +18,6 @@ public struct HTTPBodyLimits: Hashable, Sendable {
 /// A partly read message, filled by the parser's callbacks.
 struct HTTPMessage {
   var limits = HTTPBodyLimits()
-  var methodNumber = 0
   var methodName = ""
   var url: [UInt8] = []
   var status = 0

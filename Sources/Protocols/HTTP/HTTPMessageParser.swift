@@ -109,7 +109,6 @@ import CHTTPParser
       let length =
         unsafe parser.pointee.flags & UInt32(F_CONTENTLENGTH.rawValue) != 0 ? parser.pointee.content_length : 0
       return unsafe withMessage(parser) { message in
-        message.methodNumber = unsafe Int(parser.pointee.method)
         message.methodName = unsafe String(cString: http_method_str(http_method(parser.pointee.method)))
         message.status = unsafe Int(parser.pointee.status_code)
         message.majorVersion = unsafe Int(parser.pointee.http_major)

@@ -122,17 +122,6 @@ public struct RPCMachine: Sendable {
     close(slot, .ended, effects: &effects)
   }
 
-  /// Ends everything, because the agent is shutting down.
-  public mutating func endAll(at now: Instant, effects: inout Effects) {
-    for slot in 0..<connections.capacity where connections.isUsed(slot) {
-      if connections[slot].stage == .multiplexed {
-        withControl(slot, effects: &effects) { output, connection in connection.session.goAway(code: 0, output: &output)
-        }
-      }
-      close(slot, .ended, effects: &effects)
-    }
-  }
-
   // MARK: Connections
 
   func sessionID(_ slot: Int) -> SessionID { SessionID(slot: connections.name(slot)) }

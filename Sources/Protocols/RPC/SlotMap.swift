@@ -35,8 +35,6 @@ struct SlotMap<Element: Sendable>: Sendable {
 
   func isUsed(_ index: Int) -> Bool { index >= 0 && index < elements.count && generations[index] & 1 == 1 }
 
-  func generation(_ index: Int) -> UInt32 { generations[index] }
-
   func name(_ index: Int) -> SlotName { SlotName(index: UInt32(index), generation: generations[index]) }
 
   /// The index for a name, if it still refers to the same value.

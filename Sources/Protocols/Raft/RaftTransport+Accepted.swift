@@ -106,10 +106,4 @@ extension RaftTransport {
     guard accepted.removeValue(forKey: id) != nil else { return }
     effects.outbox.close(id)
   }
-
-  /// Closes all accepted connections, because after a halt our answers would be worthless.
-  mutating func closeAccepted(effects: inout Effects) {
-    for id in accepted.keys.sorted() { effects.outbox.abort(id) }
-    accepted.removeAll()
-  }
 }

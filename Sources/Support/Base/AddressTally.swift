@@ -53,12 +53,4 @@ extension IPAddress {
     case .v6(let high, _, let zone): isLoopback ? self : .v6(high: high, low: 0, zone: zone)
     }
   }
-
-  /// 169.254.0.0/16 and fe80::/10: addresses that only work on the local network.
-  public var isLinkLocal: Bool {
-    switch self {
-    case .v4(let value): value >> 16 == 0xA9FE
-    case .v6(let high, _, _): high >> 54 == 0xFE80 >> 6
-    }
-  }
 }

@@ -3,11 +3,6 @@ import Base
 // Values that are kept encoded, so that fields of newer peers survive.
 
 extension [UInt8] {
-  /// Appends a value that is already encoded, or nil.
-  public mutating func pack(encoded value: [UInt8]?) {
-    if let value { append(contentsOf: value) } else { packNil() }
-  }
-
   /// An owned copy of one encoded map with some fields set.
   public static func patched(
     _ map: RawSpan, _ set: (inout MessagePackPatch) -> Void
@@ -27,13 +22,6 @@ extension MessagePackReader {
     return try skip().copy()
   }
 
-  /// The bytes of a map, owned; `nil` for nil.
-  public mutating func readEncodedMap() throws(WireError) -> [UInt8]? {
-    if try readNil() { return nil }
-    guard try peekKind() == .map else { throw .typeMismatch }
-    return try skip().copy()
-  }
-
   /// Walks the pairs of a map: `body` gets each key and must consume its value.
   public mutating func readPairs(
     _ body: (RawSpan, inout MessagePackReader) throws(WireError) -> Void
@@ -47,12 +35,6 @@ extension MessagePackReader {
 }
 
 extension MessagePackPatch {
-  /// Replaces or adds a field with an unsigned integer.
-  public mutating func set(_ key: String, unsigned value: UInt64) { set(key) { $0.pack(unsigned: value) } }
-  /// Replaces or adds a field with a signed integer.
-  public mutating func set(_ key: String, signed value: Int64) { set(key) { $0.pack(signed: value) } }
   /// Replaces or adds a field with a string.
   public mutating func set(_ key: String, text: String) { set(key) { $0.pack(text) } }
-  /// Replaces or adds a field with bytes that must be exactly one MessagePack value; they are not checked.
-  public mutating func set(_ key: String, encoded: [UInt8]) { set(key) { $0.append(contentsOf: encoded) } }
 }

@@ -18,7 +18,6 @@ public enum ServiceLookup {
     public var text: String
   }
 
-  static let maximumAnswerBytes = 16_384
   static let maximumTargets = 64
 
   /// Targets in the order of the response. `query` is the full name: `_nomad._tcp.example.com`.

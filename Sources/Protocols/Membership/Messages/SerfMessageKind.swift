@@ -22,6 +22,4 @@ public enum SerfLimits {
   public static let maximumFilters = 16
   /// The longest regular expression in a filter on tags.
   public static let maximumPatternBytes = 256
-  /// Lamport times from here on come from a faulty peer or an attack on the clock, and are ignored.
-  public static let lamportCeiling: UInt64 = 1 << 63
 }

@@ -6,8 +6,6 @@ import MessagePack
 public struct SerfRelay: ~Escapable {
   /// `nil` when the address is invalid.
   public let destination: SocketAddress?
-  /// The name of the member that is to get the inner message.
-  public let destinationName: RawSpan
   /// The complete inner Serf message.
   public let message: RawSpan
 
@@ -20,7 +18,6 @@ public struct SerfRelay: ~Escapable {
     var reader = MessagePackReader(bytes)
     var host: IPAddress?
     var port: UInt16 = 0
-    var name = bytes.extracting(0..<0)
     let header = try reader.readStructHeader()
     for position in 0..<header.count {
       switch try reader.readField(header, position, Self.fields) {
@@ -33,12 +30,10 @@ public struct SerfRelay: ~Escapable {
           default: try reader.skip()
           }
         }
-      case 1: name = try reader.readRaw()
       default: try reader.skip()
       }
     }
     self.destination = host.map { SocketAddress($0, port: port) }
-    self.destinationName = name
     self.message = bytes.extracting(reader.offset..<bytes.byteCount)
   }
 

@@ -53,26 +53,6 @@ public struct SerfTags: Hashable, Sendable {
     }
   }
 
-  /// Compares the value of one tag in place, without decoding the others, because every alive message is checked this
-  /// way.
-  public static func value(of key: [UInt8], in metadata: RawSpan, equals expected: [UInt8]) -> Bool {
-    guard metadata.byteCount > 0, metadata.byte(at: 0) == magic else {
-      return key.elementsEqual(legacyRoleKey.utf8) && metadata.equals(expected)
-    }
-    var reader = MessagePackReader(metadata, at: 1)
-    var matches = false
-    do throws(WireError) {
-      for _ in 0..<(try reader.readMapHeader()) {
-        let isKey = try reader.readRaw().equals(key)
-        let value = try reader.readRaw()
-        if isKey { matches = value.equals(expected) }
-      }
-      return matches
-    } catch {
-      return false
-    }
-  }
-
   /// Appends the form that memberlist carries as metadata: the magic byte, then a MessagePack map.
   public func encode(into out: inout [UInt8]) {
     out.append(Self.magic)

@@ -10,8 +10,6 @@ public struct DrainRound: Sendable {
     public var marks: [AllocationID: DesiredTransition] = [:]
     /// Nothing is left to migrate.
     public var isDone = false
-    /// Whether the drain's deadline has passed, so that what remains is stopped.
-    public var hasReachedDeadline = false
   }
 
   private let now: WallTime
@@ -36,7 +34,6 @@ public struct DrainRound: Sendable {
         mark(allocation, in: &decision, isReplaced: allocation.type == .service)
       }
       decision.isDone = true
-      decision.hasReachedDeadline = drain.deadline > .zero
       return decision
     }
     // System allocations support the others, so they are drained last.
