@@ -47,7 +47,7 @@ import Workload
 
   /// A clock that is a day ahead for some minutes must not clear the node table.
   @Test func `a temporary clock jump does not get a down node collected`() throws {
-    let story = Story()
+    let story = Story(servers: 1)
     let client = story.addClient()
     try story.form()
     story.simulation.crash(client)

@@ -3,8 +3,9 @@ import Simulator
 import Testing
 
 @Suite struct OperationTests {
+  /// Seed 1 spends a minute on snapshots without optimisation, and is left to `make sim`.
   @Test func `nothing is lost while machines fail under load`() {
-    Seeds.play(OperationScenario.self, runs: 1, test: "nothing is lost while machines fail under load")
+    Seeds.play(OperationScenario.self, from: 2, runs: 4, test: "nothing is lost while machines fail under load")
   }
 
   @Test func `clients follow servers that were rolled back`() {

@@ -10,9 +10,9 @@ enum Seeds {
   private static let first = environment["NOMADD_SIM_SEED"].flatMap(UInt64.init)
   private static let count = environment["NOMADD_SIM_RUNS"].flatMap(UInt64.init)
 
-  static func play(_ scenario: any Scenario.Type, runs: UInt64, test: String) {
+  static func play(_ scenario: any Scenario.Type, from usual: UInt64 = 1, runs: UInt64, test: String) {
     let isVerbose = first != nil && (count ?? 1) == 1
-    let start = first ?? 1
+    let start = first ?? usual
     for seed in start..<(start &+ (count ?? (first == nil ? runs : 1))) {
       let result = ScenarioResult.run(scenario, seed: seed, trace: isVerbose ? { print($0) } : nil)
       tally.withLock { $0 += result.statistics }
