@@ -99,8 +99,8 @@ let package = Package(
 
     module("Languages/HCL", ["JSON"]),
     module("Languages/Policies", ["ACL", "HCL"]),
-    module("Languages/JobFile", ["JobSchema", "Patterns", "CJobFile", "CYAML"]),
-    module("Languages/Templates", ["Crypto", "JobFile", "MessagePack"]),
+    module("Languages/JobFile", ["Crypto", "JobSchema", "Patterns", "CJobFile", "CYAML"]),
+    module("Languages/Templates", ["JobFile"]),
 
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
     module("Server/State", ["ACLRecords", "Policies", "Raft", "Workload"]),

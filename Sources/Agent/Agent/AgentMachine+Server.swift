@@ -147,7 +147,6 @@ extension AgentMachine {
   /// `sha256:` and eight hexadecimal digits.
   private static func digest(of key: String) -> String {
     let bytes = (try? Base64.decode(key)) ?? Array(key.utf8)
-    let digits = (SHA256.digest(bytes) ?? []).prefix(4).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
-    return "sha256:" + digits.joined()
+    return "sha256:" + (SHA256.digest(bytes) ?? []).prefix(4).hexadecimal
   }
 }

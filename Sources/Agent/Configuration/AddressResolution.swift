@@ -74,7 +74,7 @@ struct AddressResolution {
   }
 
   private func evaluate(_ text: String, _ path: String, _ settings: Settings) throws(ConfigurationError) -> String {
-    guard text.contains("{{") else { return text.trimmed }
+    guard text.contains("{{") else { return text.trimmed() }
     do {
       return try AddressTemplate(text).evaluate(host.interfaces)
     } catch {

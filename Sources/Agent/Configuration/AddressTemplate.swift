@@ -62,7 +62,7 @@ struct AddressTemplate {
         }
       }
     }
-    return result.trimmed
+    return result.trimmed()
   }
 
   private static func stages(_ body: Substring, in text: String) throws(EndpointError) -> [[Word]] {

@@ -57,7 +57,7 @@ extension Settings {
     // Comes before the per-service options, which override it.
     if flags.isGiven("advertise") { try mergeAdvertise(flags.string("advertise")) }
     for (path, option) in Command.agentSettings { try merge(option, path, flags) }
-    let servers = flags.strings("servers").flatMap { $0.split(separator: ",").map { String($0).trimmed } }
+    let servers = flags.strings("servers").flatMap { $0.split(separator: ",").map { String($0).trimmed() } }
     try merge(list: servers.filter { !$0.isEmpty }, "client.servers", from: .option("--servers"))
     for pair in flags.strings("meta") { try mergeMeta(pair) }
     // The join options belong to the server block, or to the client block when server mode is off. They override the

@@ -15,7 +15,7 @@ public enum JoinEntry: Hashable, Sendable {
 
   /// Parses one entry. A `name/` prefix, which gives the expected gossip name, is removed.
   public init(_ text: String, defaultPort: UInt16) throws(EndpointError) {
-    let text = text.trimmed
+    let text = text.trimmed()
     if text.hasPrefix("exec=") {
       let words = text.dropFirst(5).split(whereSeparator: { $0 == " " || $0 == "\t" }).map(String.init)
       guard !words.isEmpty else {
@@ -124,13 +124,5 @@ public enum JoinEntry: Hashable, Sendable {
       }
       result.append((key, value))
     }
-  }
-}
-
-extension String {
-  /// Removes spaces, tabs and newlines at both ends.
-  var trimmed: String {
-    let blank: (Character) -> Bool = { $0 == " " || $0 == "\t" || $0 == "\n" || $0 == "\r" || $0 == "\r\n" }
-    return String(drop(while: blank).reversed().drop(while: blank).reversed())
   }
 }

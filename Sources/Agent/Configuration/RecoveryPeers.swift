@@ -1,4 +1,5 @@
 import Base
+import JSON
 
 /// One server of a `peers.json`.
 public struct RecoveryPeer: Hashable, Sendable {
@@ -111,24 +112,9 @@ public enum RecoveryPeers {
   public static func text(_ peers: [RecoveryPeer], legacy: Bool) -> [UInt8] {
     let isPlain = legacy && peers.allSatisfy { $0.isVoter && $0.id == $0.address }
     let lines = peers.map { peer in
-      isPlain
-        ? "  \(quote(peer.address))"
-        : "  {\"id\": \(quote(peer.id)), \"address\": \(quote(peer.address)), \"non_voter\": \(!peer.isVoter)}"
+      let (id, address) = (JSONValue.string(peer.id).text(), JSONValue.string(peer.address).text())
+      return isPlain ? "  \(address)" : "  {\"id\": \(id), \"address\": \(address), \"non_voter\": \(!peer.isVoter)}"
     }
     return Array("[\n\(lines.joined(separator: ",\n"))\n]\n".utf8)
-  }
-
-  private static func quote(_ text: String) -> String {
-    var result = "\""
-    for scalar in text.unicodeScalars {
-      switch scalar {
-      case "\"": result += "\\\""
-      case "\\": result += "\\\\"
-      case _ where scalar.value < 0x20:
-        result += "\\u00" + (scalar.value < 16 ? "0" : "") + String(scalar.value, radix: 16)
-      default: result.unicodeScalars.append(scalar)
-      }
-    }
-    return result + "\""
   }
 }

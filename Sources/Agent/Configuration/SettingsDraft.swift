@@ -67,7 +67,7 @@ extension String {
     let escaped = unicodeScalars.map { scalar -> String in
       if scalar == "\"" || scalar == "\\" { return "\\" + String(scalar) }
       guard scalar.value < 32 || scalar.value == 127 || scalar == "$" else { return String(scalar) }
-      return "\\u00" + (scalar.value < 16 ? "0" : "") + String(scalar.value, radix: 16)
+      return "\\u00" + scalar.value.digits(2, radix: 16)
     }
     return "\"" + escaped.joined() + "\""
   }

@@ -68,7 +68,7 @@ public enum EnvironmentFile {
   }
 
   private static func printable(_ byte: UInt8) throws(TemplateError) -> UInt8 {
-    guard byte >= 0x20 else { throw TemplateError("0x\(GoFormat.hex([byte])) is an invalid value character") }
+    guard byte >= 0x20 else { throw TemplateError("0x\([byte].hexadecimal) is an invalid value character") }
     return byte
   }
 }

@@ -82,7 +82,7 @@ private struct Verb {
     case "s", "v": return isSyntax ? GoFormat.quoted(text) : text
     case "q" where flags.contains("#") && text.unicodeScalars.allSatisfy { $0 >= " " && $0 != "`" }: return "`\(text)`"
     case "q": return GoFormat.quoted(text, isASCII: flags.contains("+"))
-    case "x", "X": return text.utf8.map { GoFormat.hex([$0]) }.joined(separator: flags.contains(" ") ? " " : "")
+    case "x", "X": return text.utf8.map { [$0].hexadecimal }.joined(separator: flags.contains(" ") ? " " : "")
     default: return nil
     }
   }

@@ -50,10 +50,6 @@ enum GoFormat {
     return "\(sign)\(String(repeating: "0", count: max(0, width - text.count)))\(text[sign.endIndex...])"
   }
 
-  static func hex(_ bytes: some Sequence<UInt8>) -> String {
-    bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
-  }
-
   /// `margin` begins each line; without one, the output is a single line.
   static func json(_ value: TemplateValue, margin: String?, escapesHTML: Bool) -> String {
     let inner = margin.map { $0 + "  " }

@@ -97,6 +97,6 @@ extension TemplateFunction {
 
   private static func hex(_ bytes: [UInt8]?) throws(TemplateError) -> TemplateValue {
     guard let bytes else { throw TemplateError("this digest is not available") }
-    return .string(GoFormat.hex(bytes))
+    return .string(bytes.hexadecimal)
   }
 }

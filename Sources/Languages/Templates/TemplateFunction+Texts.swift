@@ -228,11 +228,3 @@ extension TemplateFunction {
     return .string(output + String(bytes: bytes[copied...]))
   }
 }
-
-extension String {
-  func trimmed(_ isCut: (Unicode.Scalar) -> Bool = { $0.properties.isWhitespace }) -> String {
-    var rest = unicodeScalars.drop(while: isCut)
-    while let last = rest.last, isCut(last) { rest = rest.dropLast() }
-    return String(rest)
-  }
-}

@@ -102,6 +102,6 @@ extension TemplateQuery {
   var digest: String {
     let pairs = (try? JSONValue(parsing: Array(choice.utf8)))?.object?.members ?? []
     let text = pairs.map { "\($0.name)=\(GoFormat.quoted($0.value.string ?? ""))" }.joined()
-    return GoFormat.hex(Array((Digest.sha1.of(Array(text.utf8)) ?? []).prefix(4)))
+    return (Digest.sha1.of(Array(text.utf8)) ?? []).prefix(4).hexadecimal
   }
 }

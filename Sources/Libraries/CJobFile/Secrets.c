@@ -7,18 +7,6 @@
 
 #include "CJobFile.h"
 
-int cjobfile_digest(cjobfile_digest_kind kind, const void *bytes, size_t count, uint8_t digest[64]) {
-  const EVP_MD *algorithm = NULL;
-  switch (kind) {
-    case cjobfile_md5: algorithm = EVP_md5(); break;
-    case cjobfile_sha1: algorithm = EVP_sha1(); break;
-    case cjobfile_sha256: algorithm = EVP_sha256(); break;
-    case cjobfile_sha512: algorithm = EVP_sha512(); break;
-  }
-  unsigned int size = 0;
-  return EVP_Digest(bytes, count, digest, &size, algorithm, NULL) == 1 ? (int)size : 0;
-}
-
 int cjobfile_bcrypt(const char *password, int cost, const uint8_t salt[16], char hash[61]) {
   struct crypt_data data;
   memset(&data, 0, sizeof data);

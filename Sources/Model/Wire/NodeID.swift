@@ -72,8 +72,7 @@ public enum NodeIDError: Error, Hashable, Sendable {
     case .length:
       return "node lookup failed: index error: UUID must be 36 characters"
     case .notHexadecimal(let scalar):
-      let hex = String(scalar.value, radix: 16, uppercase: true)
-      let padded = String(repeating: "0", count: max(0, 4 - hex.count)) + hex
+      let padded = scalar.value.digits(4, radix: 16).uppercased()
       return "node lookup failed: index error: Invalid UUID: encoding/hex: invalid byte: U+\(padded) '\(scalar)'"
     }
   }

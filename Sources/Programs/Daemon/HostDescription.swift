@@ -50,7 +50,7 @@ enum HostDescription {
   }()
 
   /// Of the first processor.
-  private static var processorFields: [Substring: String] {
+  private static var processorFields: [String: String] {
     fields(of: HostStatistics.read("/proc/cpuinfo").split(separator: "\n", maxSplits: 64), separator: ":")
   }
 
@@ -129,22 +129,14 @@ enum HostDescription {
   }
 
   /// `name separator value` of each line; of several with one name the first.
-  private static func fields(of lines: [Substring], separator: Character) -> [Substring: String] {
-    var result: [Substring: String] = [:]
+  private static func fields(of lines: [Substring], separator: Character) -> [String: String] {
+    var result: [String: String] = [:]
     for line in lines {
       guard let border = line.firstIndex(of: separator) else { continue }
-      let ignored: Set<Character> = [" ", "\t", "\""]
-      let name = line[..<border].trimmed(of: ignored)
-      if result[name] == nil { result[name] = String(line[line.index(after: border)...].trimmed(of: ignored)) }
+      let ignored: Set<Unicode.Scalar> = [" ", "\t", "\""]
+      let name = String(line[..<border]).trimmed(ignored.contains)
+      if result[name] == nil { result[name] = String(line[border...].dropFirst()).trimmed(ignored.contains) }
     }
     return result
-  }
-}
-
-extension Substring {
-  fileprivate func trimmed(of characters: Set<Character>) -> Substring {
-    var rest = drop(while: characters.contains)
-    while let last = rest.last, characters.contains(last) { rest.removeLast() }
-    return rest
   }
 }

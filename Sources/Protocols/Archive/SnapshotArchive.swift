@@ -83,7 +83,7 @@ public enum SnapshotArchive {
 
   private static func hexadecimal(_ digest: [UInt8]?) throws(Failure) -> String {
     guard let digest else { throw .unusable("SHA-256 is not available") }
-    return digest.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+    return digest.hexadecimal
   }
 
   // MARK: Reading

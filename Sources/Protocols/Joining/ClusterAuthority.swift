@@ -120,7 +120,7 @@ extension Certificate {
 
 extension PublicKey {
   /// Sixteen hexadecimal digits. An agent keeps its key when its certificate is renewed, so they name the agent.
-  public var name: String { Array(fingerprint.prefix(8)).hexadecimal }
+  public var name: String { fingerprint.prefix(8).hexadecimal }
 }
 
 extension Array where Element: Hashable {

@@ -25,7 +25,7 @@ public struct JoinToken: Hashable, Sendable {
     public var isCountedByFounder: Bool { id & Self.founderBit != 0 }
 
     /// The ID as logs and variables show it.
-    public var name: String { Array(bytes[1..<9]).hexadecimal }
+    public var name: String { bytes[1..<9].hexadecimal }
 
     var bytes: [UInt8] {
       var bytes = [UInt8(ascii: role == .server ? "s" : "c")]
@@ -94,8 +94,4 @@ public struct JoinFailure: Error, Hashable, Sendable, CustomStringConvertible {
   public let description: String
 
   public init(_ description: String) { self.description = description }
-}
-
-extension [UInt8] {
-  var hexadecimal: String { map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
 }

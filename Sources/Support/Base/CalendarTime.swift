@@ -57,11 +57,7 @@ public struct CalendarTime: Hashable, Sendable {
 
   /// `2026-01-02T03:04:05`
   public var text: String {
-    func padded(_ value: Int, _ width: Int = 2) -> String {
-      let digits = String(value)
-      return String(repeating: "0", count: max(0, width - digits.count)) + digits
-    }
-    return "\(padded(year, 4))-\(padded(month))-\(padded(day))T\(padded(hour)):\(padded(minute)):\(padded(second))"
+    "\(year.digits(4))-\(month.digits(2))-\(day.digits(2))T\(hour.digits(2)):\(minute.digits(2)):\(second.digits(2))"
   }
 
   /// Days since 1970.

@@ -27,11 +27,18 @@ extension String {
       case "\u{b}": text += "\\v"
       case "\u{c}": text += "\\f"
       case _ where scalar.value < 32 || scalar.value == 127:
-        text += "\\x" + (scalar.value < 16 ? "0" : "") + String(scalar.value, radix: 16)
+        text += "\\x" + scalar.value.digits(2, radix: 16)
       default: text.unicodeScalars.append(scalar)
       }
     }
     return text + "\""
+  }
+
+  /// Without the scalars at both ends for which `isCut` holds, like Go's `strings.TrimFunc`; by default, white space.
+  public func trimmed(_ isCut: (Unicode.Scalar) -> Bool = { $0.properties.isWhitespace }) -> String {
+    var rest = unicodeScalars.drop(while: isCut)
+    while let last = rest.last, isCut(last) { rest = rest.dropLast() }
+    return String(rest)
   }
 
   /// Without `.`, `..` and repeated slashes, like Go's `path.Clean`.

@@ -13,7 +13,7 @@ extension String {
       case "\0": result += "\\0"
       default:
         if scalar.value < 32 || scalar.value == 127 {
-          result += "\\x" + (scalar.value < 16 ? "0" : "") + String(scalar.value, radix: 16)
+          result += "\\x" + scalar.value.digits(2, radix: 16)
         } else {
           result.unicodeScalars.append(scalar)
         }

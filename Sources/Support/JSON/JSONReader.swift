@@ -28,7 +28,7 @@ public enum JSONError: Error, Hashable, Sendable {
     case 0x09: #"'\t'"#
     case 0x5C: #"'\\'"#
     case 0x20...0x7E: "'\(Unicode.Scalar(byte))'"
-    case 0..<0x20, 0x7F: "'\\x\(byte < 16 ? "0" : "")\(String(byte, radix: 16))'"
+    case 0..<0x20, 0x7F: "'\\x\(byte.digits(2, radix: 16))'"
     default: "'\(Unicode.Scalar(byte))'"
     }
   }

@@ -46,18 +46,14 @@ extension GoTime {
     let (local, overflows) = seconds.addingReportingOverflow(Int64(offsetMinutes) * 60 - Self.unixEpoch)
     let time = CalendarTime(seconds: local)
     guard !overflows, time.isValid else { return nil }
-    func padded(_ value: Int64, _ width: Int) -> String {
-      let digits = String(value)
-      return String(repeating: "0", count: max(0, width - digits.count)) + digits
-    }
     var text = time.text
     if nanoseconds > 0 {
-      var fraction = padded(Int64(nanoseconds), 9)
+      var fraction = nanoseconds.digits(9)
       while fraction.last == "0" { fraction.removeLast() }
       text += "." + fraction
     }
     if offsetMinutes == 0 { return text + "Z" }
     let minutes = Int64(offsetMinutes.magnitude)
-    return text + (offsetMinutes < 0 ? "-" : "+") + "\(padded(minutes / 60, 2)):\(padded(minutes % 60, 2))"
+    return text + (offsetMinutes < 0 ? "-" : "+") + "\((minutes / 60).digits(2)):\((minutes % 60).digits(2))"
   }
 }

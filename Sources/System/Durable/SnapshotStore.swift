@@ -106,11 +106,7 @@ public struct SnapshotStore: Sendable {
   }
 
   private static func name(index: UInt64, term: UInt64) -> String {
-    func hex(_ value: UInt64) -> String {
-      let digits = String(value, radix: 16)
-      return String(repeating: "0", count: 16 - digits.count) + digits
-    }
-    return hex(term) + "-" + hex(index) + suffix
+    term.digits(16, radix: 16) + "-" + index.digits(16, radix: 16) + suffix
   }
 
   private static func index(of name: String) -> UInt64 {

@@ -23,12 +23,6 @@ public struct Sender: Sendable {
     let authorization = (request.header("authorization") ?? "").split(separator: " ")
     let isBearer = authorization.count == 2 && String(authorization[0]).equalsIgnoringCase("bearer")
     let offers = [handshake ?? "", request.header("x-nomad-token") ?? "", isBearer ? String(authorization[1]) : ""]
-    token = offers.lazy.map(Self.trimmed).first { !$0.isEmpty } ?? ""
-  }
-
-  private static func trimmed(_ text: String) -> String {
-    var rest = text.drop { $0 == " " || $0 == "\t" }
-    while rest.last == " " || rest.last == "\t" { rest.removeLast() }
-    return String(rest)
+    token = offers.lazy.map { $0.trimmed { $0 == " " || $0 == "\t" } }.first { !$0.isEmpty } ?? ""
   }
 }

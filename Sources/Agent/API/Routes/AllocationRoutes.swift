@@ -42,7 +42,7 @@ extension APIRequest {
       throw try lookupFailure(context, "Invalid UUID length. UUID have 36 characters; got \(text.utf8.count)")
     }
     guard let byte = text.utf8.first(where: { !"0123456789abcdefABCDEF-".utf8.contains($0) }) else { return }
-    let code = (byte < 16 ? "U+000" : "U+00") + String(byte, radix: 16, uppercase: true)
+    let code = "U+" + byte.digits(4, radix: 16).uppercased()
     throw try lookupFailure(context, "Invalid UUID: encoding/hex: invalid byte: \(code) '\(Unicode.Scalar(byte))'")
   }
 

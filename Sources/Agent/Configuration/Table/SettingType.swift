@@ -258,7 +258,7 @@ extension SettingType where Value == [UInt16] {
 private func ranges(in text: String) -> [ClosedRange<UInt16>]? {
   var ranges: [ClosedRange<UInt16>] = []
   for part in text.split(separator: ",") {
-    let ends = part.split(separator: "-", omittingEmptySubsequences: false).map { UInt16(String($0).trimmed) }
+    let ends = part.split(separator: "-", omittingEmptySubsequences: false).map { UInt16(String($0).trimmed()) }
     guard ends.count <= 2, let low = ends[0], let high = ends[ends.count - 1], low <= high else { return nil }
     ranges.append(low...high)
   }
@@ -285,7 +285,7 @@ extension SettingType where Value == IPNetwork {
 extension SettingType where Value == HostAndPort {
   static func endpoint(defaultPort: UInt16) -> Self {
     SettingType<String>.text.converted(name: "address") { text throws(ValueRefusal) in
-      do throws(EndpointError) { return try HostAndPort(text.trimmed, defaultPort: defaultPort) } catch {
+      do throws(EndpointError) { return try HostAndPort(text.trimmed(), defaultPort: defaultPort) } catch {
         throw ValueRefusal("{path}: \(error)")
       }
     } back: {

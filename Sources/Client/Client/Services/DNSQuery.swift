@@ -138,7 +138,7 @@ public struct DNSQuery: Sendable {
   private static func kind(of address: [UInt8]) -> Kind { address.count == 4 ? .a : .aaaa }
 
   private static func name(of address: [UInt8]) -> String {
-    address.map { String(Int($0) + 0x100, radix: 16).dropFirst() }.joined() + ".addr.nomad"
+    address.hexadecimal + ".addr.nomad"
   }
 
   private static func encode(_ name: String) -> [UInt8]? {

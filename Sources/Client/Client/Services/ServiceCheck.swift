@@ -33,7 +33,7 @@ struct ServiceCheck: Hashable, Sendable {
     guard let digest = SHA256.digest(Array("\(service.id) \(service.checks.count) \(name)".utf8)) else {
       throw TaskFailure(.setup, "check \(name.quoted): OpenSSL cannot compute SHA-256")
     }
-    id = digest.map { String(Int($0) + 0x100, radix: 16).dropFirst() }.joined()
+    id = digest.hexadecimal
     self.name = name
     self.service = service.name
     task = service.owner.task

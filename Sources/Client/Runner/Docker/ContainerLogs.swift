@@ -202,7 +202,6 @@ struct EngineTime: Hashable {
   /// One nanosecond later, formatted for the engine's `since`.
   var following: String {
     let next = nanoseconds + 1
-    let fraction = "\(next % 1_000_000_000)"
-    return "\(seconds + next / 1_000_000_000)." + String(repeating: "0", count: 9 - fraction.count) + fraction
+    return "\(seconds + next / 1_000_000_000)." + (next % 1_000_000_000).digits(9)
   }
 }

@@ -102,16 +102,11 @@ struct DateTime {
   /// `+02:00`, or `+0200` without the colon.
   func offsetText(colon: Bool) -> String {
     let minutes = abs(offset) / 60
-    return (offset < 0 ? "-" : "+") + Self.padded(minutes / 60, 2) + (colon ? ":" : "") + Self.padded(minutes % 60, 2)
-  }
-
-  static func padded(_ value: Int, _ count: Int) -> String {
-    let digits = String(value)
-    return String(repeating: "0", count: max(count - digits.count, 0)) + digits
+    return (offset < 0 ? "-" : "+") + (minutes / 60).digits(2) + (colon ? ":" : "") + (minutes % 60).digits(2)
   }
 
   var text: String {
-    "\(Self.padded(year, 4))-\(Self.padded(month, 2))-\(Self.padded(day, 2))T\(Self.padded(hour, 2)):"
-      + "\(Self.padded(minute, 2)):\(Self.padded(second, 2))" + (offset == 0 ? "Z" : offsetText(colon: true))
+    "\(year.digits(4))-\(month.digits(2))-\(day.digits(2))T\(hour.digits(2)):"
+      + "\(minute.digits(2)):\(second.digits(2))" + (offset == 0 ? "Z" : offsetText(colon: true))
   }
 }

@@ -44,7 +44,7 @@ extension Function {
         UInt8(ascii: "~"):
         result.unicodeScalars.append(Unicode.Scalar(byte))
       case 0x20: result += "+"
-      default: result += "%" + (byte < 16 ? "0" : "") + String(byte, radix: 16, uppercase: true)
+      default: result += "%" + byte.digits(2, radix: 16).uppercased()
       }
     }
     return result

@@ -1,20 +1,20 @@
 import Base
-import CJobFile
+import Crypto
 import JSON
 
 extension Function {
   static let secrets: [String: Function] = [
-    "md5": digest(cjobfile_md5),
-    "sha1": digest(cjobfile_sha1),
-    "sha256": digest(cjobfile_sha256),
-    "sha512": digest(cjobfile_sha512),
+    "md5": digest(.md5),
+    "sha1": digest(.sha1),
+    "sha256": digest(.sha256),
+    "sha512": digest(.sha512),
     "uuidv4": Function([]) { environment, _ in .string(environment.random.uuid()) },
     "uuidv5": Function([.init("namespace", .string), .init("name", .string)]) { _, values throws(FunctionError) in
       let bytes = try namespace(values[0].text) + Array(values[1].text.utf8)
-      guard var digest = Secrets.digest(cjobfile_sha1, bytes)?.prefix(16), digest.count == 16 else { throw .noDigest }
+      guard var digest = Digest.sha1.of(bytes)?.prefix(16), digest.count == 16 else { throw .noDigest }
       digest[6] = digest[6] & 0x0F | 0x50
       digest[8] = digest[8] & 0x3F | 0x80
-      return .string(uuid(Array(digest)))
+      return .string(Array(digest).uuidText)
     },
     "bcrypt": Function([.init("str", .string)], rest: .init("cost", .number)) {
       environment, values throws(FunctionError) in
@@ -50,18 +50,11 @@ extension Function {
     },
   ]
 
-  private static func digest(_ kind: cjobfile_digest_kind) -> Function {
+  private static func digest(_ kind: Digest) -> Function {
     Function([.init("str", .string)]) { _, values throws(FunctionError) in
-      guard let digest = Secrets.digest(kind, Array(values[0].text.utf8)) else { throw .noDigest }
-      return .string(digest.map(hexadecimal).joined())
+      guard let digest = kind.of(Array(values[0].text.utf8)) else { throw .noDigest }
+      return .string(digest.hexadecimal)
     }
-  }
-
-  private static func hexadecimal(_ byte: UInt8) -> String { (byte < 16 ? "0" : "") + String(byte, radix: 16) }
-
-  private static func uuid(_ bytes: [UInt8]) -> String {
-    let digits = bytes.map(hexadecimal)
-    return [0..<4, 4..<6, 6..<8, 8..<10, 10..<16].map { digits[$0].joined() }.joined(separator: "-")
   }
 
   /// One of the four RFC 4122 namespaces, or any UUID.

@@ -10,7 +10,7 @@ extension Function {
       while scalars.last == "\n" || scalars.last == "\r" { scalars.removeLast() }
       return String(scalars)
     },
-    "trimspace": one { $0.trimmed { $0.properties.isWhitespace } },
+    "trimspace": one { $0.trimmed() },
     "reverse": one { String($0.reversed()) },
     "strrev": one { String($0.reversed()) },
     "trim": two("cutset") { text, cutset in

@@ -72,28 +72,27 @@ extension Function {
 
   private static func value(of verb: String, at time: DateTime) throws(FunctionError) -> String {
     let hour = time.hour % 12 == 0 ? 12 : time.hour % 12
-    let padded = DateTime.padded
     switch verb {
-    case "YYYY": return padded(time.year, 4)
-    case "YY": return padded(time.year % 100, 2)
+    case "YYYY": return time.year.digits(4)
+    case "YY": return (time.year % 100).digits(2)
     case "M": return "\(time.month)"
-    case "MM": return padded(time.month, 2)
+    case "MM": return time.month.digits(2)
     case "MMM": return String(months[time.month - 1].prefix(3))
     case "MMMM": return months[time.month - 1]
     case "D": return "\(time.day)"
-    case "DD": return padded(time.day, 2)
+    case "DD": return time.day.digits(2)
     case "EEE": return String(weekdays[time.weekday].prefix(3))
     case "EEEE": return weekdays[time.weekday]
     case "h": return "\(time.hour)"
-    case "hh": return padded(time.hour, 2)
+    case "hh": return time.hour.digits(2)
     case "H": return "\(hour)"
-    case "HH": return padded(hour, 2)
+    case "HH": return hour.digits(2)
     case "AA": return time.hour < 12 ? "AM" : "PM"
     case "aa": return time.hour < 12 ? "am" : "pm"
     case "m": return "\(time.minute)"
-    case "mm": return padded(time.minute, 2)
+    case "mm": return time.minute.digits(2)
     case "s": return "\(time.second)"
-    case "ss": return padded(time.second, 2)
+    case "ss": return time.second.digits(2)
     case "Z": return time.offset == 0 ? "Z" : time.offsetText(colon: true)
     case "ZZZ": return time.offset == 0 ? "UTC" : time.offsetText(colon: false)
     case "ZZZZ": return time.offsetText(colon: false)

@@ -1,13 +1,7 @@
 import CJobFile
 
-/// Digests, password hashes and RSA, using the system libraries.
+/// Password hashes and RSA, using the system libraries.
 enum Secrets {
-  static func digest(_ kind: cjobfile_digest_kind, _ bytes: [UInt8]) -> [UInt8]? {
-    var digest = [UInt8](repeating: 0, count: 64)
-    let count = unsafe cjobfile_digest(kind, bytes, bytes.count, &digest)
-    return count > 0 ? Array(digest.prefix(Int(count))) : nil
-  }
-
   static func bcrypt(_ password: String, cost: Int, salt: [UInt8]) -> String? {
     var hash = [CChar](repeating: 0, count: 61)
     guard unsafe cjobfile_bcrypt(password, Int32(cost), salt, &hash) != 0 else { return nil }

@@ -19,13 +19,6 @@ extension String {
     return parts + [String(decoding: bytes[start...], as: UTF8.self)]
   }
 
-  func trimmed(_ isUnwanted: (Unicode.Scalar) -> Bool) -> String {
-    var scalars = unicodeScalars[...]
-    while let first = scalars.first, isUnwanted(first) { scalars.removeFirst() }
-    while let last = scalars.last, isUnwanted(last) { scalars.removeLast() }
-    return String(scalars)
-  }
-
   /// Maps each scalar separately, and only to a single scalar: `ß` is unchanged.
   func mappedOneToOne(_ mapping: (Unicode.Scalar.Properties) -> String) -> String {
     var result = String.UnicodeScalarView()

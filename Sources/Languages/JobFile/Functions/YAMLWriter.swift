@@ -58,7 +58,7 @@ enum YAMLWriter {
       case "\n": result += "\\n"
       case "\r": result += "\\r"
       case "\t": result += "\\t"
-      case "\u{0}"..<"\u{20}": result += "\\x" + (scalar.value < 16 ? "0" : "") + String(scalar.value, radix: 16)
+      case "\u{0}"..<"\u{20}": result += "\\x" + scalar.value.digits(2, radix: 16)
       default: result.unicodeScalars.append(scalar)
       }
     }

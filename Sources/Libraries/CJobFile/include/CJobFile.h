@@ -66,11 +66,6 @@ int64_t cjobfile_digits(cjobfile_number number, int count, char *digits);
 
 // MARK: Secrets
 
-typedef enum { cjobfile_md5, cjobfile_sha1, cjobfile_sha256, cjobfile_sha512 } cjobfile_digest_kind;
-
-/// Returns the size of the digest, at most 64; 0 if the algorithm is unavailable.
-int cjobfile_digest(cjobfile_digest_kind kind, const void *bytes, size_t count, uint8_t digest[64]);
-
 /// A bcrypt hash (`$2a$`, 60 characters and a NUL) with a cost from 4 to 31. Returns 0 on failure.
 int cjobfile_bcrypt(const char *password, int cost, const uint8_t salt[16], char hash[61]);
 

@@ -29,12 +29,10 @@ public struct PeriodicSchedule: Sendable {
 
     /// `2026-12-18T00:00:00+01:00`
     public var text: String {
-      func two(_ number: Int) -> String { number < 10 ? "0\(number)" : "\(number)" }
       let time = CalendarTime(clamping: unixSeconds + offset)
-      let minutes = Int(offset.magnitude / 60)
-      let zone = offset == 0 ? "Z" : "\(offset < 0 ? "-" : "+")\(two(minutes / 60)):\(two(minutes % 60))"
-      return "\(time.year)-\(two(time.month))-\(two(time.day))"
-        + "T\(two(time.hour)):\(two(time.minute)):\(two(time.second))\(zone)"
+      let minutes = offset.magnitude / 60
+      if offset == 0 { return time.text + "Z" }
+      return time.text + (offset < 0 ? "-" : "+") + (minutes / 60).digits(2) + ":" + (minutes % 60).digits(2)
     }
   }
 

@@ -51,10 +51,10 @@ enum AuthMethodCommands {
     let config = method["Config"] ?? .null
     func shown(_ name: String) -> String {
       switch config[name] {
-      case .array: config.texts(name).joined(separator: ",").trimmed
+      case .array: config.texts(name).joined(separator: ",").trimmed()
       case .object: config.members(name).map { "{\($0.name): \($0.value.string ?? "")}" }.joined(separator: "; ")
       case .string("") where name.hasSuffix("Leeway"): "0s"
-      default: config.text(name).trimmed
+      default: config.text(name).trimmed()
       }
     }
     return keyValues(own.map { ($0.key, method.text($0.value)) } + method.indexPairs) + "\n\nAuth Method Config\n\n"

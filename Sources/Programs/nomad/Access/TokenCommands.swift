@@ -73,7 +73,7 @@ enum TokenCommands {
       if let path = call.arguments.first {
         secret = try call.text(ofFile: path, failing: "Error reading provided token")
       }
-      let body: JSONValue = ["BootstrapSecret": .string(secret.trimmed)]
+      let body: JSONValue = ["BootstrapSecret": .string(secret.trimmed())]
       return kind.show(try client.ask("PUT", "/v1/acl/bootstrap", body, failing: "Error bootstrapping"), call)
     }
   }

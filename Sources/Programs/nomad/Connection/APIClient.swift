@@ -67,7 +67,7 @@ struct APIClient {
 
   /// The error message for an unexpected status, with the body trimmed.
   static func errorMessage(_ response: HTTPResponse) -> String {
-    let text = String(decoding: response.body, as: UTF8.self).trimmed
+    let text = String(decoding: response.body, as: UTF8.self).trimmed()
     return "Unexpected response code: \(response.status) (\(text))"
   }
 

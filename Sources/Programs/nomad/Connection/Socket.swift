@@ -148,7 +148,7 @@ private func upgraded(_ connection: AgentConnection) throws(TransportError) -> [
     guard let end = head.firstRange(of: Array("\r\n\r\n".utf8)) else { continue }
     let status = String(decoding: head.prefix { $0 != 0x0D }, as: UTF8.self)
     if status.contains(" 101") { return Array(head[end.upperBound...]) }
-    let text = String(decoding: head[end.upperBound...], as: UTF8.self).trimmed
+    let text = String(decoding: head[end.upperBound...], as: UTF8.self).trimmed()
     throw TransportError(
       text: "Unexpected response code: \(status.split(separator: " ").dropFirst().first ?? "") (\(text))")
   }

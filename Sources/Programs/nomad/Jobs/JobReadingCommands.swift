@@ -107,7 +107,7 @@ enum JobInspectCommand {
     var options = submission.members("VariableFlags").map {
       "-var " + "\($0.name)=\($0.value.string ?? "")".shellQuoted
     }
-    let file = submission.text("Variables").trimmed
+    let file = submission.text("Variables").trimmed()
     if !file.isEmpty { options.append("-var-file <(printf '%s\\n' \(file.shellQuoted))") }
     if submission.text("Format") == "json" { options.append("-json") }
     call.console.error(

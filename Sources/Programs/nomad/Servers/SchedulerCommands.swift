@@ -93,7 +93,7 @@ enum SchedulerCommands {
     } else if !call.flags.bool("yes") {
       let count = try client.get("/v1/evaluations/count", [("filter", filter)]).integer("Count")
       call.console.print("Are you sure you want to delete \(count) evals? [y/N] ", terminator: "")
-      let isConfirmed = ["y", "yes"].contains(call.console.input()?.trimmed.lowercased() ?? "")
+      let isConfirmed = ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "")
       call.console.print(isConfirmed ? "" : "Cancelling eval deletion\n")
       guard isConfirmed else { return 0 }
     }

@@ -56,7 +56,7 @@ extension JSONValue {
     let hundredths = (self[name]?.number ?? 0) * 100
     guard hundredths >= 0, hundredths < 1e12 else { return "0.00%" }
     let whole = Int64(hundredths + 0.5)
-    return "\(whole / 100).\(whole % 100 < 10 ? "0" : "")\(whole % 100)%"
+    return "\(whole / 100).\((whole % 100).digits(2))%"
   }
 
   /// The entries of a map of integers, sorted by name.
@@ -112,12 +112,6 @@ extension String {
     }
     if isPlain, !isEmpty { return self }
     return "'" + unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"
-  }
-
-  var trimmed: String {
-    var rest = self[...]
-    while let last = rest.last, last.isWhitespace { rest.removeLast() }
-    return String(rest.drop(while: \.isWhitespace))
   }
 }
 

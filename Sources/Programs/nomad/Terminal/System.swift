@@ -282,16 +282,11 @@ func localTime(_ unixSeconds: Int) -> String {
   var seconds = time_t(unixSeconds)
   var parts = unsafe tm()
   guard unsafe localtime_r(&seconds, &parts) != nil else { return "<none>" }
-  let fields = unsafe [parts.tm_mon + 1, parts.tm_mday, parts.tm_hour, parts.tm_min, parts.tm_sec]
-  let year = unsafe String(Int(parts.tm_year) + 1900)
   let offset = unsafe parts.tm_gmtoff
-  func two(_ value: some BinaryInteger) -> String { value < 10 ? "0\(value)" : "\(value)" }
-  let yearText = String(repeating: "0", count: max(0, 4 - year.count)) + year
-  var text = "\(yearText)-\(two(fields[0]))-\(two(fields[1]))T\(two(fields[2])):\(two(fields[3])):\(two(fields[4]))"
+  let text = CalendarTime(seconds: Int64(unixSeconds + offset)).text
   if offset == 0 { return text + "Z" }
   let size = abs(offset) / 60
-  text += (offset < 0 ? "-" : "+") + two(size / 60) + ":" + two(size % 60)
-  return text
+  return text + (offset < 0 ? "-" : "+") + (size / 60).digits(2) + ":" + (size % 60).digits(2)
 }
 
 /// Reads an RFC 3339 time as seconds since 1970; `nil` for anything else.

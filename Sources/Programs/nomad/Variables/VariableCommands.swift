@@ -174,7 +174,7 @@ enum VariableCommands {
       case "\"", "\\": quoted += "\\" + String(scalar)
       case "\n": quoted += "\\n"
       case "{" where last == "$" || last == "%": quoted += String(last) + "{"
-      case "\0"..<" ": quoted += "\\u00" + String(scalar.value + 0x100, radix: 16).dropFirst()
+      case "\0"..<" ": quoted += "\\u" + scalar.value.digits(4, radix: 16)
       default: quoted.unicodeScalars.append(scalar)
       }
       last = scalar

@@ -67,7 +67,7 @@ enum VolumeClaimCommands {
         }
         call.console.print(
           "The group may then start on another volume, without its data. Go on? [y/N]", terminator: " ")
-        guard ["y", "yes"].contains(call.console.input()?.trimmed.lowercased() ?? "") else { return 0 }
+        guard ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "") else { return 0 }
       }
       client.namespace = claim.text("Namespace")
       try client.delete("/v1/volumes/claim/" + claim.text("ID").percentEncoded(), [])
