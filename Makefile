@@ -29,7 +29,7 @@ QUIET := 2>&1 | sed -u '/^remark: Incremental compilation has been disabled/d'
 SHELL := bash
 .SHELLFLAGS := -o pipefail -c
 
-.PHONY: help deps build release test up down bench bench-gossip fuzz simulator sim sim-soak torture conformance \
+.PHONY: help deps build release tools test up down bench bench-gossip fuzz simulator sim sim-soak torture conformance \
   install deb archive clean
 
 help: ## List the targets
@@ -49,6 +49,9 @@ release: deps ## Build the programs for installation, in .build/dist
 	  strip -o $(DIST)/$$program.new $(OPTIMISED)/release/$$program && mv -f $(DIST)/$$program.new $(DIST)/$$program; \
 	done
 	@ls -lh $(DIST) | awk 'NR > 1 { print "  " $$5 "  $(DIST)/" $$NF }'
+
+tools: deps ## Build all programs with optimisation, side by side: also the bench, the simulator and the fuzzer
+	$(SWIFT) build $(RELEASE)
 
 test: deps ## Run all tests, including the end-to-end suite; FILTER=GossipTests selects some
 	$(SWIFT) test $(QUICK) $(if $(FILTER),--filter '$(FILTER)')

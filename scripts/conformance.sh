@@ -14,8 +14,8 @@ scripts/deps.sh checks
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 status=0
-NOMADD_JOB_FILES=$corpus/jobs "${SWIFT:-swift}" test --scratch-path "$2" \
-  --filter 'JobFileTests|JobRulesTests|RecordedDecisionTests|TemplatesTests|RecordedCommandTests' |
+NOMADD_JOB_FILES=$corpus/jobs make --silent test SCRATCH="$2" \
+  FILTER='JobFileTests|JobRulesTests|RecordedDecisionTests|TemplatesTests|RecordedCommandTests' |
   sed -n 's/^conformance: //p; /✘/p' | sort | tee -a "$log" || status=1
 for replay in api metrics tasks; do
   python3 Tests/System conformance $replay "$corpus" --bin "$2/dist" | tee -a "$log" || status=1
