@@ -22,7 +22,7 @@ enum Seeds {
         seed \(seed): \(result.violations.joined(separator: "\n"))
         \(result.configuration)
         \(result.standing)
-        repeat it with: NOMADD_SIM_SEED=\(seed) swift test --filter '\(test)'
+        repeat it with: NOMADD_SIM_SEED=\(seed) make test FILTER='\(test)'
         """)
     }
   }

@@ -26,8 +26,8 @@ import Testing
         public var name: String
       }
       """
-    let found = CommentRule([SourceTree.File(path: "a", lines: text.components(separatedBy: "\n"))]).offences
-    #expect(found.map { $0.prefix { $0 != " " } } == ["a:5:", "a:8:", "a:14:"])
+    let found = CommentRule([SourceTree.File(path: "a.swift", lines: text.components(separatedBy: "\n"))]).offences
+    #expect(found.map { $0.prefix { $0 != " " } } == ["a.swift:5:", "a.swift:8:", "a.swift:14:"])
   }
 }
 

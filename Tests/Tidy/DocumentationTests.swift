@@ -15,4 +15,16 @@ import Testing
       }
     }
   }
+
+  @Test func `every source or test that a page names is there`() {
+    for page in SourceTree.files(in: "docs", extensions: ["md"]) {
+      for line in page.lines {
+        for word in line.split(separator: "`") where ["Sources/", "Tests/", "Tools/"].contains(where: word.hasPrefix) {
+          let path = SourceTree.root.appending(path: String(word.prefix { $0 != " " && $0 != "*" })).path
+          let exists = [path, path + ".swift"].contains { FileManager.default.fileExists(atPath: $0) }
+          #expect(exists, "\(page.path) names \(word)")
+        }
+      }
+    }
+  }
 }

@@ -24,6 +24,7 @@ struct SourceTree {
       self.path = path
       self.lines = lines
       code = lines.map { line in
+        guard path.hasSuffix(".swift") else { return line }
         let bare = line.replacingOccurrences(of: #""(\\.|[^"\\])*""#, with: "\"\"", options: .regularExpression)
         return bare.range(of: "//").map { String(bare[..<$0.lowerBound]) } ?? bare
       }
@@ -32,6 +33,7 @@ struct SourceTree {
     /// The modules this file imports.
     var imports: [String] {
       code.compactMap { line in
+        guard line.contains("import") else { return nil }
         var words = line.split(whereSeparator: \.isWhitespace)[...]
         while let first = words.first, first.hasPrefix("@") || Self.accessLevels.contains(String(first)) {
           words = words.dropFirst()
