@@ -71,6 +71,17 @@ import Workload
     #expect(player.messages("main").contains { $0.hasSuffix("raise max_input_size in the client's template block") })
   }
 
+  @Test func `the report of a task takes only its own allocation further`() throws {
+    var (allocationTable, effects) = (AllocationTable(), Effects(seed: 1))
+    let now = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
+    let all = try (0..<3).map { try AllocationMachine(AllocationPlayer.decode(allocation($0, job: "a")), at: now) }
+    for machine in all { allocationTable.machines[machine.id] = machine }
+    allocationTable.settlesAt = .start
+    _ = allocationTable.settle(only: all[1].id, at: now, &effects)
+    #expect(all.map { allocationTable.machines[$0.id]?.tasks[0].phase } == [.waiting, .starting, .waiting])
+    #expect(allocationTable.settlesAt == .start)
+  }
+
   @Test func `starts that do not fit into a turn follow in later ones`() throws {
     var allocationTable = AllocationTable()
     var effects = Effects(seed: 1)

@@ -171,7 +171,7 @@ public struct ClientMachine: Sendable {
     case .checked, .hook(.answered), .hook(.readFromConsul), .hook(.synchronised), .hook(.calledVault),
       .hook(.rendered):
       core.allocations.settlesAt = now
-    default: settle(&effects)
+    default: settle(only: id.allocation, &effects)
     }
   }
 
@@ -416,19 +416,20 @@ public struct ClientMachine: Sendable {
     return !core.isStopped
   }
 
-  /// Lets every allocation take its steps, and brings what follows from them up to date.
-  private mutating func settle(_ effects: inout Effects) {
+  /// Lets every allocation, or `only` one, take its steps, and brings what follows from them up to date.
+  private mutating func settle(only: AllocationID? = nil, _ effects: inout Effects) {
     if configuration.skipsRestartPauses { core.allocations.skipRestartPauses(at: core.now) }
-    core.emit(core.allocations.settle(at: core.clock, &effects))
+    core.emit(core.allocations.settle(only: only, at: core.clock, &effects))
     volumes.advance(&core, &effects)
     if volumes.isChanged { heartbeats.revise(core) }
     volumes.isChanged = false
     peerQueries.update(&core, &effects)
-    catalogue.update(&core, &effects)
+    let hasServices = only.flatMap { core.allocations.machines[$0]?.services.defined.isEmpty } != true
+    if hasServices { catalogue.update(&core, &effects) }
     let registering = { [catalogue] in catalogue.registeringAllocations }
     watches.update(registering: registering(), &core, &effects)
     restarts.answer(registering: registering(), &core, &effects)
-    catalogue.updateConsul(&core)
+    if hasServices { catalogue.updateConsul(&core) }
     reports.schedule(core)
   }
 
@@ -514,6 +515,7 @@ public struct ClientMachine: Sendable {
       if isRolledBack {
         core.allocations.reportAll()
         catalogue.registerAgain(core)
+        heartbeats.revise(core)
       }
       pull.follow(&core, &effects)
       settle(&effects)

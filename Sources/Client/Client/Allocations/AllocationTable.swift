@@ -167,11 +167,12 @@ struct AllocationTable: Sendable {
     return body(&machine)
   }
 
-  /// Advances every allocation. Disk writes come before the actions that depend on them.
-  mutating func settle(at now: Moment, _ effects: inout Effects) -> [Output] {
+  /// Advances every allocation, or `only` one. Disk writes come before the actions that depend on them.
+  mutating func settle(only: AllocationID? = nil, at now: Moment, _ effects: inout Effects) -> [Output] {
     var outputs = restored.settle(at: now.instant)
-    var checks = runningChecks
-    for id in takeOrder() {
+    var checks = only.flatMap { machines[$0]?.services.checks.isEmpty } == true ? [:] : runningChecks
+    if only == nil { settlesAt = nil }
+    for id in only.map({ [$0] }) ?? takeOrder() {
       guard var machine = machines[id] else { continue }
       if let (isWanted, pending) = synchronising[id] {
         if isWanted {
@@ -191,6 +192,10 @@ struct AllocationTable: Sendable {
         machine = next
         advance(&machine, &checks, at: now, &effects, into: &directives)
       }
+      // Others may wait for its end.
+      if only != nil && machine.hasEnded || machine.isPostponed && !restored.holdsBack(machine) {
+        settlesAt = now.instant
+      }
       if machine.isForgotten, machine.hasEnded {
         unreported.remove(id)
         // The removal takes the tasks' exits with it, and the agent may die before the record is gone.
@@ -208,10 +213,7 @@ struct AllocationTable: Sendable {
       outputs += directives.map { .task($0) }
       machines[id] = machine
     }
-    settlesAt =
-      machines.values.contains { $0.isPostponed && !restored.holdsBack($0) && !isSynchronising($0.id) }
-      ? now.instant : nil
-    return outputs + collectGarbage(at: now)
+    return only == nil || isDiskFull ? outputs + collectGarbage(at: now) : outputs
   }
 
   /// Begins with the first allocation that got nothing last time, so that none can keep the others waiting.

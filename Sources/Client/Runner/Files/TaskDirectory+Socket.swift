@@ -8,7 +8,7 @@ extension TaskDirectory {
   /// The directory is the task's, so no link in it is followed. The way through `/proc` also keeps the name within the
   /// 108 bytes of a socket's address.
   func listenForAPI() throws(TaskFailure) -> Int32 {
-    try build([])
+    if (try? open("secrets"))?.kind != S_IFDIR { try build([]) }
     let (secrets, name) = (try open("secrets"), TaskSpecification.apiSocket)
     let operation = "create \(task)/secrets/\(name)"
     unsafe unlinkat(secrets.descriptor, name, 0)
