@@ -27,10 +27,10 @@ import Workload
     #expect(blocked.wake().map(\.jobKey.id) == ["b", "a"])
   }
 
-  @Test func `a fully placed job is no longer blocked`() {
+  @Test func `an evaluation that is removed is no longer blocked`() {
     var blocked = BlockedEvaluations()
     for evaluation in [waiting("a", 1), waiting("b", 2)] { _ = blocked.add(evaluation) }
-    #expect(blocked.cancel(because: waiting("a", 3)).map(\.createIndex) == [1])
+    blocked.remove(waiting("a", 1))
     #expect(blocked.wake().map(\.jobKey.id) == ["b"])
   }
 }

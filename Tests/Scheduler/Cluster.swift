@@ -10,6 +10,7 @@ final class Cluster: SchedulerSnapshot {
   var settings = SchedulerSettings()
   private(set) var fleet = Fleet()
   var random = RandomSource(seed: 7)
+  var slice = Scheduler.slice
 
   private(set) var nodes: [String: NodeProfile] = [:]
   private(set) var jobs: [JobKey: Job] = [:]
@@ -231,7 +232,7 @@ extension Cluster {
           commit()
           store(other)
         }
-        apply(Scheduler.plan(evaluation, on: self, at: now, using: &random))
+        apply(Scheduler.plan(evaluation, on: self, at: now, slice: slice, using: &random))
         queue.finish(evaluation.jobKey)
       } else if !watchDeployments(), !drain() {
         return
@@ -282,7 +283,14 @@ extension Cluster {
     if plan.placed.isEmpty, plan.updated.isEmpty, plan.stopped.isEmpty { idle.insert(plan.evaluation.id) }
     store(plan.evaluation)
     if plan.evaluation.status == .complete, plan.evaluation.failedGroups.isEmpty {
-      for canceled in blocked.cancel(because: plan.evaluation) { store(canceled) }
+      let done = plan.evaluation
+      let node = done.triggeredBy == Trigger.queuedAllocations ? done.nodeID : nil
+      for var other in evaluations.values
+      where other.jobKey == done.jobKey && other.status == .blocked && (node == nil || other.nodeID == node) {
+        blocked.remove(other)
+        (other.status, other.statusDescription) = (.canceled, "evaluation \"\(done.id)\" successful")
+        store(other)
+      }
     }
   }
 

@@ -45,6 +45,8 @@ private struct Trial {
   init(seed: UInt64) throws {
     random = RandomSource(seed: seed)
     player = try Player(["nodes": ["A": [:], "B": [:], "C": [:], "D": [:]]])
+    // Every plan is cut short as early as it can be.
+    if seed % 3 == 0 { player.cluster.slice = 1 }
     type = [.service, .service, .system, .system, .batch, .sysbatch][random.below(6)]
     if !type.ends {
       let canaries = random.chance(0.5) ? 0 : type == .system ? 30 : 1 + random.below(2)

@@ -17,6 +17,14 @@ import Workload
     return evaluation
   }
 
+  @Test func `a new round goes behind all that is waiting`() {
+    var queue = EvaluationQueue()
+    queue.add(order("a", priority: 1, index: 1))
+    queue.beginRound()
+    for evaluation in [order("b", index: 2), order("c", priority: 100, index: 3)] { queue.add(evaluation) }
+    #expect((0..<3).map { _ in queue.next(at: start)?.evaluation.jobKey.id } == ["a", "c", "b"])
+  }
+
   @Test func `evaluations are ordered by priority, then by age`() {
     var queue = EvaluationQueue()
     for evaluation in [order("a", index: 3), order("b", index: 2), order("c", priority: 70, index: 4)] {

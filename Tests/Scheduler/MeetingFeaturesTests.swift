@@ -62,6 +62,15 @@ import Workload
     #expect(versions == ["A0", "B0"] && player.cluster.allocations[twin.id]?.desiredStatus == .stop)
   }
 
+  @Test func `the rollback of a system job's canary needs no promotion`() throws {
+    let update: JSONValue = ["Canary": 50, "AutoRevert": true]
+    try run("system", ["Update": update])
+    try run("system", ["Update": update, "Meta": ["new": "yes"]])
+    try player.play(["fail": "j"])
+    for _ in 0..<2 { try player.play(["of": "j", "status": "running", "healthy": true]) }
+    #expect(versions == ["A2", "B2"] && player.cluster.latestDeployment(of: JobKey(id: "j"))?.status == .successful)
+  }
+
   @Test(arguments: [true, false]) func `a rejected canary of a system job spreads no further`(_ crashes: Bool) throws {
     try run("system", ["Update": ["Canary": 50]])
     try run("system", ["Update": ["Canary": 50], "Meta": ["new": "yes"]])
@@ -204,6 +213,12 @@ import Workload
 
   // MARK: Limits
 
+  private func node(_ number: Int) -> JSONValue {
+    var nodes: JSONValue = [:]
+    nodes[member: "n\(number)"] = [:]
+    return nodes
+  }
+
   private var refusals: Int {
     player.cluster.evaluations.values.count { $0.statusDescription.contains("would exceed 256 MB") }
   }
@@ -218,6 +233,33 @@ import Workload
     try run("service")
     try run("service", ["Update": ["Canary": 1_000_000], "Meta": ["new": "yes"]])
     #expect(refusals == 1 && live.map { $0.job?.version } == [0])
+  }
+
+  @Test(arguments: ["service", "system"]) func `a plan that is cut short is continued`(_ type: String) throws {
+    player.cluster.slice = 1
+    try run(type, ["Count": type == "system" ? 1 : 2])
+    let plans = Set(live.compactMap(\.evaluationID)).compactMap { player.cluster.evaluations[$0] }
+    #expect(plans.count == 2 && plans.allSatisfy { $0.status == .complete && $0.failedGroups.isEmpty })
+    #expect(plans.contains { $0.nextEvaluation.map(plans.map(\.id).contains) == true })
+  }
+
+  @Test func `replacements that are left to the next plan know their predecessors`() throws {
+    try run("service", ["Count": 40, "EphemeralDisk": ["SizeMB": 10]])
+    let lost = Set(live.filter { $0.nodeName == "B" }.map(\.id))
+    player.cluster.slice = 1
+    try player.play(["node": "B", "status": "down"])
+    let replacements = live.filter { $0.previousAllocation != nil }
+    #expect(live.count == 40 && Set(replacements.compactMap(\.previousAllocation)) == lost)
+    #expect(Set(replacements.map(\.evaluationID)).count > 1)
+  }
+
+  @Test(arguments: ["service", "system"]) func `constraints that take too long fail alone`(_ type: String) throws {
+    try run(type)
+    for number in 0..<100 { try player.play(["join": node(number)]) }
+    let (before, text) = (Set(live.map(\.id)), JSONValue.string(String(repeating: "x,", count: 500_000)))
+    try run(type, ["Constraints": [["LTarget": "${node.unique.id}", "Operand": "set_contains", "RTarget": text]]])
+    #expect(player.cluster.evaluations.values.contains { $0.statusDescription.contains("takes too much work") })
+    #expect(Set(live.map(\.id)) == before)
   }
 
   @Test func `long names and large records count against the budget`() throws {

@@ -3,12 +3,17 @@ import Workload
 
 /// Decides where work runs: a pure function from the state, an evaluation and the time to a plan with its reasons.
 public enum Scheduler {
-  /// `random` generates IDs and picks dynamic ports; the same arguments produce the same plan.
+  /// The usual `Plan.work` after which a plan is cut short: about a fifth of a second.
+  public static let slice = 200_000_000
+
+  /// `random` generates IDs and picks dynamic ports; the same arguments produce the same plan. What is not placed
+  /// within `slice` is left to a follow-up evaluation.
   public static func plan(
-    _ evaluation: Evaluation, on snapshot: some SchedulerSnapshot, at now: WallTime, using random: inout RandomSource
+    _ evaluation: Evaluation, on snapshot: some SchedulerSnapshot, at now: WallTime, slice: Int = slice,
+    using random: inout RandomSource
   ) -> Plan {
     let job = snapshot.job(evaluation.jobKey)
-    let draft = PlanDraft(evaluation, job, on: snapshot, at: now, using: random)
+    let draft = PlanDraft(evaluation, job, on: snapshot, at: now, slice: slice, using: random)
     if let job, job.type.runsEverywhere, !job.isStopped {
       var planner = SystemPlanner(draft, job)
       planner.run()

@@ -48,6 +48,17 @@ struct Condition {
 
   var isUnique: Bool { left.isUnique || right.isUnique }
 
+  /// Of checking one node, for `WorkBudget`.
+  var cost: Int {
+    let bytes = text.utf8.count
+    return switch comparison {
+    case .pattern(let pattern?): 200 + 8 * pattern.size
+    case .pattern(nil), .version(nil, _): 5000 + bytes
+    case .version, .containsAll, .containsAny: 500 + 50 * bytes
+    default: 100 + bytes
+    }
+  }
+
   /// `left` and `right` are the node's values for the targets; nil if missing.
   func holds(_ left: String?, _ right: String?) -> Bool {
     switch comparison {

@@ -41,6 +41,9 @@ struct DistinctRules {
   /// Whether a placement also affects the feasibility of other nodes.
   var affectsOtherNodes: Bool { !properties.isEmpty }
 
+  /// Of recounting and checking one node, for `WorkBudget`.
+  var cost: Int { properties.reduce(0) { $0 + 300 + $1.name.utf8.count } }
+
   /// Recounts. Call before `obstacle` after adding or removing allocations.
   mutating func update(_ presence: Presence, in fleet: Fleet) {
     for index in properties.indices {

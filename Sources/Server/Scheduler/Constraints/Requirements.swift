@@ -16,6 +16,8 @@ struct Requirements {
   private let canLackConsul: Bool
   /// Some volumes are per allocation, so the result for one allocation does not apply to the others.
   let dependsOnNameIndex: Bool
+  /// For `WorkBudget`: of checking a kind of node, and of checking what is unique to a node.
+  let cost: (kind: Int, node: Int)
 
   /// Operands that do not apply to a single node; `DistinctRules` handles them.
   static let distinctOperands: Set<String> = ["distinct_hosts", "distinct_property"]
@@ -36,7 +38,16 @@ struct Requirements {
     (datacenters, namespace) = (job.datacenters, job.key.namespace)
     canLackConsul = ConsulSubstitute.serves(group)
     pool = job.nodePool
+    let names: Int = datacenters.reduce(0) { $0 + 200 + 10 * $1.utf8.count }
+    let parts: Int = drivers.count + volumes.count + ports.count
+    let offers: Int = devices.reduce(0) { $0 + $1.cost }
+    cost = (
+      conditions.reduce(names + 200 * parts + offers) { $0 + $1.cost }, uniqueConditions.reduce(0) { $0 + $1.cost }
+    )
   }
+
+  /// Of `fits`.
+  var totalCost: Int { cost.kind + cost.node }
 
   /// Whether nodes of the kind are considered at all.
   func isInScope(_ kind: NodeKind) -> Bool { Self.isInScope(kind, pool: pool, datacenters: datacenters) }

@@ -38,7 +38,10 @@ struct VolumeRules {
   /// Whether the last wish depended on the allocation's name.
   var dependsOnNameIndex: Bool { current?.perAllocation.isEmpty == false }
 
-  /// `plan` is what has been decided so far. O(nodes) for a group with such volumes.
+  /// Of the last wish, for `WorkBudget`. `allocations` are the job's, stored and planned.
+  func cost(nodes: Int, allocations: Int) -> Int { (current?.guarded.count ?? 0) * (200 * nodes + 500 * allocations) }
+
+  /// `plan` is what has been decided so far. O(nodes + allocations) for a group with such volumes.
   mutating func wish(
     for request: PlacementRequest, of group: JobGroup, _ plan: Plan, on snapshot: some SchedulerSnapshot
   ) -> VolumeWish {

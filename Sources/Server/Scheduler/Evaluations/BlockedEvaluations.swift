@@ -22,14 +22,6 @@ public struct BlockedEvaluations: Sendable {
     return older.canceled("existing blocked evaluation exists for job \"\(evaluation.jobKey.id)\"")
   }
 
-  /// Cancels a job's blocked evaluations once it is fully placed or stopped. Returns them, ready to be written.
-  public mutating func cancel(because done: Evaluation) -> [Evaluation] {
-    take { $0.job == done.jobKey && (!done.isForSingleNode || $0.node == done.nodeID) }.filter { $0.id != done.id }.map
-    {
-      $0.canceled("evaluation \"\(done.id)\" successful")
-    }
-  }
-
   /// Stops tracking an evaluation.
   public mutating func remove(_ evaluation: Evaluation) {
     let key = Key(job: evaluation.jobKey, node: evaluation.nodeID)

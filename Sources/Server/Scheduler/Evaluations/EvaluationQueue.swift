@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// Evaluations in processing order: one at a time per job, highest priority first, then oldest first.
+/// Evaluations in processing order: one at a time per job, highest priority first, then oldest first, within a round.
 ///
 /// Only the leader has one; it is filled from the state when a server becomes leader.
 public struct EvaluationQueue: Sendable {
@@ -9,12 +9,14 @@ public struct EvaluationQueue: Sendable {
     let evaluation: Evaluation
     let notBefore: WallTime
     let number: UInt64
+    let round: UInt64
     /// Whether a heap refers to it.
     var isListed = true
   }
 
   /// A heap entry. It is stale once its evaluation is gone.
   private struct Entry: Comparable, Sendable {
+    var round: UInt64 = 0
     let rank: Int64
     let age: UInt64
     let number: UInt64
@@ -22,6 +24,7 @@ public struct EvaluationQueue: Sendable {
 
     init(byPriority item: Item) {
       self.init(-Int64(item.evaluation.priority), item.evaluation.createIndex, item)
+      round = item.round
     }
 
     init(byTime item: Item) { self.init(item.notBefore.unixNanoseconds, 0, item) }
@@ -33,7 +36,9 @@ public struct EvaluationQueue: Sendable {
       job = item.evaluation.jobKey
     }
 
-    static func < (a: Entry, b: Entry) -> Bool { (a.rank, a.age, a.number) < (b.rank, b.age, b.number) }
+    static func < (a: Entry, b: Entry) -> Bool {
+      (a.round, a.rank, a.age, a.number) < (b.round, b.rank, b.age, b.number)
+    }
   }
 
   /// By job, in arrival order.
@@ -44,6 +49,7 @@ public struct EvaluationQueue: Sendable {
   private var delayed = Heap<Entry>()
   private var busy: Set<JobKey> = []
   private var nextNumber: UInt64 = 0
+  private var round: UInt64 = 0
 
   public init() {}
 
@@ -53,11 +59,15 @@ public struct EvaluationQueue: Sendable {
   /// Adds a pending evaluation. Its delay counts from its creation, so a leader change does not extend it.
   public mutating func add(_ evaluation: Evaluation) {
     let notBefore = max(evaluation.waitUntil.isZero ? .distantPast : evaluation.waitUntil.wall, evaluation.delayedUntil)
-    let item = Item(evaluation: evaluation, notBefore: notBefore, number: nextNumber)
+    let item = Item(evaluation: evaluation, notBefore: notBefore, number: nextNumber, round: round)
     nextNumber += 1
     items[evaluation.jobKey, default: []].append(item)
     list(item)
   }
+
+  /// Whatever is added from now on goes behind all that is waiting. So a job whose plan was cut short takes turns with
+  /// the others, whatever its priority.
+  public mutating func beginRound() { round += 1 }
 
   private mutating func list(_ item: Item) {
     if item.notBefore == .distantPast {
@@ -79,7 +89,9 @@ public struct EvaluationQueue: Sendable {
     while let first = delayed.first, first.rank <= now.unixNanoseconds {
       _ = delayed.popFirst()
       if let position = position(of: first), let item = items[first.job]?[position] {
-        due.insert(Entry(byPriority: item))
+        var entry = Entry(byPriority: item)
+        entry.round = round
+        due.insert(entry)
       }
     }
     while let entry = due.popFirst() {

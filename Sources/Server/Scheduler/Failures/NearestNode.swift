@@ -25,6 +25,9 @@ struct NearestNode {
     demand = Demand(group, settings)
   }
 
+  /// Of `reason`, for `WorkBudget`.
+  var cost: Int { draft.fleet.count * (requirements.totalCost + demand.cost + DistinctRules(group, of: job).cost) }
+
   /// `presence` is needed for the distinct constraints. `wish` is that of the allocation that failed.
   func reason(_ presence: Presence, _ wish: VolumeWish) -> PlacementFailure.Reason {
     let fleet = draft.fleet

@@ -13,6 +13,8 @@ public struct PlacementFailure: Hashable, Sendable {
     case allDown
     /// The records of that many allocations would take too much of the servers' memory.
     case tooLarge(allocations: Int)
+    /// Comparing the job with the nodes would keep other jobs waiting for too long.
+    case tooSlow
   }
 
   /// One resource that is short on a node.
@@ -69,6 +71,9 @@ extension PlacementFailure.Reason: CustomStringConvertible {
     case .tooLarge(let allocations):
       return "the records of \(allocations) more allocations would exceed \(PlacementBudget.maximumMegabytes) MB; "
         + "lower count or canary, or shorten the job's names and constraints"
+    case .tooSlow:
+      return "comparing the job with all machines takes too much work; have fewer groups that do not fit, and fewer or "
+        + "simpler constraints, affinities and spreads"
     }
   }
 

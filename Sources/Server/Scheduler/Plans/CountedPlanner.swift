@@ -27,9 +27,9 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
     let reconcilers = allGroups(groups).map { group in
       let requirements = Requirements(group, of: job)
       let reconciler = GroupReconciler(group, byGroup[group.name] ?? [], classifier, budget: budget) { allocation in
-        draft.slot(of: allocation).map {
-          requirements.fits($0, in: draft.fleet.fleet, allocation: allocation.index ?? 0)
-        } ?? false
+        // Beyond the budget it is left as it is, because no replacement is placed either.
+        guard let slot = draft.slot(of: allocation), draft.work.admit(requirements.totalCost) else { return false }
+        return requirements.fits(slot, in: draft.fleet.fleet, allocation: allocation.index ?? 0)
       }
       budget = reconciler.budget
       return reconciler

@@ -36,6 +36,10 @@ public struct Plan: Hashable, Sendable {
   public var evaluation: Evaluation
   /// A blocked evaluation made no progress, so there is nothing to write.
   public var isNoOp = false
+  /// It has used up its slice, and `evaluation.nextEvaluation` places the rest.
+  public var isCutShort = false
+  /// An estimate of the nanoseconds that it took, which does not depend on the machine.
+  public var work = 0
   /// The version of the job that was planned for; nil if there is no such job.
   public var job: Job?
   /// The allocations that the plan puts on nodes.

@@ -48,6 +48,13 @@ extension PlanDraft {
       plan.evictionEvaluations.append(evaluation)
     }
     cancelNeedlessFollowUps()
+    if plan.isCutShort {
+      let next = successor(plan.evaluation.triggeredBy, Reason.cutShort)
+      plan.evaluation.nextEvaluation = next.id
+      plan.followUps.append(next)
+      plan.stopped.removeAll { [postponed] in postponed.contains($0.id) }
+    }
+    defer { plan.work = work.progress + work.overhead }
     var failed = failedGroups(groups)
     let wasBlocked = plan.evaluation.status == .blocked
     plan.evaluation.deploymentID = plan.deployment?.id ?? snapshot.latestDeployment(of: plan.evaluation.jobKey)?.id
@@ -107,11 +114,13 @@ extension PlanDraft {
   private mutating func answer(_ group: JobGroup, _ missing: Int) {
     guard let job = plan.job else { return }
     let wanted = job.type.runsEverywhere ? missing + plan.placed.count { $0.groupName == group.name } : group.count
-    let reason =
-      oversized.contains(group.name)
-      ? .tooLarge(allocations: missing)
-      : NearestNode(group, of: job, in: fleet, snapshot.settings)
-        .reason(presence, failedWishes[group.name] ?? VolumeWish())
+    let reason: PlacementFailure.Reason
+    if oversized.contains(group.name) {
+      reason = work.isExceeded ? .tooSlow : .tooLarge(allocations: missing)
+    } else {
+      let nearest = NearestNode(group, of: job, in: fleet, snapshot.settings)
+      reason = work.admit(nearest.cost) ? nearest.reason(presence, failedWishes[group.name] ?? VolumeWish()) : .tooSlow
+    }
     plan.answers.append(
       PlacementFailure(group: group.name, wanted: wanted, placed: max(0, wanted - missing), reason: reason))
   }
@@ -131,9 +140,10 @@ extension PlanDraft {
 
   /// No node is feasible for a system job: report why.
   mutating func recordInfeasible(of group: JobGroup, _ job: Job) {
-    guard failures[group.name] == nil, !plan.placed.contains(where: { $0.groupName == group.name }) else { return }
-    let search = Search(group, of: job, in: fleet, presence, snapshot.settings)
-    guard search.slots.isEmpty, search.metric.nodesEvaluated > 0 else { return }
+    guard !plan.isCutShort, failures[group.name] == nil, plan.placed.last?.groupName != group.name,
+      let search = Search(group, of: job, in: fleet, presence, snapshot.settings, within: &work),
+      search.slots.isEmpty, search.metric.nodesEvaluated > 0
+    else { return }
     var metric = search.metric
     metric.nodesInPool = 0
     metric.nodesAvailable = [:]

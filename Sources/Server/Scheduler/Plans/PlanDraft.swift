@@ -13,6 +13,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   var deploymentID: DeploymentID?
   /// For the current group.
   private var searches: [SearchKey: Search] = [:]
+  /// The most that one placement with them has cost, which is nearly always the first.
+  private var setupCost = 0
   /// Searches that failed, with no capacity freed since.
   private var exhausted: Set<SearchKey> = []
   /// Each revised allocation's index in `plan.updated`.
@@ -27,7 +29,11 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   private var budget = PlacementBudget()
   /// The current group's requests, until the budget is charged with the size of the first that is placed.
   private var uncharged = 0
-  /// The groups whose allocations exceed the budget.
+  var work: WorkBudget
+  private var existingCount = 0
+  /// The allocations whose successors are left to the next plan. So are their stops, or it would not know them.
+  private(set) var postponed: Set<AllocationID> = []
+  /// The groups whose allocations exceed one of the budgets.
   private(set) var oversized: Set<String> = []
 
   private var volumeRules = VolumeRules()
@@ -42,7 +48,11 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     let wish: VolumeWish
   }
 
-  init(_ evaluation: Evaluation, _ job: Job?, on snapshot: Snapshot, at now: WallTime, using random: RandomSource) {
+  init(
+    _ evaluation: Evaluation, _ job: Job?, on snapshot: Snapshot, at now: WallTime, slice: Int,
+    using random: RandomSource
+  ) {
+    work = WorkBudget(slice: slice)
     self.snapshot = snapshot
     self.now = now
     self.random = random
@@ -52,6 +62,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
 
   /// Counts an existing allocation of the job. A stopped one counts until its client reports it terminal.
   mutating func recordExisting(_ allocation: Allocation) {
+    existingCount += 1
     if let slot = slot(of: allocation), !allocation.clientStatus.hasEnded {
       presence.add(allocation.groupName, at: slot)
     }
@@ -163,11 +174,11 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   /// Begins a group, which starts from the capacity that the earlier ones have left.
   mutating func beginGroup(placing count: Int) {
     searches = [:]
-    (exhausted, stuckVersion) = ([], nil)
+    (exhausted, stuckVersion, setupCost) = ([], nil, 0)
     uncharged = count
   }
 
-  /// Records that `count` allocations are not placed because they exceed the budget.
+  /// Records that `count` allocations are not placed because they exceed a budget.
   mutating func refuse(_ count: Int, of group: JobGroup) {
     oversized.insert(group.name)
     var metric = failures[group.name] ?? PlacementMetric()
@@ -175,8 +186,14 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     failures[group.name] = metric
   }
 
-  /// Places an allocation and records the result. Returns false if no node has capacity.
+  /// Places an allocation and records the result. Returns false if no node has capacity, or the plan is cut short.
   mutating func place(_ request: PlacementRequest, of group: JobGroup) -> Bool {
+    if work.isSpent(repeating: setupCost + 2000 * existingCount) { plan.isCutShort = true }
+    guard !plan.isCutShort else {
+      if case .follows = request.succession, let previous = request.previous { postponed.insert(previous.id) }
+      return false
+    }
+    let overhead = work.overhead
     let replaced: Allocation? = if case .replaces = request.succession { request.previous } else { nil }
     let isPlain = request.previous == nil && request.slot == nil
     if (!oversized.isEmpty && oversized.contains(group.name)) || (isPlain && stuckVersion == request.job.version) {
@@ -185,15 +202,24 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     }
     let wish = volumeRules.wish(for: request, of: group, plan, on: snapshot)
     let key = SearchKey(version: request.job.version, wish: wish)
+    guard work.admit(volumeRules.cost(nodes: fleet.fleet.count, allocations: existingCount + plan.placed.count)) else {
+      refuse(1, of: group)
+      return false
+    }
     if replaced == nil, request.slot == nil, exhausted.contains(key) {
       if isPlain, !volumeRules.dependsOnNameIndex { stuckVersion = key.version }
       failures[group.name]?.coalescedFailures += 1
       return false
     }
     // Removed from the dictionary so that mutating it does not copy it.
-    var search =
-      searches.removeValue(forKey: key)
-      ?? Search(group, of: request.job, wish, in: fleet, presence, snapshot.settings)
+    guard
+      var search = searches.removeValue(forKey: key)
+        ?? Search(group, of: request.job, wish, in: fleet, presence, snapshot.settings, within: &work),
+      work.admit(search.placementCost(scans: request.slot == nil) * (replaced == nil ? 1 : 2))
+    else {
+      refuse(1, of: group)
+      return false
+    }
     // Every search that is kept has to follow all later placements.
     defer { if wish == VolumeWish() { searches[key] = search } }
     if let replaced { release(replaced, &search) }
@@ -213,6 +239,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     stuckVersion = nil
     take(allocation.claim, allocation.groupName, at: choice.slot, &search)
     plan.placed.append(allocation)
+    let cost = work.noteProgress(since: overhead)
+    if wish == VolumeWish() { setupCost = max(setupCost, cost) }
     return true
   }
 
@@ -232,6 +260,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     guard snapshot.settings.preemptingTypes.contains(request.job.type) else { return nil }
     let preemption = Preemption(for: request.job, search.demand)
     var best: (slot: Int, score: Double)?
+    work.spend(50 * search.slots.count)
     for slot in search.exhaustedSlots where request.slot == nil || request.slot == slot {
       let score = search.evictionScores[slot] ?? eviction(preemption, request, search, at: slot)?.choice.score
       search.evictionScores[slot] = score ?? -.infinity
@@ -250,11 +279,12 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   }
 
   /// The allocations to preempt on a node, and the node's resulting score.
-  private func eviction(
+  private mutating func eviction(
     _ preemption: Preemption, _ request: PlacementRequest, _ search: Search, at slot: Int
   ) -> (choice: Search.Choice, victims: [Allocation])? {
     let allocations = snapshot.allocations(on: fleet.fleet.ids[slot]).filter { !evictedAllocations.contains($0.id) }
-    let eviction = preemption.choice(at: slot, in: fleet, allocations: allocations) {
+    work.spend(1000 * allocations.count + 20 * plan.placed.count)
+    let eviction = preemption.choice(at: slot, in: fleet, allocations: allocations) { [losses] in
       max(0, losses[$0.groupKey, default: 0] + 1 - ($0.group?.migrate?.maxParallel ?? 1))
     }
     guard let eviction else { return nil }

@@ -37,7 +37,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     var vacant: [Int] = []
     /// By fleet index: the last allocation that has ended or is stopping there.
     var ended: [Int: Allocation] = [:]
-    /// How many vacant nodes are not listed, because they exceed the budget.
+    /// How many vacant nodes are not listed, because they exceed a budget.
     var refused = 0
     var wantedTotal = 0
     var wantedCanaries = 0
@@ -151,6 +151,12 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
       guard let slot = draft.slot(of: allocation) else { continue }
       if holdsNode { taken.insert(slot) } else { work.ended[slot] = allocation }
     }
+    let outdated = live.values.count { !classifier.runsCurrentVersion($0) }
+    let unchecked = onlyNode == nil ? draft.fleet.fleet.count - taken.count : 1
+    guard draft.work.admit((outdated + unchecked) * requirements.totalCost) else {
+      (work.refused, work.isDeferring) = (max(1, outdated + unchecked), true)
+      return work
+    }
     for allocation in allocations {
       guard let slot = draft.slot(of: allocation), live[slot]?.id == allocation.id else { continue }
       reconcileLive(allocation, at: slot, requirements, &work)
@@ -212,6 +218,9 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     if !budget.admit(work.vacant.count, of: work.group, job) { (work.refused, work.vacant) = (work.vacant.count, []) }
     guard let update = work.group.update, update.maxParallel > 0, update.canary > 0, !work.changed.isEmpty
     else { return }
+    // A return to the proven version only takes back the canaries, and must not wait for a promotion.
+    let isProven = work.inPlace.contains { $0.health?.isCanary != true }
+    if isProven, work.changed.allSatisfy({ $0.health?.isCanary == true }) { return }
     let share = (work.changed.count * min(update.canary, 100) + 99) / 100
     work.wantedCanaries = min(share, update.maxParallel)
     // Canaries of an earlier version go first, or each new version would take more nodes from the proven one.
@@ -264,7 +273,9 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     // An older version may define the group differently.
     let defined = request.job.version == job.version ? group : request.job.specification.group(group.name) ?? group
     if draft.place(request, of: defined) { return true }
-    if let slot = request.slot, !draft.oversized.contains(group.name) { fullNodes.insert(draft.fleet.fleet.ids[slot]) }
+    if let slot = request.slot, !draft.plan.isCutShort, !draft.oversized.contains(group.name) {
+      fullNodes.insert(draft.fleet.fleet.ids[slot])
+    }
     return false
   }
 

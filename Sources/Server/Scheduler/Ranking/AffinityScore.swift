@@ -10,6 +10,9 @@ struct AffinityScore {
     weights = affinities.reduce(0) { $0 + abs(Double($1.weight)) }
   }
 
+  /// Of one score, for `WorkBudget`.
+  var cost: Int { conditions.reduce(0) { $0 + $1.condition.cost } }
+
   /// From -1 to 1.
   func score(at slot: Int, in fleet: Fleet) -> Double {
     guard weights > 0 else { return 0 }

@@ -32,9 +32,10 @@ struct Search {
   /// Counts of evaluated, filtered and exhausted nodes.
   var metric = PlacementMetric()
 
-  init(
+  /// Nil if the budget does not admit it.
+  init?(
     _ group: JobGroup, of job: Job, _ wish: VolumeWish = VolumeWish(), in draft: DraftFleet, _ presence: Presence,
-    _ settings: SchedulerSettings
+    _ settings: SchedulerSettings, within work: inout WorkBudget
   ) {
     self.group = group
     algorithm = settings.algorithm
@@ -44,12 +45,15 @@ struct Search {
     let weights = allSpreads.reduce(0) { $0 + $1.weight }
     spreads = allSpreads.map { SpreadScore($0, weights: weights, allocations: group.count) }
     metric.nodePool = job.nodePool.isEmpty ? "default" : job.nodePool
-    findCandidates(Requirements(group, of: job), wish, in: draft.fleet)
+    let (requirements, fleet) = (Requirements(group, of: job), draft.fleet)
+    let filtering: Int = (fleet.kinds.count + 10) * requirements.cost.kind + fleet.count * (5 + requirements.cost.node)
+    guard work.admit(filtering) else { return nil }
+    findCandidates(requirements, wish, in: fleet)
     let wanted = job.affinities + group.affinities + group.tasks.flatMap(\.affinities)
-    if !wanted.isEmpty {
-      let score = AffinityScore(wanted)
-      affinities = slots.map { score.score(at: $0, in: draft.fleet) }
-    }
+    let score = AffinityScore(wanted)
+    let scoring: Int = 20 + score.cost + distinct.cost + demand.cost + 150 * spreads.count
+    guard work.admit(slots.count * scoring) else { return nil }
+    if !wanted.isEmpty { affinities = slots.map { score.score(at: $0, in: fleet) } }
     evaluateAll(draft, presence)
     for number in spreads.indices {
       values.append(spreads[number].numbers(at: slots, in: draft.fleet))
@@ -92,6 +96,12 @@ struct Search {
       metric.nodesAvailable[kind.datacenter, default: 0] += finding.nodes
       if let obstacle = finding.obstacle { metric.note(obstacle, kind.nodeClass, finding.nodes) }
     }
+  }
+
+  /// Of one placement, for `WorkBudget`. `scans`: it may go to any node.
+  func placementCost(scans: Bool) -> Int {
+    let each: Int = (scans ? 1 + 3 * spreads.count : 0) + (distinct.affectsOtherNodes ? distinct.cost + demand.cost : 0)
+    return 2000 + 200 * spreads.count + slots.count * each
   }
 
   /// An allocation of this group was added (1) or removed (-1).

@@ -46,6 +46,8 @@ struct Demand {
   private let staticPorts: [Int]
   private let dynamicPorts: Int
   let hasDeviceAffinities: Bool
+  /// Of checking one node, for `WorkBudget`.
+  let cost: Int
 
   init(_ group: JobGroup, _ settings: SchedulerSettings) {
     tasks = group.tasks.map { TaskDemand($0, settings) }
@@ -62,6 +64,8 @@ struct Demand {
     let needsMoreThanPorts =
       cores > 0 || tasks.contains { !$0.devices.isEmpty } || networks.contains { $0.megabits > 0 }
     isScalarOnly = !needsMoreThanPorts && staticPorts.isEmpty && dynamicPorts == 0
+    let devices: Int = tasks.lazy.flatMap(\.devices).reduce(0) { $0 + $1.cost }
+    cost = 20 * staticPorts.count + (needsMoreThanPorts ? 1000 * tasks.count + devices : 10)
     needsOnlyPorts =
       !needsMoreThanPorts
       && networks.flatMap { $0.reservedPorts + $0.dynamicPorts }.allSatisfy {

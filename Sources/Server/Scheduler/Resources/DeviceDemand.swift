@@ -16,6 +16,9 @@ struct DeviceDemand {
 
   var hasAffinities: Bool { !affinities.isEmpty }
 
+  /// Of checking one node, for `WorkBudget`.
+  var cost: Int { (constraints + affinities.map(\.condition)).reduce(1000) { $0 + 1000 + Condition($1).cost } }
+
   func accepts(_ stock: NodeKind.DeviceStock) -> Bool { accepts(stock.kind, stock.attributes) }
 
   func accepts(_ kind: DeviceKind, _ attributes: NameMap<DeviceAttribute>) -> Bool {
