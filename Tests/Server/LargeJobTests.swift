@@ -70,6 +70,40 @@ import Workload
     #expect(answers.count { "\($0)".contains("conflicting job modify index") } == 1 && web?.version == 1)
   }
 
+  @Test func `a job that is slow to place takes turns with others`() throws {
+    try server.addNode()
+    let long = JSONValue.string(String(repeating: "x", count: 1_000_000))
+    let group: JSONObject = [
+      "Count": 300, "EphemeralDisk": ["SizeMB": 10],
+      "Constraints": [["Operand": "distinct_property", "LTarget": long, "RTarget": "1000"]],
+    ]
+    let task: JSONObject = [
+      "Resources": ["CPU": 1, "MemoryMB": 10], "LogConfig": ["MaxFiles": 1, "MaxFileSizeMB": 1],
+    ]
+    try server.withBusyPlanner {
+      _ = try server.call(.jobRegister, registration("web", ["Priority": 100], group: group, task: task))
+      _ = try server.call(.jobRegister, registration("small", ["Priority": 1]))
+    }
+    let small = try #require(server.state.allocations(of: JobKey(id: "small")).first)
+    let slow = server.state.allocations(of: JobKey(id: "web"))
+    #expect(slow.count == 300 && slow.contains { $0.createIndex > small.createIndex })
+  }
+
+  @Test func `the allocations of a large job are marked in parts`() throws {
+    let server = try LoneServer { $0.allocationsPerWrite = 2 }
+    try server.addNode()
+    try server.run(count: 5)
+    let before = server.state.lastIndex
+    _ = try server.call(.jobEvaluate, ["JobID": "web", "EvalOptions": ["ForceReschedule": true]])
+    #expect(server.state.lastIndex == before + 4)
+    try server.withBusyPlanner {
+      _ = try server.call(.jobDeregister, ["JobID": "web", "NoShutdownDelay": true])
+      let all = server.state.allocations(of: JobKey(id: "web"))
+      #expect(all.allSatisfy { $0.transition.skipsShutdownDelay == true } && Set(all.map(\.modifyIndex)).count == 3)
+    }
+    #expect(server.state.allocations(of: JobKey(id: "web")).allSatisfy { $0.desiredStatus == .stop })
+  }
+
   @Test func `a small request about a large job leaves the loop too`() throws {
     _ = try server.call(.jobRegister, registration("web", large))
     let call = server.withSlowDrafts {

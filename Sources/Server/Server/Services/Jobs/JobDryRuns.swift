@@ -13,9 +13,10 @@ import Workload
 struct JobDryRuns {
   /// The replies hold what is known before the plan.
   private var dryRuns: [UInt64: (caller: CallerID, reply: JobPlanReply)] = [:]
-  private var next: UInt64 = 1
-  /// They share their threads with real plans.
   private static let countMax = 256
+  /// They share their threads with real plans, so the others wait here.
+  private static let runningMax = 2
+  private var waiting: [PlanningWork] = []
 
   var count: Int { dryRuns.count }
   var callers: [CallerID] { dryRuns.sorted { $0.key < $1.key }.map(\.value.caller) }
@@ -38,20 +39,25 @@ struct JobDryRuns {
     var reply = JobPlanReply()
     (reply.nextLaunch, reply.warnings) = (draft.nextLaunch, draft.warnings)
     reply.jobModifyIndex = stored?.jobModifyIndex ?? 0
-    dryRuns[next] = (request.caller, reply)
+    // Not counted, because the result of one from an earlier term may still come.
+    let number = effects.random.next()
+    dryRuns[number] = (request.caller, reply)
     let evaluation = EvaluationCauses.evaluation(
       of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
-    PlanningWork(
-      task: .dryRun(next, evaluation, job, wantsDiff: draft.wantsDiff),
-      snapshot: snapshot, now: core.now.wall, seed: effects.random.next()
-    ).begin(&core)
-    next += 1
+    let work = PlanningWork(
+      task: .dryRun(number, evaluation, job, wantsDiff: draft.wantsDiff),
+      snapshot: snapshot, now: core.now.wall, seed: number)
+    if count > Self.runningMax { waiting.append(work) } else { work.begin(&core) }
   }
 
   mutating func finish(
     _ number: UInt64, _ plan: Plan, _ diff: JobDiff?, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     guard case (let caller, var reply)? = dryRuns.removeValue(forKey: number) else { return }
+    if !waiting.isEmpty { waiting.removeFirst().begin(&core) }
+    if plan.isCutShort {
+      reply.warnings += (reply.warnings.isEmpty ? "" : "\n") + "Only \(plan.placed.count) allocations were tried out."
+    }
     var diff = diff
     reply.annotations = plan.evaluation.annotations ?? PlanAnnotations()
     let updates = reply.annotations.desiredUpdates.packed

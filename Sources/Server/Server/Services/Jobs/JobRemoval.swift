@@ -11,7 +11,7 @@ import Workload
 /// its allocations are deleted in batches. If the leader fails midway, the job is left stopped.
 struct JobRemoval: Sendable {
   let key: JobKey
-  let request: JobDeregisterRequest
+  var request: JobDeregisterRequest
 
   /// Writes the next entry. The caller is answered after the last one.
   func proceed(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) {
@@ -19,7 +19,9 @@ struct JobRemoval: Sendable {
       return core.respond(JobDeregistrationReply(), index: 0, to: caller, &effects)
     }
     let limit = core.configuration.allocationsPerWrite
-    let isLast = !request.purges || !core.replica.state.hasMoreAllocations(than: limit, of: key)
+    let isLarge = core.replica.state.hasMoreAllocations(than: limit, of: key)
+    if isLarge, request.skipsShutdownDelay { return markAllocations(for: caller, &core, &effects) }
+    let isLast = !request.purges || !isLarge
     let next = ProposalAnswer.then { proceed(for: caller, &$0.core, &$2) }
     // Other changes to the job wait until the last entry is applied.
     defer { core.noteChange(to: [.job(key)]) }
@@ -34,6 +36,15 @@ struct JobRemoval: Sendable {
     message.submitTime = core.now.wall
     let data = core.workEntry(.jobDeregister, message)
     core.propose(data, isLast ? .reply(JobDeregistrationReply(evaluation?.id)) : next, caller, &effects)
+  }
+
+  /// The entry that stops the job would visit all of them at once.
+  private func markAllocations(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) {
+    var (marks, rest) = (AllocationMarks(job: key) { !$0.clientStatus.hasEnded }, self)
+    (marks.transition.skipsShutdownDelay, rest.request.skipsShutdownDelay) = (true, false)
+    marks.rest = core.replica.state.allocationIDs(of: key, limit: .max)[...]
+    let next = ProposalAnswer.then { [rest] in rest.proceed(for: caller, &$0.core, &$2) }
+    marks.write(last: [], answer: next, for: caller, &core, &effects)
   }
 
   private func evaluation(of job: Job, at now: WallTime, using random: inout RandomSource) -> Evaluation {

@@ -121,17 +121,10 @@ struct JobService {
     if job.isParent { throw JobRejection("can't evaluate parameterized job") }
     let created = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
     let answer = JobRegistrationReply(created.id, jobModifyIndex: job.jobModifyIndex)
-    var transitions: [(id: AllocationID, transition: DesiredTransition)] = []
-    if request.body.forcesReschedule {
-      var forced = DesiredTransition()
-      forced.forcesReschedule = true
-      for allocation in core.replica.state.allocations(of: job.key)
-      where allocation.clientStatus == .failed && allocation.nextAllocation == nil {
-        transitions.append((allocation.id, forced))
-      }
-    }
-    core.write(.allocationTransition, TransitionUpdate(transitions, [created]), answer, caller, &effects)
-    core.noteChange(to: [.job(job.key)])
+    var marks = AllocationMarks(job: job.key) { $0.clientStatus == .failed && $0.nextAllocation == nil }
+    marks.transition.forcesReschedule = true
+    if request.body.forcesReschedule { marks.rest = core.replica.state.allocationIDs(of: job.key, limit: .max)[...] }
+    marks.write(last: [created], answer: .reply(answer), for: caller, &core, &effects)
   }
 
   mutating func scale(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {

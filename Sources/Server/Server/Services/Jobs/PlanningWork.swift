@@ -41,7 +41,9 @@ public struct PlanningWork: Sendable {
     case .sweep(let sweep): return .sweep(sweep.carryOut(on: snapshot.state, at: now), seed: seed)
     case .dryRun(let number, let evaluation, let job, let wantsDiff):
       let snapshot = snapshot.refreshed
-      let plan = Scheduler.plan(evaluation, on: DryRunSnapshot(base: snapshot, job: job), at: now, using: &random)
+      // Nothing goes on after a dry run, and only other dry runs wait for it.
+      let trial = DryRunSnapshot(base: snapshot, job: job)
+      let plan = Scheduler.plan(evaluation, on: trial, at: now, slice: 16 * Scheduler.slice, using: &random)
       let diff = wantsDiff ? JobDiff(from: snapshot.state.job(job.key)?.definition, to: job.definition) : nil
       return .dryRun(number, snapshot.addingClassEligibility(plan), diff)
     case .evaluations(let evaluations, let limit, let region):
@@ -61,7 +63,9 @@ public struct PlanningWork: Sendable {
       guard plan.evicted.isEmpty || batch.writes.isEmpty else { return }
       batch.unplanned.removeFirst()
       batch.add(signer.preparing(plan, hasACLs: hasACLs, storesTokens: storesIdentities), at: now)
-      guard plan.evicted.isEmpty, batch.allocations < batch.limit, !batch.unplanned.isEmpty else { return }
+      guard plan.evicted.isEmpty, batch.allocations < batch.limit, batch.work < Scheduler.slice,
+        !batch.unplanned.isEmpty
+      else { return }
       // The next plan would not see that a volume has got a writer.
       if !plan.placed.isEmpty, plan.job?.groups.contains(where: { !$0.volumes.isEmpty }) == true { return }
       for new in plan.placed { snapshot.fleet.note(new, replacing: nil) }
@@ -80,10 +84,14 @@ public struct PlanBatch: Sendable {
   /// Groups of entries. Each is written when the one before it is applied, so a huge plan never holds up a turn.
   var writes: ArraySlice<[[UInt8]]> = []
   var allocations = 0
+  /// The sum of `Plan.work`.
+  var work = 0
+  var isCutShort = false
   var stillBlocked: [Evaluation] = []
   var answers: [(job: JobKey, answer: PlacementFailure)] = []
 
   mutating func add(_ plan: Plan, at now: WallTime) {
+    (work, isCutShort) = (work + plan.work, isCutShort || plan.isCutShort)
     guard !plan.isNoOp else { return stillBlocked.append(plan.evaluation) }
     var entries = writes.popLast() ?? []
     if !plan.followUps.isEmpty { entries.append(entry(plan.followUps)) }
