@@ -95,6 +95,21 @@ import Workload
 
   // MARK: Outages
 
+  @Test func `a server that has applied nothing since its start answers only stale reads about servers`() throws {
+    let story = Story()
+    _ = story.addClient()
+    try story.form()
+    story.run(.seconds(5))
+    for server in story.servers { story.simulation.crash(server) }
+    story.simulation.start(story.servers[0])
+    story.run(.seconds(1))
+    let paths = ["nodes", "namespaces", "node/pools", "status/peers", "operator/raft/configuration"]
+    #expect(
+      try paths.map { try story.request(story.servers[0], "GET", "/v1/\($0)?stale").status } == [
+        500, 500, 500, 200, 200,
+      ])
+  }
+
   @Test(arguments: [true, false], [true, false])
   func `stale reads are answered without a leader`(atLeader: Bool, isRestarted: Bool) throws {
     let story = Story()

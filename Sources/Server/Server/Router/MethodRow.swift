@@ -50,6 +50,8 @@ struct ReadRow {
     static let needsRootKey = Traits(rawValue: 4)
     /// A server that `isBlind` answers as if there were no token, since it would refuse even a good one.
     static let explainsOutage = Traits(rawValue: 8)
+    /// It serves diagnosis, so even a server that `isBlind` answers it.
+    static let isDiagnostic = Traits(rawValue: 16)
   }
 }
 

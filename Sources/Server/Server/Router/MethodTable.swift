@@ -10,8 +10,8 @@ extension RPCMethod {
     switch self {
     // MARK: Servers
     case .statusPing: .status { _ in EncodedFields() }
-    case .statusLeader: .anyReplica(ReadRow(prepare: StatusService.leader))
-    case .statusPeers: .anyReplica(ReadRow(prepare: StatusService.peers))
+    case .statusLeader: .anyReplica(ReadRow(traits: .isDiagnostic, prepare: StatusService.leader))
+    case .statusPeers: .anyReplica(ReadRow(traits: .isDiagnostic, prepare: StatusService.peers))
     case .statusRaftStats: .status(StatusService.raftStatistics)
     case .statusMembers: .status(StatusService.members)
     case .statusVersion: .status(StatusService.version)
@@ -20,17 +20,20 @@ extension RPCMethod {
     case .nomaddBootstrap: .everyServer { $0.status.passBootstrap($1, &$0.core, &$2) }
     case .nomaddCheckState: .everyServer { try $0.checks.serve($1, &$0.core, &$2) }
     case .nomaddUseJoinToken: .leader(needsRootKey: true, JoinService.record)
-    case .nomaddOverview: .anyReplica(ReadRow(traits: .explainsOutage, prepare: OverviewReads.overview))
+    case .nomaddOverview:
+      .anyReplica(ReadRow(traits: [.isDiagnostic, .explainsOutage], prepare: OverviewReads.overview))
     case .agentHost: .agent { try $0.describeHost($1, &$2) }
     case .agentMonitor: .stream(.pieces) { $0.monitor($1, &$2, &$3) }
     case .eventStream: .stream(.pieces) { $0.subscribe($1, &$2, &$3) }
 
     // MARK: Operators
-    case .operatorRaftGetConfiguration: .anyReplica(ReadRow(prepare: OperatorService.raftConfiguration))
+    case .operatorRaftGetConfiguration:
+      .anyReplica(ReadRow(traits: .isDiagnostic, prepare: OperatorService.raftConfiguration))
     case .operatorRaftRemovePeerByAddress, .operatorRaftRemovePeerByID:
       .leader(OperatorService.removePeer)
     case .operatorTransferLeadershipToPeer: .leader { try $0.operators.transferLeadership($1, &$0.core, &$2) }
-    case .operatorAutopilotGetConfiguration: .anyReplica(ReadRow(prepare: OperatorService.autopilot))
+    case .operatorAutopilotGetConfiguration:
+      .anyReplica(ReadRow(traits: .isDiagnostic, prepare: OperatorService.autopilot))
     case .operatorAutopilotSetConfiguration: .leader(OperatorService.setAutopilot)
     case .operatorSchedulerGetConfiguration: .read(OperatorService.scheduler)
     case .operatorSchedulerSetConfiguration: .leader(OperatorService.setScheduler)
@@ -170,7 +173,7 @@ extension RPCMethod {
     case .keyringDelete: .write(KeyringService.delete)
 
     // MARK: Identities and ACLs
-    case .aclWhoAmI: .read(IdentityService.whoAmI)
+    case .aclWhoAmI: .read(with: .isDiagnostic, IdentityService.whoAmI)
     case .aclCreateClientIntroductionToken:
       .leader(needsRootKey: true, IdentityService.introduce)
     case .aclBootstrap: .leader { try $0.acl.bootstrap($1, &$0.core, &$2) }

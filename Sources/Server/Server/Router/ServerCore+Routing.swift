@@ -62,7 +62,9 @@ extension ServerCore {
   /// state that is not behind: after a start the log is still being applied, and the first job may be in the rest.
   func mayAnswerStale(_ row: ReadRow, _ request: borrowing Request) -> Bool {
     if replica.isDoubted { return false }
-    guard row.traits.contains(.needsCurrentState) || !row.foreignTables.isEmpty else { return true }
+    guard row.traits.contains(.needsCurrentState) || !row.foreignTables.isEmpty else {
+      return !isBlind || row.traits.contains(.isDiagnostic)
+    }
     guard replica.state.foreignTables.isDisjoint(with: row.foreignTables) else { return false }
     switch route {
     case .here: return true
