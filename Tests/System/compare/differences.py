@@ -11,11 +11,25 @@ class Case:
         self.verbs = [verb for verb, _ in self.actions]
         self.theirs, self.ours = both(theirs, ours, job.name, step)
         self.only_theirs, self.only_ours = self.theirs - self.ours, self.ours - self.theirs
-        self.is_equal = anywhere(self.theirs) == anywhere(self.ours)
+        self.differences = anywhere(self.theirs) - anywhere(self.ours) + (anywhere(self.ours) - anywhere(self.theirs))
+        self.is_equal = not self.differences
         self.is_frozen = self.verbs.count("freeze") > self.verbs.count("thaw")
         self.has_crashed = ("run", "crashes") in self.actions
+        self.verb, self.is_system = self.verbs[-1], job.type == "system"
         before = [both(theirs, ours, job.name, each) for each in range(step)]
         self.chose_other_nodes = any(one != other for one, other in before)
+
+    def has_only(self, theirs, ours):
+        """Whether decisions differ, and all that only one side has match its pattern. Tasks follow from decisions."""
+        one, other = (anywhere(having(rows, "^(jobs|deploy|alloc|answer|is restless)"))
+                      for rows in (self.theirs, self.ours))
+        return one != other and all(re.search(pattern, row)
+                                    for pattern, rows in ((theirs, one - other), (ours, other - one)) for row in rows)
+
+    def newest(self, rows):
+        """How many nodes have got the newest version that either side has."""
+        version = max(int(row.split()[3][1:]) for row in having(self.theirs + self.ours, "^alloc"))
+        return len({row.split()[2] for row in having(rows, f"^alloc.* v{version} ")})
 
     def differs_only_in(self, pattern):
         return all(re.search(pattern, row) for row in self.only_theirs + self.only_ours)
@@ -45,97 +59,105 @@ def having(found, pattern):
     return collections.Counter(row for row in found.elements() if re.search(pattern, row))
 
 
-def is_scaled_to_its_count(case):
-    count, is_same = case.has("count", 1), False
-    for verb, argument in case.actions:
-        if verb == "scale":
-            count, is_same = argument, is_same or argument == count
-        elif verb in ("run", "touch", "revert"):
-            count = case.has("count", 1)
-    return is_same
-
-
-# A job's later steps are not compared once one of these explains a difference.
+ON_ONE_NODE = {"freeze", "thaw", "drain", "enable", "restart", "signal", "stop-alloc", "reschedule-alloc"}
+REPLACED = {"stop-alloc", "reschedule-alloc"}
+# A job's later steps are not compared once one of these explains a difference. Each names the circumstances, and all
+# that may differ in them.
 DELIBERATE = {
-    "either may choose among equal nodes": lambda case: case.chose_other_nodes or (
-        case.job.type == "system" and len({row.split()[3] for row in having(case.ours, "^alloc.* run ")}) > 1
-        and anywhere(having(case.theirs, "^alloc")) == anywhere(having(case.ours, "^alloc"))),
-    "a failed system allocation is replaced once for each evaluation, and Nomad makes more of them": lambda case:
-        case.job.type == "system" and case.has_crashed and having(case.only_theirs + case.only_ours, "^alloc.* failed"),
-    "an unproven or rejected version of a system job does not spread": lambda case:
-        case.job.type == "system" and (case.has("canary") or having(case.ours, "^deployments: v[1-9].* failed "))
-        and {"enable", "thaw", "stop-alloc", "reschedule-alloc"} & set(case.verbs),
-    "a version that crashes is not healthy": lambda case:
-        case.has_crashed and having(case.only_theirs, "^deploy.* successful")
-        and having(case.only_ours, "^deploy.* failed"),
+    "a restart keeps `shutdown_delay`": lambda case:
+        case.differs_only_in("^answer: accepted") and having(case.only_ours, "after the delay"),
     "a poststart task races with a main task that exits at once": lambda case:
-        case.has_crashed and case.has("lifecycle") == "poststart" and case.differs_only_in("^(runs|tasks): .* other "),
+        case.has_crashed and case.has("lifecycle") == "poststart"
+        and all(re.search("^(runs|tasks):.* other ", row) for row in case.differences),
     "an allocation that was lost or has failed still runs its poststop task": lambda case:
-        (case.verbs[-1] == "thaw" or case.has_crashed) and case.has("lifecycle") == "poststop"
+        (case.verb == "thaw" or case.has_crashed) and case.has("lifecycle") == "poststop"
         and not case.only_theirs and case.differs_only_in("^runs: .* other "),
+    "a version that crashes is not healthy": lambda case:
+        case.has_crashed and having(case.only_theirs, "^deploy") and having(case.only_ours, "^deploy.* failed")
+        and case.has_only("^deploy.* (successful|running)|^alloc.* failed", " failed"),
+    "a failed system allocation is replaced once for each evaluation, and their number is a race": lambda case:
+        case.is_system and case.has_crashed and case.has_only("^alloc.* failed", "^alloc.* failed"),
+    "a new version of a system job whose allocations have failed gets a deployment": lambda case:
+        case.is_system and case.has_crashed and case.verb in ("run", "touch", "revert")
+        and having(case.only_ours, "^deploy") and case.has_only("^alloc", "^deploy|^alloc"),
+    "a version of a system job that replaces rejected canaries gets a deployment": lambda case:
+        case.is_system and case.has("canary") and "fail" in case.verbs and case.verb in ("fail", "run", "revert")
+        and case.has_only("^$", "^deploy.* successful" if case.verb == "fail" else "^deploy"),
+    "an unproven or rejected version of a system job does not spread": lambda case:
+        case.is_system and (case.has("canary") or having(case.ours, "^deployments: v[1-9].* failed "))
+        and (case.has_crashed or {"enable", "thaw", *REPLACED} & set(case.verbs))
+        and case.has_only("^alloc.* (run running|complete|failed)", "^alloc.* (run running|complete)")
+        and case.newest(case.theirs) >= case.newest(case.ours),
+    "an update of a system job reaches every node": lambda case:
+        case.is_system and case.verb in ("run", "revert")
+        and (not case.has("max_parallel") or REPLACED & set(case.verbs))
+        and case.has_only("^alloc.* run running", "^alloc.* (run running|complete|failed)")
+        and case.newest(case.theirs) < case.newest(case.ours),
+    "a sysbatch job that was stopped before its end runs again with a new version": lambda case:
+        case.job.type == "sysbatch" and "stop" in case.verbs and case.verb in ("touch", "revert")
+        and case.has_only("^jobs: .* dead", "^jobs: .* running|^alloc.* run running"),
     "a disconnected allocation may return while canaries wait": lambda case:
         case.has("canary") and case.differs_only_in("^alloc.* unknown|^names") if case.is_frozen
-        else case.verbs[-1] == "thaw" and case.has("disconnect") and having(case.ours, "canary$")
-        and (case.has("disconnect") == "keep-replacement" or having(case.only_ours, "^alloc.* run running")),
-    "a system job whose allocations have all failed gets a deployment": lambda case:
-        case.job.type == "system" and case.has_crashed and not case.only_theirs and case.differs_only_in("^deploy"),
+        else case.verb == "thaw" and case.has("disconnect") and having(case.ours, "canary$")
+        and case.has_only("^alloc.* (complete|run running)", "^alloc.* (complete|run running)"),
     "a forced reschedule applies after a failed deployment": lambda case:
-        case.verbs[-1] == "evaluate" and not case.only_theirs and having(case.ours, "^deploy.* failed"),
-    "an update of a system job reaches every node": lambda case:
-        case.job.type == "system" and case.verbs[-1] in ("run", "revert")
-        and (not case.has("max_parallel") or {"stop-alloc", "reschedule-alloc"} & set(case.verbs[-2:]))
-        and len({row.split()[3] for row in having(case.ours, "^alloc.* run running")}) == 1
-        and len({row.split()[3] for row in having(case.theirs, "^alloc.* run running")}) > 1,
+        case.verb == "evaluate" and having(case.ours, "^deploy.* failed") and case.has_only("^$", "^alloc.* failed"),
     "a version that is scaled to zero is not stable": lambda case:
         ("scale", 0) in case.actions and having(case.only_theirs, "rolling back") and having(case.only_ours, "rolling"),
     "a replacement that has failed does not displace the original": lambda case:
-        case.verbs[-1] == "thaw" and case.has("disconnect") == "keep-replacement" and case.has_crashed
-        and having(case.only_ours, "^alloc.* run running"),
-    "a restart keeps `shutdown_delay`": lambda case:
-        case.differs_only_in("^answer: accepted") and having(case.only_ours, "after the delay"),
+        case.verb == "thaw" and case.has("disconnect") == "keep-replacement" and case.has_crashed
+        and case.has_only("^alloc.* complete|^jobs", "^alloc.* run running|^jobs"),
     "a deployment does not wait for a disconnected node": lambda case:
-        case.is_frozen and having(case.only_theirs, "^deploy.* running") and having(case.ours, "^alloc.* unknown"),
+        case.is_frozen and having(case.only_theirs, "^deploy.* running") and having(case.ours, "^alloc.* unknown")
+        and case.has_only("^deploy.* running|^alloc.* unknown", "^deploy.* successful|^alloc.* unknown"),
     "an allocation without `disconnect` is lost, whatever else runs on its node": lambda case:
-        not case.has("disconnect") and having(case.only_theirs, "^alloc.* unknown"),
+        case.job.is_everywhere and not case.has("disconnect")
+        and case.has_only("^alloc.* unknown|^jobs: .* running", "^alloc.* lost|^jobs: .* dead"),
     "an allocation is lost when `lost_after` passes": lambda case:
-        case.has("disconnect") == "short" and having(case.only_theirs, "^alloc.* unknown"),
+        case.has("disconnect") == "short" and case.has_only("^alloc.* unknown", "^alloc.* (lost|run running)"),
     "a stopped batch allocation without attempts does not run again": lambda case:
         case.job.type == "batch" and {"reschedule-alloc", "drain"} & set(case.verbs[:-1])
-        and not case.only_ours - having(case.only_ours, "^jobs"),
+        and case.has_only("^jobs|^alloc", "^jobs"),
     "a disconnected allocation is updated when its node returns": lambda case:
-        case.is_frozen and case.verbs[-1] in ("run", "touch", "revert") and having(case.only_ours, "^alloc.* unknown")
-        and (case.has("disconnect") == "no-replace" or case.differs_only_in("^alloc.* unknown|^tasks")),
+        case.is_frozen and case.verb in ("run", "touch", "revert") and case.has_only(
+            "^alloc.* unknown|^(alloc|deploy).* running" if case.has("disconnect") == "no-replace"
+            else "^alloc.* unknown",
+            "^alloc.* unknown"),
     "any new version replaces allocations that have failed for good": lambda case:
-        case.has_crashed and case.verbs[-1] in ("touch", "scale", "revert") and not case.only_theirs
-        and having(case.only_ours, "^alloc.* failed"),
+        case.has_crashed and case.verb in ("touch", "scale", "revert") and case.has_only("^$", " failed"),
+    "allocations that have failed are not replaced beyond the count": lambda case:
+        case.has_crashed and "scale" in case.verbs and case.verb == "run" and case.has_only("^alloc.* complete", "^$"),
+    "after a stop, allocations that have failed are no reason for canaries": lambda case:
+        case.has_crashed and case.has("canary") and "stop" in case.verbs and case.verb in ("run", "revert")
+        and case.has_only("^deploy.* running|canary$", "^deploy.* successful|^alloc.* run running$"),
     "a version whose deployment fails does not replace what still runs": lambda case:
         case.has_crashed and case.job.type == "service" and having(case.ours, "^deploy.* failed")
-        and having(case.only_ours, "^alloc.* run running") and not having(case.only_theirs, "^alloc.* run running"),
+        and having(case.only_ours, "^alloc")
+        and case.has_only("^alloc.* (complete|failed)|^jobs", "^alloc.* run running|^jobs"),
     "the timer of a disconnection that is over, or of a stopped job, does not keep it pending": lambda case:
-        case.has("disconnect") and ("thaw" in case.verbs or having(case.only_ours, "^jobs: .* dead stopped"))
-        and having(case.only_theirs, "^jobs: .* pending")
-        and all(row.startswith("jobs") for row in anywhere(case.theirs) - anywhere(case.ours)),
+        case.has("disconnect") and "freeze" in case.verbs and case.has_only("^jobs: .* pending", "^jobs: .* dead"),
     "no two allocations of a service share an index": lambda case:
         case.job.type == "service" and not having(case.theirs, "canary$|^alloc.* unknown")
         and max(having(case.theirs, "^names").values(), default=0) > 1
         and max(having(case.ours, "^names").values(), default=0) == 1,
     "a canary whose node disconnects is lost": lambda case:
-        case.verbs[-1] == "freeze" and case.has("canary") and having(case.only_ours, "^alloc.* lost")
+        case.verb == "freeze" and case.has("canary") and having(case.only_ours, "^alloc.* lost")
         and (case.differs_only_in("^alloc.* (unknown|lost)|^services") or having(case.only_theirs, "unknown canary$")),
     "how many allocations are rescheduled before their deployment fails is a race": lambda case:
         case.job.type == "service" and case.has("reschedules") and case.actions[-1] == ("run", "crashes")
-        and case.differs_only_in("^(allocations|tasks): .* failed|^tasks: .* other dead|^runs"),
+        and case.has_only("^alloc.* failed", "^alloc.* failed"),
     "a promoted canary keeps running": lambda case:
-        (case.verbs[-1] == "promote" or case.has("canary") == "auto") and (case.has_crashed or case.is_frozen)
+        (case.verb == "promote" or case.has("canary") == "auto") and (case.has_crashed or case.is_frozen)
         and having(case.only_theirs, "^alloc.* complete")
-        and all(re.search("^names|^alloc.* unknown|^deploy.* successful", row)
-                for row in anywhere(case.ours) - anywhere(case.theirs)),
+        and case.has_only("^alloc.* (complete|unknown)|^deploy.* failed", "^alloc.* unknown|^deploy.* successful"),
     "scaling down counts disconnected allocations and their replacements": lambda case:
         case.is_frozen and case.has("disconnect") and "scale" in case.verbs and having(case.ours, "^alloc.* v. unknown")
         and sum(having(case.ours, "^alloc.* run running").values())
-        == (case.actions[-1][1] if case.verbs[-1] == "scale" else case.has("count"))
-        and (case.verbs[-1] == "scale" or having(case.only_theirs, "^names")),
-    "scaling to the present count makes no version": is_scaled_to_its_count,
+        == (case.actions[-1][1] if case.verb == "scale" else case.has("count"))
+        and (case.verb == "scale" or having(case.only_theirs, "^names")),
+    # Last, because anything can follow from an action on a node that has different allocations.
+    "either may choose among equal nodes": lambda case:
+        case.chose_other_nodes and case.verb in ON_ONE_NODE and case.has_only("^alloc|^jobs", "^alloc|^jobs"),
 }
 
 

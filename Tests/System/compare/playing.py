@@ -78,6 +78,9 @@ class Cluster:
         if verb in ("run", "touch"):
             self.ask("jobs", {"Job": job.specification(step, self.journal)})
         elif verb == "scale":
+            # Only Nomad would make a version of it, and nothing after that could be compared.
+            if self.ask(path)["TaskGroups"][0]["Count"] == argument:
+                raise LookupError
             self.ask(f"{path}/scale", {"Count": argument, "Target": {"Group": "g"}})
         elif verb == "stop":
             self.ask(path, method="DELETE")
