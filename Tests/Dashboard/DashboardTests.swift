@@ -195,6 +195,16 @@ private struct Stage {
     #expect(LastLines.plain("\u{1B}]0;title\u{7}see \u{1B}]8;;http://x\u{1B}\\this\u{202E}") == "see this")
   }
 
+  @Test(arguments: [(65_536, 8192), (80_000, 10_000), (100_000, 12_499)])
+  func `a long tail loses its first line only if the log is longer`(bytes: Int, count: Int) {
+    var port = DashboardPort(APISettings(region: "global", isServer: true, isClient: false))
+    let owner = SessionOwner(number: 1, host: .loopback)
+    var stream = LogStream(TailRequest(tail: 100_000), QueryOptions(), for: owner, &port)
+    let text = Array(String(repeating: "1234567\n", count: bytes / 8).utf8)
+    let pieces = [text[..<65_536], text[65_536...]].flatMap { StreamPiece(payload: Array($0)).packed }
+    #expect((stream.take(.bytes(pieces)) + stream.take(.end(nil))).count == count)
+  }
+
   @Test mutating func `usage is kept for fifteen minutes`() {
     var history = UsageHistory()
     for _ in 0..<200 {

@@ -29,19 +29,20 @@ struct LogStream {
   private var unread: [UInt8] = []
   /// The beginning of the next line.
   private var partial: [UInt8] = []
-  /// Until the first text has come: how long that is if the log is longer than what was asked for.
-  private var cutLength: Int?
+  /// Until it is known whether the log is longer than what was asked for: that length, and the text so far.
+  private var beginning: (tail: Int, text: [UInt8])?
 
   /// A longer line is broken.
   static let maximumLineBytes = 16 << 10
+  /// Clients send up to this much at once.
+  private static let pieceBytes = 64 << 10
 
   init(_ request: TailRequest, _ options: QueryOptions, for owner: SessionOwner, _ port: inout DashboardPort) {
     ticket = port.open(request, options, for: owner)
-    // Clients send up to 64 KiB at once.
-    cutLength = request.tail > 0 ? Int(min(request.tail, 64 << 10)) : nil
+    beginning = request.tail > 0 ? (Int(request.tail), []) : nil
   }
 
-  var hasPartialLine: Bool { !partial.isEmpty }
+  var hasPartialLine: Bool { !partial.isEmpty || beginning?.text.isEmpty == false }
 
   /// The lines that are now complete. After an error in the stream, its ticket is still to be cancelled.
   mutating func take(_ news: StreamNews) -> [String] {
@@ -60,8 +61,10 @@ struct LogStream {
 
   /// What there is of the next line, as a line.
   mutating func flush() -> [String] {
+    var lines: [String] = []
+    if beginning?.text.isEmpty == false, let text = beginning.take()?.text { split(text, into: &lines) }
     defer { partial = [] }
-    return partial.isEmpty ? [] : [String(decoding: partial, as: UTF8.self)]
+    return partial.isEmpty ? lines : lines + [String(decoding: partial, as: UTF8.self)]
   }
 
   private mutating func nextPiece() -> StreamPiece? {
@@ -86,11 +89,13 @@ struct LogStream {
   private mutating func split(_ payload: [UInt8], into lines: inout [String]) {
     guard !payload.isEmpty else { return }
     var rest = payload[...]
-    // A tail begins in the middle of a line.
-    if let cutLength, payload.count >= cutLength, let end = rest.dropLast().firstIndex(of: 0x0A) {
-      rest = rest[(end + 1)...]
+    if let (tail, text) = beginning.take() {
+      rest = (text + payload)[...]
+      // After a full piece there may be more.
+      if rest.count < tail, payload.count >= Self.pieceBytes { return beginning = (tail, Array(rest)) }
+      // A tail begins in the middle of a line.
+      if rest.count >= tail, let end = rest.dropLast().firstIndex(of: 0x0A) { rest = rest[(end + 1)...] }
     }
-    cutLength = nil
     while !rest.isEmpty {
       let room = rest.prefix(Self.maximumLineBytes - partial.count)
       let end = room.firstIndex(of: 0x0A)
