@@ -120,6 +120,12 @@ import Workload
     #expect(world.started.count == 2 && world.token != old)
   }
 
+  @Test func `a key that a secret lacks is named`() throws {
+    var world = try VaultPlayer(more: [secret, ("Config", ["command": "${secret.s.none}"])])
+    world.run(for: .seconds(1))
+    #expect(world.messages.contains { $0.contains(#"No secret block named "s" has the key "none""#) })
+  }
+
   @Test func `an artifact waits for the secrets that it may name`() throws {
     var player = try VaultPlayer(more: [secret, ("Artifacts", [["GetterSource": "http://a/${secret.s.n}"]])]).player
     #expect(player.take() == [])

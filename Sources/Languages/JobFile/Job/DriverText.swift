@@ -63,6 +63,10 @@ extension Evaluator {
     if let text = variable((root == "env" ? path : [root] + path).joined(separator: ".")) {
       return admit(.string(text), range)
     }
+    if root == "secret", let block = path.first {
+      let key = path.dropFirst().joined(separator: ".")
+      return fail("Unknown secret", "No secret block named \"\(block)\" has the key \"\(key)\".", range)
+    }
     guard ["attr", "env", "meta", "node"].contains(root) else {
       return fail("Unknown variable", "There is no variable named \"\(root)\".", range)
     }

@@ -109,7 +109,8 @@ enum VolumeCommands {
       call.console.print("Successfully deleted volume \(id.goQuoted)!")
       return 0
     } catch {
-      return call.fail("\(failure): \(error.text)")
+      let mayBeHost = kind == .csi && call.arguments[0].allSatisfy { $0.isHexDigit || $0 == "-" }
+      return call.fail("\(failure): \(error.text)" + (mayBeHost ? "\nFor a host volume, add -type host." : ""))
     }
   }
 
