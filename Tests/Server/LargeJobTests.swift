@@ -84,6 +84,7 @@ import Workload
       _ = try server.call(.jobRegister, registration("web", ["Priority": 100], group: group, task: task))
       _ = try server.call(.jobRegister, registration("small", ["Priority": 1]))
     }
+    server.pass(.seconds(1))
     let small = try #require(server.state.allocations(of: JobKey(id: "small")).first)
     let slow = server.state.allocations(of: JobKey(id: "web"))
     #expect(slow.count == 300 && slow.contains { $0.createIndex > small.createIndex })
