@@ -69,7 +69,7 @@ public enum SnapshotState {
           json.endArray()
           types.removeFirst()
         }
-        if json.bytes.count > 64 << 10 { output(json.takeBytes()) }
+        if json.byteCount > 64 << 10 { output(json.takeBytes()) }
       }
     }
     json.endObject()

@@ -27,40 +27,40 @@ public struct ByteReader: ~Escapable {
   @inlinable public var isAtEnd: Bool { position == bytes.byteCount }
 
   /// Moves past `count` bytes. Throws `.truncated` if fewer remain or `count` is negative.
-  @inlinable public mutating func skip(_ count: Int) throws(ByteError) {
+  @inlinable @inline(__always) public mutating func skip(_ count: Int) throws(ByteError) {
     guard count >= 0, count <= remaining else { throw .truncated }
     position += count
   }
 
   /// The next byte without moving past it. Throws `.truncated` at the end.
-  @inlinable public func peekUInt8() throws(ByteError) -> UInt8 {
+  @inlinable @inline(__always) public func peekUInt8() throws(ByteError) -> UInt8 {
     guard remaining >= 1 else { throw .truncated }
     return bytes.byte(at: position)
   }
 
   /// Consumes one byte. Throws `.truncated` at the end.
-  @inlinable public mutating func readUInt8() throws(ByteError) -> UInt8 {
+  @inlinable @inline(__always) public mutating func readUInt8() throws(ByteError) -> UInt8 {
     guard remaining >= 1 else { throw .truncated }
     defer { position += 1 }
     return bytes.byte(at: position)
   }
 
   /// Consumes two bytes, big-endian, or throws `.truncated`.
-  @inlinable public mutating func readUInt16() throws(ByteError) -> UInt16 {
+  @inlinable @inline(__always) public mutating func readUInt16() throws(ByteError) -> UInt16 {
     guard remaining >= 2 else { throw .truncated }
     defer { position += 2 }
     return bytes.uint16(at: position)
   }
 
   /// Consumes four bytes, big-endian, or throws `.truncated`.
-  @inlinable public mutating func readUInt32() throws(ByteError) -> UInt32 {
+  @inlinable @inline(__always) public mutating func readUInt32() throws(ByteError) -> UInt32 {
     guard remaining >= 4 else { throw .truncated }
     defer { position += 4 }
     return bytes.uint32(at: position)
   }
 
   /// Consumes eight bytes, big-endian, or throws `.truncated`.
-  @inlinable public mutating func readUInt64() throws(ByteError) -> UInt64 {
+  @inlinable @inline(__always) public mutating func readUInt64() throws(ByteError) -> UInt64 {
     guard remaining >= 8 else { throw .truncated }
     defer { position += 8 }
     return bytes.uint64(at: position)
@@ -68,7 +68,7 @@ public struct ByteReader: ~Escapable {
 
   /// The next `count` bytes, borrowed.
   @_lifetime(copy self)
-  @inlinable public mutating func readSpan(_ count: Int) throws(ByteError) -> RawSpan {
+  @inlinable @inline(__always) public mutating func readSpan(_ count: Int) throws(ByteError) -> RawSpan {
     guard count >= 0, count <= remaining else { throw .truncated }
     let span = bytes.extracting(position..<(position + count))
     position += count

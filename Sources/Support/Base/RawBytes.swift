@@ -115,3 +115,79 @@ extension Array where Element == UInt8 {
   @_lifetime(borrow self)
   public func bytes(_ range: Range<Int>) -> RawSpan { unsafe span.bytes.extracting(range) }
 }
+
+extension String {
+  /// Lends the UTF-8 of the text.
+  @inlinable public func withBytes<Result>(_ body: (RawSpan) -> Result) -> Result {
+    var text = self
+    return text.withUTF8 { unsafe body(RawSpan(_unsafeElements: $0)) }
+  }
+}
+
+/// Collects bytes that come a few at a time. An array checks at each append that it is unshared and has room; this does
+/// so once for a group of them, which halves the time for JSON.
+public struct ByteWriter: Sendable {
+  /// What `ByteWriter.write` has made room for. To put more than that into it traps.
+  @safe public struct Room: ~Copyable {
+    @usableFromInline let buffer: UnsafeMutableRawBufferPointer
+    @usableFromInline var used: Int
+
+    @inlinable init(_ buffer: UnsafeMutableRawBufferPointer, used: Int) {
+      unsafe self.buffer = buffer
+      self.used = used
+    }
+
+    /// Adds one byte.
+    @inlinable @inline(__always) public mutating func put(_ byte: UInt8) {
+      precondition(unsafe used < buffer.count)
+      unsafe buffer[used] = byte
+      used &+= 1
+    }
+
+    /// Adds borrowed bytes.
+    @inlinable @inline(__always) public mutating func put(_ bytes: RawSpan) {
+      precondition(unsafe bytes.byteCount <= buffer.count &- used)
+      unsafe bytes.withUnsafeBytes { source in
+        guard let from = source.baseAddress, let to = unsafe buffer.baseAddress else { return }
+        unsafe (to + used).copyMemory(from: from, byteCount: source.count)
+      }
+      used &+= bytes.byteCount
+    }
+
+    /// Adds the UTF-8 of a literal.
+    @inlinable @inline(__always) public mutating func put(_ text: StaticString) {
+      text.withUTF8Buffer { unsafe put(RawSpan(_unsafeElements: $0)) }
+    }
+  }
+
+  /// The written bytes, and then the room for more.
+  @usableFromInline var storage: [UInt8] = []
+  @usableFromInline var used = 0
+
+  public init() {}
+
+  /// The number of bytes written.
+  @inlinable public var count: Int { used }
+
+  /// Makes room for this many bytes in all.
+  public mutating func reserve(_ capacity: Int) {
+    if capacity > storage.count { storage.append(contentsOf: repeatElement(0, count: capacity - storage.count)) }
+  }
+
+  /// Adds what `body` puts, which is at most `limit` bytes.
+  @inlinable @inline(__always) public mutating func write(atMost limit: Int, _ body: (inout Room) -> Void) {
+    if limit > storage.count &- used { reserve(used + limit + used / 2) }
+    used = unsafe storage.withUnsafeMutableBytes { [used] in
+      var room = unsafe Room($0, used: used)
+      body(&room)
+      return room.used
+    }
+  }
+
+  /// Removes and returns the bytes.
+  public mutating func take() -> [UInt8] {
+    storage.removeLast(storage.count - used)
+    defer { self = ByteWriter() }
+    return storage
+  }
+}

@@ -4,8 +4,7 @@ import Base
 ///
 /// As in Nomad's output, `<`, `>` and `&` are not escaped, and floats always have a decimal point.
 public struct JSONWriter: Sendable {
-  /// The UTF-8 text written so far.
-  public private(set) var bytes: [UInt8]
+  private var output = ByteWriter()
   /// Indents with 4 spaces per level and writes `": "` between name and value.
   private let isPretty: Bool
   private var depth = 0
@@ -15,38 +14,23 @@ public struct JSONWriter: Sendable {
   /// `pretty` adds line breaks and indentation. `capacity` is in bytes and is no limit.
   public init(pretty: Bool = false, reserving capacity: Int = 256) {
     isPretty = pretty
-    bytes = []
-    bytes.reserveCapacity(capacity)
+    output.reserve(capacity)
   }
 
-  /// The finished text; pretty text ends with a newline.
+  /// The length of the text so far, in bytes.
+  public var byteCount: Int { output.count }
+
+  /// The finished text in UTF-8; pretty text ends with a newline.
   public consuming func finish() -> [UInt8] {
-    if isPretty { bytes.append(0x0A) }
-    return bytes
+    if isPretty { put(0x0A) }
+    return output.take()
   }
 
   /// Removes and returns the text so far, for a document that is sent in pieces.
-  public mutating func takeBytes() -> [UInt8] {
-    defer { bytes = [] }
-    return bytes
-  }
+  public mutating func takeBytes() -> [UInt8] { output.take() }
 
   /// Makes room for this many bytes in all.
-  public mutating func reserve(_ capacity: Int) { bytes.reserveCapacity(capacity) }
-
-  /// A place in the text to which the writer can go back.
-  public struct Mark: Sendable {
-    fileprivate let count: Int, depth: Int, isFirst: Bool, followsName: Bool
-  }
-
-  /// Where the writer is now.
-  public var mark: Mark { Mark(count: bytes.count, depth: depth, isFirst: isFirst, followsName: followsName) }
-
-  /// Forgets what was written since the mark. Precondition: no `takeBytes` came in between.
-  public mutating func rewind(to mark: Mark) {
-    bytes.removeLast(bytes.count - mark.count)
-    (depth, isFirst, followsName) = (mark.depth, mark.isFirst, mark.followsName)
-  }
+  public mutating func reserve(_ capacity: Int) { output.reserve(capacity) }
 
   // MARK: Structure
 
@@ -60,30 +44,26 @@ public struct JSONWriter: Sendable {
   public mutating func endArray() { end(0x5D) }
 
   /// The name of the next value; only inside an object.
-  public mutating func name(_ text: String) {
-    separate()
-    quote(text.utf8)
-    bytes.append(0x3A)
-    if isPretty { bytes.append(0x20) }
-    followsName = true
-  }
+  public mutating func name(_ text: String) { text.withBytes { name(utf8: $0) } }
 
   /// The same from UTF-8, in which malformed sequences become U+FFFD.
   public mutating func name(utf8 text: RawSpan) {
+    if Self.isPlain(text) { return name(plain: text) }
     write(utf8: text)
-    bytes.append(0x3A)
-    if isPretty { bytes.append(0x20) }
+    put(0x3A)
+    if isPretty { put(0x20) }
     followsName = true
   }
 
-  /// Writes a member's name and the colon. The text is not escaped.
-  public mutating func name(_ text: StaticString) {
-    separate()
-    bytes.append(0x22)
-    bytes.append(text)
-    bytes.append(0x22)
-    bytes.append(0x3A)
-    if isPretty { bytes.append(0x20) }
+  /// The same for a text that needs no escapes.
+  public mutating func name(plain text: RawSpan) {
+    token(atMost: text.byteCount + 4) { [isPretty] in
+      $0.put(0x22)
+      $0.put(text)
+      $0.put(0x22)
+      $0.put(0x3A)
+      if isPretty { $0.put(0x20) }
+    }
     followsName = true
   }
 
@@ -95,18 +75,16 @@ public struct JSONWriter: Sendable {
   public mutating func write(_ flag: Bool) { literal(flag ? "true" : "false") }
 
   /// Writes a string, quoted and escaped.
-  public mutating func write(_ text: some StringProtocol) {
-    separate()
-    quote(text.utf8)
-  }
+  public mutating func write(_ text: some StringProtocol) { String(text).withBytes { write(utf8: $0) } }
 
   /// The same from UTF-8, in which malformed sequences become U+FFFD.
   public mutating func write(utf8 text: RawSpan) {
-    guard Self.isPlain(text) else { return write(text.text()) }
-    separate()
-    bytes.append(0x22)
-    bytes.append(contentsOf: text)
-    bytes.append(0x22)
+    guard Self.isPlain(text) else { return text.text().withBytes { writeEscaped($0) } }
+    token(atMost: text.byteCount + 2) {
+      $0.put(0x22)
+      $0.put(text)
+      $0.put(0x22)
+    }
   }
 
   /// Writes an integer in decimal, with all its digits. Precondition: it has at most 64 bits.
@@ -115,21 +93,21 @@ public struct JSONWriter: Sendable {
   }
 
   @usableFromInline mutating func write(magnitude: UInt64, isNegative: Bool) {
-    separate()
-    if isNegative { bytes.append(0x2D) }
     var (digits, first, rest) = (InlineArray<20, UInt8>(repeating: 0), 20, magnitude)
     repeat {
       first -= 1
       digits[first] = 0x30 + UInt8(rest % 10)
       rest /= 10
     } while rest > 0
-    for position in first..<20 { bytes.append(digits[position]) }
+    token(atMost: 21) { room in
+      if isNegative { room.put(0x2D) }
+      for position in first..<20 { room.put(digits[position]) }
+    }
   }
 
   /// NaN and infinities, which JSON cannot express, become `0.0`.
   public mutating func write(_ value: Double) {
-    separate()
-    bytes.append(contentsOf: (value.isFinite ? value : 0).description.utf8)
+    (value.isFinite ? value : 0).description.withBytes { text in token(atMost: text.byteCount) { $0.put(text) } }
   }
 
   /// Writes a whole tree, with the members of objects in their order.
@@ -157,14 +135,29 @@ public struct JSONWriter: Sendable {
 
   // MARK: Helpers
 
-  private mutating func literal(_ text: StaticString) {
-    separate()
-    bytes.append(text)
+  /// Writes a name or a value, after the comma and the indentation that it needs.
+  @inline(__always) private mutating func token(atMost limit: Int, _ body: (inout ByteWriter.Room) -> Void) {
+    var needsComma = !isFirst && !followsName
+    if isPretty, !followsName {
+      if needsComma { put(0x2C) }
+      if depth > 0 { newLine() }
+      needsComma = false
+    }
+    (isFirst, followsName) = (false, false)
+    output.write(atMost: limit + 1) { room in
+      if needsComma { room.put(0x2C) }
+      body(&room)
+    }
+  }
+
+  private mutating func put(_ byte: UInt8) { output.write(atMost: 1) { $0.put(byte) } }
+
+  @inline(__always) private mutating func literal(_ text: StaticString) {
+    token(atMost: text.utf8CodeUnitCount) { $0.put(text) }
   }
 
   private mutating func begin(_ bracket: UInt8) {
-    separate()
-    bytes.append(bracket)
+    token(atMost: 1) { $0.put(bracket) }
     depth += 1
     isFirst = true
   }
@@ -172,24 +165,15 @@ public struct JSONWriter: Sendable {
   private mutating func end(_ bracket: UInt8) {
     depth -= 1
     if isPretty, !isFirst { newLine() }
-    bytes.append(bracket)
+    put(bracket)
     isFirst = false
-  }
-
-  @inline(__always) private mutating func separate() {
-    if followsName {
-      followsName = false
-      isFirst = false
-      return
-    }
-    if !isFirst { bytes.append(0x2C) }
-    isFirst = false
-    if isPretty, depth > 0 { newLine() }
   }
 
   private mutating func newLine() {
-    bytes.append(0x0A)
-    for _ in 0..<depth { bytes.append("    ") }
+    output.write(atMost: 1 + 4 * depth) { [depth] in
+      $0.put(0x0A)
+      for _ in 0..<depth { $0.put("    ") }
+    }
   }
 
   /// Whether it is ASCII that needs no escapes. Lists are mostly this, so it looks at eight bytes at a time.
@@ -214,24 +198,29 @@ public struct JSONWriter: Sendable {
     return found & (ones &* 0x80) == 0
   }
 
-  private mutating func quote(_ text: some Sequence<UInt8>) {
-    bytes.append(0x22)
-    for byte in text {
-      switch byte {
-      case 0x22: bytes.append("\\\"")
-      case 0x5C: bytes.append("\\\\")
-      case 0x0A: bytes.append("\\n")
-      case 0x0D: bytes.append("\\r")
-      case 0x09: bytes.append("\\t")
-      case 0..<0x20:
-        bytes.append("\\u00")
-        bytes.append(byte < 0x10 ? 0x30 : 0x31)
-        let low = byte & 15
-        bytes.append(low < 10 ? 0x30 + low : 0x57 + low)
-      default: bytes.append(byte)
+  /// Precondition: the text is valid UTF-8.
+  private mutating func writeEscaped(_ text: RawSpan) {
+    token(atMost: 1) { $0.put(0x22) }
+    for start in stride(from: 0, to: text.byteCount, by: 256) {
+      let end = min(start + 256, text.byteCount)
+      output.write(atMost: 6 * (end - start)) { room in
+        for position in start..<end {
+          switch text.byte(at: position) {
+          case 0x22: room.put("\\\"")
+          case 0x5C: room.put("\\\\")
+          case 0x0A: room.put("\\n")
+          case 0x0D: room.put("\\r")
+          case 0x09: room.put("\\t")
+          case let byte where byte < 0x20:
+            room.put("\\u00")
+            room.put(byte < 0x10 ? 0x30 : 0x31)
+            room.put(byte & 15 < 10 ? 0x30 + byte & 15 : 0x57 + byte & 15)
+          case let byte: room.put(byte)
+          }
+        }
       }
     }
-    bytes.append(0x22)
+    put(0x22)
   }
 }
 

@@ -46,14 +46,35 @@ extension GoTime {
     let (local, overflows) = seconds.addingReportingOverflow(Int64(offsetMinutes) * 60 - Self.unixEpoch)
     let time = CalendarTime(seconds: local)
     guard !overflows, time.isValid else { return nil }
-    var text = time.text
-    if nanoseconds > 0 {
-      var fraction = nanoseconds.digits(9)
-      while fraction.last == "0" { fraction.removeLast() }
-      text += "." + fraction
+    var text: [UInt8] = []
+    text.reserveCapacity(35)
+    func append(_ lead: Unicode.Scalar?, _ value: Int, digits: Int = 2) {
+      if let lead { text.append(UInt8(ascii: lead)) }
+      text.append(contentsOf: repeatElement(0x30, count: digits))
+      var (rest, position) = (value, text.count)
+      while rest > 0 {
+        position -= 1
+        text[position] += UInt8(rest % 10)
+        rest /= 10
+      }
     }
-    if offsetMinutes == 0 { return text + "Z" }
-    let minutes = Int64(offsetMinutes.magnitude)
-    return text + (offsetMinutes < 0 ? "-" : "+") + "\((minutes / 60).digits(2)):\((minutes % 60).digits(2))"
+    append(nil, time.year, digits: 4)
+    append("-", time.month)
+    append("-", time.day)
+    append("T", time.hour)
+    append(":", time.minute)
+    append(":", time.second)
+    if nanoseconds > 0 {
+      append(".", Int(nanoseconds), digits: nanoseconds < 1_000_000_000 ? 9 : 10)
+      while text.last == 0x30 { text.removeLast() }
+    }
+    let minutes = Int(offsetMinutes.magnitude)
+    if minutes == 0 {
+      text.append(UInt8(ascii: "Z"))
+    } else {
+      append(offsetMinutes < 0 ? "-" : "+", minutes / 60, digits: minutes < 6000 ? 2 : 3)
+      append(":", minutes % 60)
+    }
+    return text.bytes.text()
   }
 }

@@ -32,7 +32,7 @@ extension MessagePackReader {
     }
   }
 
-  package mutating func readRawHeader() throws(WireError) -> Int {
+  @inline(__always) package mutating func readRawHeader() throws(WireError) -> Int {
     let lead = try u8()
     switch lead {
     case 0xA0...0xBF: return Int(lead & 0x1F)
@@ -49,40 +49,35 @@ extension MessagePackReader {
     let bytes = input.bytes
     var offset = input.offset
     // Values still to skip in the current container, and in those around it.
-    var pending = try stepOver(bytes, at: &offset)
-    if pending == 0 { return try skipBytes(offset - input.offset) }
-    var outer = InlineArray<64, Int>(repeating: 0)
-    var depth = 1
-    while true {
-      while pending == 0 {
-        if depth == 0 { return try skipBytes(offset - input.offset) }
-        depth -= 1
-        pending = outer[depth]
-      }
-      pending -= 1
-      let children = try stepOver(bytes, at: &offset)
-      if children > 0 {
+    var (pending, outer, depth) = (1, InlineArray<64, UInt32>(repeating: 0), 0)
+    repeat {
+      guard offset < bytes.byteCount else { throw .truncated }
+      let lead = bytes.byte(at: offset)
+      offset &+= 1
+      pending &-= 1
+      // Most skipped values are small numbers and short strings.
+      if lead & 0xE0 == 0xA0 {
+        offset &+= Int(lead & 0x1F)
+      } else if lead >= 0x80, lead != 0xC0, case let children = try Self.stepOver(lead, bytes, at: &offset),
+        children > 0
+      {
         guard depth + 1 < depthMax else { throw .tooDeep }
-        outer[depth] = pending
-        depth += 1
-        pending = children
+        // No input has the bytes for that many, so it ends as truncated either way.
+        outer[depth] = UInt32(clamping: pending)
+        (pending, depth) = (children, depth + 1)
       }
-    }
+      while pending == 0, depth > 0 {
+        depth -= 1
+        pending = Int(outer[depth])
+      }
+    } while pending > 0
+    try skipBytes(offset - input.offset)
   }
 
-  /// Skips a scalar, or only the header of a container. Returns the number of values the container holds.
+  /// Skips what follows the first byte of a scalar, or of the header of a container.
+  /// Returns the number of values the container holds.
   @inline(__always)
-  private func stepOver(_ bytes: RawSpan, at offset: inout Int) throws(WireError) -> Int {
-    guard offset < bytes.byteCount else { throw .truncated }
-    let lead = bytes.byte(at: offset)
-    offset += 1
-    // Most skipped values are small numbers and short strings.
-    if lead & 0xE0 == 0xA0 {
-      offset += Int(lead & 0x1F)
-      guard offset <= bytes.byteCount else { throw .truncated }
-      return 0
-    }
-    if lead < 0x80 || lead >= 0xE0 || lead == 0xC0 { return 0 }
+  private static func stepOver(_ lead: UInt8, _ bytes: RawSpan, at offset: inout Int) throws(WireError) -> Int {
     let shape = try MessagePackShape(lead: lead)
     guard shape.lengthBytes <= bytes.byteCount - offset else { throw .truncated }
     let declared: Int
@@ -99,32 +94,32 @@ extension MessagePackReader {
     return shape.values
   }
 
-  func peek() throws(WireError) -> UInt8 {
+  @inline(__always) func peek() throws(WireError) -> UInt8 {
     do throws(ByteError) { return try input.peekUInt8() } catch { throw WireError(error) }
   }
 
-  package mutating func skipBytes(_ count: Int) throws(WireError) {
+  @inline(__always) package mutating func skipBytes(_ count: Int) throws(WireError) {
     do throws(ByteError) { try input.skip(count) } catch { throw WireError(error) }
   }
 
-  mutating func u8() throws(WireError) -> UInt8 {
+  @inline(__always) mutating func u8() throws(WireError) -> UInt8 {
     do throws(ByteError) { return try input.readUInt8() } catch { throw WireError(error) }
   }
 
-  mutating func u16() throws(WireError) -> UInt16 {
+  @inline(__always) mutating func u16() throws(WireError) -> UInt16 {
     do throws(ByteError) { return try input.readUInt16() } catch { throw WireError(error) }
   }
 
-  mutating func u32() throws(WireError) -> UInt32 {
+  @inline(__always) mutating func u32() throws(WireError) -> UInt32 {
     do throws(ByteError) { return try input.readUInt32() } catch { throw WireError(error) }
   }
 
-  mutating func u64() throws(WireError) -> UInt64 {
+  @inline(__always) mutating func u64() throws(WireError) -> UInt64 {
     do throws(ByteError) { return try input.readUInt64() } catch { throw WireError(error) }
   }
 
   @_lifetime(copy self)
-  mutating func span(_ count: Int) throws(WireError) -> RawSpan {
+  @inline(__always) mutating func span(_ count: Int) throws(WireError) -> RawSpan {
     do throws(ByteError) { return try input.readSpan(count) } catch { throw WireError(error) }
   }
 }

@@ -181,6 +181,9 @@ public struct MessagePackReader: ~Escapable {
   @discardableResult
   @_lifetime(copy self)
   public mutating func skip() throws(WireError) -> RawSpan {
+    let lead = try peek()
+    if lead < 0x80 || lead == 0xC0 { return try span(1) }
+    if lead & 0xE0 == 0xA0 { return try span(1 + Int(lead & 0x1F)) }
     let start = input
     do throws(WireError) {
       try skipValue(depthMax: MessagePack.maximumDepth)

@@ -65,10 +65,7 @@ extension [UInt8] {
 
   /// String literals use the overload for `StaticString`, which allocates no string.
   @_disfavoredOverload
-  public mutating func pack(_ text: String) {
-    packRawHeader(text.utf8.count)
-    append(contentsOf: text.utf8)
-  }
+  public mutating func pack(_ text: String) { text.withBytes { pack(raw: $0) } }
 
   /// Appends a literal as a raw string, without making a `String`.
   public mutating func pack(_ text: StaticString) {

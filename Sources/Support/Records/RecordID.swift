@@ -27,34 +27,40 @@ public struct RecordID<Subject>: Hashable, Comparable, Sendable, CustomStringCon
 
   /// Nil unless the bytes are such a text.
   public init?(_ text: RawSpan) {
-    guard text.byteCount == Self.textLength else { return nil }
-    var high: UInt64 = 0
-    var low: UInt64 = 0
-    for position in 0..<Self.textLength {
-      let byte = text.byte(at: position)
-      if Self.isHyphen(position) {
-        guard byte == UInt8(ascii: "-") else { return nil }
-        continue
-      }
-      guard let digit = Self.digit(byte) else { return nil }
-      if position < 18 { high = high << 4 | digit } else { low = low << 4 | digit }
+    guard text.byteCount == Self.textLength, text.byte(at: 8) == 0x2D, text.byte(at: 13) == 0x2D,
+      text.byte(at: 18) == 0x2D, text.byte(at: 23) == 0x2D
+    else { return nil }
+    func joined(_ first: Int, _ second: Int) -> UInt64 {
+      UInt64(text.uint32(at: first)) << 32 | UInt64(text.uint32(at: second))
     }
-    self.init(high: high, low: low)
+    guard let a = Self.number(text.uint64(at: 0)), let b = Self.number(joined(9, 14)),
+      let c = Self.number(joined(19, 24)), let d = Self.number(text.uint64(at: 28))
+    else { return nil }
+    self.init(high: a << 32 | b, low: c << 32 | d)
   }
 
   private static var textLength: Int { 36 }
+  private static var ones: UInt64 { 0x0101_0101_0101_0101 }
 
-  private static func isHyphen(_ position: Int) -> Bool {
-    position == 8 || position == 13 || position == 18 || position == 23
+  // Every record has several IDs, so eight digits are converted at once, each in one byte of a word.
+
+  /// The eight hexadecimal digits of the lower 32 bits, in lower case.
+  private static func digits(_ number: UInt64) -> UInt64 {
+    var word = (number & 0xFFFF_0000) << 16 | number & 0xFFFF
+    word = (word << 8 | word) & 0x00FF_00FF_00FF_00FF
+    word = (word << 4 | word) & (ones &* 15)
+    let isLetter = (word &+ ones &* 6) >> 4 & ones
+    return word &+ ones &* 48 &+ isLetter &* 39
   }
 
-  private static func digit(_ character: UInt8) -> UInt64? {
-    switch character {
-    case 48...57: UInt64(character - 48)
-    case 65...70: UInt64(character - 55)
-    case 97...102: UInt64(character - 87)
-    default: nil
-    }
+  /// The reverse, from either case. Nil unless all eight are digits.
+  private static func number(_ text: UInt64) -> UInt64? {
+    let isLetter = text >> 6 & ones
+    var word = ((text & (ones &* 15)) &+ isLetter &* 9) & (ones &* 15)
+    word = (word >> 4 | word) & 0x00FF_00FF_00FF_00FF
+    word = (word >> 8 | word) & 0x0000_FFFF_0000_FFFF
+    word = (word >> 16 | word) & 0xFFFF_FFFF
+    return digits(word) == text | isLetter << 5 ? word : nil
   }
 
   public static func < (a: Self, b: Self) -> Bool { a.high != b.high ? a.high < b.high : a.low < b.low }
@@ -68,16 +74,12 @@ public struct RecordID<Subject>: Hashable, Comparable, Sendable, CustomStringCon
   }
 
   private func packText(into out: inout [UInt8]) {
-    let start = out.count
-    out.append(contentsOf: repeatElement(UInt8(ascii: "-"), count: Self.textLength))
-    var text = out.mutableSpan
-    var rest = high
-    for position in 0..<Self.textLength where !Self.isHyphen(position) {
-      if position == 19 { rest = low }
-      let nibble = UInt8(truncatingIfNeeded: rest >> 60)
-      text[start + position] = nibble &+ (nibble < 10 ? 48 : 87)
-      rest <<= 4
-    }
+    let (second, third) = (Self.digits(high), Self.digits(low >> 32))
+    out.append(bigEndian: Self.digits(high >> 32))
+    out.append(bigEndian: 0x2D << 56 | (second >> 32) << 24 | 0x2D << 16 | second >> 16 & 0xFFFF)
+    out.append(bigEndian: second << 48 | 0x2D << 40 | (third >> 32) << 8 | 0x2D)
+    out.append(bigEndian: UInt32(truncatingIfNeeded: third))
+    out.append(bigEndian: Self.digits(low))
   }
 }
 

@@ -49,8 +49,6 @@ public indirect enum Shape: Sendable {
   public struct Field: Sendable {
     /// The field's key on the wire.
     public let name: String
-    /// The bytes of `name`.
-    public let utf8: [UInt8]
     /// The type of its value.
     public let shape: Shape
     /// How the field departs from the usual encoding.
@@ -60,7 +58,6 @@ public indirect enum Shape: Sendable {
 
     init(_ name: String, _ shape: Shape, _ options: FieldOptions) {
       self.name = name
-      utf8 = Array(name.utf8)
       self.shape = shape
       self.options = options
     }
@@ -68,15 +65,53 @@ public indirect enum Shape: Sendable {
 
   /// The fields of a struct.
   public struct Members: Sendable {
+    /// What a field needs for most values, without references that would have to be counted.
+    public struct Key: Sendable {
+      /// The shapes that are frequent.
+      public enum Kind: Sendable { case string, integer, bool, nullable, other }
+
+      /// Where its name is in `names`.
+      public let name: Range<Int>
+      /// Those of the field.
+      public let options: FieldOptions
+      /// `nullable` stands for a list, a map or a pointer whose nil is null.
+      public let kind: Kind
+    }
+
     /// By name, bytewise.
     public let sorted: [Field]
+    /// One for each of `sorted`.
+    public let keys: [Key]
+    /// All names in UTF-8, one after the other.
+    public let names: [UInt8]
 
-    init(_ fields: [Field]) { sorted = fields.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) } }
+    init(_ fields: [Field]) {
+      sorted = fields.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
+      var names: [UInt8] = []
+      keys = sorted.map { field in
+        let start = names.count
+        names += field.name.utf8
+        let kind: Key.Kind =
+          switch field.shape {
+          case .string: .string
+          case .integer, .unsigned: .integer
+          case .bool: .bool
+          case .list, .map, .optional: field.options.contains(.neverNil) ? .other : .nullable
+          default: .other
+          }
+        return Key(name: start..<names.count, options: field.options, kind: kind)
+      }
+      self.names = names
+    }
 
     /// Where a field is in `sorted`. The search begins at `expected`, so names that arrive sorted are found at once.
     public func position(of name: RawSpan, expected: Int = 0) -> Int? {
-      for index in expected..<sorted.count where name.equals(sorted[index].utf8) { return index }
-      for index in 0..<expected where name.equals(sorted[index].utf8) { return index }
+      let keys = keys.span
+      let names = names.bytes
+      for step in keys.indices {
+        let index = expected + step - (expected + step < keys.count ? 0 : keys.count)
+        if keys[index].name.count == name.byteCount, name.equals(names.extracting(keys[index].name)) { return index }
+      }
       return nil
     }
   }

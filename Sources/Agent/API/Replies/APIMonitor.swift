@@ -25,9 +25,9 @@ public struct APIMonitor: Hashable, Sendable {
     if isPlain { return lines }
     var writer = JSONWriter()
     writer.beginObject()
-    writer.name("Data" as StaticString)
+    writer.name("Data")
     writer.write(Base64.encode(lines.bytes))
-    writer.name("FileEvent" as StaticString)
+    writer.name("FileEvent")
     writer.write("log")
     writer.endObject()
     return writer.finish()

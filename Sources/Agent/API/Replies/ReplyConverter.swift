@@ -5,8 +5,8 @@ import Wire
 /// Turns a MessagePack reply into JSON according to its `Shape`, without an intermediate tree.
 struct ReplyConverter {
   var json: JSONWriter
-  /// Until a structure is met whose fields are not in the order of its shape, each is tried in one pass.
-  private var expectsOrder = true
+  /// Where the values of the fields begin, for each structure that is open; -1 for those that are absent or nil.
+  private var offsets: [Int] = []
 
   init(pretty: Bool, reserving capacity: Int) { json = JSONWriter(pretty: pretty, reserving: capacity) }
 
@@ -18,7 +18,6 @@ struct ReplyConverter {
   mutating func convert(
     _ bytes: RawSpan, at offset: Int, as shape: Shape, depth: Int = 0
   ) throws(WireError) -> Int {
-    if depth <= 1 { expectsOrder = true }
     do throws(WireError) {
       return try write(bytes, at: offset, as: shape, depth: depth)
     } catch {
@@ -74,14 +73,7 @@ struct ReplyConverter {
       return next
     case .map(let value): return try convertMap(bytes, at: offset, as: value, depth: depth)
     case .record(let fields): return try convertRecord(bytes, at: offset, fields, depth: depth)
-    case .structure(let fields):
-      if expectsOrder {
-        let mark = json.mark
-        if let end = try convertOrdered(bytes, at: offset, fields, depth: depth) { return end }
-        json.rewind(to: mark)
-        expectsOrder = false
-      }
-      return try convertStructure(bytes, at: offset, fields, depth: depth)
+    case .structure(let fields): return try convertStructure(bytes, at: offset, fields, depth: depth)
     }
     return reader.offset
   }
@@ -102,123 +94,97 @@ struct ReplyConverter {
       json.endArray()
     case .structure(let fields):
       json.beginObject()
-      for field in fields.sorted where field.options.isDisjoint(with: [.sparseInJSON, .hidden]) {
-        json.name(utf8: field.utf8.bytes)
-        writeZero(of: field)
+      let keys = fields.keys.span
+      let names = fields.names.bytes
+      for index in keys.indices where keys[index].options.isDisjoint(with: [.sparseInJSON, .hidden]) {
+        json.name(plain: names.extracting(keys[index].name))
+        writeZero(keys[index].kind, of: fields, at: index)
       }
       json.endObject()
     }
   }
 
-  private mutating func writeZero(of field: Shape.Field) {
-    switch (field.options.contains(.neverNil), field.shape) {
-    case (true, .map), (true, .optional(.map)): json.write(JSONValue.object([:]))
-    case (true, .list), (true, .optional(.list)): json.write(JSONValue.array([]))
-    default: writeZero(field.shape)
+  private mutating func writeZero(_ kind: Shape.Members.Key.Kind, of fields: Shape.Members, at index: Int) {
+    switch kind {
+    case .string: json.write(utf8: RawSpan())
+    case .integer: json.write(0)
+    case .bool: json.write(false)
+    case .nullable: json.null()
+    case .other:
+      let shape = fields.sorted[index].shape
+      switch (fields.keys[index].options.contains(.neverNil), shape) {
+      case (true, .map), (true, .optional(.map)): json.write(JSONValue.object([:]))
+      case (true, .list), (true, .optional(.list)): json.write(JSONValue.array([]))
+      default: writeZero(shape)
+      }
     }
   }
 
   // MARK: Containers
 
-  /// The same as `convertStructure` in one pass, for what our own records write: known fields, sorted by name. Nil as
-  /// soon as it meets anything else.
-  private mutating func convertOrdered(
-    _ bytes: RawSpan, at offset: Int, _ members: Shape.Members, depth: Int
-  ) throws(WireError) -> Int? {
-    let all = members.sorted
-    let fields = all.span
-    var reader = MessagePackReader(bytes, at: offset)
-    var left = try reader.readMapHeader()
-    var next = reader.offset
-    json.beginObject()
-    for index in fields.indices {
-      let (options, name) = (fields[index].options, fields[index].utf8)
-      if case .presence = fields[index].shape { return nil }
-      reader = MessagePackReader(bytes, at: next)
-      guard left > 0, try reader.peekKind() == .raw, try reader.readRaw().equals(name) else {
-        if options.isDisjoint(with: [.sparseInJSON, .hidden]) {
-          json.name(utf8: name.bytes)
-          writeZero(of: fields[index])
-        }
-        continue
-      }
-      left -= 1
-      var isLeftOut = options.contains(.hidden)
-      if !isLeftOut, options.contains(.sparseInJSON) { isLeftOut = try isEmpty(bytes, at: reader.offset) }
-      if isLeftOut {
-        try reader.skip()
-        next = reader.offset
-        continue
-      }
-      json.name(utf8: name.bytes)
-      if try reader.readNil() {
-        writeZero(of: fields[index])
-        next = reader.offset
-      } else if case .string = fields[index].shape, try reader.peekKind() == .raw {
-        json.write(utf8: try reader.readRaw())
-        next = reader.offset
-      } else {
-        next = try convert(bytes, at: reader.offset, as: fields[index].shape, depth: depth + 1)
-      }
-    }
-    json.endObject()
-    return left == 0 ? next : nil
-  }
-
+  /// Finds the fields, which may come in any order, and then writes them in the order of their names.
   private mutating func convertStructure(
     _ bytes: RawSpan, at offset: Int, _ fields: Shape.Members, depth: Int
   ) throws(WireError) -> Int {
+    let keys = fields.keys.span
+    let names = fields.names.bytes
+    let first = offsets.count
     var reader = MessagePackReader(bytes, at: offset)
     let count = try reader.readMapHeader()
-    var offsets = [Int](repeating: -1, count: fields.sorted.count)
-    var unknown: [(name: String, offset: Int)] = []
-    var expected = 0
+    offsets.append(contentsOf: repeatElement(-1, count: keys.count))
+    defer { offsets.removeLast(keys.count) }
+    var (unknown, expected) = ([(name: String, offset: Int)](), 0)
     for _ in 0..<count {
-      guard try reader.peekKind() == .raw else {
-        try reader.skip()
-        try reader.skip()
-        continue
-      }
-      let name = try reader.readRaw()
-      if let index = fields.position(of: name, expected: expected) {
-        offsets[index] = reader.offset
-        expected = index + 1
+      if try reader.peekKind() == .raw {
+        let name = try reader.readRaw()
+        if let index = fields.position(of: name, expected: expected) {
+          offsets[first + index] = try isNil(bytes, at: reader.offset) ? -1 : reader.offset
+          expected = index + 1
+        } else {
+          unknown.append((name.text(), reader.offset))
+        }
       } else {
-        unknown.append((name.text(), reader.offset))
+        try reader.skip()
       }
       try reader.skip()
     }
-    unknown.sort { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
+    if unknown.count > 1 { unknown.sort { $1.name.utf8.lexicographicallyPrecedes($0.name.utf8) } }
     json.beginObject()
-    var nextUnknown = 0
-    for (index, field) in fields.sorted.enumerated() {
-      while nextUnknown < unknown.count, unknown[nextUnknown].name.utf8.lexicographicallyPrecedes(field.utf8) {
-        json.name(unknown[nextUnknown].name)
-        try convert(bytes, at: unknown[nextUnknown].offset, as: .any, depth: depth + 1)
-        nextUnknown += 1
-      }
-      if field.options.contains(.hidden) { continue }
-      if field.options.contains(.sparseInJSON) {
-        if offsets[index] < 0 { continue }
-        if try isEmpty(bytes, at: offsets[index]) { continue }
-      }
-      json.name(utf8: field.utf8.bytes)
-      if case .presence(let name) = field.shape, let other = fields.sorted.firstIndex(where: { $0.name == name }),
-        offsets[other] >= 0
+    for index in keys.indices {
+      let (key, start) = (keys[index], offsets[first + index])
+      if !unknown.isEmpty { try convert(bytes, &unknown, before: fields.sorted[index].name, depth: depth) }
+      if key.options.contains(.hidden) { continue }
+      if key.options.contains(.sparseInJSON), start < 0 ? true : try isEmpty(bytes, at: start) { continue }
+      json.name(plain: names.extracting(key.name))
+      if key.kind == .other, case .presence(let name) = fields.sorted[index].shape,
+        let other = fields.sorted.firstIndex(where: { $0.name == name }), start < 0 || offsets[first + other] >= 0
       {
-        json.write(try !isNil(bytes, at: offsets[other]))
-      } else if offsets[index] < 0 ? true : try isNil(bytes, at: offsets[index]) {
-        writeZero(of: field)
+        json.write(offsets[first + other] >= 0)
+      } else if start < 0 {
+        writeZero(key.kind, of: fields, at: index)
       } else {
-        try convert(bytes, at: offsets[index], as: field.shape, depth: depth + 1)
+        var value = MessagePackReader(bytes, at: start)
+        switch (key.kind, try value.peekKind()) {
+        case (.string, .raw): json.write(utf8: try value.readRaw())
+        case (.integer, .integer): try writeInteger(&value)
+        default: try convert(bytes, at: start, as: fields.sorted[index].shape, depth: depth + 1)
+        }
       }
     }
-    for rest in unknown[nextUnknown...] {
-      json.name(rest.name)
-      try convert(bytes, at: rest.offset, as: .any, depth: depth + 1)
-    }
+    if !unknown.isEmpty { try convert(bytes, &unknown, before: nil, depth: depth) }
     json.endObject()
     return reader.offset
+  }
+
+  /// Writes and removes the unknown fields whose names sort before `name`. They are in descending order.
+  private mutating func convert(
+    _ bytes: RawSpan, _ unknown: inout [(name: String, offset: Int)], before name: String?, depth: Int
+  ) throws(WireError) {
+    while let next = unknown.last, name.map({ next.name.utf8.lexicographicallyPrecedes($0.utf8) }) ?? true {
+      json.name(next.name)
+      try convert(bytes, at: next.offset, as: .any, depth: depth + 1)
+      unknown.removeLast()
+    }
   }
 
   /// Writes the members in their original order, in one pass: lists of jobs and allocations are long. `special` are the
@@ -265,6 +231,13 @@ struct ReplyConverter {
   ) throws(WireError) -> Int {
     var reader = MessagePackReader(bytes, at: offset)
     let count = try reader.readMapHeader()
+    // Nothing to sort, as for the tasks of most groups.
+    if count == 1, try reader.peekKind() == .raw {
+      json.beginObject()
+      json.name(utf8: try reader.readRaw())
+      defer { json.endObject() }
+      return try convert(bytes, at: reader.offset, as: value, depth: depth + 1)
+    }
     var entries: [(name: String, offset: Int)] = []
     entries.reserveCapacity(count)
     for _ in 0..<count {

@@ -141,17 +141,17 @@ struct FileReader: Sendable {
     var json = JSONWriter()
     json.beginObject()
     if !bytes.isEmpty {
-      json.name("Data" as StaticString)
+      json.name("Data")
       json.write(Base64.encode(bytes.bytes))
     }
-    json.name("File" as StaticString)
+    json.name("File")
     json.write(path)
     if !event.isEmpty {
-      json.name("FileEvent" as StaticString)
+      json.name("FileEvent")
       json.write(event)
     }
     if offset > 0 {
-      json.name("Offset" as StaticString)
+      json.name("Offset")
       json.write(offset)
     }
     json.endObject()

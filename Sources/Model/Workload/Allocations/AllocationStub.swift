@@ -1,6 +1,7 @@
 import Wire
 
-/// What lists show of an allocation. Nomad's `AllocListStub`, in replies such as that of `Alloc.List`.
+/// What lists show of an allocation. Nomad's `AllocListStub`, in replies such as that of `Alloc.List`. It is only
+/// written.
 public struct AllocationStub: Record, Sendable {
   private var whole = Allocation()
 
@@ -13,33 +14,35 @@ public struct AllocationStub: Record, Sendable {
     if !withTaskStates { whole.states = Patched() }
   }
 
+  public static var fieldOptions: FieldOptions { .sparse }
+
   public mutating func declare(_ field: inout Fields) {
-    field("AllocatedResources", &whole.allocated, .sparseInJSON)
-    field("ClientDescription", &whole.clientDescription)
-    field("ClientStatus", &whole.clientStatus)
-    field("CreateIndex", &whole.createIndex)
-    field("CreateTime", &whole.createTime)
-    field("DeploymentStatus", &whole.health)
-    field("DesiredDescription", &whole.extras.value.desiredDescription)
-    field("DesiredStatus", &whole.desiredStatus)
-    field("DesiredTransition", &whole.transition)
-    field("EvalID", &whole.origin.value.evaluationID)
-    field("FollowupEvalID", &whole.extras.value.followUpEvaluation)
-    field("ID", &whole.id)
-    field("JobID", &whole.origin.value.jobKey.id)
+    field.derived("AllocatedResources", whole.allocated, .sparseInJSON)
+    field.derived("ClientDescription", whole.clientDescription)
+    field.derived("ClientStatus", whole.clientStatus)
+    field.derived("CreateIndex", whole.createIndex)
+    field.derived("CreateTime", whole.createTime)
+    field.derived("DeploymentStatus", whole.health)
+    field.derived("DesiredDescription", whole.desiredDescription)
+    field.derived("DesiredStatus", whole.desiredStatus)
+    field.derived("DesiredTransition", whole.transition)
+    field.derived("EvalID", whole.evaluationID)
+    field.derived("FollowupEvalID", whole.followUpEvaluation)
+    field.derived("ID", whole.id)
+    field.derived("JobID", whole.jobKey.id)
     field.derived("JobType", whole.job?.specification.type)
     field.derived("JobVersion", whole.job?.version ?? 0)
-    field("ModifyIndex", &whole.modifyIndex)
-    field("ModifyTime", &whole.modifyTime)
-    field("Name", &whole.name)
-    field("Namespace", &whole.origin.value.jobKey.namespace)
-    field("NextAllocation", &whole.extras.value.nextAllocation)
-    field("NodeID", &whole.nodeID)
-    field("NodeName", &whole.nodeName)
-    field("PreemptedAllocations", &whole.extras.value.preemptedAllocations)
-    field("PreemptedByAllocation", &whole.extras.value.preemptedBy)
-    field("RescheduleTracker", &whole.extras.value.rescheduleTracker)
-    field("TaskGroup", &whole.origin.value.groupName)
-    field("TaskStates", &whole.states)
+    field.derived("ModifyIndex", whole.modifyIndex)
+    field.derived("ModifyTime", whole.modifyTime)
+    field.derived("Name", whole.name)
+    field.derived("Namespace", whole.jobKey.namespace)
+    field.derived("NextAllocation", whole.nextAllocation)
+    field.derived("NodeID", whole.nodeID)
+    field.derived("NodeName", whole.nodeName)
+    field.derived("PreemptedAllocations", whole.preemptedAllocations)
+    field.derived("PreemptedByAllocation", whole.preemptedBy)
+    field.derived("RescheduleTracker", whole.rescheduleTracker)
+    field.derived("TaskGroup", whole.groupName)
+    field.derived("TaskStates", whole.states)
   }
 }
