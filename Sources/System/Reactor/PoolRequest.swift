@@ -1,5 +1,6 @@
 import Base
 import CLibUV
+import Glibc
 
 /// One request on libuv's thread pool. The loop keeps track of it until it completes.
 class PoolRequest {
@@ -66,6 +67,17 @@ private final class WorkTicket {
 }
 
 extension Loop {
+  /// Starts libuv's pool with this many threads, unless `UV_THREADPOOL_SIZE` says otherwise or it already runs. Call it
+  /// while no other thread reads the environment.
+  public func startPool(threads: Int) {
+    let name = "UV_THREADPOOL_SIZE"
+    guard unsafe getenv(name) == nil else { return }
+    // libuv reads it once. Tasks inherit the environment, and may use libuv too.
+    unsafe setenv(name, "\(threads)", 1)
+    submitWork({}, completion: { _ in })
+    unsafe unsetenv(name)
+  }
+
   /// Runs `body` on a thread of libuv's pool, and then `completion` with its result on the loop. Work cancelled by
   /// `shutDown` never completes. libuv takes care of memory ordering between the two threads.
   public func submitWork<Value: Sendable>(

@@ -40,7 +40,7 @@ struct KeyOrders {
 struct KeyringDuties: Service {
   private static let tasksPerBatch = 32
   private static let maximumHeldBytes = 128 << 10
-  /// One less than the threads of libuv's pool, so that a plan does not wait for signatures.
+  /// More would leave a small machine no processor for plans and for the loop.
   private static let runningMax = 3
 
   /// Batches.
