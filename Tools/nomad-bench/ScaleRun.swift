@@ -19,7 +19,8 @@ final class ScaleRun {
   private var figures: [(figure: Figure, value: Double)] = []
   private var stalls: [(figure: Figure, value: Double)] = []
   private var peakBytes = 0
-  private var archive: [UInt8] = []
+  /// In pieces, because the time to enlarge one array would count as a stall of the server.
+  private var archive: [[UInt8]] = []
 
   /// A signature takes most of a millisecond, so a million would take minutes.
   private static let maximumDelivered = 20_000
@@ -81,7 +82,8 @@ final class ScaleRun {
     case .snapshot: note(.snapshot, try watch("snapshot", awaitSnapshot))
     case .backup: note(.backup, try median("backup", backUp))
     case .restore:
-      let request = HTTPLoad.Request("/v1/operator/snapshot", method: "PUT", body: archive)
+      let request = HTTPLoad.Request(
+        "/v1/operator/snapshot", method: "PUT", body: archive.reduce(into: []) { $0 += $1 })
       note(.restore, try watch("restore", lingering: .seconds(2)) { try api.ask([request]) })
     case .restart: try restart()
     case .remove: try remove()
@@ -309,7 +311,7 @@ final class ScaleRun {
 
   private func backUp() throws {
     archive = []
-    try api.download(.init("/v1/operator/snapshot")) { [unowned self] in archive += $0 }
+    try api.download(.init("/v1/operator/snapshot")) { [unowned self] in archive.append($0) }
   }
 
   private func restart() throws {
