@@ -77,7 +77,8 @@ final class LoneServer {
 
   func metrics() -> String {
     var metrics = Metrics(at: now.instant)
-    machine.report(into: &metrics, withDispatchedJobs: true)
+    let reportWork = machine.report(into: &metrics, withDispatchedJobs: true)
+    reportWork(&metrics)
     return metrics.prometheusText()
   }
 

@@ -81,11 +81,12 @@ extension AgentMachine {
     var metrics = Metrics(at: now.instant)
     metrics.entries = measured?.entries ?? []
     for gauge in gauges { metrics.gauge("nomad." + gauge.name, gauge.value) }
-    server?.report(into: &metrics, withDispatchedJobs: options.publishesDispatchedJobs)
+    let reportWork = server?.report(into: &metrics, withDispatchedJobs: options.publishesDispatchedJobs)
     client?.metrics.report(into: &metrics, withTaskResources: options.publishesTasks)
     let (all, isPrometheus, isPretty) = (metrics, query.isPrometheus, waiting[query.call]?.context.isPretty ?? false)
     let work = LongWork.metrics(query.call) { [wall = now.wall] in
       var metrics = all
+      reportWork?(&metrics)
       metrics.filter(by: options.prefixFilter, keepingOthers: options.filterDefault)
       for index in metrics.entries.indices where metrics.entries[index].name.hasPrefix("nomad.") {
         metrics.entries[index].labels += options.labels

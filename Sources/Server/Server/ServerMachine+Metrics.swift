@@ -6,19 +6,16 @@ import Workload
 
 /// A server's metrics, under Nomad's names.
 extension ServerMachine {
-  /// O(jobs + evaluations) on the leader. Only the leader reports on jobs, because dashboards add up all servers.
-  public mutating func report(into metrics: inout Metrics, withDispatchedJobs: Bool) {
+  /// Adds what is quick to find. The function that it returns adds the rest from a copy of the state, on any thread.
+  /// Only the leader reports on jobs, because dashboards add up all servers.
+  public mutating func report(into metrics: inout Metrics, withDispatchedJobs: Bool)
+    -> @Sendable (inout Metrics) -> Void
+  {
     let isLeader = core.region.raft.role == .leader
     reportActivity(isLeader: isLeader, into: &metrics)
-    var open: [Evaluation] = []
-    if isLeader {
-      state.forEachEvaluation { if !$0.status.isFinal { open.append($0) } }
-      reportJobs(withDispatchedJobs, into: &metrics)
-      locks.report(core.replica.state, into: &metrics)
-      reportReschedules(waitingFor: open, into: &metrics)
-    }
-    reportQueue(open.filter { $0.status == .pending }, into: &metrics)
-    reportBlocked(open.filter { $0.status == .blocked }, into: &metrics)
+    if isLeader { locks.report(core.replica.state, into: &metrics) }
+    let work = WorkMetrics(state: state, planning: core.activity.planning.map { ($0.id, $0.type) }, now: core.now.wall)
+    return { work.report(isLeader: isLeader, withDispatchedJobs: withDispatchedJobs, into: &$0) }
   }
 
   /// `now` is only evaluated if a timed call was answered.
@@ -45,9 +42,27 @@ extension ServerMachine {
     core.activity.report(into: &metrics)
     core.region.report(into: &metrics)
   }
+}
+
+/// The metrics that take O(jobs + evaluations) to find.
+private struct WorkMetrics: Sendable {
+  let state: StateStore
+  /// The evaluation that is being planned.
+  let planning: (id: EvaluationID, type: JobType)?
+  let now: WallTime
+
+  func report(isLeader: Bool, withDispatchedJobs: Bool, into metrics: inout Metrics) {
+    var open: [Evaluation] = []
+    if isLeader {
+      state.forEachEvaluation { if !$0.status.isFinal { open.append($0) } }
+      reportJobs(withDispatchedJobs, into: &metrics)
+      reportReschedules(waitingFor: open, into: &metrics)
+    }
+    reportQueue(open.filter { $0.status == .pending }, into: &metrics)
+    reportBlocked(open.filter { $0.status == .blocked }, into: &metrics)
+  }
 
   private func reportJobs(_ withDispatchedJobs: Bool, into metrics: inout Metrics) {
-    let state = state
     var statuses: [String: Int] = [:]
     state.forEachJob { job in
       statuses[job.status, default: 0] += 1
@@ -87,7 +102,6 @@ extension ServerMachine {
   }
 
   private func reportQueue(_ evaluations: [Evaluation], into metrics: inout Metrics) {
-    let (planning, now) = (core.activity.planning, core.now.wall)
     var jobs = Set(evaluations.filter { $0.id == planning?.id }.map(\.jobKey))
     var counts: [String: Int] = [:]
     if let planning { counts = ["total_unacked": 1, planning.type.rawValue + ".unacked": 1] }

@@ -67,6 +67,20 @@ extension StateStore {
   public func forEachEvaluation(_ body: (Evaluation) -> Void) { work.evaluations.forEach(body) }
   /// Visits every allocation of all namespaces, in the order of their IDs.
   public func forEachAllocation(_ body: (Allocation) -> Void) { work.allocations.forEach(body) }
+
+  /// Visits the allocations whose IDs begin with this text, with their positions, while `body` returns true. O(log n)
+  /// for the first.
+  public func forEachAllocation(withPrefix prefix: String, while body: (Int, Allocation) -> Bool) {
+    guard let digits = try? NodeIDPrefix(prefix) else { return }
+    work.allocations.forEach(digits) { prefix.isEmpty || "\($1.id)".hasPrefix(prefix) ? body($0, $1) : true }
+  }
+
+  /// The same for evaluations.
+  public func forEachEvaluation(withPrefix prefix: String, while body: (Int, Evaluation) -> Bool) {
+    guard let digits = try? NodeIDPrefix(prefix) else { return }
+    work.evaluations.forEach(digits) { prefix.isEmpty || "\($1.id)".hasPrefix(prefix) ? body($0, $1) : true }
+  }
+
   /// The allocation at a position in the order of IDs, O(log n). Precondition: it is below `workCounts.allocations`.
   public func allocation(at position: Int) -> Allocation { work.allocations[at: position] }
   /// The same for evaluations.

@@ -46,6 +46,17 @@ struct Table<Record: TableRecord>: Hashable, Sendable {
   /// which it stopped, nil at the end.
   func forEach(from start: Key, while body: (Record) -> Bool) -> Key? { boxes.forEach(from: start) { body($1.record) } }
 
+  /// The records whose IDs have these first digits, each with its position, for as long as `body` returns true.
+  func forEach<Subject>(_ prefix: NodeIDPrefix, while body: (Int, Record) -> Bool) where Key == RecordID<Subject> {
+    let first = Key(high: prefix.first.high, low: prefix.first.low)
+    let last = Key(high: prefix.last.high, low: prefix.last.low)
+    var position = lowerBound(first) - 1
+    boxes.forEach(from: first) { key, box in
+      position += 1
+      return key <= last && body(position, box.record)
+    }
+  }
+
   /// Inserts or replaces.
   mutating func store(_ record: Record) {
     let box = Box(record)

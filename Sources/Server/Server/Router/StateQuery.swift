@@ -69,6 +69,22 @@ final class StateQuery: Sendable {
   }
 }
 
+/// `StateQuery.shows` for the records of a long table: the caller's policies are read once for each namespace.
+struct NamespaceCheck {
+  private let query: StateQuery
+  private var last: (namespace: String, isShown: Bool)?
+  private var known: [String: Bool] = [:]
+
+  init(_ query: StateQuery) { self.query = query }
+
+  mutating func callAsFunction(_ namespace: String) -> Bool {
+    if let last, last.namespace == namespace { return last.isShown }
+    let isShown = known[namespace] ?? query.shows(namespace)
+    (known[namespace], last) = (isShown, (namespace, isShown))
+    return isShown
+  }
+}
+
 extension RequestError {
   /// For code that both decodes and checks a request.
   init(_ error: any Error) {

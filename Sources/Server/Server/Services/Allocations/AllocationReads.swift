@@ -11,16 +11,15 @@ enum AllocationReads {
     let (state, prefix) = (query.state, query.options.prefix)
     let isLong = query.isLong(listing: state.workCounts.allocations)
     return .list(.allocationList, index: max(1, state.allocationsIndex), isLong: isLong) {
-      var (shown, position) = ([Int](), 0)
-      state.forEachAllocation {
-        if prefix.isEmpty || "\($0.id)".hasPrefix(prefix), query.shows($0.jobKey.namespace) { shown.append(position) }
-        position += 1
+      var (shown, shows) = (OrderByAge(), NamespaceCheck(query))
+      state.forEachAllocation(withPrefix: prefix) { position, allocation in
+        if shows(allocation.jobKey.namespace) { shown.add(position, createdAt: allocation.createIndex) }
+        return true
       }
-      return try Listing.allocations.rows("Allocations", at: shown, of: { state.allocation(at: $0) }, query.options) {
-        AllocationStub(
-          $0, withResources: request.extras?.resources ?? false,
-          withTaskStates: request.extras?.taskStates ?? true)
-      }
+      let (resources, states) = (request.extras?.resources ?? false, request.extras?.taskStates ?? true)
+      return try Listing.allocations.rows(
+        "Allocations", at: shown.positions(), of: { state.allocation(at: $0) }, query.options
+      ) { AllocationStub($0, withResources: resources, withTaskStates: states) }
     }
   }
 

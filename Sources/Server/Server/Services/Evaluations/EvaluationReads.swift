@@ -27,17 +27,18 @@ enum EvaluationReads {
     }
   }
 
-  /// Positions in the table.
+  /// Positions in the table, the oldest first.
   private static func select(_ request: EvaluationListRequest, _ query: StateQuery) -> [Int] {
-    var (shown, position) = ([Int](), 0)
-    query.state.forEachEvaluation {
-      defer { position += 1 }
-      guard request.jobID.isEmpty || $0.jobKey.id == request.jobID,
-        request.status.isEmpty || $0.status.rawValue == request.status
-      else { return }
-      if query.shows($0.jobKey.namespace), "\($0.id)".hasPrefix(query.options.prefix) { shown.append(position) }
+    var (shown, shows) = (OrderByAge(), NamespaceCheck(query))
+    query.state.forEachEvaluation(withPrefix: query.options.prefix) { position, evaluation in
+      if request.jobID.isEmpty || evaluation.jobKey.id == request.jobID,
+        request.status.isEmpty || evaluation.status.rawValue == request.status, shows(evaluation.jobKey.namespace)
+      {
+        shown.add(position, createdAt: evaluation.createIndex)
+      }
+      return true
     }
-    return shown
+    return shown.positions()
   }
 
   /// `Eval.GetEval`.

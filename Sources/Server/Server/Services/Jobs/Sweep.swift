@@ -27,8 +27,9 @@ enum Sweep: Sendable {
 
   private static func signSome(_ signer: IdentitySigner) -> [Allocation] {
     var some: [Allocation] = []
-    signer.state.forEachAllocation {
-      if some.count < 256, !$0.clientStatus.hasEnded, $0.awaitsSignatures { some.append($0) }
+    signer.state.forEachAllocation(withPrefix: "") { _, allocation in
+      if !allocation.clientStatus.hasEnded, allocation.awaitsSignatures { some.append(allocation) }
+      return some.count < 256
     }
     signer.sign(&some)
     return some

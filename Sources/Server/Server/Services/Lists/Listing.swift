@@ -11,9 +11,6 @@ struct Listing<Record>: Sendable {
   let shape: Shape
   /// Appends the record as a filter sees it. Fields that the expression does not read may be omitted.
   let pack: @Sendable (Record, FilterExpression, inout [UInt8]) -> Void
-  /// The index of the token, for tables that may be huge. Their records must come in the order of their IDs, and are
-  /// then sorted without making a token for each.
-  var age: (@Sendable (Record) -> UInt64)?
 
   func filter(_ records: [Record], _ options: QueryOptions) throws(RequestError) -> [Record] {
     var (filter, kept) = (try makeFilter(options), [Record]())
@@ -23,16 +20,21 @@ struct Listing<Record>: Sendable {
 
   /// `next` is empty on the last page.
   func page(_ records: [Record], _ options: QueryOptions) throws(RequestError) -> (records: [Record], next: String) {
-    let page = try page(of: Array(records.indices), { records[$0] }, options)
+    let page = try page(of: order(of: records), { records[$0] }, options)
     return (page.positions.map { records[$0] }, page.next)
   }
 
-  /// The same for the records at these positions of a table. The filter sees only as many as fill the page.
+  fileprivate func order(of records: [Record]) -> [Int] {
+    let tokens = records.map(token)
+    return tokens.indices.sorted { tokens[$0] < tokens[$1] }
+  }
+
+  /// The same for the records at these positions of a table, which are in the order of their tokens. The filter sees
+  /// only as many as fill the page.
   private func page(
-    of positions: [Int], _ record: (Int) -> Record, _ options: QueryOptions
+    of order: consuming [Int], _ record: (Int) -> Record, _ options: QueryOptions
   ) throws(RequestError) -> (positions: [Int], next: String) {
-    var filter = try makeFilter(options)
-    var order = sorted(positions, record)
+    var (filter, order) = (try makeFilter(options), order)
     if options.reverse { order.reverse() }
     var (start, end) = (0, order.count)
     if let some = order.first, !options.nextToken.isEmpty {
@@ -51,13 +53,6 @@ struct Listing<Record>: Sendable {
       page.append(position)
     }
     return (page, "")
-  }
-
-  private func sorted(_ positions: [Int], _ record: (Int) -> Record) -> [Int] {
-    guard let age else { return positions.map { (token(record($0)), $0) }.sorted { $0.0 < $1.0 }.map(\.1) }
-    var keys = positions.map { (age: age(record($0)), position: $0) }
-    keys.sort { $0.age != $1.age ? $0.age < $1.age : $0.position < $1.position }
-    return keys.map(\.position)
   }
 
   private func makeFilter(_ options: QueryOptions) throws(RequestError) -> ListFilter? {
@@ -86,7 +81,8 @@ struct Listing<Record>: Sendable {
 }
 
 extension Listing where Record: Sendable {
-  /// The wanted page of the records at these positions of a table. It holds no record, only their order.
+  /// The wanted page of the records at these positions of a table, which are in the order of their tokens. It holds no
+  /// record.
   func rows<Item: WireValue & SendableMetatype>(
     _ name: StaticString, at positions: [Int], of record: @escaping @Sendable (Int) -> Record, _ options: QueryOptions,
     _ item: @escaping @Sendable (Record) -> Item
@@ -100,7 +96,7 @@ extension Listing where Record: Sendable {
     _ name: StaticString, pageOf records: [Record], _ options: QueryOptions,
     _ item: @escaping @Sendable (Record) -> Item
   ) throws(RequestError) -> Rows {
-    try rows(name, at: Array(records.indices), of: { records[$0] }, options, item)
+    try rows(name, at: order(of: records), of: { records[$0] }, options, item)
   }
 }
 
@@ -108,6 +104,20 @@ extension Listing where Record: WireValue {
   /// Of records that filters see as they are.
   init(token: @escaping @Sendable (Record) -> PageToken) where Record: Sendable {
     self.init(token: token, shape: Record.shape) { $0.pack(into: &$2) }
+  }
+}
+
+/// Finds the order of a table that may be huge, without making a token for each record.
+struct OrderByAge {
+  private var keys: [(createIndex: UInt64, position: Int)] = []
+
+  /// Call it in the order of the records' IDs.
+  mutating func add(_ position: Int, createdAt index: UInt64) { keys.append((index, position)) }
+
+  /// The oldest first. The sort is stable, so those of one entry stay in the order of their IDs.
+  consuming func positions() -> [Int] {
+    keys.sort { $0.createIndex < $1.createIndex }
+    return keys.map { $0.position }
   }
 }
 
@@ -165,13 +175,11 @@ extension Listing<Job> {
 extension Listing<Allocation> {
   static let allocations = Listing(
     token: { PageToken(index: $0.createIndex, name: "\($0.id)") }, shape: Allocation.shape,
-    pack: { ($1.reads("Job") ? $0 : $0.withoutJob).withoutIdentities.pack(into: &$2) }, age: { $0.createIndex })
+    pack: { ($1.reads("Job") ? $0 : $0.withoutJob).withoutIdentities.pack(into: &$2) })
 }
 
 extension Listing<Evaluation> {
-  static let evaluations = Listing(
-    token: { PageToken(index: $0.createIndex, name: "\($0.id)") }, shape: Evaluation.shape,
-    pack: { $0.pack(into: &$2) }, age: { $0.createIndex })
+  static let evaluations = Listing { PageToken(index: $0.createIndex, name: "\($0.id)") }
 }
 
 extension Listing<Deployment> {

@@ -70,8 +70,8 @@ struct SearchService {
     let isHexadecimal = query.options.prefix.allSatisfy { $0.isHexDigit || $0 == "-" }
     for context in try contexts() where isHexadecimal || !context.hasUUIDs {
       var ids: [String] = []
-      forEach(in: context) { id, _, _ in
-        if ids.count <= Self.maximumMatches, id.hasPrefix(query.options.prefix) { ids.append(id) }
+      forEach(in: context, withPrefix: query.options.prefix) { id, _, _ in
+        if ids.count <= Self.maximumMatches { ids.append(id()) }
       }
       matches[context.rawValue] = .some(ids.isEmpty ? nil : Array(ids.prefix(Self.maximumMatches)))
       truncations[context.rawValue] = ids.count > Self.maximumMatches
@@ -89,10 +89,9 @@ struct SearchService {
     }
     var found: [String: [Match]] = [:]
     func best(of all: [Match]) -> [Match] { all.sorted { ($0.position, $0.name) < ($1.position, $1.name) } }
-    func consider(_ kind: String, _ name: String, _ scope: [String]) {
-      let bytes = Array(name.lowercased().utf8)
-      guard let position = bytes.indices.first(where: { bytes[$0...].starts(with: text.utf8) }) else { return }
-      found[kind, default: []].append(Match(position: position, name: name, scope: scope))
+    func consider(_ kind: String, _ name: String, _ scope: @autoclosure () -> [String]) {
+      guard let position = name.position(ofLowercased: text) else { return }
+      found[kind, default: []].append(Match(position: position, name: name, scope: scope()))
       // One more than is shown stays, to tell that there are more.
       if found[kind, default: []].count / 2 > max(512, settings.resultsMax) {
         found[kind] = Array(best(of: found[kind] ?? []).prefix(settings.resultsMax + 1))
@@ -103,14 +102,11 @@ struct SearchService {
       let (kind, hasNames) = (context.rawValue, context.hasNames)
       truncations[kind] = false
       if !hasNames { found[kind] = [] }
-      forEach(in: context) { id, name, namespace in
-        if hasNames {
-          consider(kind, name, context == .namespaces ? [] : [namespace, id].compactMap(\.self))
-        } else if id.hasPrefix(text) {
-          consider(kind, id, [])
-        }
+      forEach(in: context, withPrefix: hasNames ? "" : text) { id, name, namespace in
+        guard hasNames else { return consider(kind, id(), []) }
+        consider(kind, name, context == .namespaces ? [] : [namespace, id()].compactMap { $0 })
       }
-      if context == .jobs { forEachJobComponent(consider) }
+      if context == .jobs { forEachJobComponent { consider($0, $1, $2) } }
     }
     for (kind, all) in found {
       matches[kind] = Array(best(of: all).prefix(settings.resultsMax))
@@ -154,15 +150,31 @@ struct SearchService {
     }
   }
 
-  private func forEach(in context: Context, _ body: (_ id: String, _ name: String, _ namespace: String?) -> Void) {
+  /// Visits what the caller may see, and whose ID has this prefix. Writing an ID takes time, so that is left to `take`.
+  private func forEach(
+    in context: Context, withPrefix prefix: String,
+    _ take: (_ id: () -> String, _ name: String, _ namespace: String?) -> Void
+  ) {
     let state = query.state
+    var shows = NamespaceCheck(query)
+    func body(_ id: String, _ name: String, _ namespace: String?) {
+      if id.hasPrefix(prefix) { take({ id }, name, namespace) }
+    }
     func visit(_ id: String, _ name: String, _ namespace: String) {
-      if query.shows(namespace) { body(id, name, namespace) }
+      if shows(namespace) { body(id, name, namespace) }
     }
     switch context {
-    case .allocations: state.forEachAllocation { visit("\($0.id)", $0.name, $0.jobKey.namespace) }
+    case .allocations:
+      state.forEachAllocation(withPrefix: prefix) { _, one in
+        if shows(one.jobKey.namespace) { take({ "\(one.id)" }, one.name, one.jobKey.namespace) }
+        return true
+      }
+    case .evaluations:
+      state.forEachEvaluation(withPrefix: prefix) { _, one in
+        if shows(one.jobKey.namespace) { take({ "\(one.id)" }, "", one.jobKey.namespace) }
+        return true
+      }
     case .jobs: state.forEachJob { visit($0.key.id, $0.name, $0.key.namespace) }
-    case .evaluations: state.forEachEvaluation { visit("\($0.id)", "", $0.jobKey.namespace) }
     case .deployment: state.forEachDeployment { visit("\($0.id)", "", $0.jobKey.namespace) }
     case .variables:
       for one in VariableService(query: query).listable { body(one.key.name, one.key.name, one.key.namespace) }
@@ -205,6 +217,21 @@ struct SearchService {
             if let value = task.config[setting]?.string { body(kind, value, scope) }
           }
         }
+      }
+    }
+  }
+}
+
+extension String {
+  /// The byte at which `part` first occurs in this text, once that is in lower case.
+  fileprivate func position(ofLowercased part: String) -> Int? {
+    let isLowercased = utf8.allSatisfy { $0 < 0x41 || 0x5A < $0 && $0 < 0x80 }
+    return (isLowercased ? self : lowercased()).withBytes { text in
+      part.withBytes { part in
+        for start in 0..<Swift.max(0, text.byteCount - part.byteCount + 1) {
+          if text.extracting(start..<start + part.byteCount).equals(part) { return start }
+        }
+        return nil
       }
     }
   }
