@@ -26,7 +26,7 @@ public struct ListBody: Sendable {
 
   /// The next part of the text, from whole elements in MessagePack. Throws if there are more than were announced.
   public mutating func convert(_ elements: [UInt8]) throws(WireError) -> [UInt8] {
-    converter.json.reserve(elements.count / 2 * 3)
+    converter.json.reserve(elements.count / 2 * 5)
     var offset = 0
     while offset < elements.count {
       guard left > 0 else { throw .trailingBytes }

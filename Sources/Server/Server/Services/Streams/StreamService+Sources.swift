@@ -58,7 +58,7 @@ extension StreamService {
   private static let maximumLists = 64
   /// For an address that is not trusted.
   private static let maximumListsPerAddress = 16
-  private static let pieceBytes = 96 << 10
+  private static let pieceBytes = 48 << 10
 
   func hasRoomForList(from host: IPAddress, _ core: borrowing ServerCore) -> Bool {
     guard lists.count < Self.maximumLists else { return false }
