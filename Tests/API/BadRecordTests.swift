@@ -17,4 +17,16 @@ import Wire
     #expect(list.first?["JobVersion"] == .unsigned(1 << 63))
     #expect(list.first?["TaskStates"]?["t"]?["Events"]?.array?.map { $0["Time"] } == [0, 0])
   }
+
+  @Test func `fields come out sorted and complete, whatever their order and however many are unknown`() throws {
+    let inner = Shape.fields(["Y": .string, "X": .bool])
+    let record: JSONValue = ["Z": 1, "D": ["Y": "\u{1}\"é"], "C": 2, "A": nil, "B": -7]
+    var bytes: [UInt8] = []
+    record.pack(into: &bytes)
+    var converter = ReplyConverter(pretty: false, reserving: 0)
+    try converter.convert(bytes.bytes, at: 0, as: .fields(["B": .integer, "D": inner, "E": .list(.any), "F": inner]))
+    #expect(
+      String(decoding: converter.finish(), as: UTF8.self)
+        == #"{"A":null,"B":-7,"C":2,"D":{"X":false,"Y":"\u0001\"é"},"E":null,"F":{"X":false,"Y":""},"Z":1}"#)
+  }
 }

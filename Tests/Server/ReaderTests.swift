@@ -24,6 +24,41 @@ import Workload
     #expect(allocation["Alloc"]?["Resources"]?["MemoryMaxMB"] == 64)
   }
 
+  private func listed(_ fields: JSONObject) throws -> [String] {
+    (try server.call(.allocationList, fields)["Allocations"]?.array ?? []).compactMap { $0["ID"]?.string }
+  }
+
+  @Test func `a prefix finds what a scan would find, the oldest first`() throws {
+    for id in ["a", "b"] {
+      _ = try server.call(
+        .jobRegister,
+        registration(
+          id, group: ["Count": 12, "EphemeralDisk": ["SizeMB": 10]], task: ["Resources": ["CPU": 1, "MemoryMB": 10]]))
+    }
+    var all: [Allocation] = []
+    server.state.forEachAllocation { all.append($0) }
+    let ids = all.sorted { ($0.createIndex, $0.id) < ($1.createIndex, $1.id) }.map(\.id.description)
+    try #require(ids.count == 24)
+    let prefixes = (0...36).map { String(ids[17].prefix($0)) } + "0123456789abcdef-z".map { String($0) }
+    for prefix in prefixes + [ids[3] + "0", ids[3].filter { $0 != "-" }] {
+      let expected = ids.filter { $0.hasPrefix(prefix) }
+      #expect(try listed(["Prefix": .string(prefix)]) == expected)
+      let found = try server.call(.searchPrefixSearch, ["Prefix": .string(prefix), "Context": "allocs"])
+      #expect((found["Matches"]?["allocs"]?.array ?? []).compactMap(\.string) == Array(expected.sorted().prefix(20)))
+    }
+  }
+
+  /// The second filter also names a field that lists do not show, so it sees another encoding of the allocation.
+  @Test(arguments: [
+    ("ClientStatus == pending and TaskGroup == g", 1), ("TaskStates is empty and DeploymentStatus is nil", 1),
+    ("AllocatedResources.Shared.DiskMB == 300", 1), ("FollowupEvalID is not empty", 0), ("CreateIndex == 0", 0),
+  ])
+  func `a filter gives the same whichever fields it reads`(filter: String, count: Int) throws {
+    try server.run(task: [:])
+    #expect(try listed(["Filter": .string(filter)]).count == count)
+    #expect(try listed(["Filter": .string("\(filter) and PreviousAllocation is empty")]).count == count)
+  }
+
   @Test func `a variable is read with its own index`() throws {
     let first = try server.call(.variablesApply, ["Op": "set", "Var": ["Path": "a", "Items": ["k": "v"]]])
     let second = try server.call(.variablesApply, ["Op": "set", "Var": ["Path": "b", "Items": ["k": "v"]]])

@@ -14,6 +14,23 @@ import Workload
     #expect(AllocationID(text) == nil)
   }
 
+  @Test func `only a hexadecimal digit is taken in each place, and with its value`() {
+    let zero = Array("00000000-0000-0000-0000-000000000000".utf8)
+    for (place, position) in zero.indices.filter({ zero[$0] != 0x2D }).enumerated() {
+      for byte in UInt8.min...UInt8.max {
+        var text = zero
+        text[position] = byte
+        let value = UInt64(String(decoding: [byte], as: UTF8.self), radix: 16).map { $0 << (60 - place % 16 * 4) }
+        let id = AllocationID(text.bytes)
+        if id != value.map({ AllocationID(high: place < 16 ? $0 : 0, low: place < 16 ? 0 : $0) })
+          || id != nil && id?.description != String(decoding: text, as: UTF8.self).lowercased()
+        {
+          Issue.record("byte \(byte) at \(position) gave \(String(describing: id))")
+        }
+      }
+    }
+  }
+
   @Test func `new IDs are version 4`() {
     var random = RandomSource(seed: 1)
     let text = AllocationID(using: &random).description

@@ -90,7 +90,7 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
       if Object.table == .tokens {
         let listing = Listing<Object>(
           token: { PageToken(index: options.prefix.isEmpty ? $0.createIndex : nil, name: $0.key) },
-          shape: ACLStub<Object>.shape, pack: { ACLStub($0).pack(into: &$2) })
+          shape: ACLStub<Object>.shape, packer: { _ in { ACLStub($0).pack(into: &$1) } })
         (found, meta.nextToken) = try listing.page(found, options)
       }
       Fields.write(into: &reply) {

@@ -15,13 +15,13 @@ indirect enum FilterExpression {
   /// `any` or `all`. A single name stands for the elements of a list or the keys of a map; two for key and value.
   case each(isAll: Bool, selector: [String], names: [String], FilterExpression)
 
-  /// Whether a selector begins with this field.
-  func reads(_ field: String) -> Bool {
+  /// The names with which its selectors begin, those of loop variables included.
+  var fields: Set<String> {
     switch self {
-    case .test(let selector, _): selector.first == field
-    case .not(let inner): inner.reads(field)
-    case .and(let parts), .or(let parts): parts.contains { $0.reads(field) }
-    case .each(_, let selector, _, let body): selector.first == field || body.reads(field)
+    case .test(let selector, _): Set(selector.prefix(1))
+    case .not(let inner): inner.fields
+    case .and(let parts), .or(let parts): parts.reduce(into: []) { $0.formUnion($1.fields) }
+    case .each(_, let selector, _, let body): body.fields.union(selector.prefix(1))
     }
   }
 }

@@ -13,7 +13,7 @@ struct ListFilter {
   private static let longListPasses = 24
   private static let maximumPatternSize = 20_000
 
-  let expression: FilterExpression
+  private let expression: FilterExpression
   private let shape: Shape
   private var budget = allowance
   private var listBytes = 0
@@ -28,8 +28,9 @@ struct ListFilter {
 
   /// `pack` appends the record.
   mutating func matches(_ pack: (inout [UInt8]) -> Void) throws -> Bool {
-    var record = FilterValue.prefix
-    record.reserveCapacity(2048)
+    var record: [UInt8] = []
+    record.reserveCapacity(1000)
+    record += FilterValue.prefix
     pack(&record)
     listBytes += record.count
     budget += record.count * (listBytes > Self.longListBytes ? Self.longListPasses : Self.passes)
@@ -115,7 +116,7 @@ struct ListFilter {
       func failure(_ text: String) -> FilterError { FilterError("\(context) at part \(number): \(text)") }
       switch value {
       case .structure(let start, let members):
-        let declared = members?.sorted.first { $0.name == part }
+        let declared = part.withBytes { members?.position(of: $0) }.flatMap { members?.sorted[$0] }
         // A filter could leak a secret, one query at a time.
         guard declared?.options.contains(.hidden) != true,
           let offset = try member(part, at: start, record) ?? (declared == nil ? nil : 0)
@@ -142,11 +143,11 @@ struct ListFilter {
   }
 
   private mutating func member(_ name: String, at start: Int, _ record: RawSpan) throws -> Int? {
-    let wanted = Array(name.utf8)
     var reader = MessagePackReader(record, at: start)
     var found: Int?
     for _ in 0..<(try reader.readMapHeader()) where found == nil {
-      if try reader.readRaw().equals(wanted.bytes) { found = reader.offset }
+      let key = try reader.readRaw()
+      if key.byteCount == name.utf8.count, name.withBytes({ key.equals($0) }) { found = reader.offset }
       try reader.skip()
     }
     try spend(reader.offset - start)

@@ -7,10 +7,13 @@ import Workload
 struct Listing<Record>: Sendable {
   /// Unique, and ordered like the list, so that a page can start where a record has since been deleted.
   let token: @Sendable (Record) -> PageToken
-  /// The type of what `pack` appends.
+  /// The type of what `packer` appends.
   let shape: Shape
-  /// Appends the record as a filter sees it. Fields that the expression does not read may be omitted.
-  let pack: @Sendable (Record, FilterExpression, inout [UInt8]) -> Void
+  /// Gives the function that appends a record for a filter that reads these fields. It may omit all others.
+  let packer: @Sendable (Set<String>) -> Pack
+
+  typealias Pack = (Record, inout [UInt8]) -> Void
+  private typealias Filter = (test: ListFilter, pack: Pack)
 
   func filter(_ records: [Record], _ options: QueryOptions) throws(RequestError) -> [Record] {
     var (filter, kept) = (try makeFilter(options), [Record]())
@@ -55,16 +58,19 @@ struct Listing<Record>: Sendable {
     return (page, "")
   }
 
-  private func makeFilter(_ options: QueryOptions) throws(RequestError) -> ListFilter? {
+  private func makeFilter(_ options: QueryOptions) throws(RequestError) -> Filter? {
     if options.filter.isEmpty { return nil }
-    do throws(FilterError) { return ListFilter(try FilterParser.parse(options.filter), shape: shape) } catch {
+    do throws(FilterError) {
+      let expression = try FilterParser.parse(options.filter)
+      return (ListFilter(expression, shape: shape), packer(expression.fields))
+    } catch {
       throw .invalid("failed to create result paginator: failed to read filter expression: \(error)")
     }
   }
 
-  private func passes(_ record: @autoclosure () -> Record, _ filter: inout ListFilter?) throws(RequestError) -> Bool {
-    guard let expression = filter?.expression else { return true }
-    do { return try filter?.matches { pack(record(), expression, &$0) } ?? true } catch {
+  private func passes(_ record: @autoclosure () -> Record, _ filter: inout Filter?) throws(RequestError) -> Bool {
+    guard let pack = filter?.pack else { return true }
+    do { return try filter?.test.matches { pack(record(), &$0) } ?? true } catch {
       throw .invalid("failed to read result page: \(error)")
     }
   }
@@ -103,7 +109,7 @@ extension Listing where Record: Sendable {
 extension Listing where Record: WireValue {
   /// Of records that filters see as they are.
   init(token: @escaping @Sendable (Record) -> PageToken) where Record: Sendable {
-    self.init(token: token, shape: Record.shape) { $0.pack(into: &$2) }
+    self.init(token: token, shape: Record.shape) { _ in { $0.pack(into: &$1) } }
   }
 }
 
@@ -158,12 +164,12 @@ extension Listing<VariableRecord> {
   /// Nomad only knows `VariableMetadata.Path`; the plain `Path` is what people try first.
   static let variables = Listing(
     token: { PageToken($0.key) }, shape: VariableRecord.shape.with("VariableMetadata", VariableRecord.shape)
-  ) { $0.metadata.pack(with: EncodedFields("VariableMetadata", $0.metadata), into: &$2) }
+  ) { _ in { $0.metadata.pack(with: EncodedFields("VariableMetadata", $0.metadata), into: &$1) } }
 }
 
 extension Listing<Node> {
-  static let nodes = Listing(token: { PageToken(name: "\($0.id)") }, shape: Node.shape) {
-    $0.withoutSecret.pack(into: &$2)
+  static let nodes = Listing(token: { PageToken(name: "\($0.id)") }, shape: Node.shape) { _ in
+    { $0.withoutSecret.pack(into: &$1) }
   }
 }
 
@@ -174,8 +180,21 @@ extension Listing<Job> {
 
 extension Listing<Allocation> {
   static let allocations = Listing(
-    token: { PageToken(index: $0.createIndex, name: "\($0.id)") }, shape: Allocation.shape,
-    pack: { ($1.reads("Job") ? $0 : $0.withoutJob).withoutIdentities.pack(into: &$2) })
+    token: { PageToken(index: $0.createIndex, name: "\($0.id)") }, shape: Allocation.shape
+  ) { fields in
+    if fields.contains("Job") { return { $0.withoutIdentities.pack(into: &$1) } }
+    guard fields.isSubset(of: stubFields) else { return { $0.withoutJob.withoutIdentities.pack(into: &$1) } }
+    let (resources, states) = (fields.contains("AllocatedResources"), fields.contains("TaskStates"))
+    return { AllocationStub($0, withResources: resources, withTaskStates: states).pack(into: &$1) }
+  }
+
+  /// What an allocation has in common with its stub, which is much quicker to pack.
+  private static let stubFields: Set<String> = {
+    guard case .structure(let stub) = AllocationStub.shape, case .structure(let whole) = Allocation.shape else {
+      return []
+    }
+    return Set(stub.sorted.map(\.name)).intersection(whole.sorted.map(\.name))
+  }()
 }
 
 extension Listing<Evaluation> {
