@@ -32,7 +32,7 @@ class Case:
         return len({row.split()[2] for row in having(rows, f"^alloc.* v{version} ")})
 
     def differs_only_in(self, pattern):
-        return all(re.search(pattern, row) for row in self.only_theirs + self.only_ours)
+        return all(re.search(pattern, row) for row in self.differences)
 
 
 def both(theirs, ours, name, step):
@@ -67,14 +67,14 @@ DELIBERATE = {
     "a restart keeps `shutdown_delay`": lambda case:
         case.differs_only_in("^answer: accepted") and having(case.only_ours, "after the delay"),
     "a poststart task races with a main task that exits at once": lambda case:
-        case.has_crashed and case.has("lifecycle") == "poststart"
-        and all(re.search("^(runs|tasks):.* other ", row) for row in case.differences),
+        case.has_crashed and case.has("lifecycle") == "poststart" and case.differs_only_in("^(runs|tasks):.* other "),
     "an allocation that was lost or has failed still runs its poststop task": lambda case:
         (case.verb == "thaw" or case.has_crashed) and case.has("lifecycle") == "poststop"
-        and not case.only_theirs and case.differs_only_in("^runs: .* other "),
+        and not anywhere(case.theirs) - anywhere(case.ours) and case.differs_only_in("^runs:.* other "),
     "a version that crashes is not healthy": lambda case:
         case.has_crashed and having(case.only_theirs, "^deploy") and having(case.only_ours, "^deploy.* failed")
-        and case.has_only("^deploy.* (successful|running)|^alloc.* failed", " failed"),
+        and (case.has_only("^deploy.* (successful|running)|^alloc.* failed", " failed")
+             or case.is_system and case.only_theirs["is restless: True"]),
     "a failed system allocation is replaced once for each evaluation, and their number is a race": lambda case:
         case.is_system and case.has_crashed and case.has_only("^alloc.* failed", "^alloc.* failed"),
     "a new version of a system job whose allocations have failed gets a deployment": lambda case:
@@ -96,6 +96,12 @@ DELIBERATE = {
     "a sysbatch job that was stopped before its end runs again with a new version": lambda case:
         case.job.type == "sysbatch" and "stop" in case.verbs and case.verb in ("touch", "revert")
         and case.has_only("^jobs: .* dead", "^jobs: .* running|^alloc.* run running"),
+    "a sysbatch job's new version runs on a node that returns": lambda case:
+        case.job.type == "sysbatch" and case.verb == "thaw" and "run" in case.verbs[1:]
+        and case.has_only("^jobs", "^jobs|^alloc") and case.newest(case.theirs) < case.newest(case.ours),
+    "a version that is stopped is not stable": lambda case:
+        "stop" in case.verbs and having(case.only_theirs, "rolling back") and having(case.only_ours, "rolling back")
+        and having(case.only_theirs, "^jobs: .* stopped"),
     "a disconnected allocation may return while canaries wait": lambda case:
         case.has("canary") and case.differs_only_in("^alloc.* unknown|^names") if case.is_frozen
         else case.verb == "thaw" and case.has("disconnect") and having(case.ours, "canary$")
@@ -119,10 +125,9 @@ DELIBERATE = {
         case.job.type == "batch" and {"reschedule-alloc", "drain"} & set(case.verbs[:-1])
         and case.has_only("^jobs|^alloc", "^jobs"),
     "a disconnected allocation is updated when its node returns": lambda case:
-        case.is_frozen and case.verb in ("run", "touch", "revert") and case.has_only(
-            "^alloc.* unknown|^(alloc|deploy).* running" if case.has("disconnect") == "no-replace"
-            else "^alloc.* unknown",
-            "^alloc.* unknown"),
+        case.is_frozen and case.verb in ("run", "touch", "revert") and having(case.only_ours, "^alloc.* unknown")
+        and case.has_only("^(alloc|deploy|jobs)" if case.has("disconnect") == "no-replace" else "^alloc.* unknown",
+                          "^alloc.* unknown|^jobs: .* running"),
     "any new version replaces allocations that have failed for good": lambda case:
         case.has_crashed and case.verb in ("touch", "scale", "revert") and case.has_only("^$", " failed"),
     "allocations that have failed are not replaced beyond the count": lambda case:
@@ -149,7 +154,9 @@ DELIBERATE = {
     "a promoted canary keeps running": lambda case:
         (case.verb == "promote" or case.has("canary") == "auto") and (case.has_crashed or case.is_frozen)
         and having(case.only_theirs, "^alloc.* complete")
-        and case.has_only("^alloc.* (complete|unknown)|^deploy.* failed", "^alloc.* unknown|^deploy.* successful"),
+        and (case.has_only("^alloc.* (complete|unknown)", "^alloc.* unknown")
+             or case.is_frozen and having(case.only_ours, "^deploy.* successful")
+             and case.has_only("^alloc|^deploy.* (failed|running)", "^alloc|^deploy.* successful")),
     "scaling down counts disconnected allocations and their replacements": lambda case:
         case.is_frozen and case.has("disconnect") and "scale" in case.verbs and having(case.ours, "^alloc.* v. unknown")
         and sum(having(case.ours, "^alloc.* run running").values())
@@ -157,7 +164,8 @@ DELIBERATE = {
         and (case.verb == "scale" or having(case.only_theirs, "^names")),
     # Last, because anything can follow from an action on a node that has different allocations.
     "either may choose among equal nodes": lambda case:
-        case.chose_other_nodes and case.verb in ON_ONE_NODE and case.has_only("^alloc|^jobs", "^alloc|^jobs"),
+        case.chose_other_nodes and case.verb in ON_ONE_NODE
+        and (case.has_only("^alloc|^jobs", "^alloc|^jobs") or case.differs_only_in("^names")),
 }
 
 

@@ -65,7 +65,7 @@ public struct EvaluationQueue: Sendable {
     list(item)
   }
 
-  /// Whatever is added from now on goes behind all that is waiting. So a job whose plan was cut short takes turns with
+  /// Whatever is added from now on goes behind all that is waiting. So a job whose plans are slow takes turns with
   /// the others, whatever its priority.
   public mutating func beginRound() { round += 1 }
 

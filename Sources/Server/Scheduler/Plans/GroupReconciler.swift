@@ -469,11 +469,10 @@ struct GroupReconciler {
   private mutating func deduplicateNames() {
     let replaced = Set(requests.compactMap(\.previous?.id))
     var taken = Set(holders.filter { !replaced.contains($0.allocation.id) }.map(\.allocation.name))
-    for position in requests.indices where !requests[position].isCanary {
-      if taken.contains(requests[position].name) {
-        requests[position].name = freeNames(1, avoiding: taken.union(requests.map(\.name)))[0]
-      }
-      taken.insert(requests[position].name)
+    let doubles = requests.indices.filter { !requests[$0].isCanary && !taken.insert(requests[$0].name).inserted }
+    guard !doubles.isEmpty else { return }
+    for (position, name) in zip(doubles, freeNames(doubles.count, avoiding: taken.union(requests.map(\.name)))) {
+      requests[position].name = name
     }
   }
 

@@ -87,9 +87,10 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   ) {
     if let id = allocation.followUpEvaluation { awaited[id]?.remove(allocation.id) }
     // A stop overrides any other change.
-    if revisions[allocation.id] != nil {
-      plan.updated.removeAll { $0.id == allocation.id }
-      revisions = Dictionary(uniqueKeysWithValues: plan.updated.enumerated().map { ($1.id, $0) })
+    if let position = revisions.removeValue(forKey: allocation.id), let last = plan.updated.popLast(),
+      last.id != allocation.id
+    {
+      (plan.updated[position], revisions[last.id]) = (last, position)
     }
     plan.stopped.append(
       Plan.Stop(

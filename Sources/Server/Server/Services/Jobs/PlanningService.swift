@@ -402,7 +402,7 @@ struct PlanningService: Service {
         // Any that changed in the meantime have already been handled.
         if core.replica.state.evaluation(evaluation.id)?.status == evaluation.status { queue.add(evaluation) }
       }
-      if batch.isCutShort { queue.beginRound() }
+      if batch.work >= Scheduler.slice { queue.beginRound() }
       for (job, answer) in batch.answers {
         effects.log.log(.info, "nomad.scheduler", "\(answer)", ["job": job.id, "group": answer.group])
       }

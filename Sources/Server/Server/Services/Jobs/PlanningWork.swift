@@ -86,12 +86,11 @@ public struct PlanBatch: Sendable {
   var allocations = 0
   /// The sum of `Plan.work`.
   var work = 0
-  var isCutShort = false
   var stillBlocked: [Evaluation] = []
   var answers: [(job: JobKey, answer: PlacementFailure)] = []
 
   mutating func add(_ plan: Plan, at now: WallTime) {
-    (work, isCutShort) = (work + plan.work, isCutShort || plan.isCutShort)
+    work += plan.work
     guard !plan.isNoOp else { return stillBlocked.append(plan.evaluation) }
     var entries = writes.popLast() ?? []
     if !plan.followUps.isEmpty { entries.append(entry(plan.followUps)) }
