@@ -22,8 +22,8 @@ OPTIMISED = $(SCRATCH)/optimised
 # Nothing looks up the programs' symbols, whose names alone take 2 MB.
 RELEASE := -c release --static-swift-stdlib --disable-local-rpath -debug-info-format none --scratch-path $(OPTIMISED) \
   -Xlinker --no-export-dynamic -Xlinker --icf=safe
-# What make up and make test share. Debug information and an editor's index take time, and neither reads them.
-QUICK := -debug-info-format none --disable-index-store --scratch-path $(SCRATCH)
+# What make up and make test share. Debug information takes time to write, and neither reads it.
+QUICK := -debug-info-format none --scratch-path $(SCRATCH)
 # The compiler remarks for each module that it is compiled whole, which Package.swift asks for.
 QUIET := 2>&1 | sed -u '/^remark: Incremental compilation has been disabled/d'
 SHELL := bash
