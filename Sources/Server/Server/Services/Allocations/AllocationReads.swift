@@ -17,9 +17,13 @@ enum AllocationReads {
         return true
       }
       let (resources, states) = (request.extras?.resources ?? false, request.extras?.taskStates ?? true)
-      return try Listing.allocations.rows(
-        "Allocations", at: shown.positions(), of: { state.allocation(at: $0) }, query.options
-      ) { AllocationStub($0, withResources: resources, withTaskStates: states) }
+      // Through `query`: a closure that captures the state itself may copy it for each row.
+      let (page, next) = try Listing.allocations.page(
+        of: shown.positions(), { query.state.allocation(at: $0) }, query.options)
+      return Rows(name: "Allocations", count: page.count, next: next) {
+        AllocationStub(query.state.allocation(at: page[$0]), withResources: resources, withTaskStates: states)
+          .pack(into: &$1)
+      }
     }
   }
 

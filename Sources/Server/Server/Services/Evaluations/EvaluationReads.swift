@@ -10,9 +10,10 @@ enum EvaluationReads {
   static func list(_ request: EvaluationListRequest, _ query: StateQuery) -> Reading {
     let state = query.state
     return .list(.evaluations, index: state.evaluationsIndex, isLong: state.workCounts.evaluations > LongList.length) {
-      let shown = select(request, query)
-      return try Listing.evaluations.rows("Evaluations", at: shown, of: { state.evaluation(at: $0) }, query.options) {
-        $0
+      let (page, next) = try Listing.evaluations.page(
+        of: select(request, query), { query.state.evaluation(at: $0) }, query.options)
+      return Rows(name: "Evaluations", count: page.count, next: next) {
+        query.state.evaluation(at: page[$0]).pack(into: &$1)
       }
     }
   }

@@ -27,14 +27,14 @@ struct Listing<Record>: Sendable {
     return (page.positions.map { records[$0] }, page.next)
   }
 
-  fileprivate func order(of records: [Record]) -> [Int] {
+  private func order(of records: [Record]) -> [Int] {
     let tokens = records.map(token)
     return tokens.indices.sorted { tokens[$0] < tokens[$1] }
   }
 
   /// The same for the records at these positions of a table, which are in the order of their tokens. The filter sees
   /// only as many as fill the page.
-  private func page(
+  func page(
     of order: consuming [Int], _ record: (Int) -> Record, _ options: QueryOptions
   ) throws(RequestError) -> (positions: [Int], next: String) {
     var (filter, order) = (try makeFilter(options), order)
@@ -51,7 +51,7 @@ struct Listing<Record>: Sendable {
     let count = options.perPage == 0 ? order.count : max(0, Int(options.perPage))
     var page: [Int] = []
     for position in order[start...] {
-      guard try passes(record(position), &filter) else { continue }
+      if filter != nil, try !passes(record(position), &filter) { continue }
       guard page.count < count else { return (page, token(record(position)).text) }
       page.append(position)
     }
@@ -68,9 +68,9 @@ struct Listing<Record>: Sendable {
     }
   }
 
-  private func passes(_ record: @autoclosure () -> Record, _ filter: inout Filter?) throws(RequestError) -> Bool {
+  private func passes(_ record: Record, _ filter: inout Filter?) throws(RequestError) -> Bool {
     guard let pack = filter?.pack else { return true }
-    do { return try filter?.test.matches { pack(record(), &$0) } ?? true } catch {
+    do { return try filter?.test.matches { pack(record, &$0) } ?? true } catch {
       throw .invalid("failed to read result page: \(error)")
     }
   }
@@ -87,22 +87,13 @@ struct Listing<Record>: Sendable {
 }
 
 extension Listing where Record: Sendable {
-  /// The wanted page of the records at these positions of a table, which are in the order of their tokens. It holds no
-  /// record.
-  func rows<Item: WireValue & SendableMetatype>(
-    _ name: StaticString, at positions: [Int], of record: @escaping @Sendable (Int) -> Record, _ options: QueryOptions,
-    _ item: @escaping @Sendable (Record) -> Item
-  ) throws(RequestError) -> Rows {
-    let (page, next) = try page(of: positions, record, options)
-    return Rows(name: name, count: page.count, next: next) { item(record(page[$0])).pack(into: &$1) }
-  }
-
   /// The wanted page of these records.
   func rows<Item: WireValue & SendableMetatype>(
     _ name: StaticString, pageOf records: [Record], _ options: QueryOptions,
     _ item: @escaping @Sendable (Record) -> Item
   ) throws(RequestError) -> Rows {
-    try rows(name, at: order(of: records), of: { records[$0] }, options, item)
+    let (page, next) = try page(records, options)
+    return Rows(name: name, count: page.count, next: next) { item(page[$0]).pack(into: &$1) }
   }
 }
 
