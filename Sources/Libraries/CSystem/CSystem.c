@@ -268,4 +268,8 @@ int csystem_send_to_unix(const char *name, size_t name_bytes, const void *bytes,
   return error;
 }
 
-void csystem_return_large_blocks(void) { mallopt(M_MMAP_THRESHOLD, 128 << 10); }
+void csystem_return_large_blocks(void) {
+  mallopt(M_MMAP_THRESHOLD, 128 << 10);
+  // Each arena keeps the small blocks that were freed in it, and by default each thread gets its own.
+  mallopt(M_ARENA_MAX, 4);
+}

@@ -93,8 +93,8 @@ private struct AgentStart {
 
   private mutating func run(_ loop: Loop, _ network: NetworkShell, seed: UInt64) throws(StartFailure) -> Int32 {
     HostSystem.returnLargeBlocks()
-    // A snapshot, a backup, two long lists and three batches of signatures together leave threads for plans and files.
-    loop.startPool(threads: 12)
+    // A snapshot, a backup and two long lists may hold five for a minute. Plans, signatures and files get the others.
+    loop.startPool(threads: 8)
     network.maximumStreams = HostSystem.raiseDescriptorLimit()
     let resolved = try ResolvedAddresses(configuration)
     // Before the ports: the same command typed twice has both in use, and other ports would not help.
