@@ -83,7 +83,11 @@ extension StateStore {
 
   /// The allocation at a position in the order of IDs, O(log n). Precondition: it is below `workCounts.allocations`.
   public func allocation(at position: Int) -> Allocation { work.allocations[at: position] }
-  /// The same for evaluations.
+  /// Lends that allocation, which saves counting its references.
+  public func readAllocation(at position: Int, _ body: (Allocation) -> Void) {
+    work.allocations.read(at: position, body)
+  }
+  /// The evaluation at a position in the order of IDs. Precondition: it is below `workCounts.evaluations`.
   public func evaluation(at position: Int) -> Evaluation { work.evaluations[at: position] }
   /// Visits every deployment of all namespaces, in the order of their IDs.
   public func forEachDeployment(_ body: (Deployment) -> Void) { work.deployments.forEach(body) }

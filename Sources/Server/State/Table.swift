@@ -32,6 +32,9 @@ struct Table<Record: TableRecord>: Hashable, Sendable {
   /// Precondition: `position` is inside `0 ..< count`.
   subscript(at position: Int) -> Record { boxes[at: position].record }
 
+  /// The same without a copy.
+  func read(at position: Int, _ body: (Record) -> Void) { body(boxes[at: position].record) }
+
   /// Position of the first record whose key is not below `key`.
   func lowerBound(_ key: Key) -> Int { boxes.lowerBound(key) }
 

@@ -7,17 +7,24 @@ public struct AllocationStub: Record, Sendable {
 
   public init() {}
 
-  /// Leaves out the allocated resources unless they are asked for, and the task states if they are not wanted.
-  public init(_ allocation: Allocation, withResources: Bool = false, withTaskStates: Bool = true) {
-    whole = allocation
-    if !withResources { whole.allocated = Patched() }
-    if !withTaskStates { whole.states = Patched() }
+  /// With the task states, and without the allocated resources.
+  public init(_ allocation: Allocation) { whole = allocation }
+
+  /// Appends the stub of an allocation without copying that, which would take as long as all the rest.
+  public static func pack(_ whole: Allocation, withResources: Bool, withTaskStates: Bool, into out: inout [UInt8]) {
+    Fields.write(into: &out, fieldOptions) { declare(whole, withResources, withTaskStates, &$0) }
   }
 
   public static var fieldOptions: FieldOptions { .sparse }
 
-  public mutating func declare(_ field: inout Fields) {
-    field.derived("AllocatedResources", whole.allocated, .sparseInJSON)
+  public mutating func declare(_ field: inout Fields) { Self.declare(whole, false, true, &field) }
+
+  private static func declare(_ whole: Allocation, _ withResources: Bool, _ withStates: Bool, _ field: inout Fields) {
+    if withResources {
+      field.derived("AllocatedResources", whole.allocated, .sparseInJSON)
+    } else {
+      field.unread("AllocatedResources", Patched<AllocatedResources>.self, .sparseInJSON)
+    }
     field.derived("ClientDescription", whole.clientDescription)
     field.derived("ClientStatus", whole.clientStatus)
     field.derived("CreateIndex", whole.createIndex)
@@ -29,13 +36,13 @@ public struct AllocationStub: Record, Sendable {
     field.derived("EvalID", whole.evaluationID)
     field.derived("FollowupEvalID", whole.followUpEvaluation)
     field.derived("ID", whole.id)
-    field.derived("JobID", whole.jobKey.id)
-    field.derived("JobType", whole.job?.specification.type)
-    field.derived("JobVersion", whole.job?.version ?? 0)
+    field.derived("JobID", whole.origin.value.jobKey.id)
+    field.derived("JobType", whole.origin.value.job?.specification.type)
+    field.derived("JobVersion", whole.origin.value.job?.version ?? 0)
     field.derived("ModifyIndex", whole.modifyIndex)
     field.derived("ModifyTime", whole.modifyTime)
     field.derived("Name", whole.name)
-    field.derived("Namespace", whole.jobKey.namespace)
+    field.derived("Namespace", whole.origin.value.jobKey.namespace)
     field.derived("NextAllocation", whole.nextAllocation)
     field.derived("NodeID", whole.nodeID)
     field.derived("NodeName", whole.nodeName)
@@ -43,6 +50,6 @@ public struct AllocationStub: Record, Sendable {
     field.derived("PreemptedByAllocation", whole.preemptedBy)
     field.derived("RescheduleTracker", whole.rescheduleTracker)
     field.derived("TaskGroup", whole.groupName)
-    field.derived("TaskStates", whole.states)
+    if withStates { field.derived("TaskStates", whole.states) }
   }
 }

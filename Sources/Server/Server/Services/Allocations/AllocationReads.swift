@@ -20,9 +20,10 @@ enum AllocationReads {
       // Through `query`: a closure that captures the state itself may copy it for each row.
       let (page, next) = try Listing.allocations.page(
         of: shown.positions(), { query.state.allocation(at: $0) }, query.options)
-      return Rows(name: "Allocations", count: page.count, next: next) {
-        AllocationStub(query.state.allocation(at: page[$0]), withResources: resources, withTaskStates: states)
-          .pack(into: &$1)
+      return Rows(name: "Allocations", count: page.count, next: next) { row, out in
+        query.state.readAllocation(at: page[row]) {
+          AllocationStub.pack($0, withResources: resources, withTaskStates: states, into: &out)
+        }
       }
     }
   }

@@ -176,7 +176,7 @@ extension Listing<Allocation> {
     if fields.contains("Job") { return { $0.withoutIdentities.pack(into: &$1) } }
     guard fields.isSubset(of: stubFields) else { return { $0.withoutJob.withoutIdentities.pack(into: &$1) } }
     let (resources, states) = (fields.contains("AllocatedResources"), fields.contains("TaskStates"))
-    return { AllocationStub($0, withResources: resources, withTaskStates: states).pack(into: &$1) }
+    return { AllocationStub.pack($0, withResources: resources, withTaskStates: states, into: &$1) }
   }
 
   /// What an allocation has in common with its stub, which is much quicker to pack.
