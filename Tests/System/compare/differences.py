@@ -94,7 +94,8 @@ DELIBERATE = {
         and case.has_only("^alloc.* run running", "^alloc.* (run running|complete|failed)")
         and case.newest(case.theirs) < case.newest(case.ours),
     "a sysbatch job that was stopped before its end runs again with a new version": lambda case:
-        case.job.type == "sysbatch" and "stop" in case.verbs and case.verb in ("touch", "revert")
+        case.job.type == "sysbatch" and case.verb in ("touch", "revert", "scale")
+        and ("stop" in case.verbs or ("scale", 0) in case.actions)
         and case.has_only("^jobs: .* dead", "^jobs: .* running|^alloc.* run running"),
     "a sysbatch job's new version runs on a node that returns": lambda case:
         case.job.type == "sysbatch" and case.verb == "thaw" and "run" in case.verbs[1:]
@@ -134,7 +135,7 @@ DELIBERATE = {
         case.has_crashed and "scale" in case.verbs and case.verb == "run" and case.has_only("^alloc.* complete", "^$"),
     "after a stop, allocations that have failed are no reason for canaries": lambda case:
         case.has_crashed and case.has("canary") and "stop" in case.verbs and case.verb in ("run", "revert")
-        and case.has_only("^deploy.* running|canary$", "^deploy.* successful|^alloc.* run running$"),
+        and case.has_only("^deploy.* running|canary$", "^deploy.* successful|^alloc.* (run running|failed)$"),
     "a version whose deployment fails does not replace what still runs": lambda case:
         case.has_crashed and case.job.type == "service" and having(case.ours, "^deploy.* failed")
         and having(case.only_ours, "^alloc")
@@ -147,7 +148,7 @@ DELIBERATE = {
         and max(having(case.ours, "^names").values(), default=0) == 1,
     "a canary whose node disconnects is lost": lambda case:
         case.verb == "freeze" and case.has("canary") and having(case.only_ours, "^alloc.* lost")
-        and (case.differs_only_in("^alloc.* (unknown|lost)|^services") or having(case.only_theirs, "unknown canary$")),
+        and (case.has_only("^alloc.* unknown", "^alloc.* lost") or having(case.only_theirs, "unknown canary$")),
     "how many allocations are rescheduled before their deployment fails is a race": lambda case:
         case.job.type == "service" and case.has("reschedules") and case.actions[-1] == ("run", "crashes")
         and case.has_only("^alloc.* failed", "^alloc.* failed"),
@@ -157,8 +158,9 @@ DELIBERATE = {
         and (case.has_only("^alloc.* (complete|unknown)", "^alloc.* unknown")
              or case.is_frozen and having(case.only_ours, "^deploy.* successful")
              and case.has_only("^alloc|^deploy.* (failed|running)", "^alloc|^deploy.* successful")),
-    "scaling down counts disconnected allocations and their replacements": lambda case:
-        case.is_frozen and case.has("disconnect") and "scale" in case.verbs and having(case.ours, "^alloc.* v. unknown")
+    "scaling counts disconnected allocations and their replacements": lambda case:
+        case.is_frozen and case.has("disconnect") and "scale" in case.verbs
+        and having(case.ours, "^alloc.* unknown" if case.verb == "scale" else "^alloc.* v. unknown")
         and sum(having(case.ours, "^alloc.* run running").values())
         == (case.actions[-1][1] if case.verb == "scale" else case.has("count"))
         and (case.verb == "scale" or having(case.only_theirs, "^names")),

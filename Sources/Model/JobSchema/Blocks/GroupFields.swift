@@ -77,10 +77,10 @@ extension JobGroup {
   }
 
   /// The longest `kill_timeout` of the group's tasks.
-  public var longestKillTimeout: Interval { self.tasks.map(\.killTimeout).max() ?? .zero }
+  public var longestKillTimeout: Interval { self.tasks.map { $0.killTimeout }.max() ?? .zero }
 
   /// The group's own services, then those of its tasks.
-  public var allServices: [ServiceBlock] { self.services + self.tasks.flatMap(\.services) }
+  public var allServices: [ServiceBlock] { self.services + self.tasks.flatMap { $0.services } }
 }
 
 /// A group's `ephemeral_disk` block.

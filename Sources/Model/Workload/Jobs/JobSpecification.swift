@@ -35,7 +35,7 @@ public final class JobSpecification: Sendable {
       self.definition = definition
       key = definition.key
       groups = definition.groups
-      groupNames = groups.map(\.name)
+      groupNames = groups.map { $0.name }
     }
   }
 

@@ -14,7 +14,7 @@ public enum ConsulSubstitute {
 
   /// Whether the group has Consul services and the native provider supports everything they use.
   public static func serves(_ group: JobGroup) -> Bool {
-    let constraints = group.constraints + group.tasks.flatMap(\.constraints)
+    let constraints = group.constraints + group.tasks.flatMap { $0.constraints }
     guard constraints.contains(where: { $0.left == "${attr.consul.version}" }) else { return false }
     let services = group.allServices
     return services.contains { $0.provider == "consul" }

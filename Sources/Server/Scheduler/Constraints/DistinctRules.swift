@@ -19,10 +19,10 @@ struct DistinctRules {
   init(_ group: JobGroup, of job: Job) {
     self.group = group.name
     separatesJob = Self.requiresDistinctHosts(job.constraints)
-    separatesGroup = Self.requiresDistinctHosts(group.constraints + group.tasks.flatMap(\.constraints))
+    separatesGroup = Self.requiresDistinctHosts(group.constraints + group.tasks.flatMap { $0.constraints })
     properties =
       Self.properties(job.constraints, nil)
-      + Self.properties(group.constraints + group.tasks.flatMap(\.constraints), group.name)
+      + Self.properties(group.constraints + group.tasks.flatMap { $0.constraints }, group.name)
   }
 
   private static func requiresDistinctHosts(_ constraints: [Constraint]) -> Bool {

@@ -23,18 +23,19 @@ struct Requirements {
   static let distinctOperands: Set<String> = ["distinct_hosts", "distinct_property"]
 
   init(_ group: JobGroup, of job: Job) {
-    var constraints = job.constraints + group.constraints + group.tasks.flatMap(\.constraints)
+    // Closures, because a key path to a field of a block is built at every use, which takes microseconds.
+    var constraints = job.constraints + group.constraints + group.tasks.flatMap { $0.constraints }
     constraints += NomadFeature.constraints(for: group)
     let all = constraints.filter { !Self.distinctOperands.contains($0.operand) }.map(Condition.init)
     conditions = all.filter { !$0.isUnique }
     uniqueConditions = all.filter(\.isUnique)
-    drivers = Set(group.tasks.map(\.driver)).sorted()
+    drivers = Set(group.tasks.map { $0.driver }).sorted()
     volumes = group.volumes.values
-    dependsOnNameIndex = volumes.contains(where: \.isPerAllocation)
+    dependsOnNameIndex = volumes.contains { $0.isPerAllocation }
     let network = group.networks.first
     networkMode = network.map { $0.mode.isEmpty ? "host" : $0.mode } ?? ""
     ports = network?.ports.map(PortRequest.init) ?? []
-    devices = group.tasks.flatMap(\.resources.devices).map(DeviceDemand.init)
+    devices = group.tasks.flatMap { $0.resources.devices }.map(DeviceDemand.init)
     (datacenters, namespace) = (job.datacenters, job.key.namespace)
     canLackConsul = ConsulSubstitute.serves(group)
     pool = job.nodePool
@@ -96,7 +97,7 @@ struct Requirements {
   }
 
   private func volumeObstacle(on kind: NodeKind, _ allocation: Int) -> Obstacle? {
-    let storage = volumes.filter { $0.type == "csi" }.map(\.source)
+    let storage = volumes.filter { $0.type == "csi" }.map { $0.source }
     if !storage.isEmpty { return .storage(storage) }
     for volume in volumes where volume.type == "host" {
       let name = volume.sourceName(forIndex: allocation)

@@ -50,7 +50,7 @@ struct VolumeRules {
     if current?.version != request.job.version || current?.group != group.name {
       let all = group.volumes.values.filter { $0.type == "host" }
       let guarded = all.filter { $0.isSticky || $0.accessMode == HostVolume.Capability.singleWriter }
-      (current, hopeless) = ((group.name, request.job.version, all.filter(\.isPerAllocation), guarded), nil)
+      (current, hopeless) = ((group.name, request.job.version, all.filter { $0.isPerAllocation }, guarded), nil)
     }
     if let own = current?.perAllocation, !own.isEmpty {
       wish.index = Allocation.index(in: request.name) ?? 0

@@ -25,7 +25,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
     let byGroup = Dictionary(grouping: allocations, by: \.groupName)
     var budget = PlacementBudget()
     let reconcilers = allGroups(groups).map { group in
-      let requirements = Requirements(group, of: job)
+      lazy var requirements = Requirements(group, of: job)
       let reconciler = GroupReconciler(group, byGroup[group.name] ?? [], classifier, budget: budget) { allocation in
         // Beyond the budget it is left as it is, because no replacement is placed either.
         guard let slot = draft.slot(of: allocation), draft.work.admit(requirements.totalCost) else { return false }
@@ -59,7 +59,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
 
   /// The job's groups, plus removed groups that still have allocations, with a count of 0.
   private func allGroups(_ groups: [JobGroup]) -> [JobGroup] {
-    let names = Set(allocations.map(\.groupName)).subtracting(groups.map(\.name))
+    let names = Set(allocations.map(\.groupName)).subtracting(groups.map { $0.name })
     return groups + names.sorted().map { name in JobGroup { $0.name = name } }
   }
 

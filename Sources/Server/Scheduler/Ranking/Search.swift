@@ -49,7 +49,7 @@ struct Search {
     let filtering: Int = (fleet.kinds.count + 10) * requirements.cost.kind + fleet.count * (5 + requirements.cost.node)
     guard work.admit(filtering) else { return nil }
     findCandidates(requirements, wish, in: fleet)
-    let wanted = job.affinities + group.affinities + group.tasks.flatMap(\.affinities)
+    let wanted = job.affinities + group.affinities + group.tasks.flatMap { $0.affinities }
     let score = AffinityScore(wanted)
     let scoring: Int = 20 + score.cost + distinct.cost + demand.cost + 150 * spreads.count
     guard work.admit(slots.count * scoring) else { return nil }
