@@ -105,6 +105,34 @@ import Workload
     #expect(server.state.allocations(of: JobKey(id: "web")).allSatisfy { $0.desiredStatus == .stop })
   }
 
+  @Test func `purges of many allocations are applied one after the other`() throws {
+    try server.addNode()
+    let small: JSONObject = ["Resources": ["CPU": 1, "MemoryMB": 10]]
+    for id in ["a", "b"] {
+      _ = try server.call(
+        .jobRegister, registration(id, group: ["Count": 17, "EphemeralDisk": ["SizeMB": 10]], task: small))
+    }
+    try #require(server.state.workCounts.allocations == 34)
+    let before = server.machine.region.raft.lastLogIndex
+    let calls = ["a", "b"].map { server.send(.jobDeregister, ["JobID": .string($0), "Purge": true]) }
+    #expect(server.machine.region.raft.lastLogIndex == before.next)
+    for call in calls { _ = try server.answer(to: call) }
+    #expect(server.state.workCounts.allocations == 0)
+  }
+
+  @Test func `many nodes are read in several turns, however many entries one turn applies`() throws {
+    let nodes = (0..<600).map { number -> (RPCMethod, JSONObject) in
+      let id = JSONValue.string("6e6f6d61-642d-4265-8e63-" + number.digits(12))
+      return (.nodeRegister, ["Node": ["ID": id, "SecretID": id, "Name": "box", "Datacenter": "dc1"]])
+    }
+    for answer in server.together(nodes) { _ = try answer.get() }
+    func isWaiting() -> Bool { server.state.evaluations(of: JobKey(id: "a")).contains { $0.status == .pending } }
+    for id in ["a", "b", "c"] { _ = try server.call(.jobRegister, registration(id)) }
+    #expect(isWaiting())
+    server.pass(.milliseconds(5))
+    #expect(!isWaiting())
+  }
+
   @Test func `a small request about a large job leaves the loop too`() throws {
     _ = try server.call(.jobRegister, registration("web", large))
     let call = server.withSlowDrafts {

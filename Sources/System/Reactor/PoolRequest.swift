@@ -27,7 +27,7 @@ class PoolRequest {
 /// A closure for a pool thread, and one for the loop's thread that receives the result of the first.
 @safe private final class BlockingWork<Value: Sendable>: PoolRequest {
   let request: UnsafeMutablePointer<uv_work_t>
-  let body: @Sendable () -> Value
+  var body: (@Sendable () -> Value)?
   let completion: (Value) -> Void
   var value: Value?
 
@@ -52,7 +52,8 @@ private protocol WorkSteps: PoolRequest {
 }
 
 extension BlockingWork: WorkSteps {
-  func perform() { value = body() }
+  /// Also lets go of what the closure holds, which may be the last reference to much of an old state.
+  func perform() { value = body.take()?() }
 
   func complete(_ status: Int32) {
     guard end(), status == 0, let value else { return }

@@ -29,6 +29,8 @@ struct PendingWrites {
     case token(String)
     /// All policies, roles, auth methods and binding rules, and the ACL bootstrap.
     case accessRules
+    /// The purge of a job with many allocations. They take turns, or one turn of the loop would apply all of them.
+    case purge
     /// Entries whose subjects are not known.
     case anything
   }

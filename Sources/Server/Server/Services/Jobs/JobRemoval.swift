@@ -13,6 +13,11 @@ struct JobRemoval: Sendable {
   let key: JobKey
   var request: JobDeregisterRequest
 
+  /// Whether it deletes so much that other such purges have to wait.
+  func takesTurns(in state: borrowing StateStore) -> Bool {
+    request.purges && state.hasMoreAllocations(than: 16, of: key)
+  }
+
   /// Writes the next entry. The caller is answered after the last one.
   func proceed(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let job = core.replica.state.job(key) else {
@@ -24,7 +29,7 @@ struct JobRemoval: Sendable {
     let isLast = !request.purges || !isLarge
     let next = ProposalAnswer.then { proceed(for: caller, &$0.core, &$2) }
     // Other changes to the job wait until the last entry is applied.
-    defer { core.noteChange(to: [.job(key)]) }
+    defer { core.noteChange(to: takesTurns(in: core.replica.state) ? [.job(key), .purge] : [.job(key)]) }
     if !isLast, job.isStopped {
       let deletion = WorkDeletion(evaluations: [], allocations: core.replica.state.allocationIDs(of: key, limit: limit))
       let data = core.workEntry(.evaluationDelete, deletion)

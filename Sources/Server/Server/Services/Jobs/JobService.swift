@@ -33,7 +33,9 @@ struct JobService {
     if wanted.body.purges {
       try request.from.require(.namespace([.submitJob, .purgeJob]), on: .init(namespace: wanted.key.namespace))
     }
-    JobRemoval(key: wanted.key, request: wanted.body).proceed(for: request.caller, &core, &effects)
+    let removal = JobRemoval(key: wanted.key, request: wanted.body)
+    if removal.takesTurns(in: core.replica.state), core.defers(request, until: [.purge], &effects) { return }
+    removal.proceed(for: request.caller, &core, &effects)
   }
 
   /// A request about a stored job; nil while a change to that job is on its way.

@@ -33,6 +33,8 @@ struct PlanningService: Service {
   private var staleNodes: Set<NodeID> = []
   /// In allocations; a node counts as sixteen.
   private static let refreshesPerTurn = 8192
+  /// Set while the rest of them waits for a later turn: one turn may apply many entries, and take a step after each.
+  private var refreshAt: Instant?
   private var isTakeOverDue = false
   private var systemJobs: Set<JobKey> = []
   /// A node whose tasks all get identities has appeared since the last plan.
@@ -56,7 +58,9 @@ struct PlanningService: Service {
   private static let evaluationsPerBatch = 64
   private var deadline: Instant?
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? { core.region.isEstablished ? deadline : nil }
+  func deadline(_ core: borrowing ServerCore) -> Instant? {
+    core.region.isEstablished ? earliest(deadline, refreshAt) : nil
+  }
 
   /// Queue size, for leak checks.
   var dryRunCount: Int { dryRuns.count }
@@ -271,6 +275,7 @@ struct PlanningService: Service {
   // MARK: Steps
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+    refreshAt = nil
     rollouts.expire(at: core.now.wall)
     if !draining.isEmpty { isDrainDue = true }
     step(&core, &effects)
@@ -318,14 +323,16 @@ struct PlanningService: Service {
   }
 
   private mutating func plan(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
-    guard queue.deadline != nil, !core.replica.state.isSchedulingPaused else { return false }
-    // The queue's deadline brings us back for the rest.
+    guard queue.deadline != nil, refreshAt == nil, !core.replica.state.isSchedulingPaused else { return false }
     var budget = Self.refreshesPerTurn
     for id in staleNodes.sorted() where budget > 0 {
       refresh(id, core.replica.state)
       budget -= 16 + core.replica.state.allocationCount(on: id)
     }
-    guard staleNodes.isEmpty else { return false }
+    guard staleNodes.isEmpty else {
+      refreshAt = core.now.instant + .milliseconds(1)
+      return false
+    }
     if needsRootKey { core.keyOrders.wantKey(in: core.replica.state) }
     needsRootKey = false
     guard !core.keyOrders.awaitsKey else { return false }
