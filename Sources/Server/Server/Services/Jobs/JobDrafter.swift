@@ -61,7 +61,7 @@ struct JobDrafter: Sendable {
         case .namespace(let name): current.namespace(name) == state.namespace(name)
         case .nodePool(let name): current.nodePool(name) == state.nodePool(name)
         // Drafts do not read these.
-        case .dispatch, .report, .namespaceUse, .nodePoolUse, .rootKeyUse, .token, .accessRules, .anything: true
+        case .dispatch, .report, .namespaceUse, .nodePoolUse, .rootKeyUse, .token, .accessRules, .purge, .anything: true
         }
       }
   }
