@@ -515,7 +515,6 @@ public struct ClientMachine: Sendable {
       if isRolledBack {
         core.allocations.reportAll()
         catalogue.registerAgain(core)
-        heartbeats.revise(core)
       }
       pull.follow(&core, &effects)
       settle(&effects)
