@@ -174,6 +174,14 @@ import Workload
     #expect(live.map { $0.job?.version } == [1])
   }
 
+  @Test func `a stopped sysbatch allocation no longer counts once another version has followed it`() throws {
+    try run("sysbatch")
+    try player.play(["stop_copy": "j.g[0]"])
+    try run("sysbatch", ["Meta": ["new": "yes"]])
+    try run("sysbatch")
+    #expect(versions == ["A2", "B2"])
+  }
+
   @Test func `the secrets directory takes memory`() throws {
     player.cluster.settings.allowsMemoryOversubscription = true
     try run("service", ["Count": 2], resources: ["CPU": 10, "MemoryMB": 1500, "MemoryMaxMB": 2000, "SecretsMB": 1000])

@@ -173,7 +173,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     }
     let wasWanted = allocation.desiredStatus == .run || allocation.transition.migrates == true
     return classifier.runsCurrentVersion(allocation)
-      || (wasWanted && classifier.changes.change(of: allocation) == .inPlace)
+      || (wasWanted && allocation.nextAllocation == nil && classifier.changes.change(of: allocation) == .inPlace)
   }
 
   /// Of two allocations on one node, keeps the one of the newer version, or else the older one.
