@@ -47,10 +47,13 @@ import Wire
         for byte in UInt8.min...UInt8.max {
           var bytes = [UInt8](repeating: 0x61, count: length)
           bytes[position] = byte
-          var (direct, general) = (JSONWriter(), JSONWriter())
-          direct.write(utf8: bytes.bytes)
-          general.write(String(decoding: bytes, as: UTF8.self))
-          if direct.bytes != general.bytes { Issue.record("\(byte) at \(position) of \(length)") }
+          var writer = JSONWriter()
+          writer.write(utf8: bytes.bytes)
+          let text = writer.finish()
+          let isValid = String(decoding: text, as: UTF8.self).utf8.elementsEqual(text) && !text.contains { $0 < 0x20 }
+          if !isValid || (try? JSONValue(parsing: text)) != .string(String(decoding: bytes, as: UTF8.self)) {
+            Issue.record("\(byte) at \(position) of \(length)")
+          }
         }
       }
     }
