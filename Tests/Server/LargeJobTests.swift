@@ -74,7 +74,7 @@ import Workload
     try server.addNode()
     let long = JSONValue.string(String(repeating: "x", count: 1_000_000))
     let group: JSONObject = [
-      "Count": 300, "EphemeralDisk": ["SizeMB": 10],
+      "Count": 300, "EphemeralDisk": ["SizeMB": 110],
       "Constraints": [["Operand": "distinct_property", "LTarget": long, "RTarget": "1000"]],
     ]
     let task: JSONObject = [
@@ -110,7 +110,7 @@ import Workload
     let small: JSONObject = ["Resources": ["CPU": 1, "MemoryMB": 10]]
     for id in ["a", "b"] {
       _ = try server.call(
-        .jobRegister, registration(id, group: ["Count": 17, "EphemeralDisk": ["SizeMB": 10]], task: small))
+        .jobRegister, registration(id, group: ["Count": 17, "EphemeralDisk": ["SizeMB": 110]], task: small))
     }
     try #require(server.state.workCounts.allocations == 34)
     let before = server.machine.region.raft.lastLogIndex
@@ -123,7 +123,10 @@ import Workload
   @Test func `many nodes are read in several turns, however many entries one turn applies`() throws {
     let nodes = (0..<600).map { number -> (RPCMethod, JSONObject) in
       let id = JSONValue.string("6e6f6d61-642d-4265-8e63-" + number.digits(12))
-      return (.nodeRegister, ["Node": ["ID": id, "SecretID": id, "Name": "box", "Datacenter": "dc1"]])
+      return (
+        .nodeRegister,
+        ["Node": ["ID": id, "SecretID": id, "Name": "box", "Datacenter": "dc1", "Attributes": ["a": "b"]]]
+      )
     }
     for answer in server.together(nodes) { _ = try answer.get() }
     func isWaiting() -> Bool { server.state.evaluations(of: JobKey(id: "a")).contains { $0.status == .pending } }

@@ -33,7 +33,7 @@ import Workload
       _ = try server.call(
         .jobRegister,
         registration(
-          id, group: ["Count": 12, "EphemeralDisk": ["SizeMB": 10]], task: ["Resources": ["CPU": 1, "MemoryMB": 10]]))
+          id, group: ["Count": 12, "EphemeralDisk": ["SizeMB": 110]], task: ["Resources": ["CPU": 1, "MemoryMB": 10]]))
     }
     var all: [Allocation] = []
     server.state.forEachAllocation { all.append($0) }
