@@ -393,7 +393,10 @@ final class LikenessScript {
       _ = try speaker.join(place, on: stage, asJoin: false, about: [claim])
       let news = state == .left ? "dead third" : "suspect third \(incarnation)"
       note("list says \(state)", try rumour(news, state == .alive ? 0 : 1))
-      if state == .left {
+      if state == .suspect || state == .dead {
+        // Until the third has refuted this suspicion, the next would only confirm it.
+        _ = try outcome(third, news, 1)
+      } else if state == .left {
         try stage.wait("the third's departure", within: .seconds(10), state: { "\(target.view)" }) {
           !(target.view[third.name]?.hasPrefix("alive") ?? true)
         }
