@@ -82,6 +82,19 @@ import Workload
     #expect(allocationTable.settlesAt == .start)
   }
 
+  @Test func `the report of a task does not take away the deadline of restored allocations`() throws {
+    var (allocationTable, effects) = (AllocationTable(), Effects(seed: 1))
+    let now = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
+    let all = try (0..<2).map { try AllocationMachine(AllocationPlayer.decode(allocation($0, job: "a")), at: now) }
+    for machine in all { allocationTable.machines[machine.id] = machine }
+    allocationTable.restored.unconfirmed = [all[0].id]
+    allocationTable.restored.waitsUntil = .start
+    _ = allocationTable.settle(only: all[1].id, at: now, &effects)
+    #expect(allocationTable.deadline == .start)
+    _ = allocationTable.settle(at: now, &effects)
+    #expect(allocationTable.machines[all[0].id]?.tasks[0].phase == .starting)
+  }
+
   @Test func `starts that do not fit into a turn follow in later ones`() throws {
     var allocationTable = AllocationTable()
     var effects = Effects(seed: 1)

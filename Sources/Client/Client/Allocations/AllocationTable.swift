@@ -169,7 +169,8 @@ struct AllocationTable: Sendable {
 
   /// Advances every allocation, or `only` one. Disk writes come before the actions that depend on them.
   mutating func settle(only: AllocationID? = nil, at now: Moment, _ effects: inout Effects) -> [Output] {
-    var outputs = restored.settle(at: now.instant)
+    // The end of that wait concerns all allocations, and is the only deadline of those that it holds back.
+    var outputs = only == nil ? restored.settle(at: now.instant) : []
     var checks = only.flatMap { machines[$0]?.services.checks.isEmpty } == true ? [:] : runningChecks
     if only == nil { settlesAt = nil }
     for id in only.map({ [$0] }) ?? takeOrder() {
