@@ -1,5 +1,6 @@
 import Archive
 import Base
+import Crypto
 import Foundation
 import HTTP
 import Raft
@@ -14,9 +15,9 @@ import Wire
     let metadata = SnapshotArchiveMetadata(
       index: 77, term: 2, configuration: RaftConfiguration(), configurationIndex: 1, unixMilliseconds: 1_795_350_595_847
     )
-    var archive = Spool()
-    try SnapshotArchive.write(metadata, unixSeconds: 0, into: &archive) { try $0(state.bytes) }
-    return archive.inMemory
+    var writer = SnapshotArchive.Writer(into: Spool())
+    try writer.add(state.bytes)
+    return try writer.finish(metadata, checksum: SHA256.digest(state), unixSeconds: 0).inMemory
   }
 
   /// Passes `body` the path of a file with these bytes, and removes the file afterwards.

@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import JSON
 import MessagePack
 import Raft
@@ -19,13 +20,11 @@ import Testing
   private func archive(state: [UInt8] = state) throws -> [UInt8] {
     let metadata = SnapshotArchiveMetadata(
       index: 40, term: 2, configuration: Self.configuration, configurationIndex: 1, unixMilliseconds: 1_795_351_479_315)
-    var archive = Spool()
-    try SnapshotArchive.write(metadata, unixSeconds: 1_795_351_479, into: &archive) { emit in
-      for start in stride(from: 0, to: state.count, by: 300_001) {
-        try emit(state.bytes(start..<min(state.count, start + 300_001)))
-      }
+    var writer = SnapshotArchive.Writer(into: Spool())
+    for start in stride(from: 0, to: state.count, by: 300_001) {
+      try writer.add(state.bytes(start..<min(state.count, start + 300_001)))
     }
-    return archive.inMemory
+    return try writer.finish(metadata, checksum: SHA256.digest(state), unixSeconds: 1_795_351_479).inMemory
   }
 
   private func read(_ bytes: [UInt8]) throws -> (metadata: SnapshotArchiveMetadata, state: [UInt8]) {

@@ -34,38 +34,47 @@ public enum SnapshotArchive {
 
   // MARK: Writing
 
-  /// Writes an archive into an empty spool. `state` hands over the state in pieces, and `metadata.size` is set from
-  /// them. `unixSeconds` is the modification time of the files. Throws `Failure`, or what `state` throws.
-  public static func write(
-    _ metadata: SnapshotArchiveMetadata, unixSeconds: Int64, into archive: inout Spool,
-    state: (_ emit: (RawSpan) throws -> Void) throws -> Void
-  ) throws {
-    func compressed(_ bytes: RawSpan, _ gzip: inout GzipWriter) throws(Failure) -> [UInt8] {
+  /// Compresses a state piece by piece. Its checksum is given at the end, so that another thread can compute it.
+  public struct Writer: Sendable {
+    private var archive: Spool
+    private var gzip = GzipWriter()
+    private var size = 0
+
+    /// Precondition: the spool is empty.
+    public init(into archive: Spool) { self.archive = archive }
+
+    /// Adds the next bytes of the state. Blocks.
+    public mutating func add(_ piece: RawSpan) throws(Failure) {
+      let bytes = try Self.compressed(piece, &gzip)
+      size += piece.byteCount
+      archive.append(bytes.bytes)
+      archive.spill()
+    }
+
+    /// The whole archive; call it once. `metadata.size` is set from the pieces, `checksum` is their SHA-256, and
+    /// `unixSeconds` the modification time of the files.
+    public func finish(_ metadata: SnapshotArchiveMetadata, checksum: [UInt8]?, unixSeconds: Int64) throws -> Spool {
+      var (metadata, archive, whole) = (metadata, archive, GzipWriter())
+      metadata.size = size
+      // What comes before the state names its size, so it is made last.
+      let description = metadata.encoded
+      let sums =
+        try "\(hexadecimal(SHA256.digest(description)))  \(metadataName)\n"
+        + "\(hexadecimal(checksum))  \(stateName)\n"
+      let head = Tar.file(metadataName, description, unixSeconds) + Tar.header(stateName, size, unixSeconds)
+      let tail = Tar.padding(after: size) + Tar.file(sumsName, Array(sums.utf8), unixSeconds) + Tar.end
+      archive.prepend(GzipWriter.header + (try Self.compressed(head.bytes, &whole)))
+      whole.follow(with: gzip)
+      let end = try Self.compressed(tail.bytes, &whole) + whole.trailer
+      archive.append(end.bytes)
+      return archive
+    }
+
+    private static func compressed(_ bytes: RawSpan, _ gzip: inout GzipWriter) throws(Failure) -> [UInt8] {
       var out: [UInt8] = []
       guard gzip.compress(bytes, into: &out) else { throw .unusable("failed to compress snapshot") }
       return out
     }
-    var (metadata, rest, sum) = (metadata, GzipWriter(), RunningSHA256())
-    metadata.size = 0
-    try state { piece in
-      sum.add(piece)
-      metadata.size += piece.byteCount
-      let bytes = try compressed(piece, &rest)
-      archive.append(bytes.bytes)
-      archive.spill()
-    }
-    // What comes before the state names its size, so it is made last.
-    let description = metadata.encoded
-    let sums =
-      try "\(hexadecimal(SHA256.digest(description)))  \(metadataName)\n"
-      + "\(hexadecimal(sum.finish()))  \(stateName)\n"
-    let head = Tar.file(metadataName, description, unixSeconds) + Tar.header(stateName, metadata.size, unixSeconds)
-    let tail = Tar.padding(after: metadata.size) + Tar.file(sumsName, Array(sums.utf8), unixSeconds) + Tar.end
-    var whole = GzipWriter()
-    archive.prepend(GzipWriter.header + (try compressed(head.bytes, &whole)))
-    whole.follow(with: rest)
-    let end = try compressed(tail.bytes, &whole) + whole.trailer
-    archive.append(end.bytes)
   }
 
   /// `sha-256=` and the base64 digest of an archive's bytes, as used in the HTTP header and the RPC field.

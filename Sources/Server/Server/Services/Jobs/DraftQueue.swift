@@ -96,7 +96,7 @@ extension DraftQueue {
   static func isLarge(_ body: RawSpan) -> Bool {
     body.byteCount > smallBytesMax
       || (0..<body.byteCount).count { body.byte(at: $0) >> 4 == 8 || body.byte(at: $0) >> 1 == 0x6f } > smallMapsMax
-      || body.copy().contains("regexp".utf8)
+      || body.firstOffset(of: "regexp") != nil
   }
 
   /// Whether a stored job among these is large.

@@ -84,7 +84,7 @@ struct ListFilter {
       throw FilterError("error getting match value in expression: \(wanted.quoted) is not a valid \(value.kind)")
     case (.contains(let part), .text(let text)):
       try spend(part.utf8.count + text.utf8.count * (1 + part.utf8.count / 16))
-      return part.isEmpty || Array(text.utf8).firstRange(of: Array(part.utf8)) != nil
+      return text.withBytes { $0.firstOffset(of: part) != nil }
     case (.contains(let wanted), _):
       guard let entries = try value.entries(in: record) else { throw unsupported("in/contains") }
       try spend(entries.count * wanted.utf8.count)

@@ -226,13 +226,6 @@ extension String {
   /// The byte at which `part` first occurs in this text, once that is in lower case.
   fileprivate func position(ofLowercased part: String) -> Int? {
     let isLowercased = utf8.allSatisfy { $0 < 0x41 || 0x5A < $0 && $0 < 0x80 }
-    return (isLowercased ? self : lowercased()).withBytes { text in
-      part.withBytes { part in
-        for start in 0..<Swift.max(0, text.byteCount - part.byteCount + 1) {
-          if text.extracting(start..<start + part.byteCount).equals(part) { return start }
-        }
-        return nil
-      }
-    }
+    return (isLowercased ? self : lowercased()).withBytes { $0.firstOffset(of: part) }
   }
 }

@@ -1,5 +1,6 @@
 import Archive
 import Base
+import Crypto
 import Raft
 import Scheduler
 import State
@@ -56,36 +57,56 @@ extension StreamService {
       index: metadata.index, term: metadata.term, configuration: metadata.configuration,
       configurationIndex: metadata.configurationIndex, unixMilliseconds: milliseconds)
     isArchiving = true
-    // Reading the state back takes as long as compressing it, so two threads encode it side by side.
+    backup.description = (description, milliseconds / 1000)
+    // Hashing the state and reading it back take as long as compressing it, so two threads encode it side by side.
     core.offLoop("check") {
-      Result { try state.writeSnapshot { _ in } }
-    } then: { server, result, effects in
-      server.streams.backup.check = result
-      server.streams.packed(id, &server.core, &effects)
+      Result {
+        let sum = RunningSHA256()
+        try state.writeSnapshot { sum.add($0) }
+        return sum.finish()
+      }
+    } then: { server, result, _ in
+      server.streams.backup.checksum = result
+      server.streams.seal(id, &server.core)
     }
     core.offLoop("pack") {
       Result {
-        var archive = empty
-        try SnapshotArchive.write(description, unixSeconds: milliseconds / 1000, into: &archive) { emit in
-          var (encoder, piece, hasMore) = (SnapshotEncoder(state), [UInt8](), true)
-          while hasMore {
-            piece.removeAll(keepingCapacity: true)
-            hasMore = encoder.next(into: &piece, about: 512 << 10)
-            try emit(piece.bytes)
-          }
+        var writer = SnapshotArchive.Writer(into: empty)
+        var (encoder, piece, hasMore) = (SnapshotEncoder(state), [UInt8](), true)
+        while hasMore {
+          piece.removeAll(keepingCapacity: true)
+          hasMore = encoder.next(into: &piece, about: 512 << 10)
+          try writer.add(piece.bytes)
         }
-        return (archive, try SnapshotArchive.digest(of: archive))
+        return writer
       }
-    } then: { server, result, effects in
-      server.streams.backup.archive = result
-      server.streams.packed(id, &server.core, &effects)
+    } then: { server, result, _ in
+      server.streams.backup.writer = result
+      server.streams.seal(id, &server.core)
     }
   }
 
-  private mutating func packed(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
-    guard let check = backup.check, let archive = backup.archive else { return }
-    (isArchiving, backup) = (false, PendingBackup())
-    let result = check.flatMap { archive }
+  private mutating func seal(_ id: StreamTaskID, _ core: inout ServerCore) {
+    guard let checksum = backup.checksum, let writer = backup.writer, let description = backup.description else {
+      return
+    }
+    backup = PendingBackup()
+    core.offLoop("seal") {
+      Result {
+        let archive = try writer.get().finish(
+          description.metadata, checksum: checksum.get(), unixSeconds: description.unixSeconds)
+        return (archive, try SnapshotArchive.digest(of: archive))
+      }
+    } then: { server, result, effects in
+      server.streams.packed(result, for: id, &server.core, &effects)
+    }
+  }
+
+  private mutating func packed(
+    _ result: Result<(Spool, String), any Error>, for id: StreamTaskID, _ core: inout ServerCore,
+    _ effects: inout Effects
+  ) {
+    isArchiving = false
     switch result {
     case .failure(let error as SnapshotError):
       let text = "a snapshot of this state could not be restored (\(error)); please report this"

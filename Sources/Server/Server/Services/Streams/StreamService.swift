@@ -1,4 +1,5 @@
 import ACL
+import Archive
 import Base
 import RPC
 import Raft
@@ -193,10 +194,11 @@ struct StreamService: Service {
     if core.isDue(reviewAt) { review(&core, &effects) }
   }
 
-  /// What the two threads of a backup have finished: whether its state can be read, and the archive with its digest.
+  /// What the two threads of a backup have finished: the checksum of a state that can be read, and that state packed.
   struct PendingBackup {
-    var check: Result<Void, any Error>?
-    var archive: Result<(Spool, String), any Error>?
+    var description: (metadata: SnapshotArchiveMetadata, unixSeconds: Int64)?
+    var checksum: Result<[UInt8]?, any Error>?
+    var writer: Result<SnapshotArchive.Writer, any Error>?
   }
 
   /// A restore waiting on Raft.
