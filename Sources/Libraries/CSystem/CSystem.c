@@ -273,5 +273,5 @@ void csystem_return_large_blocks(void) {
   // With less, the heap shrinks and grows again for each piece of a long list.
   mallopt(M_TRIM_THRESHOLD, 1 << 20);
   // Each arena keeps the small blocks that were freed in it, and by default each thread gets its own.
-  mallopt(M_ARENA_MAX, 4);
+  mallopt(M_ARENA_MAX, 2);
 }
