@@ -74,7 +74,7 @@ import Workload
     try server.addNode()
     let long = JSONValue.string(String(repeating: "x", count: 1_000_000))
     let group: JSONObject = [
-      "Count": 300, "EphemeralDisk": ["SizeMB": 110],
+      "Count": 300, "EphemeralDisk": ["SizeMB": 10],
       "Constraints": [["Operand": "distinct_property", "LTarget": long, "RTarget": "1000"]],
     ]
     let task: JSONObject = [
