@@ -82,7 +82,11 @@ DELIBERATE = {
         and having(case.only_ours, "^deploy") and case.has_only("^alloc", "^deploy|^alloc"),
     "a version of a system job that replaces rejected canaries gets a deployment": lambda case:
         case.is_system and case.has("canary") and "fail" in case.verbs and case.verb in ("fail", "run", "revert")
-        and case.has_only("^$", "^deploy.* successful" if case.verb == "fail" else "^deploy"),
+        and having(case.only_ours, "^deploy")
+        # Without a deployment, Nomad leaves the old mark on a canary, and updates nodes that should wait for promotion.
+        and (case.has_only("^alloc.* canary$", "^deploy.* successful|^alloc.* run running$") if case.verb == "fail"
+             else case.has_only("^alloc.* (run running|complete)$", "^deploy|^alloc.* run running$")
+             and case.newest(case.theirs) >= case.newest(case.ours)),
     "an unproven or rejected version of a system job does not spread": lambda case:
         case.is_system and (case.has("canary") or having(case.ours, "^deployments: v[1-9].* failed "))
         and (case.has_crashed or {"enable", "thaw", *REPLACED} & set(case.verbs))
