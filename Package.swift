@@ -178,6 +178,11 @@ let package = Package(
   ]
 )
 
+// `NOMADD_SUITES=Raft,Server` builds only those folders of Tests. A filter alone would still compile all of them.
+if let suites = Context.environment["NOMADD_SUITES"]?.split(separator: ",").map({ "\($0)Tests" }) {
+  package.targets.removeAll { $0.type == .test && !suites.contains($0.name) }
+}
+
 // The package manager rebuilds a target only when a direct dependency has changed, which leaves code behind that was
 // compiled for an old layout of a type further down. So every target names all that it reaches. They are listed from
 // the bottom up.
