@@ -71,7 +71,7 @@ enum Tar {
 
   // MARK: Reading
 
-  fileprivate static func parse(_ block: ArraySlice<UInt8>) throws(Failure) -> (name: String, size: Int, type: UInt8) {
+  static func parse(_ block: ArraySlice<UInt8>) throws(Failure) -> (name: String, size: Int, type: UInt8) {
     let start = block.startIndex
     func field(_ offset: Int, _ count: Int) -> ArraySlice<UInt8> { block[(start + offset)..<(start + offset + count)] }
     let sum = block.indices.reduce(0) { total, index in

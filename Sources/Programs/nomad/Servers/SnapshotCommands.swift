@@ -78,14 +78,14 @@ enum SnapshotCommands {
     _ = try SnapshotArchive.read(archive) { _ in }
   }
 
-  /// Opens and checks the archive named by the only argument; `nil` after printing an error.
+  /// Opens and checks the archive or the server's backup that the only argument names; `nil` after printing an error.
   private static func checkedArchive(_ call: inout Invocation) -> (Spool, SnapshotArchiveMetadata)? {
     guard call.arguments.count == 1 else {
       _ = call.misuse("This command takes one argument: <filename>")
       return nil
     }
     do {
-      let archive = try openSpool(call.arguments[0])
+      let archive = try ClusterBackup.snapshot(in: openSpool(call.arguments[0]))
       return (archive, try SnapshotArchive.read(archive) { _ in })
     } catch let error as SystemError {
       _ = call.fail("Error opening snapshot file: \(error.text)")
@@ -125,10 +125,13 @@ enum SnapshotCommands {
   private static func restore(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <filename>") }
     let archive: Spool
-    do throws(SystemError) {
-      archive = try openSpool(call.arguments[0])
-    } catch {
+    do {
+      // The keys in a server's backup stay on this machine.
+      archive = try ClusterBackup.snapshot(in: openSpool(call.arguments[0]))
+    } catch let error as SystemError {
       return call.fail("Error opening snapshot file: \"\(error.text)\"")
+    } catch {
+      return call.fail("Error verifying snapshot: \(error)")
     }
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
