@@ -29,15 +29,31 @@ import Workload
     server.sleep(.hours(13))
     let second = try #require(server.call(.nodeUpdateStatus, heartbeat, as: first)["SignedIdentity"]?.string)
     server.sleep(.hours(12))
-    #expect(try server.denies(.nodeList, as: first) && !server.denies(.nodeList, as: second))
+    #expect(
+      try server.denies(.nodeGetNode, heartbeat, as: first) && !server.denies(.nodeGetNode, heartbeat, as: second))
     var late = heartbeat
     late["AuthToken"] = .string(first)
     #expect(try server.refusal(.nodeUpdateStatus, late).hasSuffix("node not found"))
     #expect(try server.addNode(token: first)["SignedIdentity"]?.string != nil)
 
     _ = try server.call(.nodeDeregister, ["NodeID": LoneServer.nodeID])
-    #expect(try server.denies(.nodeList, as: second) && server.denies(.nodeList, as: LoneServer.secret.string ?? ""))
+    for token in [second, LoneServer.secret.string ?? ""] {
+      #expect(try server.denies(.nodeGetNode, heartbeat, as: token))
+    }
     #expect(try server.refusal(.nodeUpdateStatus, heartbeat) == "node not found")
+  }
+
+  @Test func `a node has the rights that a client needs and no others`() throws {
+    let server = try LoneServer.withACLs()
+    let identity = try #require(server.addNode()["SignedIdentity"]?.string)
+    let aboutNodesAndAgents = RPCMethod.allCases.filter {
+      if case .level = $0.permission { true } else { false }
+    }
+    #expect(aboutNodesAndAgents.contains(.agentMonitor) && aboutNodesAndAgents.contains(.nodeList))
+    for token in [identity, LoneServer.secret.string ?? ""] {
+      #expect(try !server.denies(.nodeGetNode, heartbeat, as: token))
+      for method in aboutNodesAndAgents { #expect(try server.denies(method, heartbeat, as: token), "\(method)") }
+    }
   }
 
   @Test func `a node that ignores its identity cannot keep the leader signing`() throws {
@@ -96,12 +112,12 @@ import Workload
       (.allocationGetAllocations, ["AllocIDs": [allocation]]),
       (.allocationSignIdentities, ["Identities": [["AllocID": allocation]]]),
       (.serviceRegistrationUpsert, ["Services": [service]]), (.serviceRegistrationDeleteByID, ["ID": "s"]),
-      (.jobGetJob, ["JobID": "web"]), (.keyringGet, [:]),
+      (.jobGetJob, ["JobID": "web"]), (.keyringGet, [:]), (.nodeGetAllocations, ["NodeID": LoneServer.nodeID]),
     ]
     #expect(try server.denies(.variablesRead, ["Path": "nomad/jobs/web"], as: Self.thief))
     for token in [Self.thief, identity] {
       for (method, request) in attempts { #expect(try server.denies(method, request, as: token), "\(method.name)") }
-      for method in [RPCMethod.allocationGetAllocation, .nodeGetAllocations, .nodeGetNode] {
+      for method in [RPCMethod.allocationGetAllocation, .nodeGetNode] {
         let reply = try server.call(method, ["AllocID": allocation, "NodeID": LoneServer.nodeID], as: token)
         #expect(!["hush", "eyJ", "99999999"].contains(where: JSONValue.object(reply).text().contains))
       }

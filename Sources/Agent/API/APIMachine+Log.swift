@@ -7,15 +7,37 @@ extension APIMachine {
   /// - Parameter took: time from the request to its answer.
   public func log(_ request: HTTPRequest, _ response: HTTPResponse, took: Interval, into log: inout LogSink) {
     if response.status >= 400 {
+      // A refusal in JSON is an object, such as the variable that a write has conflicted with.
+      let isObject = response.body.first == UInt8(ascii: "{")
       log.log(
         .debug, "http", "request failed",
         [
-          "method": request.method.rawValue, "path": request.target,
-          "error": String(decoding: response.body, as: UTF8.self), "code": "\(response.status)",
+          "method": request.method.rawValue, "path": request.loggedTarget,
+          "error": isObject ? "" : String(decoding: response.body, as: UTF8.self), "code": "\(response.status)",
         ])
     }
     log.log(
       .debug, "http", "request complete",
-      ["method": request.method.rawValue, "path": request.target, "duration": GoDuration.text(took)])
+      ["method": request.method.rawValue, "path": request.loggedTarget, "duration": GoDuration.text(took)])
   }
+}
+
+extension HTTPRequest {
+  /// The target for a log line. A query can hold a sign-in secret or a command with a password, so only the values of
+  /// parameters that are known to be harmless are shown.
+  public var loggedTarget: String {
+    let path = String(target.prefix { $0 != "?" })
+    guard !query.text.isEmpty else { return path }
+    let pairs = query.text.split(separator: "&").map { pair in
+      let name = pair.prefix { $0 != "=" }
+      return name == pair || Self.loggedParameters.contains(name) ? String(pair) : name + "=REDACTED"
+    }
+    return path + "?" + pairs.joined(separator: "&")
+  }
+
+  private static let loggedParameters: Set<Substring> = [
+    "all", "cas", "follow", "format", "index", "limit", "log_level", "namespace", "node_id", "offset", "origin", "path",
+    "per_page", "plain", "prefix", "pretty", "purge", "region", "resources", "reverse", "server_id", "stale", "task",
+    "topic", "tty", "type", "version", "wait",
+  ]
 }

@@ -95,7 +95,8 @@ extension AgentMachine {
     }
     // Neither answered nor waiting for an answer: a stream, which may never end.
     if calls[id] == nil, unlogged.removeValue(forKey: id) != nil {
-      effects.log.log(.debug, "http", "stream started", ["method": request.method.rawValue, "path": request.target])
+      effects.log.log(
+        .debug, "http", "stream started", ["method": request.method.rawValue, "path": request.loggedTarget])
     }
   }
 
@@ -106,7 +107,9 @@ extension AgentMachine {
     case .rpc(let rpc): start(rpc.method, rpc.body, expect(id, context))
     case .ownClient(let rpc): askOwnClient(rpc, expect(id, context))
     case .stream(let stream): open(stream, id, context)
-    case .watch(let watch): dashboard.handleRequest(id, watch, context, at: now)
+    case .watch(let watch):
+      noteNomadServers()
+      dashboard.handleRequest(id, watch, context, at: now)
     case .agentSelf: respond(id, context, .agentSelf(agentSelf))
     case .join(let texts): events.append(.resolve(.join(expect(id, context), texts)))
     case .forceLeave(let node, let prune): forceLeave(node, prune: prune, id, context)

@@ -41,8 +41,14 @@ extension AgentMachine {
     }
   }
 
+  mutating func noteNomadServers() {
+    let isMixed = readServer { $0.region.directory.all.contains { $0.isNomad && $0.status == .alive } }
+    dashboard.hasNomadServers = isMixed ?? false
+  }
+
   /// False if there were no directives.
   mutating func drainDashboard() -> Bool {
+    if dashboard.hasViewers { noteNomadServers() }
     let directives = dashboard.takeDirectives()
     for directive in directives { carryOut(directive) }
     return !directives.isEmpty

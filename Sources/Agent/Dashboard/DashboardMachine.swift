@@ -35,6 +35,12 @@ public struct DashboardMachine {
   /// Whether anybody is being served.
   public var hasViewers: Bool { !viewers.isEmpty }
 
+  /// Whether this agent's own server knows of a living Nomad server, which would pass tokens on to nodes.
+  public var hasNomadServers: Bool {
+    get { port.hasNomadServers }
+    set { port.hasNomadServers = newValue }
+  }
+
   /// What to do, in order.
   public mutating func takeDirectives() -> [DashboardDirective] {
     guard !port.directives.isEmpty else { return [] }

@@ -91,6 +91,8 @@ struct DashboardPort {
   let settings: APISettings
   var now = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
   var directives: [DashboardDirective] = []
+  /// Whether this agent's own server knows of a living Nomad server, in any region.
+  var hasNomadServers = false
   /// No later than the next thing that is due. It may be earlier, if that was done meanwhile.
   var deadline: Instant?
   private var dismissed: [HTTPRequestID] = []

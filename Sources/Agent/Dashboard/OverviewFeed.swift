@@ -175,8 +175,11 @@ final class OverviewFeed: DashboardSession {
       if latest.grants.expiresAt > 0, latest.grants.expiresAt < port.now.wall.unixMilliseconds {
         return end(APIFailure("ACL token expired", status: 403), &port)
       }
-      lines.advance(latest, &port)
-      if usage.advance(latest, &port) { changed(by: port.now.instant) }
+      // Nomad's servers pass a caller's token on to the node, so nothing is sent through them unasked.
+      if key.token.isEmpty || !(port.hasNomadServers || source.asksNomad) {
+        lines.advance(latest, &port)
+        if usage.advance(latest, &port) { changed(by: port.now.instant) }
+      }
       render(latest, &port)
     }
     for position in viewers.indices where viewers[position].isLive {

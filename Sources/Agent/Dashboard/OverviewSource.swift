@@ -25,6 +25,8 @@ struct OverviewSource {
   /// Until then the servers are taken for Nomad's.
   private var foreignUntil = Instant.start
   private var lists = NomadLists()
+  /// Whether the last question was put to servers that were taken for Nomad's.
+  private(set) var asksNomad = false
 
   private static let shortestRest = Interval.milliseconds(40)
   private static let restPerRecord = Interval.microseconds(3)
@@ -54,7 +56,8 @@ struct OverviewSource {
   private mutating func ask(_ port: inout DashboardPort) {
     var calls: [DashboardTicket: RPCMethod] = [:]
     var wait = Interval.zero
-    if port.now.instant < foreignUntil {
+    asksNomad = port.now.instant < foreignUntil
+    if asksNomad {
       lists = NomadLists()
       for (method, request) in NomadLists.requests(options) { calls[port.call(method, request, for: owner)] = method }
     } else {

@@ -46,8 +46,8 @@ public struct Caller: Sendable {
     (self.address, self.certificate, self.identity, self.rights) = (address, certificate, identity, rights)
   }
 
-  /// What every node may do besides speaking for itself, as in Nomad.
-  public static let nodeRights = Rights(merging: [PolicyRules(levels: [.node: .read, .agent: .read])])
+  /// The beginning of the tokens that a server sends to a node in place of a caller's own.
+  public static let delegationPrefix = "nomadd-delegation."
 
   /// The node that the token belongs to.
   public var node: NodeID? { if case .node(let id, _) = identity { id } else { nil } }

@@ -22,9 +22,10 @@ extension RPCMethod {
       .node
 
     // Nodes and agents.
-    case .statusMembers, .nodeList, .nodeGetNode, .nodeGetAllocations, .nodeMetaRead, .nodeIdentityGet,
-      .clientStatsStats:
+    case .statusMembers, .nodeList, .nodeGetAllocations, .nodeMetaRead, .nodeIdentityGet, .clientStatsStats:
       .level(.read, on: .node)
+    // A client follows its own drain, and looks up the address of the node from which a disk moves.
+    case .nodeGetNode: .anyOf([.level(.read, on: .node), .node])
     case .nodeUpdateEligibility, .nodeEvaluate, .nodeDeregister, .nodeBatchDeregister, .nodeMetaApply,
       .nodeIdentityRenew, .clientAllocationsCollectAll, .allocationsCollectAll, .aclCreateClientIntroductionToken:
       .level(.write, on: .node)

@@ -42,6 +42,11 @@ extension ServerMachine {
     } else {
       try core.admit(request.method, request.options, request.body, from: core.origin(of: request.caller))
     }
+    if let token = request.delegationToken {
+      let tasks = streams.tasks
+      let isInUse = { tasks.values.contains { $0.delegation == token } }
+      return try core.explainDelegation(token, to: request, isInUse: isInUse, &effects)
+    }
     if request.options.region != own { return core.forward(request, toRegion: request.options.region, &effects) }
     if try ACLAuthority.redirects(request, &core, &effects) { return }
     switch row {
@@ -179,7 +184,7 @@ extension ServerMachine {
       throw RequestError.refused("Node does not support RPC; requires 0.8 or later")
     }
     if let session = core.clients.session(of: id) {
-      let body = request.body
+      let body = try core.delegate(request.method, request.body, of: request.from, to: id, over: session.id).body
       let call = core.rpc.call(
         method, overSession: session.id,
         deadline: core.now.instant + Self.clientCallTimeout + request.method.extraTime, at: core.now.instant,

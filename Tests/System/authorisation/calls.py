@@ -10,6 +10,8 @@ from harness import rpc
 DIFFERENCES = [
     (r"Node\.UpdateStatus.*00000001", "", "an unknown node must hear so whatever its token, to register again"),
     (r"Alloc\.SignIdentities|ServiceRegistration\.DeleteByID", "peer", "a node acts for itself, not for its pool"),
+    (r"Node\.(List|GetAllocs)|Status\.Members|Agent\.|ClientStats\.|NodeMeta\.Read|NodeIdentity\.Get|Search\.",
+     "node|peer", "a node may not list the others, or read agents"),
 ]
 
 

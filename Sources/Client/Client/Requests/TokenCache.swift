@@ -79,6 +79,10 @@ struct TokenCache: Sendable {
       } catch {
         end(token, "cannot read the answer to \(lookup.method.name): \(error)")
       }
+    // Nomad's servers know no delegation tokens, and after a long stream only the server that relays it does.
+    case .remoteError where token.hasPrefix(Caller.delegationPrefix) && lookup.servers.count > 1:
+      lookups[token]?.servers.removeFirst()
+      ask(token, &core, &effects)
     // Servers have many words for a bad token.
     case .remoteError(let text) where !answer.isOutage && !text.contains(RPCErrorText.coded(429, "")): refuse(token)
     // Callers can cause these, so they must not pass for an outage.
@@ -137,7 +141,7 @@ struct TokenCache: Sendable {
       return .more
     }
     guard let node = try? NodeID(reply.signedNode.isEmpty ? reply.node : reply.signedNode) else { return .refused }
-    (lookup.entry.identity, lookup.entry.rights) = (.node(node, isSigned: !reply.signedNode.isEmpty), Caller.nodeRights)
+    lookup.entry.identity = .node(node, isSigned: !reply.signedNode.isEmpty)
     return .done
   }
 

@@ -232,25 +232,30 @@ enum AllocationLookup {
   }
 }
 
-/// Requests for an allocation's node. They are sent directly, or through the server if the node is unreachable.
+/// Requests for an allocation's node. They go through the server if they have a token, which no node may learn, or if
+/// the node is unreachable. Otherwise they are sent directly.
 struct NodeClient {
   let server: APIClient
   private let node: APIClient?
 
   init(of allocation: JSONValue, _ server: APIClient) throws(ClientError) {
     self.server = server
+    guard server.token.isEmpty else {
+      node = nil
+      return
+    }
     let info: JSONValue
     do throws(ClientError) {
       info = try server.get("/v1/node/\(allocation.text("NodeID").percentEncoded())")
     } catch {
-      // A token may use an allocation without being allowed to read nodes.
+      // The anonymous policy may allow the use of an allocation but not the reading of nodes.
       guard error.text.hasPrefix("Unexpected response code: 403") else { throw error }
       node = nil
       return
     }
     let address = (info.flag("TLSEnabled") ? "https://" : "http://") + info.text("HTTPAddr")
     var client = server
-    // A token that was meant for HTTPS must not travel without it.
+    // A request that was meant for HTTPS must not travel without it.
     if let parsed = try? Address(address), info.text("Status") != "down",
       parsed.scheme == "https" || server.address.scheme != "https"
     {

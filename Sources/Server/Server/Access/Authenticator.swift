@@ -43,7 +43,7 @@ struct Authenticator {
         return (.token(accessorID: ""), .management)
       }
       guard let node = state.nodeID(withSecret: token) else { throw .unknown }
-      return (.node(node, isSigned: false), Caller.nodeRights)
+      return (.node(node, isSigned: false), .none)
     }
     guard let claims = claims(of: token, in: state), claims.notBefore <= now.unixSeconds + Self.leeway else {
       throw .unknown
@@ -52,7 +52,7 @@ struct Authenticator {
     switch claims.subject {
     case .node(let id):
       guard state.status(ofNode: id) != nil else { throw .nodeIsGone }
-      return (.node(id, isSigned: true), Caller.nodeRights)
+      return (.node(id, isSigned: true), .none)
     case .workload(let id, var scope):
       guard let allocation = state.allocation(id), !allocation.clientStatus.hasEnded else { throw .expired }
       scope.group = allocation.groupName

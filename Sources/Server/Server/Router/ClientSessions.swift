@@ -124,7 +124,7 @@ extension ServerCore {
     else { return }
     let names = request.method == .nodeRegister ? try? NodeService.Names(ofRegistration: request.body) : nil
     guard let id = try? NodeID(names?.id ?? request.body.text(at: .nodeID)) else { return }
-    // The connection will get the node's `alloc exec` sessions, with the tokens of their users.
+    // The connection will get the node's `alloc exec` sessions, and may ask about its delegation tokens.
     if request.method != .nodeUpdateStatus {
       let secret = names?.secret ?? request.body.text(at: "SecretID")
       // With ACLs, a node that is not in our state yet is remembered by a later request.

@@ -75,6 +75,11 @@ struct RootKey {
     return Ed25519.sign(message, seed: cipher.key)?.isEqualInConstantTime(to: signature) ?? false
   }
 
+  /// An HMAC of `message` that only servers can make. It is fast enough for the loop, which a signature is not.
+  func authenticationCode(of message: [UInt8], purpose: String) -> [UInt8]? {
+    Digest.sha256.deriveKey(from: cipher.key, purpose: purpose).flatMap { Digest.sha256.hmac(of: message, key: $0) }
+  }
+
   var publicKey: [UInt8]? { signingKey == nil ? Ed25519.publicKey(seed: cipher.key) : signingKey?.publicKey }
 
   /// The secret as stored in the log.

@@ -17,7 +17,7 @@ extension StreamService {
     } catch {
       return failStream(stream.id, 500, "msgpack decode error: \(error)", &core, &effects)
     }
-    if !request.nodeID.isEmpty { return monitorNode(id, request, &core, &effects) }
+    if !request.nodeID.isEmpty { return monitorNode(stream, request.nodeID, &core, &effects) }
     if request.serverID == "leader" {
       if core.region.raft.role == .leader || leads(stream, &core, &effects) {
         monitorHere(id, request, &core, &effects)
@@ -75,22 +75,23 @@ extension StreamService {
   // MARK: Clients
 
   private mutating func monitorNode(
-    _ id: StreamTaskID, _ request: MonitorRequest, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: StreamRequest, _ nodeID: String, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     let node: NodeID
-    do throws(NodeIDError) { node = try NodeID(request.nodeID) } catch {
+    do throws(NodeIDError) { node = try NodeID(nodeID) } catch {
       return failStream(
-        id, 500, RPCErrorText.coded(500, "node lookup failed: index error: UUID must be 36 characters"), &core, &effects
+        request.id, 500, RPCErrorText.coded(500, "node lookup failed: index error: UUID must be 36 characters"), &core,
+        &effects
       )
     }
-    relay(id, toClient: node, &core, &effects)
+    relay(request, toClient: node, &core, &effects)
   }
 
   /// File and log streams of an allocation, served by the client that runs it.
   mutating func relayToAllocation(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
     do throws(RequestError) {
       let node = try core.replica.state.node(ofAllocation: request.body.bytes.text(at: .allocationID))
-      relay(request.id, toClient: node, &core, &effects)
+      relay(request, toClient: node, &core, &effects)
     } catch {
       failStream(request.id, 404, error.text, &core, &effects)
     }
@@ -110,10 +111,18 @@ extension StreamService {
 
   /// Relays over the client's connection, which may be to another server.
   private mutating func relay(
-    _ id: StreamTaskID, toClient node: NodeID, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: StreamRequest, toClient node: NodeID, _ core: inout ServerCore, _ effects: inout Effects
   ) {
+    let id = request.id
     guard let method = tasks[id]?.method else { return }
     if let session = core.clients.session(of: node)?.id {
+      do {
+        let delegated = try core.delegate(method, request.body.bytes, of: request.from, to: node, over: session)
+        tasks[id]?.request = delegated.body
+        tasks[id]?.delegation = delegated.token
+      } catch {
+        return failStream(id, RequestError(error), &core, &effects)
+      }
       return relay(
         id,
         core.rpc.openStream(named: method.name, overSession: session, at: core.now.instant, effects: &effects), &core,

@@ -120,6 +120,8 @@ struct StreamTask: Sendable {
   let method: RPCMethod
   /// What let it pass the check with ACLs on. The stream ends when that no longer holds.
   var grant: (token: String, target: Caller.Target)?
+  /// The token that a node has got in place of the caller's; empty for none.
+  var delegation = ""
   var stage = Stage.request
   /// Received but not yet consumed.
   var input: [UInt8] = []

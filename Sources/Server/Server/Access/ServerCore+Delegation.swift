@@ -1,0 +1,99 @@
+import ACL
+import ACLRecords
+import Base
+import Crypto
+import RPC
+import Region
+import State
+import Wire
+import Workload
+
+/// Keeps the tokens of callers from nodes. Whatever a caller sends to a node passes `delegate` on the last server.
+extension ServerCore {
+  /// The request `body` of an authorized `caller` as `node` may see it, and the token that it has in that form.
+  func delegate(
+    _ method: RPCMethod, _ body: RawSpan, of caller: Caller, to node: NodeID, over session: SessionID
+  ) throws -> (body: [UInt8], token: String) {
+    var token = ""
+    if configuration.acl.isEnabled, method.permission != .server {
+      if needsCallersToken(node) { return (body.copy(), "") }
+      var delegation = DelegationToken()
+      delegation.node = "\(node)"
+      delegation.peer = peerDigest(of: session) ?? []
+      let namespace = target(method.permission.object, of: body, Caller.Target())?.namespace ?? ""
+      delegation.rules = DelegationToken.rules(for: method, in: namespace, of: caller.rights)
+      delegation.expiry = (now.wall.unixSeconds / DelegationToken.period + 2) * DelegationToken.period
+      delegation.keyID = replica.state.activeRootKey?.metadata.id ?? ""
+      guard let text = delegation.text(in: replica.state) else {
+        throw RequestError.refused("this server has no root key yet to vouch for the request to the node; try again")
+      }
+      token = text
+    }
+    var patch = MessagePackPatch()
+    patch.set("AuthToken") { $0.pack(token) }
+    var patched: [UInt8] = []
+    try patch.apply(to: body, into: &patched)
+    return (patched, token)
+  }
+
+  /// Nomad's client asks one server about a token, and Nomad's servers know no delegation tokens. A node gains nothing
+  /// by posing as Nomad's: while such a server votes, the node gets callers' tokens by connecting to that one.
+  private func needsCallersToken(_ node: NodeID) -> Bool {
+    guard replica.state.node(node)?.attribute(ServersChanged.attribute.name) != ServersChanged.attribute.value else {
+      return false
+    }
+    return region.directory.local.contains { server in
+      server.isNomad && server.status == .alive
+        && region.raft.configuration.servers.contains { $0.id == server.id && $0.isVoter }
+    }
+  }
+
+  private func peerDigest(of session: SessionID) -> [UInt8]? {
+    guard let peer = rpc.peer(of: session) else { return nil }
+    return SHA256.digest(Array("\(peer.host) ".utf8) + (rpc.certificate(of: session)?.certificate ?? []))
+  }
+
+  /// Answers a node that asks what a delegation token allows, and refuses every other use of such a token. `isInUse`
+  /// says that this server still relays a stream with it, which keeps it from expiring.
+  mutating func explainDelegation(
+    _ text: String, to request: borrowing Request, isInUse: () -> Bool, _ effects: inout Effects
+  )
+    throws(RequestError)
+  {
+    guard case .remote(_, let session) = request.caller, !request.options.forwarded,
+      let token = DelegationToken.verified(text, in: replica.state),
+      now.wall.unixSeconds <= token.expiry || isInUse(),
+      clients.node(of: session).map({ "\($0)" == token.node }) ?? (peerDigest(of: session) == token.peer)
+    else { throw .denied }
+    var meta = queryMeta
+    meta.index = max(1, replica.state.lastIndex)
+    var reply: [UInt8] = []
+    switch request.method {
+    case .aclWhoAmI:
+      Fields.write(into: &reply) { field in
+        field.group("Identity") { $0.derived("ACLToken", token.aclToken(secret: text)) }
+        field.embed(&meta)
+      }
+    case .aclResolveToken:
+      Fields.write(into: &reply) { field in
+        field.derived(ACLToken.names.one, token.aclToken(secret: text))
+        field.embed(&meta)
+      }
+    case .aclGetPolicies:
+      Fields.write(into: &reply) { field in
+        field.derived(ACLPolicy.names.many, NameMap([(name: token.policy.name, value: token.policy)]))
+        field.embed(&meta)
+      }
+    default: throw .denied
+    }
+    respond(request.caller, &effects) { $0 += reply }
+  }
+}
+
+extension Request {
+  /// The delegation token that the request presents or, as clients before Nomad 1.5 do, asks about.
+  var delegationToken: String? {
+    let text = method == .aclResolveToken ? body.text(at: "SecretID") : options.authToken
+    return text.hasPrefix(Caller.delegationPrefix) ? text : nil
+  }
+}
