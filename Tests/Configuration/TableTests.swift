@@ -57,7 +57,7 @@ import Testing
 
   @Test func `the reference page matches the table`() throws {
     let page = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../../docs/reference/settings.md")
-    let text = Self.introduction + Self.sections(of: .agent, path: "")
+    let text = Self.introduction + Self.sections(of: .agent, path: "") + Self.driverOptions
     if ProcessInfo.processInfo.environment["UPDATE"] != nil {
       try text.write(to: page, atomically: true, encoding: .utf8)
     }
@@ -79,6 +79,7 @@ import Testing
 
   private static func sections(of block: SettingBlock, path: String) -> String {
     var (rows, unused, inner) = ("", [String](), "")
+    var refused = ""
     for setting in block.keys {
       switch (setting.use, setting.kind) {
       case (.honoured, .block(let block)):
@@ -89,11 +90,35 @@ import Testing
       case (.honoured, _):
         let option = Command.agentSettings.first { $0.key == path + setting.name }.map { " (`--\($0.value.name)`)" }
         rows += "| `\(setting.name)`\(option ?? "") | \(setting.typeName) | \(initial(setting)) | \(setting.help) |\n"
+      case (.refused(let reason, _), _): refused += "- `\(setting.name)`: nomadd \(reason).\n"
       default: unused.append("`\(setting.name)`")
       }
     }
     let rest = unused.isEmpty ? "" : "\nAccepted without effect: \(unused.joined(separator: ", ")).\n"
-    return "\n| key | type | default | meaning |\n|---|---|---|---|\n" + rows + rest + inner
+    if !refused.isEmpty {
+      refused = "\nThe agent does not start if one of these asks for its protection:\n\n" + refused
+    }
+    return "\n| key | type | default | meaning |\n|---|---|---|---|\n" + rows + rest + refused + inner
+  }
+
+  private static var driverOptions: String {
+    let rows = DriverOption.all.compactMap { option in
+      option.help.map { "| \(option.pluginPath.map { "`\($0)`" } ?? "") | `\(option.names[0])` | \($0) |\n" }
+    }
+    let unused = DriverOption.all.filter { $0.help == nil }.map { "`\($0.pluginPath ?? $0.names[0])`" }
+    return """
+
+      ## Options of drivers
+
+      `exec.allow_caps` stands for `plugin "exec" { config { allow_caps = [...] } }`. Any other key in the block of one
+      of these plugins is an error. Other plugins, and other keys of `client.options`, are named in a warning.
+
+      | in a `plugin` block | in `client.options` | meaning |
+      |---|---|---|
+      \(rows.joined())
+      Accepted without effect: \(unused.joined(separator: ", ")).
+
+      """
   }
 
   private static func initial(_ setting: Setting) -> String {

@@ -6,7 +6,8 @@ import Workload
 @testable import Client
 @testable import Runner
 
-/// Compares the containers that we request with those of Nomad 2.0.5.
+/// Compares the containers that we request with those of Nomad 2.0.5. Where only nomadd asks for the operator's
+/// consent, which `ConsentTests` covers, it is taken as given.
 @Suite struct DockerCorpusTests {
   /// Cases where we differ, and why. Must only shrink.
   private static let known: [String: String] = {
@@ -40,7 +41,8 @@ import Workload
       let name = line["name"]?.string ?? ""
       let wanted = line["create"].map { Self.text($0) } ?? line["event"]?.string ?? ""
       let ours = Self.result(line)
-      if ours == wanted {
+      // After Nomad's words, our refusals name the setting that gives consent.
+      if ours == wanted || ours.hasPrefix(wanted + "; in ") {
         agreeing += 1
         #expect(Self.known[name] == nil, "\(name) agrees now: take it out of the list")
       } else if Self.known[name] == nil {

@@ -180,6 +180,9 @@ extension AgentConfiguration {
     }
     client.node.dynamicPorts = node.dynamicPortMin...node.dynamicPortMax
     try node.readLabelled(settings)
+    // An operator who tells networks apart does not expect a port of one to answer in another.
+    if !node.networks.isEmpty { client.rules.publishesPortsEverywhere = false }
+    try settings.checkDriverOptions(driverOptions)
     try completeTemplates(settings)
   }
 

@@ -77,6 +77,8 @@ public struct AgentConfiguration: Sendable {
   public var execPaths: [KeyValue] = []
   /// The block `artifact` of a client.
   public var fetching = FetchSettings()
+  /// `artifact.set_environment_variables`: names, separated by commas; nil unless it was given.
+  public var artifactVariables: String?
   /// A client's `cni_*` and `bridge_network_*` settings.
   public var groupNetworks = NetworkSettings()
   /// Where services are answered by DNS; `nil` unless it was given.

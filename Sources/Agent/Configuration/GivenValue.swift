@@ -127,7 +127,7 @@ struct GivenValue: Sendable {
 
 extension ConfigurationValue {
   /// A string, or the source text of a number or boolean.
-  fileprivate var scalarText: String? {
+  var scalarText: String? {
     switch kind {
     case .text(let text), .number(let text): text
     case .boolean(let flag): "\(flag)"

@@ -1,40 +1,76 @@
+import Base
+
 /// `plugin "DRIVER" { config { ... } }`: options of the drivers that are built in. They are kept under the names that
 /// `client.options` has for them.
 extension Settings {
-  private static let pluginOptions = [
-    "docker.allow_privileged": "docker.privileged.enabled", "docker.endpoint": "docker.endpoint",
-    "docker.volumes.enabled": "docker.volumes.enabled", "raw_exec.enabled": "driver.raw_exec.enable",
-    "docker.allow_caps": "docker.caps.allowlist", "docker.gc.image": "docker.cleanup.image",
-    "docker.gc.image_delay": "docker.cleanup.image.delay", "nomad-driver-podman.socket_path": "docker.endpoint",
-  ]
-
-  /// Options that keep their names, with everything below them.
-  private static let dockerOptions = [
-    "allow_runtimes", "allowed_modes", "auth.config", "auth.helper", "extra_labels", "gc.dangling_containers.enabled",
-    "image_pull_timeout", "logging", "pids_limit", "pull_activity_timeout", "volumes.selinuxlabel",
-  ]
-
-  /// Returns false if any of its options are unsupported.
-  mutating func merge(plugin item: Block.Item) throws(ConfigurationError) -> Bool {
-    guard let block = item.value.asBlock else { return false }
+  /// Throws for a key that a built-in driver does not have.
+  mutating func merge(plugin item: Block.Item) throws(ConfigurationError) {
+    guard let block = item.value.asBlock else {
+      throw ConfigurationError("plugin must be a block with a quoted name before the {", at: item.value.place)
+    }
     var options: [(path: String, value: ConfigurationValue)] = []
     // JSON has no labels.
     Self.collect(block, item.labels.first?.text ?? "", depth: 0, into: &options)
-    var isKnown = !options.isEmpty
     for (path, var value) in options {
-      let keepsName = Self.dockerOptions.contains { "\(path).".hasPrefix("docker.\($0).") }
-      guard let name = keepsName ? path : Self.pluginOptions[path] else {
-        isKnown = false
-        continue
-      }
+      guard let option = try known(path, at: value.place) else { continue }
       if case .list = value.kind, case .list(let list) = try GivenValue(value, kind: .replacedList, path: path).content
       {
         value = ConfigurationValue(.text(list.map(\.text).joined(separator: ",")), at: value.place)
       }
+      let name = option.names[0].hasSuffix("*") ? path : option.names[0]
       let pair = Block.Item(key: name, place: value.place, value: value)
       try merge("client.options", .block(Block(items: [pair])), from: value.place)
     }
-    return isKnown
+  }
+
+  /// The row of a plugin's key; nil, with a warning, if the key has no effect.
+  private mutating func known(_ path: String, at place: ConfigurationLocation) throws(ConfigurationError)
+    -> DriverOption?
+  {
+    let plugin = String(path.prefix { $0 != "." })
+    let key = String(path.dropFirst(plugin.count + 1))
+    let rows = DriverOption.all.filter { $0.pluginPath?.hasPrefix(plugin + ".") == true }
+    guard !rows.isEmpty else {
+      warn("ignored: \(key) of plugin \(plugin.quoted) (\(place)): nomadd does not have this plugin")
+      return nil
+    }
+    let option = rows.first { DriverOption.matches(path, $0.pluginPath ?? "") }
+    // `args` are those of an external plugin's program.
+    guard option != nil || key == "args" else {
+      let keys = rows.compactMap { $0.pluginPath.map { String($0.dropFirst(plugin.count + 1)) } }
+      let remedy = Spelling.nearest(to: key, among: keys).map { "did you mean \($0)?" }
+      throw ConfigurationError(
+        "unknown key \(key.quoted) in plugin \(plugin.quoted): \(remedy ?? "remove it, or correct its spelling")",
+        at: place)
+    }
+    if option?.help != nil { return option }
+    warn("ignored: \(key) of plugin \(plugin.quoted) (\(place)): nomadd does not use this setting")
+    return nil
+  }
+
+  /// Names each of the merged `client.options` that has no effect, and throws for one that cannot be enforced.
+  mutating func checkDriverOptions(_ options: [KeyValue]) throws(ConfigurationError) {
+    for option in options {
+      let row = DriverOption.all.first { $0.names.contains { DriverOption.matches(option.key, $0) } }
+      if row?.help == nil { warn("ignored: \(option.key.quoted) in client.options: nomadd does not use this setting") }
+      guard row?.names.first == "fingerprint.denylist" else { continue }
+      let names = option.value.split { $0 == "," || $0.isWhitespace }.filter { !$0.hasPrefix("env_") }
+      if !names.isEmpty {
+        warn("ignored: \(names.joined(separator: ", ")) in \(option.key): nomadd always looks at its own machine")
+      }
+    }
+    func isOn(_ key: String) -> Bool? {
+      options.last { $0.key == key }.map { ["1", "t", "true"].contains($0.value.lowercased()) }
+    }
+    switch (isOn("nomad-driver-podman.volumes.enabled"), isOn("docker.volumes.enabled") ?? false) {
+    case (false?, true):
+      throw refused(
+        "volumes.enabled is false in plugin \"nomad-driver-podman\" and true in plugin \"docker\", but nomadd has one "
+          + "setting for both drivers; make them equal", "client.options")
+    case (true?, false):
+      warn("ignored: volumes.enabled of plugin \"nomad-driver-podman\": set it in plugin \"docker\", for both drivers")
+    default: break
+    }
   }
 
   /// The path of each value, without the word `config`.
@@ -54,8 +90,14 @@ extension Settings {
 }
 
 extension ConfigurationValue {
+  /// Nil unless the value reads as true or false.
+  var flag: Bool? {
+    guard case .boolean(let flag)? = try? GivenValue(self, kind: .choice, path: "").content else { return nil }
+    return flag
+  }
+
   /// Tools that write JSON often put each block into a list.
-  fileprivate var asBlock: Block? {
+  var asBlock: Block? {
     if case .block(let block) = kind { return block }
     guard case .list(let values) = kind else { return nil }
     let blocks = values.compactMap(\.asBlock)

@@ -71,12 +71,16 @@ struct Settings: Sendable {
       seen[key.name] = item.place
       switch key.use {
       case .silent: continue
+      case .refused(let reason, let demand):
+        guard demand.isMade(by: item) else { continue }
+        throw ConfigurationError(
+          "\(inner) asks for a protection that this agent cannot give: nomadd \(reason); remove it to start without",
+          at: item.place)
       case .ignored where item.value.kind == .boolean(false):
         // Disabling an unsupported feature needs no warning.
         continue
       case .ignored where key.name == "plugin":
-        if try merge(plugin: item) { continue }
-        warn("\(inner) (\(item.place)) has options that this agent does not support yet")
+        try merge(plugin: item)
         continue
       case .ignored:
         warn("ignored: \(inner) (\(item.place)): nomadd does not use this setting")

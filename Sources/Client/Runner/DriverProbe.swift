@@ -23,7 +23,8 @@ final class DriverProbe {
 
   init(_ settings: RunnerSettings, on loop: Loop, report: @escaping ([NodeDriver]) -> Void) {
     self.loop = loop
-    self.report = report
+    self.report = { [restrictions = settings.restrictions] in report($0.filter { restrictions.allows(driver: $0.name) })
+    }
     self.settings = settings.docker
     engine = settings.docker.socket.isEmpty ? nil : DockerEngine(on: loop, socket: settings.docker.socket)
     let names = (settings.runtime == nil ? [] : ["exec"]) + (settings.runsProcesses ? ["raw_exec"] : [])

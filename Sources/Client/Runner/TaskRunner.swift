@@ -37,6 +37,10 @@ public struct RunnerSettings: Sendable {
   public var execPaths = Dictionary(
     uniqueKeysWithValues: ["/bin", "/etc", "/lib", "/lib32", "/lib64", "/sbin", "/usr"].map { ($0, $0) }
       + ["/run/resolvconf", "/run/systemd/resolve"].map { ($0, $0) })
+  /// The agent's files and directories besides those above. No isolated process sees them, wherever they are.
+  public var privatePaths: [String] = []
+  /// The drivers, users and privileges that the operator allows.
+  public var restrictions = TaskRestrictions()
   /// The operator's settings for the `docker` driver.
   public var docker = DockerSettings()
 
@@ -127,7 +131,11 @@ public final class TaskRunner {
     hooks = HookRunner(on: loop, settings: settings, removal: removal) { report($0, .hook($1)) }
     // Task users can traverse it but not list it.
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
-      if unsafe mkdir(path, mode) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
+      let isNew = unsafe mkdir(path, mode) == 0
+      // Restore the bits that the umask cleared.
+      guard unsafe isNew ? chmod(path, mode) == 0 : errno == EEXIST else {
+        throw TaskDirectory.failure("create \(path)")
+      }
     }
     networks = GroupNetworks(settings, on: loop)
     images = ImageStore(settings, on: loop)
@@ -155,6 +163,7 @@ public final class TaskRunner {
         specification.completeResolver(from: FileBytes.read("/etc/resolv.conf", maximum: 64 << 10) ?? "")
       }
       do throws(TaskFailure) {
+        try settings.restrictions.check(specification)
         let directory = TaskDirectory(settings.allocations, specification.id)
         if settings.confinesTasks { try directory.mountSecrets(megabytes: specification.secretsMB) }
         if settings.confinesTasks, specification.files.contains(where: { $0.path == TaskSpecification.vaultTokenPath })
@@ -276,12 +285,15 @@ public final class TaskRunner {
     // A driver that has been turned off since still has to look after its tasks.
     switch specification.driver {
     case "raw_exec" where settings.runsProcesses || isRecovered:
-      task = ProcessTask(specification, RawExecRecipe(), settings, on: loop, report: finish)
+      let recipe = RawExecRecipe(deniedVariables: settings.restrictions.deniedVariables)
+      task = ProcessTask(specification, recipe, settings, on: loop, report: finish)
     case "exec" where settings.runtime != nil || isRecovered:
       let pins = PinnedMounts(settings.allocations, id, pins: settings.confinesTasks && specification.hasExposedPaths)
+      let own = [settings.allocations, settings.records, settings.allocationRecords, settings.memory]
       let recipe = ExecRecipe(
         runtime: settings.runtime ?? "runc", state: "\(settings.records)/runc", memory: settings.memory,
-        hostPaths: settings.execPaths, pins: pins)
+        hostPaths: settings.execPaths, hiddenPaths: settings.privatePaths + own.compactMap(\.self),
+        restrictions: settings.restrictions, pins: pins)
       task = ProcessTask(specification, recipe, settings, on: loop, report: finish)
     case "docker" where !settings.docker.socket.isEmpty, "podman":
       task = DockerTask(specification, settings, images: images, standby: standby, on: loop, report: finish)

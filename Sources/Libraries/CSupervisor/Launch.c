@@ -64,6 +64,15 @@ static int join(const char *group) {
   return file >= 0 && write(file, "0", 1) == 1 ? 0 : errno;
 }
 
+// A task must not inherit the agent's standing with the OOM killer. The kernel refuses to lower the score below the one
+// that a privileged ancestor has set, and then the task is no better off than the agent, so a failure does no harm.
+static void reset_oom_score(void) {
+  int file = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+  if (file < 0) return;
+  dprintf(file, "0");
+  close(file);
+}
+
 static void require(int error, const char *place, int gate) {
   if (!error) return;
   if (place != NULL) {
@@ -85,6 +94,7 @@ void supervisor_launch(const struct launch *launch, int output, int errors, int 
     require(join(launch->memory_group), launch->memory_group, gate);
     require(join(launch->cpu_group), launch->cpu_group, gate);
   }
+  reset_oom_score();
   require(become(launch->user), NULL, gate);
   require(chdir(launch->directory) != 0 ? errno : 0, NULL, gate);
   // The task must not inherit the supervisor's ignored signals.

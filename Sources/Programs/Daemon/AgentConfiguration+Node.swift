@@ -83,9 +83,26 @@ extension AgentConfiguration {
     description.network = network
   }
 
+  /// `client.options`, with those of the plugins' blocks.
+  var options: NameMap<String> { NameMap(driverOptions.map { (name: $0.key, value: $0.value) }) }
+
+  /// The agent's environment without the variables of `env.denylist`.
+  var environmentForTasks: NameMap<String> {
+    var environment = ProcessEnvironment.all
+    for name in ["env.denylist", "env.blacklist"].flatMap({ options[$0]?.optionList ?? [] }) { environment[name] = nil }
+    return environment
+  }
+
+  /// What a download gets besides the variables of `set_environment_variables`.
+  private static let fetcherVariables = [
+    "PATH", "HOME", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy",
+  ]
+
   func apply(to runner: inout RunnerSettings) {
     runner.fetching = fetching
-    for (name, value) in ProcessEnvironment.all where !TaskHost.privateVariables.contains(name) {
+    let allowed = artifactVariables.map { $0.optionList + Self.fetcherVariables }
+    for (name, value) in environmentForTasks
+    where !TaskHost.privateVariables.contains(name) && allowed?.contains(name) != false {
       runner.fetching.environment[name] = value
     }
     if !execPaths.isEmpty { runner.execPaths = Dictionary(execPaths.map { ($0.key, $0.value) }) { $1 } }

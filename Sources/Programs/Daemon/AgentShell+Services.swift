@@ -13,7 +13,7 @@ public func runContainerRelay(arguments: ArraySlice<String>) -> Int32 { Containe
 /// How the client's tasks are connected and found: bridge networks, Consul and DNS.
 extension AgentShell {
   func configureEngineAndNetworks(_ settings: inout RunnerSettings) throws(TaskFailure) {
-    let options = NameMap(configuration.driverOptions.map { (name: $0.key, value: $0.value) })
+    let options = configuration.options
     try settings.docker.apply(options)
     try settings.docker.findEngine(endpoint: options["docker.endpoint"], environment: ProcessEnvironment.all)
     settings.network = configuration.groupNetworks
@@ -24,7 +24,10 @@ extension AgentShell {
   func publishServices(at host: IPAddress) throws(StartFailure) {
     guard let nodeID = agent.client?.persisted.nodeID else { return }
     runner?.watchFailures { [unowned self] in agent.effects.log.log(.warn, "client", $0) }
-    if let address = configuration.consul.address {
+    if ProcessEnvironment.all["CONSUL_HTTP_SSL"]?.isOptionOn == true {
+      agent.effects.log.log(
+        .warn, "client", "services are not registered with Consul: CONSUL_HTTP_SSL asks for TLS, which nomadd lacks")
+    } else if let address = configuration.consul.address {
       let given = configuration.consul.token
       let token = given.isEmpty ? ProcessEnvironment.all["CONSUL_HTTP_TOKEN"] : given
       runner?.consul = ConsulAgent(at: address, token: token ?? "", nodeID: nodeID, on: loop) { [unowned self] in

@@ -24,18 +24,15 @@ extension AgentShell {
     settings.reservedCores = configuration.node.reservedCores
     configuration.apply(to: &settings)
     if let directory = configuration.dataDirectory { letTasksPass(through: directory) }
-    let options = configuration.driverOptions
-    let isSet = { (name: String) in
-      options.contains { $0.key == name && ["1", "t", "true"].contains($0.value.lowercased()) }
-    }
     // Plain processes have the agent's privileges, so the operator must opt in, except in development mode.
-    settings.runsProcesses = configuration.developmentMode || isSet("driver.raw_exec.enable")
+    settings.runsProcesses =
+      configuration.options["driver.raw_exec.enable"]?.isOptionOn ?? configuration.developmentMode
     settings.confinesTasks = getuid() == 0
-    settings.docker.allowsVolumes = isSet("docker.volumes.enabled")
-    settings.docker.allowsPrivileged = isSet("docker.privileged.enabled")
+    settings.privatePaths = configuration.privatePaths
     settings.docker.coreCount = Int64(HostDescription.coreCount)
     settings.docker.cpuTotal = configuration.node.cpu ?? HostDescription.megahertz * settings.docker.coreCount
     do throws(TaskFailure) {
+      try settings.restrictions.apply(configuration.options)
       try configureEngineAndNetworks(&settings)
       let runner = try TaskRunner(on: loop, settings: settings) { [unowned self] id, report in
         agent.handleTask(id, report, at: loop.moment)

@@ -332,7 +332,7 @@ private struct AgentStart {
       }
     }
     result.allocationsDirectory = configuration.allocationsDirectory(storage)
-    result.environment = ProcessEnvironment.all
+    result.environment = configuration.environmentForTasks
     var client = ClientMachine(configuration: result, restoring: persisted, at: now.instant, effects: &effects)
     storage.restore(&client, configuration, at: now, &effects)
     return client

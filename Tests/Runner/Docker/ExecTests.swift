@@ -21,7 +21,8 @@ import Workload
     host.perform(.start(Self.task("id -u; id -g; pwd; echo $HOME $WORD; echo x > /local/file; ls /; touch /usr/x")))
     #expect(host.wait { host.exit != nil }, "\(host.reports)")
     let lines = host.text("alloc/logs/web.stdout.0").split(separator: "\n")
-    #expect(lines.prefix(4) == ["65534", "0", "/", "/nonexistent hello"], "\(host.text("alloc/logs/web.stderr.0"))")
+    #expect(
+      lines.prefix(4) == ["65534", "65534", "/", "/nonexistent hello"], "\(host.text("alloc/logs/web.stderr.0"))")
     #expect(lines.contains("alloc") && lines.contains("secrets") && !lines.contains("home"))
     #expect(host.text("web/local/file") == "x\n")
     #expect(host.text("alloc/logs/web.stderr.0").contains("Read-only file system"))

@@ -10,12 +10,16 @@ import Wire
 extension SettingBlock {
   /// The table of settings: all keys of Nomad's agents up to release 2.0, and those that nomadd adds.
   static let agent = SettingBlock(
-    general + logging + blocks,
+    general + logging + blocks + unsupportedProtections,
     silent: ["disable_update_check", "disable_anonymous_signature", "syslog_facility"],
     ignored: [
-      "enable_syslog", "log_include_location", "plugin", "sentinel", "audit", "reporting", "rpc",
-      "keyring", "eventlog",
+      "enable_syslog", "log_include_location", "plugin", "sentinel", "reporting", "rpc", "eventlog",
     ])
+
+  private static let unsupportedProtections = [
+    Setting("audit", refused: .enabledBlock, "writes no audit log"),
+    Setting("keyring", refused: .labelExcept("aead"), "keeps its root keys in the Raft log, not in a key service"),
+  ]
 
   private static let general: [Setting] = [
     Setting("region", .label, \.agent.region, "The region of this agent. Its servers share one state."),

@@ -9,8 +9,7 @@ extension SettingBlock {
     silent: ["stats", "no_host_uuid"],
     ignored: [
       "cpu_disable_dmidecode", "client_min_port", "client_max_port", "gc_parallel_destroys",
-      "bridge_network_subnet_ipv6", "cgroup_parent", "alloc_mounts_dir",
-      "bind_wildcard_default_host_network", "users", "fingerprint", "nomad_service_discovery",
+      "bridge_network_subnet_ipv6", "alloc_mounts_dir", "users", "fingerprint",
       "disable_allocation_hook_metrics", "common_plugin_dir", "log_file",
     ])
 
@@ -33,7 +32,9 @@ extension SettingBlock {
     Setting("node_class", .text, \.client.node.nodeClass, "A name that constraints can ask for."),
     Setting("node_pool", .poolName, \.client.node.nodePool, "Only jobs of this pool run here."),
     Setting("meta", .meta, \.client.node.meta, "Values that constraints and tasks can use."),
-    Setting("options", .pairs(), \.driverOptions, "Options of drivers; `plugin` blocks set them too.").secret,
+    Setting("options", .pairs(), \.driverOptions, "[Options of drivers](#options-of-drivers).").secret,
+    Setting("cgroup_parent", refused: .except(["", "nomad.slice", "/nomad"]), "has its own parent for control groups"),
+    Setting("nomad_service_discovery", refused: .equals(false), "lets every client register services"),
     Setting("intro_token", .text, \.introduction.token, "Introduces a new client to the servers.").secret,
   ]
 
@@ -80,6 +81,9 @@ extension SettingBlock {
     Setting("preferred_address_family", .oneOf("ipv4", "ipv6"), \.node.addressFamily, "If it has both."),
     Setting("min_dynamic_port", .port, \.node.dynamicPortMin, "The lowest port that is chosen for tasks."),
     Setting("max_dynamic_port", .port, \.node.dynamicPortMax, "The highest."),
+    Setting(
+      "bind_wildcard_default_host_network", .choice, \.client.rules.publishesPortsEverywhere,
+      "Ports of bridge and CNI networks answer at every address of the host. Any `host_network` turns it off."),
     Setting("cni_path", .text, \.groupNetworks.pluginPath, "Directories of CNI plugins, separated by colons."),
     Setting("cni_config_dir", .text, \.groupNetworks.configurationDirectory, "Holds the networks `cni/NAME`."),
     Setting("bridge_network_name", .text, \.groupNetworks.bridgeName, "The device of the mode `bridge`."),
@@ -146,10 +150,13 @@ extension SettingBlock {
       Setting(
         "decompression_file_count_limit", .explicitInteger.orUnlimited, \.fetching.unpackedFilesMax,
         "Files in an archive."),
+      Setting(
+        "set_environment_variables", .text, optional: \.artifactVariables,
+        "The agent's variables that a download gets, besides `PATH`, `HOME` and the proxies. Default: all."),
+      Setting("disable_filesystem_isolation", refused: .equals(false), "downloads with the agent's view of the files"),
     ],
     ignored: [
-      "gcs_timeout", "hg_timeout", "s3_timeout", "disable_filesystem_isolation", "filesystem_isolation_extra_paths",
-      "disable_artifact_inspection", "set_environment_variables",
+      "gcs_timeout", "hg_timeout", "s3_timeout", "filesystem_isolation_extra_paths", "disable_artifact_inspection",
     ])
 
   /// Templates always read from the leader, which satisfies any `max_stale`.
@@ -180,8 +187,9 @@ extension SettingBlock {
       Setting("wait_bounds", templateBounds, "Bounds for the `wait` of any template."),
       Setting("nomad_retry", templateRetry, "When a template's query fails."),
       Setting("vault_retry", vaultRetry, "When a call to Vault fails."),
+      Setting("use_client_consul_token", refused: .equals(false), "reads Consul with the agent's token"),
     ],
-    silent: ["max_stale"], ignored: ["consul_retry", "use_client_consul_token"])
+    silent: ["max_stale"], ignored: ["consul_retry"])
 
   private static let templateWait = SettingBlock([
     Setting("min", .duration.atMost(.hours(8760)), \.client.rules.templates.waitMin, "Quiet time before rendering."),
@@ -223,15 +231,18 @@ extension SettingBlock {
       Setting("token", .text, \.consul.token, "Default: `CONSUL_HTTP_TOKEN`.").secret,
       Setting("ssl", .boolean, \.consul.usesTLS, "Not supported: with it, nothing is registered.")
         .shown(as: "EnableSSL"),
+      Setting("allow_unauthenticated", refused: .equals(false), "asks no Consul token of those who submit jobs"),
+      Setting("service_identity", refused: .always, "registers every service with the agent's token"),
+      Setting("task_identity", refused: .always, "reads Consul with the agent's token"),
     ],
     silent: ["name", "timeout"],
     ignored: [
-      "allow_unauthenticated", "auth", "auto_advertise", "ca_file", "cert_file", "checks_use_advertise",
+      "auth", "auto_advertise", "ca_file", "cert_file", "checks_use_advertise",
       "client_auto_join", "client_failures_before_critical", "client_failures_before_warning",
       "client_http_check_name", "client_service_name", "grpc_address", "grpc_ca_file", "key_file", "namespace",
       "server_auto_join", "server_failures_before_critical", "server_failures_before_warning",
       "server_http_check_name", "server_rpc_check_name", "server_serf_check_name", "server_service_name",
-      "service_auth_method", "service_identity", "share_ssl", "tags", "task_auth_method", "task_identity", "verify_ssl",
+      "service_auth_method", "share_ssl", "tags", "task_auth_method", "verify_ssl",
     ])
 }
 

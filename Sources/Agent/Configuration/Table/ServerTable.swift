@@ -8,14 +8,17 @@ import Server
 
 extension SettingBlock {
   static let server = SettingBlock(
-    repeats: true, if: \.isServer, membership + raft + heartbeats + jobs + serverBlocks,
+    repeats: true, if: \.isServer, membership + raft + heartbeats + jobs + serverBlocks + [keyRotation],
     silent: ["start_timeout"],
     ignored: [
       "csi_volume_claim_gc_interval", "csi_volume_claim_gc_threshold", "csi_plugin_gc_threshold",
-      "root_key_gc_interval", "root_key_gc_threshold", "root_key_rotation_threshold", "num_schedulers",
+      "root_key_gc_interval", "root_key_gc_threshold", "num_schedulers",
       "enabled_schedulers", "deploy_query_rate_limit", "license_path", "raft_boltdb", "raft_logstore",
       "plan_rejection_tracker", "plan_apply_pipeline", "log_file", "non_production",
     ])
+
+  private static let keyRotation = Setting(
+    "root_key_rotation_threshold", refused: .always, "rotates root keys only on `nomad operator root keyring rotate`")
 
   private static let membership: [Setting] = [
     Setting("enabled", .boolean, result: \.isServer, "This agent is a server."),
@@ -154,8 +157,10 @@ extension SettingBlock {
         "memory_oversubscription_enabled", .boolean, \.scheduler.allowsMemoryOversubscription,
         "Tasks may have a `memory_max`."),
       Setting("preemption_config", preemption, "Which kinds of jobs may displace others of lower priority."),
+      Setting(
+        "reject_job_registration", refused: .equals(true), "takes it only from `nomad operator scheduler set-config`"),
     ],
-    ignored: ["reject_job_registration", "pause_eval_broker", "node_limit_for_feasibility_checks"])
+    ignored: ["pause_eval_broker", "node_limit_for_feasibility_checks"])
 
   private static let preemption = SettingBlock([
     Setting("system_scheduler_enabled", .choice, \.scheduler[preempts: "system"], "System jobs."),

@@ -17,6 +17,32 @@ struct Setting: Sendable {
     case silent
     /// No effect, with a warning.
     case ignored
+    /// A protection that nomadd cannot give: an agent does not start if the value asks for it.
+    case refused(reason: String, when: Demand)
+  }
+
+  /// The values with which a key asks for a protection.
+  enum Demand: Sendable {
+    case always
+    case equals(Bool)
+    /// Any text but these.
+    case except([String])
+    /// A block, unless it has `enabled = false`.
+    case enabledBlock
+    /// A block with a label other than this.
+    case labelExcept(String)
+
+    func isMade(by item: Block.Item) -> Bool {
+      switch self {
+      case .always: true
+      case .equals(let flag): item.value.flag != !flag
+      case .except(let texts): !texts.contains(item.value.scalarText ?? "")
+      case .enabledBlock: item.value.asBlock?.items.first { $0.key == "enabled" }?.value.flag != false
+      // JSON has no labels: there the names are keys.
+      case .labelExcept(let label):
+        (item.labels.first.map { [$0.text] } ?? item.value.asBlock?.items.map(\.key) ?? []).contains { $0 != label }
+      }
+    }
   }
 
   var name: String
@@ -37,6 +63,11 @@ struct Setting: Sendable {
   init(_ name: String, use: Use) {
     self.name = name
     self.use = use
+  }
+
+  /// A key of Nomad that protects something which nomadd cannot protect. `reason` completes "nomadd ...".
+  init(_ name: String, refused when: Demand, _ reason: String) {
+    self.init(name, use: .refused(reason: reason, when: when))
   }
 
   /// A setting that goes to one place.

@@ -23,9 +23,10 @@ extension SettingBlock {
       Setting("key_file", .text, \.client.rules.vault.keyFile, "Its private key.").shown(as: "TLSKeyFile"),
       Setting("tls_server_name", .text, \.client.rules.vault.serverName, "The name in Vault's certificate."),
       Setting("tls_skip_verify", .choice.negated, \.client.rules.vault.verifiesCertificate, "Take any certificate."),
+      Setting("allow_unauthenticated", refused: .equals(false), "asks no Vault token of those who submit jobs"),
       Setting("default_identity", vaultIdentity, "What servers give a task that has no identity `vault_default`."),
     ],
-    ignored: ["token", "allow_unauthenticated", "task_token_ttl"])
+    ignored: ["token", "task_token_ttl"])
 
   private static let vaultIdentity = SettingBlock([
     Setting(

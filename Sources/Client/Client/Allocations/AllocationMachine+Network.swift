@@ -57,9 +57,7 @@ extension AllocationMachine {
     let interpolation = preparation.interpolation()
     request.hostname = interpolation.replacing(wanted.hostname)
     request.ports = preparation.resources.ports
-    request.publishesEverywhere = (wanted.reservedPorts + wanted.dynamicPorts).allSatisfy {
-      ["", "default"].contains($0.hostNetwork)
-    }
+    request.publishesEverywhere = host.rules.publishesPortsEverywhere
     request.hasContainers = group.tasks.contains { DriverCapabilities(of: $0.driver).needsPauseContainer }
     request.arguments["IgnoreUnknown"] = "true"
     for name in ["NOMAD_REGION", "NOMAD_NAMESPACE", "NOMAD_JOB_ID", "NOMAD_GROUP_NAME", "NOMAD_ALLOC_ID"] {

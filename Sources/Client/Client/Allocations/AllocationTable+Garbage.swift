@@ -8,6 +8,8 @@ public struct AllocationRules: Hashable, Sendable {
   public var killTimeoutMax = Interval.seconds(30)
   /// The opposite of `disable_remote_exec`; false refuses `nomad alloc exec`.
   public var allowsExec = true
+  /// Whether the ports of bridge and CNI networks answer at all addresses of the host, and not only at their own.
+  public var publishesPortsEverywhere = true
   /// Checks of one job that run at the same time.
   public var runningChecksMax = 256
   /// What the operator allows templates to do.

@@ -36,7 +36,7 @@ extension TaskPreparation {
     for (name, value) in block.options { artifact.options[name] = replacing(value) }
     for (name, value) in block.headers { artifact.headers[name] = replacing(value) }
     artifact.isInsecure = block.isInsecure
-    if block.changesOwner { artifact.owner = task.user }
+    artifact.owner = block.changesOwner && !task.user.isEmpty ? task.user : fileOwner
     return artifact
   }
 

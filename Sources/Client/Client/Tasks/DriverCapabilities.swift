@@ -28,6 +28,9 @@ public struct DriverCapabilities: Hashable, Sendable {
       }
   }
 
+  /// The user of the host that a task without a `user` runs as; empty for the agent's own, or the image's.
+  public var defaultUser: String { fileSystem == .chroot ? "nobody" : "" }
+
   /// The task is a process of the host: it has the host's users, and inherits the agent's environment.
   public var runsOnHost: Bool { fileSystem != .image }
 }

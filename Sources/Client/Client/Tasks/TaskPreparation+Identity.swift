@@ -24,6 +24,10 @@ extension TaskPreparation {
     result.files.append(file)
   }
 
+  /// Who owns the files that the agent makes for the task; empty for the agent itself. An `exec` task has no rights
+  /// over root's files, and could neither read a template of mode 0600 nor write into an unpacked artifact.
+  var fileOwner: String { driver.fileSystem != .chroot ? "" : task.user.isEmpty ? driver.defaultUser : task.user }
+
   /// Nil for containers, where the same name may be another user.
   var hostUser: String? { driver.runsOnHost && !task.user.isEmpty ? task.user : nil }
 }

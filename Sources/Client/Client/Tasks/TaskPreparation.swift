@@ -86,7 +86,9 @@ struct TaskPreparation {
       sorted: try variables(with: rendered).map { (name: $0.key, value: $0.value) }.sorted { $0.name < $1.name })
     try addIdentity(to: &result)
     if let file = task.dispatchPayload?.file, !file.isEmpty {
-      result.files.append(TaskSpecification.File(path: "local/\(file)", bytes: job.payload))
+      var payload = TaskSpecification.File(path: "local/\(file)", bytes: job.payload)
+      payload.owner = fileOwner
+      result.files.append(payload)
     }
     if let resolver = resolver() { result.files.append(resolver) }
     let rendersAtRestart = !written.isEmpty && task.restartPolicy?.rendersTemplates == true
@@ -264,6 +266,7 @@ struct TaskPreparation {
     let block = template.block
     var file = TaskSpecification.File(path: place(block.destination), bytes: Array(text.utf8))
     if let mode = UInt32(block.permissions, radix: 8), mode != 0 { file.permissions = mode & 0o777 }
+    file.owner = fileOwner
     file.user = block.user.flatMap { UInt32(exactly: $0) }
     file.group = block.group.flatMap { UInt32(exactly: $0) }
     switch template.origin {

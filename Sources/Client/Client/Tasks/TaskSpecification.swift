@@ -24,6 +24,8 @@ public struct TaskSpecification: Hashable, Sendable {
     public var group: UInt32?
     /// The only user who may read it, if that user exists on the host and the agent may change file owners.
     public var soleReader: String?
+    /// The user of the host who owns it unless `user` says otherwise, and the directories that are made for it.
+    public var owner = ""
     /// False if it was written before, and the task may have edited it since.
     public var overwrites = true
 

@@ -11,7 +11,8 @@ extension ContainerRequest {
     ]
     if !config.volumeDriver.isEmpty {
       guard settings.allowsVolumes else {
-        throw TaskFailure(.driver, "volumes are not enabled; cannot use volume driver \"\(config.volumeDriver)\"")
+        throw .withoutConsent(
+          "volumes are not enabled; cannot use volume driver \"\(config.volumeDriver)\"", key: "volume_driver")
       }
       host.add("VolumeDriver", config.volumeDriver)
     }
@@ -54,7 +55,7 @@ extension ContainerRequest {
     // With a volume driver, the source is a volume name.
     if !config.volumeDriver.isEmpty { return "\(parts[0].canonicalPath):\(parts[1])\(options)" }
     guard let path = path(parts[0]) else {
-      throw TaskFailure(.driver, "volumes are not enabled; cannot mount host path: \"\(volume)\"")
+      throw .withoutConsent("volumes are not enabled; cannot mount host path: \"\(volume)\"", key: "volumes")
     }
     return "\(path):\(parts[1])\(options)"
   }
@@ -75,7 +76,7 @@ extension ContainerRequest {
     switch mount.type {
     case "bind":
       guard let path = path(mount.source) else {
-        throw TaskFailure(.driver, "volumes are not enabled; cannot mount host path: \"\(mount.source)\"")
+        throw .withoutConsent("volumes are not enabled; cannot mount host path: \"\(mount.source)\"", key: "mount")
       }
       result.add("Source", path)
       options.add("Propagation", mount.propagation)
@@ -87,7 +88,7 @@ extension ContainerRequest {
       result.object["TmpfsOptions"] = .object(options.object)
     case "volume":
       guard settings.allowsVolumes else {
-        throw TaskFailure(.driver, "volumes are not enabled; cannot mount volume: \"\(mount.source)\"")
+        throw .withoutConsent("volumes are not enabled; cannot mount volume: \"\(mount.source)\"", key: "mount")
       }
       result.add("Source", mount.source)
       options.add("NoCopy", mount.isNotCopied)
@@ -124,7 +125,7 @@ extension ContainerRequest {
   func addSecurity(to host: inout Members) throws(TaskFailure) {
     if config.flags.contains("privileged") {
       guard settings.allowsPrivileged else {
-        throw TaskFailure(.driver, "Docker privileged mode is disabled on this Nomad agent")
+        throw .withoutConsent("Docker privileged mode is disabled on this Nomad agent", key: "privileged")
       }
       host.add("Privileged", true)
     }
@@ -132,13 +133,13 @@ extension ContainerRequest {
       ("pid_mode", "PidMode"), ("ipc_mode", "IpcMode"), ("uts_mode", "UTSMode"), ("userns_mode", "UsernsMode"),
     ] {
       guard let mode = config.texts[key], !mode.isEmpty else { continue }
-      guard settings.allowsPrivileged || DockerSettings.matches(mode, settings.allowedModes[key] ?? []) else {
-        throw TaskFailure(.driver, "cannot apply \"\(key)\" configuration")
+      guard settings.allowsPrivileged || settings.allows(mode: mode, of: String(key.dropLast("_mode".count))) else {
+        throw .withoutConsent("cannot apply \"\(key)\" configuration", key: key)
       }
       host.add(field, mode)
     }
     if let runtime = config.texts["runtime"], !runtime.isEmpty, !settings.allowedRuntimes.contains(runtime) {
-      throw TaskFailure(.driver, "requested runtime \"\(runtime)\" is not allowed")
+      throw .withoutConsent("requested runtime \"\(runtime)\" is not allowed", key: "runtime")
     }
     if let isolation = config.texts["isolation"], !isolation.isEmpty {
       throw TaskFailure(
@@ -151,10 +152,7 @@ extension ContainerRequest {
   }
 
   private func addCapabilities(to host: inout Members) throws(TaskFailure) {
-    let plain = { (name: String) in
-      let name = name.lowercased()
-      return name.hasPrefix("cap_") ? String(name.dropFirst(4)) : name
-    }
+    let plain = DockerSettings.plainName(ofCapability:)
     let allowed = settings.allowedCapabilities
     let added = config.capabilitiesAdded.map(plain)
     let isOpen = allowed.contains("all")
@@ -162,8 +160,8 @@ extension ContainerRequest {
     let permitted = isOpen ? DockerSettings.capabilities + ["all"] : allowed
     let refused = wanted.filter { !permitted.contains($0) }.sorted()
     guard refused.isEmpty else {
-      throw TaskFailure(
-        .driver, "driver does not allow the following capabilities: \(refused.joined(separator: ", "))")
+      throw .withoutConsent(
+        "driver does not allow the following capabilities: \(refused.joined(separator: ", "))", key: "cap_add")
     }
     var dropped = config.capabilitiesDropped.map(plain)
     if !dropped.contains("all"), !isOpen {

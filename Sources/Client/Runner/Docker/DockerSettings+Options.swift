@@ -8,8 +8,8 @@ extension DockerSettings {
   public mutating func apply(_ options: NameMap<String>) throws(TaskFailure) {
     if options.names.contains(where: { $0.hasPrefix("docker.logging.") }) { logOptions = [:] }
     for (key, text) in options where key.hasPrefix("docker.") {
-      let list = text.split { $0 == "," || $0 == " " }.map(String.init)
-      let isOn = ["1", "t", "true"].contains(text.lowercased())
+      let list = text.optionList
+      let isOn = text.isOptionOn
       func duration() throws(TaskFailure) -> Interval {
         guard let time = GoDuration.parse(text), time >= .zero else {
           throw TaskFailure(.setup, "\(key) is \(text.quoted), which is not a duration; write it like \"3m\"")
@@ -18,7 +18,11 @@ extension DockerSettings {
       }
       switch String(key.dropFirst("docker.".count)) {
       case "caps.allowlist", "caps.whitelist":
-        allowedCapabilities = list.map { String($0.lowercased().trimmingPrefix("cap_")) }
+        allowedCapabilities = list.map(Self.plainName)
+      case "volumes.enabled": allowsVolumes = isOn
+      case "privileged.enabled": allowsPrivileged = isOn
+      case "allow_devices": allowedDevices = list
+      case "allow_security_opts": allowedSecurityOptions = list
       case "allow_runtimes": allowedRuntimes = list
       case "extra_labels": extraLabels = list
       case "volumes.selinuxlabel": selinuxLabel = text
@@ -33,11 +37,12 @@ extension DockerSettings {
       case "pull_activity_timeout": pullActivityTimeout = try duration()
       case "cleanup.image": if !isOn { imageDelay = nil }
       case "cleanup.image.delay": if imageDelay != nil { imageDelay = try duration() }
-      case "gc.dangling_containers.enabled": removesDanglingContainers = isOn
+      case "gc.dangling_containers.enabled": if !isOn { removesDanglingContainers = false }
+      case "gc.dangling_containers.dry_run": if isOn { removesDanglingContainers = false }
       case "logging.type": logType = text
       case let name where name.hasPrefix("logging."): logOptions[String(name.trimmingPrefix("logging."))] = text
       case let name where name.hasPrefix("allowed_modes."):
-        allowedModes["\(name.trimmingPrefix("allowed_modes."))_mode"] = list
+        allowedModes[String(name.trimmingPrefix("allowed_modes."))] = list
       default: break
       }
     }

@@ -13,8 +13,17 @@ public struct DockerSettings: Sendable {
   public var allowedCapabilities = DockerSettings.engineCapabilities.filter { $0 != "net_raw" }
   /// The OCI runtimes that a task may name.
   public var allowedRuntimes = ["runc", "nvidia"]
-  /// Patterns for `pid_mode` and the like, by key.
+  /// Patterns for `pid_mode` and the like, by the kind of namespace, such as `pid`.
   var allowedModes: NameMap<[String]> = [:]
+  /// Patterns for the `host_path` of `devices`. By default: graphics, video, sound, serial lines, `fuse` and `tun`.
+  var allowedDevices = [
+    "/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/dev/fuse", "/dev/net/tun", "/dev/dri",
+    "/dev/dri/*", "/dev/kfd", "/dev/nvidia*", "nvidia.com/gpu=*", "/dev/apex_*", "/dev/video*", "/dev/dvb",
+    "/dev/dvb/*",
+    "/dev/snd", "/dev/snd/*", "/dev/ttyUSB*", "/dev/ttyACM*", "/dev/ttyAMA*", "/dev/ttyS*", "/dev/serial/*",
+  ]
+  /// Patterns for the entries of `security_opt` that may loosen a container.
+  var allowedSecurityOptions: [String] = []
   /// Patterns for the names in `TaskSpecification.labels`.
   var extraLabels: [String] = []
   var selinuxLabel = ""
@@ -38,6 +47,11 @@ public struct DockerSettings: Sendable {
   public var hasSwappiness = false
 
   public init() {}
+
+  func allows(mode: String, of namespace: String) -> Bool { Self.matches(mode, allowedModes[namespace] ?? []) }
+
+  /// In lower case, without `cap_`.
+  static func plainName(ofCapability name: String) -> String { String(name.lowercased().trimmingPrefix("cap_")) }
 
   /// All Linux capabilities.
   static let capabilities = [

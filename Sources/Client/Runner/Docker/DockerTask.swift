@@ -146,6 +146,7 @@ final class DockerTask: DriverTask {
   private func prepare() throws(TaskFailure) {
     try directory.build(specification.files)
     let config = try DockerConfig(of: specification)
+    try config.requireConsent(of: settings, in: directory, of: specification.id.allocation)
     guard !directory.task.unicodeScalars.contains(":") else {
       throw TaskFailure(.driver, "the engine cannot mount \(directory.task), which has a colon; rename the task")
     }

@@ -53,9 +53,10 @@ struct Fetcher {
     guard request.diskTasks.isEmpty else { return try fetchDisk() }
     if source.isGit { try clone(keyPath: stage + "/key") }
     let result = try source.isGit ? choose() : fetchFile()
-    try FileTree.inspect(result, owner: try owner())
+    let owner = try owner()
+    try FileTree.inspect(result, owner: owner)
     try checkLinks(in: result)
-    try directory.withParent(of: request.artifact.destination) { parent, name throws(TaskFailure) in
+    try directory.withParent(of: request.artifact.destination, owner: owner) { parent, name throws(TaskFailure) in
       try FileTree.move(result, to: name, in: parent)
     }
   }

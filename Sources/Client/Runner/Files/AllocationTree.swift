@@ -21,6 +21,8 @@ struct AllocationTree: Sendable {
     }
   }
 
+  typealias Owner = (user: uid_t, group: gid_t)
+
   let root: String
 
   /// Parts that are opened for one path, those of links included.
@@ -28,8 +30,11 @@ struct AllocationTree: Sendable {
 
   init(_ allocations: String, _ id: AllocationID) { root = "\(allocations)/\(id)" }
 
-  /// Opens a file or directory without reading it. With `creates`, missing parts become directories.
-  func resolve(_ path: AllocationPath, links: Links, creates: Bool = false) throws(Failure) -> FoundFile {
+  /// Opens a file or directory without reading it. With `creates`, missing parts become directories, which
+  /// belong to `owner`, or else to the agent.
+  func resolve(_ path: AllocationPath, links: Links, creates: Bool = false, owner: Owner? = nil) throws(Failure)
+    -> FoundFile
+  {
     guard let top = FoundFile(root, in: AT_FDCWD) else { throw .system(errno) }
     var (current, rest) = (top, path.parts[...])
     for _ in 0...Self.stepsMax {
@@ -46,6 +51,9 @@ struct AllocationTree: Sendable {
       guard next.kind == S_IFLNK else {
         // Restore the bits that the umask cleared.
         if isNew, next.kind == S_IFDIR, unsafe chmod(next.link, 0o755) != 0 { throw .system(errno) }
+        if isNew, next.kind == S_IFDIR, let owner, unsafe chown(next.link, owner.user, owner.group) != 0 {
+          throw .system(errno)
+        }
         current = next
         continue
       }

@@ -104,11 +104,15 @@ struct TaskDirectory: Sendable {
   }
 
   /// Calls `body` with a path's parent directory, which is created if necessary, and its name. Follows no link.
-  func withParent(of relative: String, _ body: (Int32, String) throws(TaskFailure) -> Void) throws(TaskFailure) {
+  func withParent(
+    of relative: String, owner: AllocationTree.Owner? = nil, _ body: (Int32, String) throws(TaskFailure) -> Void
+  ) throws(TaskFailure) {
     let path = try path(relative)
     guard let parent = path.parent, let name = path.parts.last else { throw Self.escape(relative) }
     let directory: FoundFile
-    do throws(AllocationTree.Failure) { directory = try tree.resolve(parent, links: .refused, creates: true) } catch {
+    do throws(AllocationTree.Failure) {
+      directory = try tree.resolve(parent, links: .refused, creates: true, owner: owner)
+    } catch {
       if error == .escapes { throw Self.escape(relative) }
       throw TaskFailure(.setup, "cannot write \(task)/\(relative): \(error.reason)", isFinal: false)
     }
@@ -125,10 +129,16 @@ struct TaskDirectory: Sendable {
 
   /// Replaces a file atomically.
   func write(_ file: TaskSpecification.File) throws(TaskFailure) {
-    try withParent(of: file.path) { directory, name throws(TaskFailure) in try write(file, as: name, in: directory) }
+    // A user that the host lacks is reported when the task starts.
+    let owner = file.owner.isEmpty ? nil : HostUser(named: file.owner).map { (user: $0.id, group: $0.group) }
+    try withParent(of: file.path, owner: owner) { directory, name throws(TaskFailure) in
+      try write(file, as: name, in: directory, owner: owner)
+    }
   }
 
-  private func write(_ file: TaskSpecification.File, as name: String, in directory: Int32) throws(TaskFailure) {
+  private func write(_ file: TaskSpecification.File, as name: String, in directory: Int32, owner: AllocationTree.Owner?)
+    throws(TaskFailure)
+  {
     let operation = "write \(task)/\(file.path)"
     if !file.overwrites, unsafe faccessat(directory, name, F_OK, AT_SYMLINK_NOFOLLOW) == 0 { return }
     let draft = ".nomad-draft"
@@ -136,6 +146,7 @@ struct TaskDirectory: Sendable {
     let descriptor = unsafe openat(directory, draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw Self.failure(operation) }
     defer { close(descriptor) }
+    if let owner, fchown(descriptor, owner.user, owner.group) != 0 { throw Self.failure(operation) }
     var permissions = file.permissions
     if let reader = file.soleReader, let entry = unsafe getpwnam(reader) {
       let user = unsafe entry.pointee.pw_uid

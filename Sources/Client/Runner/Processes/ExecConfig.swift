@@ -7,8 +7,8 @@ struct ExecConfig {
   var command = ""
   var arguments: [String] = []
   var workDirectory = ""
-  var sharesProcesses = false
-  var sharesMemory = false
+  /// Whether the task asks for the host's namespace or for its own, by the kind: `pid` or `ipc`.
+  private var isShared: [String: Bool] = [:]
   private var added: [String] = []
   private var dropped: [String] = []
 
@@ -20,8 +20,8 @@ struct ExecConfig {
       case "work_dir": workDirectory = try value.text(name)
       case "cap_add": added = try value.texts(name)
       case "cap_drop": dropped = try value.texts(name)
-      case "pid_mode": sharesProcesses = try Self.isShared(name, value)
-      case "ipc_mode": sharesMemory = try Self.isShared(name, value)
+      case "pid_mode": isShared["pid"] = try Self.isShared(name, value)
+      case "ipc_mode": isShared["ipc"] = try Self.isShared(name, value)
       default: throw DriverValue.unknown(name)
       }
     }
@@ -36,35 +36,55 @@ struct ExecConfig {
     }
   }
 
-  private static func isShared(_ name: String, _ value: DriverValue) throws(TaskFailure) -> Bool {
+  private static func isShared(_ name: String, _ value: DriverValue) throws(TaskFailure) -> Bool? {
     let mode = try value.text(name)
     guard ["", "host", "private"].contains(mode) else {
       throw TaskFailure(
         .driver, "failed driver config validation: \(name) must be \"private\" or \"host\", got \"\(mode)\"")
     }
-    return mode == "host"
+    return mode.isEmpty ? nil : mode == "host"
   }
 
-  /// What the task may do beyond its user's rights.
-  func capabilities() throws(TaskFailure) -> [String] {
-    let plain = { (name: String) in
-      let name = name.lowercased()
-      return name.hasPrefix("cap_") ? String(name.dropFirst(4)) : name
+  /// The kinds of namespace that the task has for itself.
+  func namespaces(within restrictions: TaskRestrictions) throws(TaskFailure) -> [String] {
+    var own = ["mount"]
+    for kind in ["pid", "ipc"] {
+      if !(isShared[kind] ?? restrictions.execDefaultNamespaces.contains(kind)) {
+        own.append(kind)
+      } else if !restrictions.execAllowedNamespaces.contains(kind) {
+        throw .withoutConsent("the host's namespace is not allowed", key: "\(kind)_mode", driver: "exec")
+      }
     }
-    let allowed = DockerSettings.engineCapabilities.filter { $0 != "net_raw" }
-    if let unknown = added.map(plain).first(where: { $0 != "all" && !DockerSettings.capabilities.contains($0) }) {
+    return own
+  }
+
+  /// The capabilities that the task has, and those that none of its processes can exceed; all without `cap_`.
+  ///
+  /// Root has all that are allowed. Any other user may listen on low ports, and has only what the task adds to that:
+  /// most of the usual capabilities are rights over root's files, or ways to become root.
+  func capabilities(isRoot: Bool, within restrictions: TaskRestrictions) throws(TaskFailure) -> (
+    held: [String], bounding: [String]
+  ) {
+    let added = added.map(DockerSettings.plainName)
+    if let unknown = added.first(where: { $0 != "all" && !DockerSettings.capabilities.contains($0) }) {
       throw TaskFailure(
         .driver,
         "failed driver config validation: cap_add configured with capabilities not supported by system: \(unknown)")
     }
-    let refused = added.map(plain).filter { !allowed.contains($0) }.sorted()
+    let usual = DockerSettings.engineCapabilities.filter { $0 != "net_raw" }
+    let harmless = ["net_bind_service"]
+    let allowed = restrictions.execCapabilities ?? (isRoot ? usual : harmless)
+    let wanted = added.contains("all") ? DockerSettings.capabilities : added
+    let refused = wanted.filter { !allowed.contains($0) }.sorted()
     guard refused.isEmpty else {
-      throw TaskFailure(
-        .driver, "driver does not allow the following capabilities: \(refused.joined(separator: ", "))")
+      throw .withoutConsent(
+        "driver does not allow the following capabilities: \(refused.joined(separator: ", "))", key: "cap_add",
+        driver: "exec")
     }
-    let dropped = Set(dropped.map(plain))
-    let kept = allowed.filter { !dropped.contains($0) && !dropped.contains("all") }
-    return Set(kept + added.map(plain)).sorted().map { "CAP_" + $0.uppercased() }
+    let dropped = Set(dropped.map(DockerSettings.plainName))
+    let kept = usual.filter { allowed.contains($0) && !dropped.contains($0) && !dropped.contains("all") }
+    let held = kept.filter { isRoot || harmless.contains($0) }
+    return (Set(held + wanted).sorted(), Set(kept + wanted).sorted())
   }
 
   /// The path inside the container: in the task's directory, or else in a host directory.

@@ -15,6 +15,9 @@ struct ExecRecipe: ProcessRecipe {
   let memory: String?
   /// Maps host paths to paths inside the task.
   let hostPaths: [String: String]
+  /// Files and directories of the host that the task must not see, even where they lie in one that it does see.
+  let hiddenPaths: [String]
+  let restrictions: TaskRestrictions
   let pins: PinnedMounts
 
   /// Outer directories first.
@@ -64,7 +67,11 @@ struct ExecRecipe: ProcessRecipe {
 
   func command(_ task: TaskSpecification, in directory: TaskDirectory) throws(TaskFailure) -> ProcessCommand {
     let config = try ExecConfig(task.config)
-    let user = try Self.user(task.user)
+    guard let user = HostUser(of: task) else {
+      throw TaskFailure(
+        .driver,
+        "failed host user validation: failed to identify user \"\(task.user)\": user: unknown user \(task.user)")
+    }
     let bundle = "\(state)/bundles/\(name(task))"
     for path in [state, "\(state)/bundles", bundle] {
       if unsafe mkdir(path, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
@@ -104,58 +111,52 @@ struct ExecRecipe: ProcessRecipe {
     return [["destination": "/etc/resolv.conf", "options": ["bind", "ro"], "source": .string(path), "type": "bind"]]
   }
 
-  private struct User {
-    var name: String
-    var id: Int64
-    var home: String
-  }
-
-  private static func user(_ name: String) throws(TaskFailure) -> User {
-    let name = name.isEmpty ? "nobody" : name
-    guard name != "root" else { throw TaskFailure(.hook, "validate: running as user \"root\" is disallowed") }
-    guard let entry = unsafe getpwnam(name) else {
-      throw TaskFailure(
-        .driver, "failed host user validation: failed to identify user \"\(name)\": user: unknown user \(name)")
-    }
-    return unsafe User(name: name, id: Int64(entry.pointee.pw_uid), home: String(cString: entry.pointee.pw_dir))
-  }
-
   // MARK: The container
 
   private func specification(
-    _ task: TaskSpecification, _ config: ExecConfig, _ user: User, in directory: TaskDirectory
+    _ task: TaskSpecification, _ config: ExecConfig, _ user: HostUser, in directory: TaskDirectory
   ) throws(TaskFailure) -> JSONValue {
     var environment = task.environment
     for (name, value) in [("HOME", user.home), ("LOGNAME", user.name), ("USER", user.name)] {
       environment[name] = value
     }
     let arguments = [try config.program(in: directory, onHost: hostPath)] + config.arguments
-    let capabilities = JSONValue.array(try config.capabilities().map { .string($0) })
+    let namespaces = try config.namespaces(within: restrictions)
+    let capabilities = try config.capabilities(isRoot: user.id == 0, within: restrictions)
+    let list = { (names: [String]) in JSONValue.array(names.map { .string("CAP_" + $0.uppercased()) }) }
+    let held = list(capabilities.held)
     let process: JSONValue = [
       "args": .array(arguments.map { .string($0) }),
       "capabilities": [
-        "ambient": capabilities, "bounding": capabilities, "effective": capabilities, "inheritable": capabilities,
-        "permitted": capabilities,
+        "ambient": held, "bounding": list(capabilities.bounding), "effective": held, "inheritable": held,
+        "permitted": held,
       ],
       "cwd": .string(config.workDirectory.isEmpty ? "/" : config.workDirectory),
       "env": .array(environment.map { .string("\($0.name)=\($0.value)") }),
+      // The host's set-user-ID programs are in sight, and a container of the same group can make more.
+      "noNewPrivileges": true,
       "terminal": false,
-      "user": ["gid": 0, "uid": .integer(user.id), "umask": 18],
+      "user": [
+        "additionalGids": .array(user.groups.map { .integer(Int64($0)) }), "gid": .integer(Int64(user.group)),
+        "uid": .integer(Int64(user.id)), "umask": 18,
+      ],
     ]
     pins.release()
     let (root, shared) = (try pins.pin(directory.task), try pins.pin("\(directory.allocation)/alloc"))
-    var namespaces: [JSONValue] = [["type": "mount"]]
-    if !config.sharesProcesses { namespaces.append(["type": "pid"]) }
-    if !config.sharesMemory { namespaces.append(["type": "ipc"]) }
+    let mounts = try mounts(shared: shared, volumes: task.mounts, in: directory) + resolver(task)
     return [
       "linux": [
         "cgroupsPath": .string("/\(ControlGroup.parentName)/\(name(task))"),
-        "maskedPaths": ["/proc/kcore", "/sys/firmware"],
-        "namespaces": .array(namespaces),
-        "readonlyPaths": ["/proc/bus", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"],
+        "maskedPaths": [
+          "/proc/acpi", "/proc/asound", "/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/sched_debug",
+          "/proc/scsi", "/proc/timer_list", "/proc/timer_stats", "/sys/devices/virtual/powercap", "/sys/firmware",
+        ],
+        "namespaces": .array(namespaces.map { ["type": .string($0)] }),
+        "readonlyPaths": ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"],
         "resources": .object(limits(task)),
+        "seccomp": SeccompProfile.make(for: capabilities.held),
       ],
-      "mounts": .array(mounts(shared: shared, volumes: task.mounts) + (try resolver(task))), "ociVersion": "1.0.2",
+      "mounts": .array(mounts), "ociVersion": "1.0.2",
       "process": process,
       "root": ["path": .string(root), "readonly": false],
     ]
@@ -167,7 +168,8 @@ struct ExecRecipe: ProcessRecipe {
     var cpu = Members()
     if has("cpu") { cpu.add("shares", max(2, task.cpu)) }
     if has("cpuset") { cpu.add("cpus", task.cores.coreList) }
-    var limits: JSONObject = ["cpu": .object(cpu.object)]
+    // The runtime adds the few devices that it creates, such as /dev/null.
+    var limits: JSONObject = ["cpu": .object(cpu.object), "devices": [["access": "rwm", "allow": false]]]
     let bytes = max(task.memoryMB, task.memoryMaxMB) << 20
     guard task.memoryMaxMB >= 0, bytes > 0, has("memory") else { return limits }
     var memory = Members()
@@ -178,13 +180,18 @@ struct ExecRecipe: ProcessRecipe {
     return limits
   }
 
-  private func mounts(shared: String, volumes: [TaskMount]) -> [JSONValue] {
-    func mount(_ target: String, _ type: String, _ source: String, _ options: [String]) -> JSONValue {
-      [
-        "destination": .string(target), "options": .array(options.map { .string($0) }), "source": .string(source),
-        "type": .string(type),
-      ]
-    }
+  // MARK: Mounts
+
+  private func mount(_ target: String, _ type: String, _ source: String, _ options: [String]) -> JSONValue {
+    [
+      "destination": .string(target), "options": .array(options.map { .string($0) }), "source": .string(source),
+      "type": .string(type),
+    ]
+  }
+
+  private func mounts(shared: String, volumes: [TaskMount], in directory: TaskDirectory) throws(TaskFailure)
+    -> [JSONValue]
+  {
     let safe = ["nosuid", "noexec", "nodev"]
     var list = [
       mount("/proc", "proc", "proc", safe),
@@ -200,16 +207,52 @@ struct ExecRecipe: ProcessRecipe {
     let points = (FileBytes.read("/proc/self/mounts", maximum: 16 << 20) ?? "").utf8.split(separator: 0x0A)
       .compactMap { $0.split(separator: 0x20, maxSplits: 2).dropFirst().first }
       .map { String(decoding: $0, as: UTF8.self).replacing("\\040", with: " ") }
-    for (source, target) in shown {
-      let prefix = (source + "/").utf8
-      let below = Set(points.filter { $0.utf8.starts(with: prefix) }).sorted()
+    let hidden = existingHiddenPaths
+    for (given, target) in shown {
+      guard let source = FoundFile(onHost: given)?.place else { continue }
+      let covered = hidden.filter { $0.path.path(below: source) != nil }
+      let below = Set(points.filter { $0 != source && $0.path(below: source) != nil }).sorted()
+        .filter { point in !covered.contains { point.path(below: $0.path) != nil } }
       for path in [source] + below where unsafe access(path, F_OK) == 0 {
         list.append(mount("\(target)/\(path.path(below: source) ?? "")".canonicalPath, "bind", path, ["rbind", "ro"]))
       }
+      list += try covers(hidden, in: source, mountedAt: target, directory)
+    }
+    for volume in volumes {
+      let options = ["rbind", volume.isReadOnly ? "ro" : "rw", volume.propagation]
+      list.append(mount(volume.destination, "bind", volume.source, options))
+      guard let source = FoundFile(onHost: volume.source)?.place else { continue }
+      list += try covers(hidden, in: source, mountedAt: volume.destination, directory)
     }
     return list
-      + volumes.map {
-        mount($0.destination, "bind", $0.source, ["rbind", $0.isReadOnly ? "ro" : "rw", $0.propagation])
+  }
+
+  private typealias HiddenPath = (path: String, isDirectory: Bool)
+
+  /// With their links resolved, and inner ones first, because a cover leaves no place to mount another on.
+  private var existingHiddenPaths: [HiddenPath] {
+    hiddenPaths.compactMap { path in
+      FoundFile(onHost: path).flatMap { file in file.place.map { (path: $0, isDirectory: file.kind == S_IFDIR) } }
+    }.sorted { $0.path > $1.path }
+  }
+
+  /// Empty directories and files over what is hidden in `source`, which has just been mounted at `target`.
+  private func covers(_ hidden: [HiddenPath], in source: String, mountedAt target: String, _ directory: TaskDirectory)
+    throws(TaskFailure) -> [JSONValue]
+  {
+    let covers = hidden.compactMap { path, isDirectory -> JSONValue? in
+      guard let place = path.path(below: source).map({ "/\(target)/\($0)".canonicalPath }) else { return nil }
+      return isDirectory
+        ? mount(place, "tmpfs", "tmpfs", ["mode=755", "size=4k"]) : mount(place, "bind", "/dev/null", ["bind"])
+    }
+    guard !covers.isEmpty else { return [] }
+    // Through a link, the runtime could find one place for the mount and another for its covers.
+    let path = try directory.path(".\("/\(target)".canonicalPath)")
+    do throws(AllocationTree.Failure) { _ = try directory.tree.resolve(path, links: .refused) } catch {
+      guard error == .system(ENOENT) else {
+        throw TaskFailure(.driver, "cannot mount \(target): the task's directory has a link or a file in its place")
       }
+    }
+    return covers
   }
 }

@@ -1,5 +1,4 @@
 import Client
-import Glibc
 import Workload
 
 /// How a driver turns a task into a local process.
@@ -30,14 +29,16 @@ struct ProcessCommand {
 
 /// The `raw_exec` driver: the process is the task.
 struct RawExecRecipe: ProcessRecipe {
+  /// The operator's patterns, which count besides the task's own.
+  var deniedVariables: [String] = []
+
   func command(_ task: TaskSpecification, in directory: TaskDirectory) throws(TaskFailure) -> ProcessCommand {
     let config = try RawExecConfig(task.config)
     var command = ProcessCommand(
       program: try config.program(in: directory, path: task.environment["PATH"]), arguments: config.arguments,
       user: task.user, directory: config.workDirectory.isEmpty ? directory.task : config.workDirectory,
       environment: task.environment)
-    for name in task.environment.names
-    where config.deniedVariables.contains(where: { unsafe fnmatch($0, name, 0) == 0 }) {
+    for name in task.environment.names where DockerSettings.matches(name, deniedVariables + config.deniedVariables) {
       command.environment[name] = nil
     }
     if !task.cores.isEmpty {

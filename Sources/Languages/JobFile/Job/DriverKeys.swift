@@ -1,56 +1,106 @@
-/// The keys that nomadd's drivers accept in a task's `config`. A test of `Runner` holds them against the drivers.
+/// The keys that nomadd's drivers accept in a task's `config`, and which of them need the operator's consent. Tests of
+/// `Runner` hold both against the drivers.
 public struct DriverKeys: Sendable {
-  /// Arguments, and blocks whose keys are the user's own.
-  public var arguments: [String]
-  /// Blocks with fixed keys.
+  /// What the operator must set before a task may use a key to reach beyond its allocation.
+  public struct Consent: Sendable {
+    /// The uses of the key that need it, as the subject of a sentence.
+    public var uses: String
+    /// The setting's path in the `config` of the plugin's block.
+    public var setting: String
+    /// The label of that block.
+    public var plugin = "docker"
+
+    /// Tells a job's author what to ask the operator for.
+    public var remedy: String { "\(uses) needs \(setting) in the client's plugin \"\(plugin)\"" }
+  }
+
+  /// Arguments, and blocks whose keys are the user's own, with which a task stays in its allocation at any value.
+  public var confined: [String]
+  /// The arguments and blocks with which it can leave. What is declared for a block covers the keys in it.
+  public var guarded: [String: Consent] = [:]
+  /// Blocks with fixed keys. Each is in `confined` or in `guarded` too.
   public var blocks: [String: DriverKeys] = [:]
   /// The argument without which a task cannot start.
   public var required: String?
 
   /// Arguments and blocks, in a stable order.
-  public var names: [String] { arguments + blocks.keys.sorted() }
+  public var names: [String] { confined + guarded.keys.sorted() }
 
   /// By the name of the driver.
-  public static let all: [String: DriverKeys] = [
-    "raw_exec": DriverKeys(
-      arguments: ["command", "args", "work_dir", "denied_envvars", "oom_score_adj"], required: "command"),
-    "exec": DriverKeys(
-      arguments: ["command", "args", "work_dir", "cap_add", "cap_drop", "pid_mode", "ipc_mode"], required: "command"),
-    "docker": docker, "podman": podman,
-  ]
+  public static let all: [String: DriverKeys] = ["raw_exec": rawExec, "exec": exec, "docker": docker, "podman": podman]
+
+  /// The driver confines nothing, so it is off as a whole until the operator enables it.
+  private static let rawExec = DriverKeys(
+    confined: [],
+    guarded: Dictionary(
+      uniqueKeysWithValues: ["command", "args", "work_dir", "denied_envvars", "oom_score_adj"].map {
+        ($0, Consent(uses: "any use", setting: "enabled", plugin: "raw_exec"))
+      }), required: "command")
+
+  private static let exec = DriverKeys(
+    confined: ["command", "args", "work_dir", "cap_drop"],
+    guarded: [
+      "cap_add": Consent(uses: "a capability other than net_bind_service", setting: "allow_caps", plugin: "exec"),
+      "pid_mode": Consent(uses: "the mode host", setting: "allowed_modes.pid", plugin: "exec"),
+      "ipc_mode": Consent(uses: "the mode host", setting: "allowed_modes.ipc", plugin: "exec"),
+    ], required: "command")
 
   private static let docker = DriverKeys(
-    arguments: [
-      "image", "command", "args", "entrypoint", "ports", "port_map", "volumes", "volume_driver", "labels", "sysctl",
-      "ulimit", "storage_opt", "cap_add", "cap_drop", "security_opt", "group_add", "dns_servers", "dns_search_domains",
-      "dns_options", "extra_hosts", "network_aliases", "cgroupns", "cpuset_cpus", "hostname", "image_pull_timeout",
-      "ipc_mode", "ipv4_address", "ipv6_address", "isolation", "load", "mac_address", "network_mode", "pid_mode",
-      "runtime", "userns_mode", "uts_mode", "work_dir", "advertise_ipv6_address", "auth_soft_fail", "cpu_hard_limit",
-      "force_pull", "init", "interactive", "privileged", "readonly_rootfs", "tty", "container_exists_attempts",
-      "cpu_cfs_period", "memory_hard_limit", "oom_score_adj", "pids_limit", "shm_size",
+    confined: [
+      "image", "command", "args", "entrypoint", "ports", "port_map", "labels", "sysctl", "ulimit", "storage_opt",
+      "cap_drop", "group_add", "dns_servers", "dns_search_domains", "dns_options", "extra_hosts", "network_aliases",
+      "cpuset_cpus", "hostname", "image_pull_timeout", "ipv4_address", "ipv6_address", "isolation", "load",
+      "mac_address", "work_dir", "advertise_ipv6_address", "auth_soft_fail", "cpu_hard_limit", "force_pull", "init",
+      "interactive", "readonly_rootfs", "tty", "container_exists_attempts", "cpu_cfs_period", "memory_hard_limit",
+      "pids_limit", "shm_size", "auth", "healthchecks",
+    ],
+    guarded: [
+      "volumes": hostMount, "mount": hostMount, "mounts": hostMount,
+      "volume_driver": Consent(uses: "any driver", setting: "volumes.enabled"),
+      "logging": Consent(uses: "an option that names a file or socket of the host", setting: "volumes.enabled"),
+      "devices": Consent(uses: "a device that is not one of the usual ones", setting: "allow_devices"),
+      "privileged": Consent(uses: "a privileged container", setting: "allow_privileged"),
+      "oom_score_adj": Consent(uses: "a negative score", setting: "allow_privileged"),
+      "cap_add": Consent(uses: "a capability beyond the usual ones", setting: "allow_caps"),
+      "runtime": Consent(uses: "a runtime other than runc and nvidia", setting: "allow_runtimes"),
+      "security_opt": Consent(uses: "an option other than no-new-privileges", setting: "allow_security_opts"),
+      "pid_mode": Consent(uses: "any mode", setting: "allowed_modes.pid"),
+      "ipc_mode": Consent(uses: "any mode", setting: "allowed_modes.ipc"),
+      "uts_mode": Consent(uses: "any mode", setting: "allowed_modes.uts"),
+      "userns_mode": userNamespace,
+      "cgroupns": Consent(uses: "the mode host", setting: "allowed_modes.cgroupns"),
+      "network_mode": Consent(uses: "a namespace outside the allocation", setting: "allowed_modes.network"),
     ],
     blocks: [
       "mount": mount, "mounts": mount,
-      "devices": DriverKeys(arguments: ["host_path", "container_path", "cgroup_permissions"]),
-      "logging": DriverKeys(arguments: ["type", "driver", "config"]),
-      "auth": DriverKeys(arguments: ["username", "password", "server_address", "email"]),
-      "healthchecks": DriverKeys(arguments: ["disable"]),
+      "devices": DriverKeys(confined: ["host_path", "container_path", "cgroup_permissions"]),
+      "logging": DriverKeys(confined: ["type", "driver", "config"]),
+      "auth": DriverKeys(confined: ["username", "password", "server_address", "email"]),
+      "healthchecks": DriverKeys(confined: ["disable"]),
     ], required: "image")
 
+  private static let hostMount = Consent(
+    uses: "a path of the host, a named volume or an unusual option", setting: "volumes.enabled")
+  private static let userNamespace = Consent(uses: "any mode", setting: "allowed_modes.userns")
+  private static let securityOption = Consent(uses: "any value", setting: "allow_security_opts")
+
   private static let mount = DriverKeys(
-    arguments: ["type", "source", "target", "readonly"],
+    confined: ["type", "source", "target", "readonly", "bind_options", "tmpfs_options", "volume_options"],
     blocks: ["bind_options": mountOptions, "tmpfs_options": mountOptions, "volume_options": mountOptions])
 
   private static let mountOptions = DriverKeys(
-    arguments: ["propagation", "size", "mode", "no_copy", "labels", "driver_config"])
+    confined: ["propagation", "size", "mode", "no_copy", "labels", "driver_config"])
 
   private static let podman = DriverKeys(
-    arguments: docker.arguments + [
-      "working_dir", "userns", "tmpfs", "selinux_opts", "apparmor_profile", "memory_reservation", "memory_swap",
-      "memory_swappiness",
-    ],
+    confined: docker.confined.filter { $0 != "image" }
+      + ["working_dir", "memory_reservation", "memory_swap", "memory_swappiness"],
+    guarded: docker.guarded.merging([
+      "image": Consent(uses: "an archive outside the allocation", setting: "volumes.enabled"),
+      "tmpfs": Consent(uses: "a path with a comma", setting: "volumes.enabled"),
+      "userns": userNamespace, "selinux_opts": securityOption, "apparmor_profile": securityOption,
+    ]) { $1 },
     blocks: docker.blocks.merging([
-      "logging": DriverKeys(arguments: ["type", "driver", "config", "options"]),
-      "auth": DriverKeys(arguments: ["username", "password", "server_address", "email", "tls_verify"]),
+      "logging": DriverKeys(confined: ["type", "driver", "config", "options"]),
+      "auth": DriverKeys(confined: ["username", "password", "server_address", "email", "tls_verify"]),
     ]) { $1 }, required: "image")
 }

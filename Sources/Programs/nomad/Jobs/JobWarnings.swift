@@ -43,7 +43,7 @@ enum JobWarnings {
     {
       found.append("\(place): the driver \(driver.quoted) needs \(required.quoted) in config")
     }
-    if keys.arguments.contains("ports") {
+    if keys.names.contains("ports") {
       found += config.texts("ports").compactMap { unknownPort($0, ports, "\(place): config.ports") }
     }
     return found
@@ -56,7 +56,7 @@ enum JobWarnings {
       if let inner = keys.blocks[member.name] {
         return unknownKeys(in: member.value, inner, path: path + "." + member.name)
       }
-      if keys.arguments.contains(member.name) { return [] }
+      if keys.names.contains(member.name) { return [] }
       return ["key \(member.name.quoted) in \(path)" + (suggestion(for: member.name, keys.names) ?? "")]
     }
   }

@@ -1,0 +1,23 @@
+import Flags
+
+extension AgentConfiguration {
+  /// The files and directories of this agent that hold secrets or state, and that no task may see. Some may not exist.
+  public var privatePaths: [String] {
+    let usual = [SetUpFiles.directory(isRoot: true, configHome: nil, home: nil), "/etc/nomad.d"]
+    let state = [dataDirectory, serverDirectory, clientDirectory, allocationDirectory, volumesDirectory, log.file]
+    let registryLogins = driverOptions.last { $0.key == "docker.auth.config" }?.value
+    let keys = [tls.keyFile, client.rules.vault.keyFile, registryLogins]
+    let paths = (usual + state + keys).compactMap(\.self) + loadedFiles.flatMap(Self.privatePaths(ofFile:))
+    return Set(paths).filter { !$0.isEmpty }.sorted()
+  }
+
+  /// Beside a configuration file lie its earlier versions, and the secrets that `init` and `join` write. So its whole
+  /// directory is private, unless other programs have their files there too.
+  private static func privatePaths(ofFile path: String) -> [String] {
+    let parent = path.lastIndex(of: "/").map { String(path[..<$0]) } ?? "."
+    guard parent == "." || sharedDirectories.contains(parent) else { return [path, parent] }
+    return [path, "\(parent)/\(SetUpFiles.managementToken)"]
+  }
+
+  private static let sharedDirectories: Set = ["", "/etc", "/opt", "/srv", "/usr", "/usr/local", "/usr/local/etc"]
+}

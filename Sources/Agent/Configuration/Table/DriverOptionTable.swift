@@ -1,0 +1,107 @@
+/// One key of a `plugin` block or of `client.options`, and what nomadd does with it.
+struct DriverOption: Sendable {
+  /// The plugin's name and the path below its `config`, such as `docker.volumes.enabled`; nil for a key that only
+  /// `client.options` has. A final `*` stands for any further path.
+  let pluginPath: String?
+  /// Its names in `client.options`. A plugin's value is kept under the first.
+  let names: [String]
+  /// What it does; nil for a key that protects nothing and has no effect here, which a warning says.
+  let help: String?
+
+  /// Every key that Nomad documents for the drivers that nomadd has, and those that nomadd adds. Any other key in the
+  /// block of such a driver is an error, because it may be a misspelt restriction.
+  static let all = client + rawExec + exec + docker + podman
+
+  private static let client: [DriverOption] = [
+    option(["driver.allowlist", "driver.whitelist"], "The only drivers that the node offers."),
+    option(["driver.denylist", "driver.blacklist"], "Drivers that the node does not offer."),
+    option(["env.denylist", "env.blacklist"], "Variables of the agent that no task gets, besides its known secrets."),
+    option(["user.denylist", "user.blacklist"], "Users that tasks cannot run as. Default: `root`."),
+    option(["user.checked_drivers"], "The drivers that this list applies to. Default: `exec`."),
+    option(
+      ["fingerprint.denylist", "fingerprint.blacklist"],
+      "Only the clouds' `env_*` can be named, and nomadd never asks their metadata services."),
+    option(["fingerprint.allowlist", "fingerprint.whitelist"], nil),
+    option(["fingerprint.network.disallow_link_local"], nil),
+  ]
+
+  private static let rawExec: [DriverOption] = [
+    plugin("raw_exec.enabled", as: ["driver.raw_exec.enable"], "Run tasks without any isolation. Default: false."),
+    plugin("raw_exec.denied_host_uids", "User IDs that tasks cannot run as, such as `0,10-15`."),
+    plugin("raw_exec.denied_host_gids", "Groups that a task's user cannot be in."),
+    plugin("raw_exec.denied_envvars", "Patterns for variables that no task gets."),
+    plugin("raw_exec.no_cgroups", as: ["driver.raw_exec.no_cgroups"], nil),
+  ]
+
+  private static let exec: [DriverOption] = [
+    plugin("exec.allow_caps", "The capabilities that tasks can have and add. Default: `net_bind_service`."),
+    plugin("exec.denied_host_uids", "User IDs that tasks cannot run as, such as `0,10-15`."),
+    plugin("exec.denied_host_gids", "Groups that a task's user cannot be in."),
+    plugin("exec.allowed_modes.pid", "With `[\"host\"]`, tasks may ask to see the host's processes."),
+    plugin("exec.allowed_modes.ipc", "With `[\"host\"]`, tasks may ask for the host's shared memory and queues."),
+    plugin("exec.default_pid_mode", "`private` or `host`, for tasks without a `pid_mode`."),
+    plugin("exec.default_ipc_mode", "The same for `ipc_mode`."),
+    plugin("exec.no_pivot_root", nil),
+  ]
+
+  private static let docker: [DriverOption] =
+    [
+      plugin("docker.endpoint", "The engine's socket, as `unix://PATH`."),
+      plugin("docker.allow_privileged", as: ["docker.privileged.enabled"], "Tasks may have all rights on the host."),
+      plugin(
+        "docker.allow_caps", as: ["docker.caps.allowlist", "docker.caps.whitelist"],
+        "The capabilities that tasks can have. Default: the engine's, without `net_raw`."),
+      plugin("docker.allow_runtimes", "The runtimes that tasks may name. Default: `runc` and `nvidia`."),
+      plugin(
+        "docker.allow_devices",
+        "Patterns for the devices that tasks may name. Default: graphics, video, sound, serial lines, `fuse`, `tun`."),
+      plugin("docker.allow_security_opts", "Patterns for `security_opt`, such as `seccomp=unconfined`."),
+    ]
+    + ["pid", "ipc", "uts", "userns", "cgroupns", "network"].map {
+      plugin("docker.allowed_modes.\($0)", "Patterns for the modes of this namespace that tasks may ask for.")
+    } + [
+      plugin("docker.volumes.enabled", "Tasks may mount any path of the host, and named volumes."),
+      plugin("docker.volumes.selinuxlabel", "Added to every mount."),
+      plugin("docker.pids_limit", "The default and the maximum of a task's `pids_limit`."),
+      plugin("docker.auth.config", "Docker's `config.json`, with the logins for registries."),
+      plugin("docker.auth.helper", "The name of a credential helper."),
+      plugin("docker.extra_labels", "Patterns for the labels of job and node that containers get."),
+      plugin("docker.logging.*", "`type` and `config` for tasks without a `logging` block."),
+      plugin("docker.image_pull_timeout", "For one image."),
+      plugin("docker.pull_activity_timeout", "For a download that makes no progress."),
+      plugin("docker.gc.image", as: ["docker.cleanup.image"], "Remove images that are no longer used."),
+      plugin("docker.gc.image_delay", as: ["docker.cleanup.image.delay"], "After this time."),
+      plugin("docker.gc.dangling_containers.enabled", "Remove containers of unknown allocations."),
+      plugin("docker.gc.dangling_containers.dry_run", "With it they are not removed."),
+      plugin("docker.gc.container", as: ["docker.cleanup.container"], nil),
+    ]
+    + [
+      "gc.dangling_containers.period", "gc.dangling_containers.creation_grace", "tls.cert", "tls.key", "tls.ca",
+      "disable_log_collection", "nvidia_runtime", "infra_image", "infra_image_pull_timeout",
+      "container_exists_attempts", "oom_score_adj", "windows_allow_insecure_container_admin",
+    ].map { plugin("docker.\($0)", nil) }
+
+  /// Tasks of `podman` follow the settings of `docker`, since both use one engine.
+  private static let podman: [DriverOption] =
+    [
+      plugin("nomad-driver-podman.socket_path", as: ["docker.endpoint"], "The engine's socket, as `unix://PATH`."),
+      plugin("nomad-driver-podman.volumes.enabled", "Must not be false while that of `docker` is true, which counts."),
+    ]
+    + [
+      "socket.*", "volumes.selinuxlabel", "gc.container", "recover_stopped", "disable_log_collection", "extra_labels",
+      "logging.*", "client_http_timeout", "dns_servers", "auth.*", "networking.*",
+    ].map { plugin("nomad-driver-podman.\($0)", nil) }
+
+  private static func option(_ names: [String], _ help: String?) -> DriverOption {
+    DriverOption(pluginPath: nil, names: names, help: help)
+  }
+
+  private static func plugin(_ path: String, as names: [String]? = nil, _ help: String?) -> DriverOption {
+    DriverOption(pluginPath: path, names: names ?? [path], help: help)
+  }
+
+  /// Whether `path` is the one that `pattern` names.
+  static func matches(_ path: String, _ pattern: String) -> Bool {
+    pattern.hasSuffix("*") ? path.hasPrefix(pattern.dropLast()) : path == pattern
+  }
+}

@@ -1,0 +1,81 @@
+import Base
+import Client
+import Workload
+
+/// What Nomad passes to the engine unchecked, although it leads out of the allocation. The keys that Nomad guards too
+/// are checked in `ContainerRequest`, where their refusals begin with Nomad's words.
+extension DockerConfig {
+  /// Refuses what the operator has not allowed. It runs before any file of the host is read for the task.
+  func requireConsent(of settings: DockerSettings, in directory: TaskDirectory, of allocation: AllocationID)
+    throws(TaskFailure)
+  {
+    if !settings.allowsVolumes { try refuseHostFiles(in: directory) }
+    // A privileged container has all that follows.
+    guard !settings.allowsPrivileged else { return }
+    for device in devices where !device.hostPath.isEmpty && !Self.isAllowed(device: device.hostPath, settings) {
+      throw .withoutConsent("the device \(device.hostPath.quoted) is not allowed", key: "devices")
+    }
+    for option in securityOptions
+    where !DockerSettings.matches(option, Self.tighteningOptions + settings.allowedSecurityOptions) {
+      throw .withoutConsent("the security option \(option.quoted) is not allowed", key: "security_opt")
+    }
+    if let score = numbers["oom_score_adj"], score < 0 {
+      throw .withoutConsent("the score \(score) is not allowed", key: "oom_score_adj")
+    }
+    if texts["cgroupns"] == "host", !settings.allows(mode: "host", of: "cgroupns") {
+      throw .withoutConsent("the host's control groups are not allowed", key: "cgroupns")
+    }
+    // A mode without a colon is the name of a network. With one, it names a container or the path of a namespace.
+    if let mode = texts["network_mode"], mode.utf8.contains(UInt8(ascii: ":")),
+      !Self.isContainer(mode, of: allocation), !settings.allows(mode: mode, of: "network")
+    {
+      throw .withoutConsent("the network \(mode.quoted) is not allowed", key: "network_mode")
+    }
+  }
+
+  private static let tighteningOptions = ["no-new-privileges", "no-new-privileges[:=]true"]
+  private static let plainVolumeOptions: Set<String> = [
+    "", "ro", "rw", "z", "Z", "nocopy", "noexec", "nosuid", "nodev", "cached", "delegated", "consistent", "private",
+    "rprivate", "shared", "rshared", "slave", "rslave", "U",
+  ]
+
+  private func refuseHostFiles(in directory: TaskDirectory) throws(TaskFailure) {
+    if hostArchive.isAbsolutePath, AllocationPath(host: hostArchive, allocation: directory.allocation) == nil {
+      throw .withoutConsent("the archive \(hostArchive.quoted) is not allowed", key: "image", driver: "podman")
+    }
+    for (name, value) in logOptions where Self.namesHostFile(logOption: name, value) {
+      throw .withoutConsent("the option \(name.quoted) is not allowed", key: "logging")
+    }
+    // An engine may have options that name further directories.
+    for volume in volumes {
+      let options = volume.fields(separatedBy: ":").dropFirst(2).flatMap { $0.fields(separatedBy: ",") }
+      guard let unusual = options.first(where: { !Self.plainVolumeOptions.contains($0) }) else { continue }
+      throw .withoutConsent("the option \(unusual.quoted) is not allowed", key: "volumes")
+    }
+    // Engines write the fields of a mount with commas between them.
+    for text in mounts.flatMap({ [$0.source, $0.target, $0.propagation] }) where text.utf8.contains(UInt8(ascii: ",")) {
+      throw .withoutConsent("the comma in \(text.quoted) is not allowed", key: "mount")
+    }
+  }
+
+  private static func namesHostFile(logOption name: String, _ value: String) -> Bool {
+    let pathNames = ["*path", "*-file", "*-cert", "*-key"]
+    if name != "max-file", DockerSettings.matches(name, pathNames) { return true }
+    return DockerSettings.matches(value.lowercased(), ["unix:*", "unixgram:*"])
+  }
+
+  /// The names of an allocation's containers end with its ID, which no job chooses.
+  private static func isContainer(_ mode: String, of allocation: AllocationID) -> Bool {
+    DockerSettings.matches(mode, ["container:*-\(allocation)", "container:nomad_init_\(allocation)"])
+  }
+
+  /// A link directly in `/dev`, as udev makes them, counts as the device that it leads to. No task can change it.
+  private static func isAllowed(device path: String, _ settings: DockerSettings) -> Bool {
+    let parts = path.pathParts
+    guard !parts.contains("..") else { return false }
+    if DockerSettings.matches(path, settings.allowedDevices) { return true }
+    guard path.isAbsolutePath, parts.count == 2, parts.first == "dev", let target = FoundFile(onHost: path)?.place
+    else { return false }
+    return DockerSettings.matches(target, settings.allowedDevices)
+  }
+}

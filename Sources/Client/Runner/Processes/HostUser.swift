@@ -1,0 +1,38 @@
+import Client
+import Glibc
+
+/// An account of the host.
+struct HostUser {
+  let name: String
+  let id: UInt32
+  let group: UInt32
+  let home: String
+
+  /// Nil if the host has no such user.
+  init?(named name: String) { unsafe self.init(getpwnam(name)) }
+
+  /// Whom a task of `exec` or `raw_exec` runs as; nil if the host has no such user.
+  init?(of task: TaskSpecification) {
+    let name = task.user.isEmpty ? DriverCapabilities(of: task.driver).defaultUser : task.user
+    unsafe self.init(name.isEmpty ? getpwuid(getuid()) : getpwnam(name))
+  }
+
+  private init?(_ entry: UnsafeMutablePointer<passwd>?) {
+    guard let entry = unsafe entry?.pointee else { return nil }
+    name = unsafe String(cString: entry.pw_name)
+    id = unsafe entry.pw_uid
+    group = unsafe entry.pw_gid
+    home = unsafe String(cString: entry.pw_dir)
+  }
+
+  /// Its own group, and those that list it as a member.
+  var groups: [UInt32] {
+    var count: Int32 = 64
+    var list = [gid_t](repeating: 0, count: Int(count))
+    // After a failure, `count` is the room that is needed.
+    while unsafe getgrouplist(name, group, &list, &count) < 0, count > list.count {
+      list = [gid_t](repeating: 0, count: Int(count))
+    }
+    return Array(list.prefix(Int(count)))
+  }
+}

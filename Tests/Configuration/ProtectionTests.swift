@@ -1,0 +1,81 @@
+import Testing
+
+@testable import Configuration
+
+/// A protection is never accepted and dropped: it is enforced, or the agent does not start.
+@Suite struct ProtectionTests {
+  private let both = ["--server", "--client", "--data-dir=/d", "--servers=10.0.0.1"]
+
+  /// For each key that the table refuses, a value that asks for the protection, and one that does not.
+  private static let examples: [String: (asking: String, harmless: String?)] = [
+    "audit": ("{ enabled = true }", "{ enabled = false }"), "keyring": ("\"awskms\" { }", "\"aead\" { }"),
+    "client.cgroup_parent": ("= \"limited.slice\"", "= \"nomad.slice\""),
+    "client.nomad_service_discovery": ("= false", "= true"),
+    "client.artifact.disable_filesystem_isolation": ("= false", "= true"),
+    "client.template.use_client_consul_token": ("= false", "= true"),
+    "consul.allow_unauthenticated": ("= false", "= true"), "vault.allow_unauthenticated": ("= \"false\"", "= true"),
+    "consul.service_identity": ("{ aud = [\"consul.io\"] }", nil),
+    "consul.task_identity": ("{ aud = [\"consul.io\"] }", nil),
+    "server.root_key_rotation_threshold": ("= \"24h\"", nil),
+    "server.default_scheduler_config.reject_job_registration": ("= true", "= false"),
+  ]
+
+  private func file(_ path: String, _ value: String) -> String {
+    let parts = path.split(separator: ".")
+    return parts.joined(separator: " {\n") + " \(value)" + String(repeating: "\n}", count: parts.count - 1)
+  }
+
+  @Test func `an agent that cannot give a protection does not start, and names the key`() throws {
+    var refused: Set<String> = []
+    for (path, setting) in SettingBlock.agent.settings() {
+      if case .refused = setting.use { refused.insert(path) }
+    }
+    #expect(refused == Set(Self.examples.keys))
+    for (path, example) in Self.examples {
+      #expect(refusal(file(path, example.asking), both)?.contains("\(path) asks for a protection") == true, "\(path)")
+      if let harmless = example.harmless { _ = try accepted(file(path, harmless), both) }
+    }
+  }
+
+  @Test func `every key of a plugin reaches the client, or is named in a warning`() throws {
+    for option in DriverOption.all {
+      guard let path = option.pluginPath?.replacing("*", with: "any"), let dot = path.firstIndex(of: ".") else {
+        continue
+      }
+      let key = String(path[dot...].dropFirst())
+      let outcome = resolve(both, hcl: "plugin \"\(path[..<dot])\" {\n\(file("config." + key, "= \"0\""))\n}")
+      let kept = try #require(outcome.configuration, "\(outcome.text ?? "")").driverOptions
+      let isNamed = outcome.warnings.contains { $0.contains(key) }
+      #expect(kept.count == (option.help == nil ? 0 : 1) && isNamed == (option.help == nil), "\(path)")
+    }
+  }
+
+  @Test func `a misspelt restriction is not dropped`() {
+    let text = refusal("plugin \"exec\" { config { denied_host_uid = \"0\" } }", both)
+    #expect(text?.contains("did you mean denied_host_uids?") == true)
+    let warnings = resolve(both, hcl: "client { options = { \"user.denilist\" = \"app\" } }").warnings
+    #expect(warnings.contains { $0.contains("user.denilist") })
+  }
+
+  @Test func `an empty list of capabilities allows none`() throws {
+    let configuration = try accepted("plugin \"exec\" { config { allow_caps = [] } }", both)
+    #expect(configuration.driverOptions == [KeyValue(key: "exec.allow_caps", value: "")])
+  }
+
+  @Test func `volumes cannot be off for Podman while they are on for Docker`() {
+    let plugins = """
+      plugin "docker" { config { volumes { enabled = true } } }
+      plugin "nomad-driver-podman" { config { volumes { enabled = false } } }
+      """
+    #expect(refusal(plugins, both)?.contains("volumes.enabled") == true)
+  }
+
+  @Test(arguments: [
+    ("", true), ("host_network \"public\" { cidr = \"198.51.100.0/24\" }", false),
+    ("bind_wildcard_default_host_network = false", false),
+  ])
+  func `ports answer at their own address only, once the client tells networks apart`(text: String, isOpen: Bool) throws
+  {
+    #expect(try accepted("client {\n\(text)\n}", both).client.rules.publishesPortsEverywhere == isOpen)
+  }
+}

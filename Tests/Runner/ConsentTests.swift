@@ -1,0 +1,156 @@
+import Client
+import JobFile
+import Testing
+import Workload
+
+@testable import Runner
+
+/// Holds the drivers to what `DriverKeys` declares about the operator's consent.
+@Suite struct ConsentTests {
+  private static let id = RunnerHost.task("t", "").id
+
+  private static func list(_ texts: String...) -> DriverValue { .list(texts.map { .text($0) }) }
+  private static func device(_ path: String) -> DriverValue { .map(["host_path": .text(path)]) }
+  private static func logging(_ name: String, _ value: String) -> DriverValue {
+    .map(["config": .map(NameMap([(name: name, value: DriverValue.text(value))]))])
+  }
+
+  private static let hostMounts: [DriverValue] = [
+    .map(["source": .text("/srv"), "target": .text("/a"), "type": .text("bind")]),
+    .map(["source": .text("data"), "target": .text("/a")]), .map(["target": .text("/a,b"), "type": .text("tmpfs")]),
+  ]
+
+  /// For each key that needs consent, values that need it.
+  private static let reaching: [String: [DriverValue]] = [
+    "volumes": [list("/srv:/a"), list("../..:/a"), list("local:/a:ro,unusual")], "mount": hostMounts,
+    "mounts": hostMounts, "tmpfs": [list("/a,b")], "volume_driver": [.text("local")],
+    "logging": [logging("path", "/srv/log"), logging("syslog-address", "unix:///srv/log")],
+    "devices": [device("/dev/sda"), device("/dev/dri/../sda"), device("/dev"), device("/srv/link")],
+    "privileged": [.bool(true)], "oom_score_adj": [.integer(-1)], "cap_add": [list("sys_admin"), list("ALL")],
+    "runtime": [.text("other")], "security_opt": [list("seccomp=unconfined"), list("apparmor:unconfined")],
+    "pid_mode": [.text("host")], "ipc_mode": [.text("host")], "uts_mode": [.text("host")],
+    "userns_mode": [.text("host")], "userns": [.text("host")], "cgroupns": [.text("host")],
+    "network_mode": [.text("container:other"), .text("ns:/run/netns/other")], "selinux_opts": [list("disable")],
+    "apparmor_profile": [.text("unconfined")], "image": [.text("docker-archive:/srv/image.tar")],
+  ]
+
+  /// The entry of `client.options` with which an operator gives the consent.
+  private static func option(for consent: DriverKeys.Consent) -> NameMap<String> {
+    let (name, value) =
+      switch consent.setting {
+      case "allow_privileged": ("privileged.enabled", "true")
+      case "volumes.enabled": (consent.setting, "true")
+      case "allow_caps": (consent.plugin == "docker" ? "caps.allowlist" : consent.setting, "all")
+      case "allow_runtimes": (consent.setting, "other")
+      default: (consent.setting, "*")
+      }
+    return NameMap([(name: "\(consent.plugin).\(name)", value: value)])
+  }
+
+  /// Why the driver would not start the task; nil if it would.
+  private func refusal(_ driver: String, _ key: String, _ value: DriverValue, with options: NameMap<String> = [:])
+    -> String?
+  {
+    var task = TaskSpecification(id: Self.id)
+    task.driver = driver
+    task.memoryMB = 64
+    task.config[driver == "exec" ? "command" : "image"] = .text("busybox")
+    task.config[key] = driver == "podman" && key == "devices" ? podmanDevice(value) : value
+    do throws(TaskFailure) {
+      var restrictions = TaskRestrictions()
+      try restrictions.apply(options)
+      if driver == "exec" {
+        _ = try ExecConfig(task.config).namespaces(within: restrictions)
+        _ = try ExecConfig(task.config).capabilities(isRoot: false, within: restrictions)
+        return nil
+      }
+      var settings = DockerSettings()
+      try settings.apply(options)
+      let config = try DockerConfig(of: task)
+      let directory = TaskDirectory("/data", Self.id)
+      try config.requireConsent(of: settings, in: directory, of: Self.id.allocation)
+      _ = try ContainerRequest(
+        specification: task, config: config, settings: settings, directory: directory, readFile: { _ in nil }
+      ).body()
+      return nil
+    } catch {
+      return error.text
+    }
+  }
+
+  private func podmanDevice(_ value: DriverValue) -> DriverValue {
+    guard case .map(let block) = value, let path = block["host_path"] else { return value }
+    return .list([path])
+  }
+
+  @Test(arguments: ["exec", "docker", "podman"])
+  func `a key that leads out of the allocation needs the setting that its refusal names`(driver: String) throws {
+    for (key, consent) in try #require(DriverKeys.all[driver]).guarded {
+      let values = try #require(Self.reaching[key], "no example for \(key)")
+      for value in values {
+        let text = refusal(driver, key, value) ?? "accepted"
+        #expect(text.contains("\(consent.setting) in the client's plugin \"\(consent.plugin)\""), "\(key): \(text)")
+        // No pattern allows a path that climbs.
+        guard value != Self.device("/dev/dri/../sda") else { continue }
+        #expect(refusal(driver, key, value, with: Self.option(for: consent)) == nil, "\(key) = \(value)")
+      }
+    }
+  }
+
+  @Test func `every key is declared once`() {
+    for (driver, keys) in DriverKeys.all {
+      #expect(Set(keys.names).count == keys.names.count, "\(driver)")
+      #expect(Set(keys.names).isSuperset(of: keys.blocks.keys), "\(driver)")
+    }
+  }
+
+  @Test func `ordinary containers need no consent`() {
+    let ordinary: [(String, DriverValue)] =
+      ["/dev/dri", "/dev/dri/renderD128", "/dev/ttyACM0", "/dev/fuse", "/dev/net/tun"].map {
+        ("devices", Self.device($0))
+      }
+      + ["host", "bridge", "backend", "container:vpn-\(Self.id.allocation)"].map { ("network_mode", .text($0)) } + [
+        ("security_opt", Self.list("no-new-privileges")), ("oom_score_adj", .integer(500)),
+        ("volumes", Self.list("local/a.conf:/etc/a.conf:ro,z")), ("cgroupns", .text("private")),
+        ("logging", Self.logging("max-file", "3")), ("logging", Self.logging("syslog-address", "udp://10.0.0.1:514")),
+      ]
+    for (key, value) in ordinary { #expect(refusal("docker", key, value) == nil, "\(key) = \(value)") }
+  }
+
+  @Test func `an exec task cannot add rights over the files of root`() {
+    for name in ["dac_override", "chown", "fowner", "setuid", "setgid", "mknod"] {
+      #expect(refusal("exec", "cap_add", Self.list(name))?.contains("allow_caps") == true, "\(name)")
+    }
+    #expect(refusal("exec", "cap_add", Self.list("net_bind_service")) == nil)
+  }
+
+  @Test(
+    arguments: [
+      ("exec", "root", [:], "user.denylist"), ("exec", "daemon", ["user.denylist": "root,daemon"], "user.denylist"),
+      ("docker", "0:5", ["user.checked_drivers": "docker"], "user.denylist"),
+      ("exec", "", ["exec.denied_host_uids": "7,65000-65535"], "denied_host_uids"),
+      ("raw_exec", "root", ["raw_exec.denied_host_uids": "0"], "denied_host_uids"),
+      ("raw_exec", "daemon", ["raw_exec.denied_host_gids": "1"], "denied_host_gids"),
+      ("exec", "", ["driver.denylist": "exec"], "driver.denylist"),
+      ("docker", "", ["driver.allowlist": "exec"], "driver.allowlist"),
+    ] as [(String, String, [String: String], String)])
+  func `a user or driver that the operator has ruled out does not run`(
+    driver: String, user: String, options: [String: String], setting: String
+  ) throws {
+    var task = TaskSpecification(id: Self.id)
+    task.driver = driver
+    task.user = user
+    var restrictions = TaskRestrictions()
+    if !options.isEmpty { try restrictions.check(task) }
+    try restrictions.apply(NameMap(options.map { (name: $0.key, value: $0.value) }))
+    let failure = #expect(throws: TaskFailure.self) { try restrictions.check(task) }
+    #expect(failure?.text.contains(setting) == true)
+  }
+
+  @Test(arguments: [("exec.denied_host_uids", "9-1"), ("exec.allow_caps", "flying"), ("exec.default_pid_mode", "x")])
+  func `a restriction that cannot be read is refused by name`(key: String, value: String) {
+    var restrictions = TaskRestrictions()
+    let failure = #expect(throws: TaskFailure.self) { try restrictions.apply(NameMap([(name: key, value: value)])) }
+    #expect(failure?.text.contains(key) == true)
+  }
+}

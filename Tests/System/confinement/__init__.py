@@ -1,0 +1,36 @@
+"""What the author of a job and the holder of a node can reach. Each check is named after a promise of SECURITY.md.
+
+Needs root, runc, and Debian's packages docker.io and busybox-static.
+"""
+import argparse
+import os
+import re
+
+from harness import Failure, sandbox
+
+from . import jobs, tokens
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="confinement", description=__doc__)
+    parser.add_argument("--bin", default=str(sandbox.ROOT / ".build/debug"), help="directory of nomadd and nomad")
+    parser.add_argument("--client", help="the words that start the clients that are sent requests; by default nomadd")
+    parser.add_argument("--only", default="", help="a regular expression for the checks")
+    options = parser.parse_args()
+    options.bin = os.path.abspath(options.bin)
+    sandbox.enter()
+    failures = 0
+    for make, checks in ((jobs.Secured, jobs.BY_DEFAULT), (jobs.Hardened, jobs.HARDENED), (tokens.Tapped, tokens.ALL)):
+        wanted = [check for check in checks if re.search(options.only, check.__name__)]
+        if not wanted:
+            continue
+        cluster = make(options)
+        for check in wanted:
+            try:
+                check(cluster)
+                print(f"ok: {check.__name__}")
+            except Failure as failure:
+                failures += 1
+                print(f"FAILED: {check.__name__}: {failure}")
+        cluster.stop()
+    return 1 if failures else 0

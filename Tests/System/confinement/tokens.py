@@ -1,0 +1,103 @@
+"""What a node hears from its server. The RPC port has no TLS here, so that a relay can record it."""
+import base64
+import contextlib
+import re
+import socket
+import threading
+
+from client_access import ACL, CLIENT, SERVER, execute, running, start, status
+from harness import Agent, Failure, eventually, expect, expect_in, rpc, wait
+
+RELAY = "127.0.0.9"
+TASK = {"Name": "t", "Driver": "raw_exec",
+        "Config": {"command": "sh", "args": ["-c", "trap '' HUP; while :; do echo tick; sleep 0.5; done"]}}
+
+
+class Tapped:
+    """A server with ACLs, and two clients whose connections pass through a relay. The first one runs a task."""
+
+    def __init__(self, options):
+        self.command, self.recordings = f"{options.bin}/nomad", []
+        threading.Thread(target=self.relay, args=[socket.create_server((RELAY, 4647))], daemon=True).start()
+        advertised = f'advertise {{\nhttp = "127.0.0.1"\nserf = "127.0.0.1"\nrpc = "{RELAY}"\n}}\n'
+        self.server = Agent([f"{options.bin}/nomadd"], "server", "127.0.0.1", SERVER + ACL + advertised).start()
+        self.server.token = eventually(lambda: self.server.ask("acl/bootstrap", method="PUT"))["SecretID"]
+        words = options.client or f"{options.bin}/nomadd"
+        settings = CLIENT.replace("127.0.0.1", RELAY) + ACL + 'log_level = "debug"\n'
+        self.client = start(words, "first", "127.0.0.2", settings)
+        self.server.ask("jobs", {"Job": {"ID": "j", "TaskGroups": [{"Name": "g", "Tasks": [TASK]}]}})
+        self.allocation = running(self.server)
+        self.node = self.server.ask(f"allocation/{self.allocation}")["NodeID"]
+        self.other = start(words, "second", "127.0.0.3", settings)
+        wait("two nodes", lambda: [each["Status"] for each in self.server.ask("nodes")] == ["ready"] * 2)
+
+    def relay(self, listener):
+        def copy(source, target, recording):
+            # Either side may hang up at any moment.
+            with contextlib.suppress(OSError):
+                while data := source.recv(65536):
+                    recording += data
+                    target.sendall(data)
+                target.shutdown(socket.SHUT_WR)
+
+        while True:
+            client = listener.accept()[0]
+            server = socket.create_connection(("127.0.0.1", 4647), source_address=(RELAY, 0))
+            self.recordings.append(bytearray())
+            for ends in ((server, client, self.recordings[-1]), (client, server, bytearray())):
+                threading.Thread(target=copy, args=ends, daemon=True).start()
+
+    def heard(self):
+        return b"".join(self.recordings).decode("latin-1")
+
+    def forget(self):
+        for recording in self.recordings:
+            recording.clear()
+
+    def stop(self):
+        for agent in (self.client, self.other, self.server):
+            agent.kill()
+
+
+def a_callers_token_never_reaches_a_node(cluster):
+    server, allocation, node = cluster.server, cluster.allocation, cluster.node
+    for path in ("overview", f"client/stats?node_id={node}", f"client/metadata?node_id={node}",
+                 f"agent/host?node_id={node}", f"client/gc?node_id={node}", f"client/allocation/{allocation}/stats",
+                 f"client/allocation/{allocation}/checks", f"client/fs/ls/{allocation}",
+                 f"client/fs/stat/{allocation}?path=alloc", f"client/fs/cat/{allocation}?path=alloc/logs/t.stdout.0",
+                 f"client/fs/logs/{allocation}?task=t&type=stdout"):
+        eventually(lambda: expect((path, status(server, path, server.token)), (path, 200)), 20)
+    server.ask(f"client/metadata?node_id={node}", {"Meta": {"a": "b"}})
+    server.ask(f"client/allocation/{allocation}/signal", {"Signal": "SIGHUP"})
+    expect(execute(server, allocation, server.token), "hello\n")
+    # The command could reach the node's own HTTP port.
+    expect_in(server.run(cluster.command, ["alloc", "logs", allocation]), "tick")
+    expect("/v1/client/fs" in cluster.client.log.read_text(), False)
+    expect(server.request(f"/v1/agent/monitor?node_id={node}&log_level=trace", is_stream=True)[0], 200)
+    server.ask(f"client/allocation/{allocation}/restart", {})
+    expect_in(cluster.heard(), "Allocations.Restart", "Agent.Monitor", "FileSystem.Logs")
+    expect(server.token in cluster.heard(), False)
+
+
+def what_a_node_gets_instead_is_good_for_nothing_else(cluster):
+    server = cluster.server
+    cluster.forget()
+    server.ask(f"client/stats?node_id={cluster.node}")
+    delegations = re.findall(r"nomadd-delegation\.[\w-]+\.[\w-]{43}", cluster.heard(), re.ASCII)
+    if not delegations:
+        raise Failure("no node has got a delegation token")
+    token = next(each for each in delegations if cluster.node.encode() in base64.urlsafe_b64decode(
+        each.split(".")[1] + "=="))
+    expect([status(agent, "client/stats", token) for agent in (cluster.client, cluster.other)], [200, 403])
+    expect(status(cluster.client, f"client/fs/ls/{cluster.allocation}", token), 403)
+    expect([status(agent, "nodes", token) for agent in (server, cluster.client)], [403, 403])
+    forged = token[:-2] + ("AA" if token[-2] != "A" else "BA")
+    expect(status(cluster.client, "client/stats", forged), 403)
+    try:
+        rpc.call(server.address, "ACL.WhoAmI", token)
+    except rpc.RPCError as error:
+        return expect_in(str(error), "Permission denied")
+    raise Failure("a stranger is told what the token allows")
+
+
+ALL = [a_callers_token_never_reaches_a_node, what_a_node_gets_instead_is_good_for_nothing_else]
