@@ -74,6 +74,16 @@ import Testing
     #expect(try FileManager.default.contentsOfDirectory(atPath: store.directory).count == SnapshotStore.retained)
   }
 
+  @Test(arguments: [UInt64(2), 3])
+  func `the snapshot of a rollback replaces one that reaches further`(_ term: UInt64) throws {
+    let directory = try TemporaryDirectory()
+    let store = try SnapshotStore(directory: directory.path)
+    try store.save(snapshot(100, term: 2))
+    try store.save(snapshot(7, term: term))
+    #expect(try loaded(store.newest().snapshot) == snapshot(7, term: term))
+    #expect(try FileManager.default.contentsOfDirectory(atPath: store.directory).count == 1)
+  }
+
   @Test(arguments: [0, 20, 40, 3000, -1])
   func `a damaged snapshot is skipped for the previous one`(_ offset: Int) throws {
     let directory = try TemporaryDirectory()

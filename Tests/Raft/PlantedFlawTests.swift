@@ -11,8 +11,8 @@ import Testing
 @Suite struct PlantedFlawTests {
   static let seeds: [PlantedFlaw: UInt64] = [
     .voteNotPersisted: 1, .voteIgnoresLog: 7, .oldTermCommittedByCounting: 1, .twoConfigurationChanges: 1,
-    .answerBeforeSync: 1, .previousTermIgnored: 6, .snapshotKeepsConflictingLog: 57, .commitBeyondVerified: 43,
-    .restoreReadEarly: 46, .restoreHidesGap: 1024, .readWithoutLease: 48, .leaseFromArrival: 48,
+    .answerBeforeSync: 1, .previousTermIgnored: 6, .snapshotKeepsConflictingLog: 57, .commitBeyondVerified: 144,
+    .restoreReadEarly: 37, .restoreHidesGap: 26, .readWithoutLease: 48, .leaseFromArrival: 48,
   ]
 
   /// A leader pauses while it is cut off from the network, and the others continue without it. When it resumes, it is

@@ -113,9 +113,64 @@ import Testing
     #expect(node.machine.isHalted && !node.machine.isContradicted)
   }
 
-  /// A restored state never reached a majority, and the other servers continued without it. A single message proves
-  /// nothing.
-  @Test func `a server stops when its leader keeps contradicting it`() throws {
+  /// A former leader whose restored state at index 101 reached nobody, after the leader of term 9 has rolled it back to
+  /// index 2. The disk has not been told anything of that yet.
+  private func rolledBack() throws -> MachineFixture {
+    var node = try leader()
+    _ = try restore(&node, above: 100)
+    node.sync()
+    _ = node.append(9, after: 3, 9)
+    let refusal = node.sync().last?.response
+    guard case .appendEntries(let response)? = refusal else { throw RaftError.notLeader }
+    #expect(!response.success && response.needsSnapshot)
+    let request = InstallSnapshotRequest(
+      header: MachineFixture.header(2), term: 9, leader: MachineFixture.address(2), lastIndex: 2, lastTerm: 2,
+      configuration: node.machine.history.latest, configurationIndex: 1, state: [4])
+    _ = node.request(.installSnapshot(request))
+    return node
+  }
+
+  private func grantsPreVote(_ node: inout MachineFixture, lastTerm: Term) -> Bool {
+    let request = RequestPreVoteRequest(header: MachineFixture.header(3), term: 20, lastIndex: 3, lastTerm: lastTerm)
+    guard case .requestPreVote(let response)? = node.request(.requestPreVote(request))?.response else { return false }
+    return response.granted
+  }
+
+  @Test func `a restored state that the others went on without is rolled back`() throws {
+    var node = try rolledBack()
+    node.sync()
+    #expect(node.machine.commitIndex == 2 && node.machine.log.lastIndex == 2 && node.disk.durable.state == [4])
+    _ = node.append(9, after: 2, 2, [.command(3, 9)], commit: 3)
+    node.sync()
+    #expect(node.machine.commitIndex == 3 && !node.machine.isHalted)
+  }
+
+  /// It has dropped entries that it had acknowledged, so its own log no longer shows what a leader must have.
+  @Test(arguments: [false, true])
+  func `after a rollback and a crash a server votes only for logs of the new term`(_ isLogDropped: Bool) throws {
+    var node = try rolledBack()
+    if isLogDropped {
+      node.sync()
+    } else {
+      node.disk.start(node.machine.storage)
+      _ = node.disk.complete()
+    }
+    var again = try MachineFixture(voters: 3, disk: node.disk)
+    #expect(again.machine.log.lastIndex == 2 && !again.machine.mayCampaign)
+    #expect(!grantsPreVote(&again, lastTerm: 2))
+    #expect(grantsPreVote(&again, lastTerm: 9))
+  }
+
+  @Test func `what a server has seen committed since its start is never rolled back`() throws {
+    var node = try MachineFixture(voters: 3, log: [.command(2, 1), .command(3, 1)])
+    _ = node.append(1, after: 3, 1, commit: 3)
+    _ = node.append(9, after: 3, 9)
+    node.sync()
+    #expect(node.append(9, after: 3, 9)?.needsSnapshot == false)
+  }
+
+  /// Nomad's servers and earlier versions do not know the request for a snapshot. A single message proves nothing.
+  @Test func `a server stops when its leader keeps contradicting it and sends no snapshot`() throws {
     var node = try leader()
     let confirmed = try restore(&node)
     node.sync()

@@ -116,8 +116,6 @@ package struct ConsensusChecker {
     if known.hash != hash { violation("server \(server) restores a different state at \(position.index)") }
   }
 
-  var hasUnsettled: Bool { restorations.contains { !$0.isSettled } }
-
   func isUnsettled(_ position: Position) -> Bool {
     restorations.contains { $0.position == position && !$0.isSettled }
   }

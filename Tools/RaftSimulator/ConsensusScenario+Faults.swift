@@ -176,28 +176,14 @@ extension ConsensusScenario {
     }
   }
 
-  /// Restarts servers that stopped because of their disks, as a service manager does. A server whose restored state
-  /// never reached the others stays down, and the operator removes it.
+  /// Restarts servers that stopped because of their disks, as a service manager does. No other halt is allowed.
   func dealWithHalted() {
     for number in cluster.servers.indices where cluster.servers[number].node?.isHalted == true {
       if cluster.servers[number].node?.isContradicted == true {
-        cluster.report.count(.loneRestore)
-        cluster.servers[number].isOutcast = true
-        if !plan.restores { cluster.checker.violation("server \(number) is contradicted without a restore") }
+        cluster.checker.violation("server \(number) halts because its leader contradicts it")
       }
       cluster.crash(number)
       restart(number, within: .seconds(1))
-    }
-    for outcast in cluster.servers where outcast.isOutcast {
-      guard let leader = cluster.leader else { return }
-      cluster.call(leader) { node, effects, now in
-        guard node.configuration.servers.contains(where: { $0.id == outcast.id }) else { return }
-        do throws(RaftError) {
-          _ = try node.changeConfiguration(.remove(id: outcast.id), at: now, effects: &effects)
-        } catch {
-          // Not possible now.
-        }
-      }
     }
   }
 }

@@ -5,11 +5,8 @@ import Raft
 // An operator restores a snapshot during all other faults.
 
 extension ConsensusScenario {
-  /// First commits an entry, as the server does: only a leader with a majority may restore. Only one restore runs at a
-  /// time, and none after one that the others did not adopt: each of those costs a server, and two could cost the
-  /// quorum.
+  /// First commits an entry, as the server does: only a leader with a majority may restore.
   func prepareRestore(_ leader: Int) {
-    guard !cluster.checker.hasUnsettled else { return }
     var accepted: (index: LogIndex, term: Term)?
     cluster.call(leader) { node, effects, now in
       do throws(RaftError) {
@@ -24,18 +21,21 @@ extension ConsensusScenario {
 
   /// Cuts off the leader at the worst moment: when some, few or none of the others have the state.
   private func isolateSoon(_ leader: Int) {
-    cluster.at(cluster.now + cluster.random.interval(.zero, .milliseconds(40))) { [unowned self] in
+    let latest = Interval.milliseconds(cluster.random.chance(0.5) ? 5 : 40)
+    cluster.at(cluster.now + cluster.random.interval(.zero, latest)) { [unowned self] in
       guard isFaulty else { return }
       cluster.report.count(.isolatedLeader)
       for other in cluster.servers.indices { cluster.setCut(leader, other, true) }
+    }
+    // The operator tries again, perhaps while the first leader still has its restored state.
+    cluster.at(cluster.now + cluster.random.interval(.seconds(2), .seconds(4))) { [unowned self] in
+      if isFaulty, let successor = cluster.leader { prepareRestore(successor) }
     }
     reconnect(leader, at: cluster.now + cluster.random.interval(.milliseconds(500), .seconds(4)))
   }
 
   private func restore(_ leader: Int, after barrier: LogIndex, term: Term, tries: Int) {
-    guard let node = cluster.servers[leader].node, node.role == .leader, node.term == term, tries > 0,
-      !cluster.checker.hasUnsettled
-    else { return }
+    guard let node = cluster.servers[leader].node, node.role == .leader, node.term == term, tries > 0 else { return }
     if cluster.servers[leader].appliedIndex >= barrier, takeOver(leader) { return }
     cluster.at(cluster.now + .milliseconds(1)) { [unowned self] in
       guard isFaulty else { return }
@@ -72,7 +72,7 @@ extension ConsensusScenario {
     }
     cluster.servers[leader].restorations[restored.index] = VirtualServer.Restoration(
       operations: operations, term: restored.term)
-    if plan.partitions, cluster.random.chance(0.4) { isolateSoon(leader) }
+    if cluster.random.chance(0.6) { isolateSoon(leader) }
     return true
   }
 }

@@ -18,6 +18,8 @@ package final class FaultyDisk: LogReader {
   }
 
   package private(set) var durable = Contents()
+  /// Not synchronized with the log, so a crash may leave an earlier one.
+  var commitMark: CommitMark?
   /// Accepted by the disk but not completed.
   private(set) var inFlight: [StorageDirective] = []
   /// Called for each stored entry with the term of the one before it, if known.
@@ -61,7 +63,9 @@ package final class FaultyDisk: LogReader {
   package var restored: RaftRestoredState {
     var bounds: ClosedRange<LogIndex>?
     if let first = durable.entries.first, let last = durable.entries.last { bounds = first.index...last.index }
-    return RaftRestoredState(hardState: durable.hardState, bounds: bounds, snapshot: durable.snapshot)
+    var state = RaftRestoredState(hardState: durable.hardState, bounds: bounds, snapshot: durable.snapshot)
+    state.commitMark = commitMark
+    return state
   }
 
   /// Whether this entry would still be here after a crash now.

@@ -7,7 +7,7 @@ package enum Fault: Int, CaseIterable, Sendable {
   case lateSegment, duplicatedRequest, connectionReset
   case clockSkew, oldServer, protocol2
   /// A server whose restored snapshot the others did not adopt.
-  case loneRestore
+  case rollback
 
   var text: String {
     switch self {
@@ -34,7 +34,7 @@ package enum Fault: Int, CaseIterable, Sendable {
     case .clockSkew: "skewed clocks"
     case .oldServer: "servers without pre-vote"
     case .protocol2: "servers with protocol 2"
-    case .loneRestore: "servers alone with a restored state"
+    case .rollback: "restored states that were rolled back"
     }
   }
 }

@@ -33,8 +33,6 @@ package struct VirtualServer {
 
   /// The snapshot that the state started from.
   var base: ConsensusChecker.Position?
-  /// The others did not adopt its restored state. It stays down until it is removed.
-  var isOutcast = false
   /// Restores that wait for their entry, by its index.
   var restorations: [LogIndex: Restoration] = [:]
 
@@ -141,7 +139,6 @@ package final class VirtualCluster {
 
   package func start(_ number: Int) {
     precondition(servers[number].node == nil)
-    guard !servers[number].isOutcast else { return }
     var configuration = RaftNodeConfiguration(
       id: servers[number].id, address: servers[number].address.description,
       protocolVersion: servers[number].protocolVersion, limits: limits)
@@ -282,6 +279,10 @@ package final class VirtualCluster {
     tell(number)
     carryOutNetwork(number)
     if let events = servers[number].node?.takeEvents(), !events.isEmpty { apply(events, number) }
+    // One in four marks stands for those that a power cut would take.
+    if let mark = servers[number].node?.takeCommitMark(), mark.index.value % 4 != 0 {
+      servers[number].disk.commitMark = mark
+    }
     if servers[number].disk.isIdle, !servers[number].isReporting,
       let storage = servers[number].node?.takeStorage(), !storage.isEmpty
     {
@@ -355,6 +356,7 @@ package final class VirtualCluster {
       case .committed(let entries): apply(entries, number)
       case .restoreSnapshot(let metadata, let state):
         report.restores += 1
+        if metadata.index <= servers[number].appliedIndex { report.count(.rollback) }
         servers[number].appliedIndex = metadata.index
         servers[number].state = RegisterState(decoding: state.inMemory)
         let position = ConsensusChecker.Position(index: metadata.index, term: metadata.term)
@@ -367,8 +369,9 @@ package final class VirtualCluster {
         let index = servers[number].appliedIndex
         let state = servers[number].state.encoded
         let life = servers[number].life
+        let base = servers[number].base
         at(now + random.interval(.zero, .milliseconds(20))) { [unowned self] in
-          guard servers[number].life == life, index <= servers[number].node?.deliveredIndex ?? 0 else { return }
+          guard servers[number].life == life, servers[number].base == base else { return }
           report.snapshots += 1
           call(number) { $0.provideSnapshot(Spool(state), at: index, now: $2, effects: &$1) }
         }

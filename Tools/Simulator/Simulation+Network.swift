@@ -13,6 +13,7 @@ extension Simulation {
   static let retransmission = Interval.milliseconds(200)
   static let retransmissionDoublingsMax = 6
   static let pieceBytesMax = 16 << 10
+  static let smallPacketBytes = 1400
 
   var latency: Interval { random.interval(conditions.latencyMin, conditions.latencyMax) }
 
@@ -121,6 +122,11 @@ extension Simulation {
     if agent.isWithoutPower && !hasSuccessor || isCut(from: stream[side.other].agent, to: agent.number) {
       // Resets are not retransmitted; everything else is.
       if case .end(.reset) = item { return stream[side].removeNext() }
+      return queue.push(.arrival(stream, side), at: stream[side].retransmit(at: now))
+    }
+    if case .bytes(let bytes) = item, bytes.count > Self.smallPacketBytes,
+      now < agents[stream[side.other].agent].dropsLargePacketsUntil
+    {
       return queue.push(.arrival(stream, side), at: stream[side].retransmit(at: now))
     }
     if let retryAt = stream[side].retryAt, retryAt > now { return queue.push(.arrival(stream, side), at: retryAt) }

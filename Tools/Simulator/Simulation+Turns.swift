@@ -149,6 +149,9 @@ extension Simulation {
 
   func raftWritten(_ agent: VirtualAgent, _ life: Int) {
     guard agent.isRunning, agent.life == life else { return }
+    guard now >= agent.diskHangsUntil else {
+      return queue.push(.raftWritten(agent, life: life), at: agent.diskHangsUntil)
+    }
     let directives = agent.disk.completeRaft()
     if let misuse = agent.disk.misuse { return checker.violation("\(agent.plan.name) \(misuse)") }
     turn(agent) { $0.storageCompleted(directives, directives.map { _ in .done }, at: $1) }

@@ -54,6 +54,10 @@ public final class VirtualAgent {
   var nextRequest: UInt64 = 1
   /// How far the wall clock is off.
   var clockSkew = Interval.zero
+  /// No write to Raft's store completes before this time.
+  var diskHangsUntil = Instant.start
+  /// Until this time, only packets that fit `Simulation.smallPacketBytes` leave this machine.
+  var dropsLargePacketsUntil = Instant.start
   var diskLatency = (Interval.microseconds(100), Interval.milliseconds(4))
 
   init(number: Int, plan: AgentPlan, random: inout RandomSource) {

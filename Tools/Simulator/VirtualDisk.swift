@@ -31,6 +31,8 @@ final class VirtualDisk: LogReader {
   static let gossipLinesAtRisk = 4
 
   var commitMark: CommitMark?
+  /// An entry whose checksum no longer fits.
+  var unreadableEntry: LogIndex?
   var client: ClientPersistedState?
   var allocations: [AllocationID: [UInt8]] = [:]
 
@@ -41,6 +43,7 @@ final class VirtualDisk: LogReader {
     entries = []
     snapshot = nil
     commitMark = nil
+    unreadableEntry = nil
     raftInFlight = []
     bootstrap = nil
     bootstrapInFlight = []
@@ -54,6 +57,7 @@ final class VirtualDisk: LogReader {
     hardState = other.hardState
     entries = other.entries
     snapshot = other.snapshot
+    commitMark = other.commitMark
     bootstrap = other.bootstrap
     gossipLines = other.gossipLines
     gossipBytes = other.gossipBytes
@@ -184,7 +188,7 @@ final class VirtualDisk: LogReader {
       } catch { throw .bootstrap(error) }
     }
     result.region.gossipSnapshot = gossipLines
-    result.commitMark = commitMark
+    result.region.raft.commitMark = commitMark
     return result
   }
 
@@ -195,6 +199,7 @@ final class VirtualDisk: LogReader {
     var result: [LogEntry] = []
     var bytes = 0
     for entry in entries[first...] {
+      if entry.index == unreadableEntry { break }
       guard entry.index <= range.upperBound, result.isEmpty || bytes + entry.wireBytes <= maximumBytes else { break }
       bytes += entry.wireBytes
       result.append(entry)

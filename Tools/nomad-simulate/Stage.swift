@@ -25,6 +25,7 @@ struct Stage: Sendable {
     Stage("bootstrap") { seed, _ in BootstrapScenario(seed: seed) },
     Stage("formation") { seed, _ in FormationScenario(seed: seed) },
     Stage("clients") { seed, _ in ClientScenario(seed: seed) },
+    Stage("outage") { seed, _ in OutageScenario(seed: seed) },
     Stage("regions") { seed, _ in RegionScenario(seed: seed) },
     Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, setup, reach, raft,
   ]

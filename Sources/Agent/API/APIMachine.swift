@@ -78,6 +78,7 @@ public struct APIMachine: Sendable {
   private func isAllowed(_ route: Route, _ request: HTTPRequest, _ sender: Sender) throws(APIFailure) -> Bool {
     let permission = route.answerer.permission
     guard settings.hasACLs, permission != .anyone else { return true }
+    if route.explainsOutage, sender.findsNoLeader, settings.isOwnMachine(request.remote.host) { return true }
     guard let caller = sender.caller else { return false }
     guard caller.may(permission, on: Caller.Target(namespace: request.query.namespace)) else { throw .permissionDenied }
     return true

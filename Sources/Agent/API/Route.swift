@@ -63,19 +63,22 @@ struct Route: Sendable {
   let role: Role?
   /// Whether, without ACLs, only operators may use it.
   let isForOperators: Bool
+  /// While a server has no leader, callers on its own machine need no token for this route.
+  let explainsOutage: Bool
   /// The answer to a verb that no row of this path has; that of the path's first row counts.
   let otherVerbs: APIFailure
 
   /// `audience` replaces the one that follows from the permission.
   init(
     _ verbs: Verbs, _ path: String, _ answerer: Answerer, _ help: String, on role: Role? = nil,
-    audience: Audience? = nil, otherVerbs: APIFailure = .invalidMethod
+    audience: Audience? = nil, explainsOutage: Bool = false, otherVerbs: APIFailure = .invalidMethod
   ) {
     self.verbs = verbs
     self.path = PathPattern(path)
     self.answerer = answerer
     self.help = help
     self.role = role
+    self.explainsOutage = explainsOutage
     isForOperators = audience ?? answerer.method?.audience ?? answerer.permission.audience != .anyone
     self.otherVerbs = otherVerbs
   }

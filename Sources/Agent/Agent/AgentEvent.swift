@@ -25,7 +25,7 @@ public indirect enum AgentEvent: Sendable {
   /// All uses of join tokens that the first server has counted: `tokenUsesStored`.
   case storeTokenUses([TokenUse], for: ConnectionID)
   case storeClient(ClientPersistedState)
-  /// No answer; `ServerRestoredState` takes it back.
+  /// No answer. Write it before the output of the same turn is sent; `RaftRestoredState` takes it back.
   case storeCommitMark(CommitMark)
   /// Before the events that follow it; nil: the record goes. `ClientMachine.restore` takes it back.
   case storeAllocation(AllocationID, [UInt8]?)

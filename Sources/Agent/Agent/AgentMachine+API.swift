@@ -324,6 +324,10 @@ extension AgentMachine {
       answer.server = .init(isHealthy: false, message: "server not enabled")
       return respond(id, context, .health(answer))
     }
+    if let obstacle = server?.writeObstacle(at: now) {
+      answer.server = .init(isHealthy: false, message: obstacle)
+      return respond(id, context, .health(answer))
+    }
     let call = expect(id, context, .health(answer))
     var body: [UInt8] = []
     QueryOptions(region: query.region, allowStale: query.allowStale).pack(into: &body)

@@ -39,6 +39,7 @@ extension AgentMachine {
       readServer { $0.region.directory.hasServer(at: host) } ?? client?.status.servers.contains { $0.host == host }
       ?? false
     (sender.isTask, sender.ownNode) = (request.remote.isTaskSocket, client?.persisted.nodeID)
+    sender.findsNoLeader = readServer { $0.region.raft.leader == nil } ?? false
     return sender
   }
 

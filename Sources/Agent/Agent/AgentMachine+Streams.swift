@@ -115,7 +115,9 @@ extension AgentMachine {
         return respond(id, stream.context, reply.errorText.isEmpty ? .done : .failure(failure))
       }
       streams[id]?.digests = (reply.checksum, RunningSHA256())
-      beginStreaming(id, [HTTPHeader("Content-Type", "application/x-gzip"), HTTPHeader("Digest", reply.checksum)])
+      var headers = [HTTPHeader("Content-Type", "application/x-gzip"), HTTPHeader("Digest", reply.checksum)]
+      if !reply.meta.knownLeader { headers.append(HTTPHeader("X-Nomad-KnownLeader", "false")) }
+      beginStreaming(id, headers)
     }
     let piece = Array(stream.bytes[reader.offset...])
     streams[id]?.bytes = []

@@ -26,6 +26,8 @@ extension Overview {
       public var isVoter = false, isLeader = false
       /// Raft often knows this long before gossip does.
       public var isReachable = true
+      /// It answers, but stores no writes.
+      public var isStalled = false
       /// What stands in its way; empty for nothing.
       public var note = ""
 
@@ -38,6 +40,7 @@ extension Overview {
         field("IsVoter", &isVoter)
         field("IsLeader", &isLeader)
         field("IsReachable", &isReachable)
+        field("IsStalled", &isStalled)
         field("Note", &note)
       }
     }
@@ -50,6 +53,8 @@ extension Overview {
     public var leader = ""
     /// `bootstrap_expect`, and the servers that can be reached.
     public var expected = 0, present = 0
+    /// The voters that can be reached but store no writes.
+    public var stalledVoters = 0
     /// The voters, those that can be reached, and those that make a quorum.
     public var voters = 0, reachableVoters = 0, needed = 0
     /// One row for each server that gossip or Raft knows.
@@ -69,6 +74,7 @@ extension Overview {
       field("Present", &present)
       field("Voters", &voters)
       field("ReachableVoters", &reachableVoters)
+      field("StalledVoters", &stalledVoters)
       field("Needed", &needed)
       field("Servers", &servers)
     }
@@ -104,6 +110,7 @@ extension Overview {
         verdict.cause = sentences(cause.asSentence, "Its tasks keep running.")
         verdict.remedy = "Start the servers, or check the network between them and this machine."
         return verdict
+      case .ready where stalledVoters > 0: verdict = stalled
       case .ready:
         guard reachableVoters < voters || present < expected else { return nil }
         verdict = shortHanded
@@ -159,6 +166,17 @@ extension Overview {
       verdict.remedy =
         "Start \(whom), or repair the network. If most servers have lost their data, use "
         + "'nomadd operator raft recover'."
+      return verdict
+    }
+
+    private var stalled: Verdict {
+      let storing = reachableVoters - stalledVoters
+      let summary = "Only \(storing) of \(voters) servers store writes, and \(needed) are needed."
+      var verdict = Verdict(.serverStalled, storing < needed ? .error : .warning, Self.subject, summary)
+      let names = servers.filter(\.isStalled).map(\.name)
+      verdict.cause = sentences(
+        names.isEmpty ? "" : "Running, but storing nothing: \(listed(names)).", missing(\.isVoter))
+      verdict.remedy = "Check the disks of those servers, and that large packets reach them from the leader."
       return verdict
     }
 

@@ -9,6 +9,7 @@ public struct Verdict: Record, Hashable, Sendable {
     case forming, unreachable, unplaced, crashing, stalled, canary
     case noLeader = "no-leader"
     case serverDown = "server-down"
+    case serverStalled = "server-stalled"
     case noNodes = "no-nodes"
     case nodeDown = "node-down"
     case nodeDraining = "node-draining"
@@ -18,7 +19,7 @@ public struct Verdict: Record, Hashable, Sendable {
     case deploymentStuck = "deployment-stuck"
     case deploymentPaused = "deployment-paused"
 
-    var isAboutServers: Bool { [.forming, .unreachable, .noLeader, .serverDown].contains(self) }
+    var isAboutServers: Bool { [.forming, .unreachable, .noLeader, .serverDown, .serverStalled].contains(self) }
   }
 
   /// An error keeps something from running, a warning may soon, and a notice waits for a decision or for time to pass.

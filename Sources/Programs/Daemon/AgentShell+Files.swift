@@ -62,21 +62,39 @@ extension AgentShell {
     }
   }
 
-  /// Not on Raft's thread, where it would delay the election that follows. One that is skipped is soon out of date.
+  /// Written on the loop, before the answers of this turn leave, so that no `kill -9` comes between the two. A mark
+  /// only names entries that are durable, so a disk that hangs gets no further marks to block the loop with.
   func store(_ mark: CommitMark) {
-    guard !isWritingCommitMark, let file = serverStorage?.commitMarkFile else { return }
-    isWritingCommitMark = true
+    guard let file = serverStorage?.commitMarkFile else { return }
+    do throws(DurableError) {
+      try file.write(index: mark.index.value, term: mark.term.value)
+    } catch {
+      return warnAboutCommitMark(error)
+    }
+    commitMarkSync.isNeeded = true
+    synchronizeCommitMark()
+  }
+
+  /// Not on Raft's thread, where it would delay the next write to the log.
+  func synchronizeCommitMark() {
+    guard let due = commitMarkSync.deadline, due <= loop.now, let file = serverStorage?.commitMarkFile else { return }
+    commitMarkSync = CommitMarkSync(allowedAt: nil)
     loop.submitWork { () -> DurableError? in
       do throws(DurableError) {
-        try file.replace(Array(mark.text.utf8))
+        try file.synchronize()
         return nil
       } catch {
         return error
       }
     } completion: { [unowned self] error in
-      isWritingCommitMark = false
-      if let error { agent.effects.log.log(.warn, "nomad.raft", "cannot write the commit mark", ["error": "\(error)"]) }
+      commitMarkSync.allowedAt = loop.now + CommitMarkSync.pause
+      if let error { warnAboutCommitMark(error) }
     }
+  }
+
+  private func warnAboutCommitMark(_ error: DurableError) {
+    agent.effects.log.logSparingly(
+      .warn, "nomad.raft", "cannot write the commit mark", ["error": "\(error)"], at: loop.now)
   }
 
   func appendGossip(_ lines: [String]) {
@@ -111,4 +129,16 @@ extension AgentShell {
     }
     agent.adopt(nodeID: node, secretID: secret, at: loop.moment)
   }
+}
+
+/// When the commit mark is next made durable.
+struct CommitMarkSync {
+  /// A power cut takes the marks of at most this long.
+  static let pause = Interval.milliseconds(500)
+
+  var isNeeded = false
+  /// Nil while the disk is at work on it.
+  var allowedAt: Instant?
+
+  var deadline: Instant? { isNeeded ? allowedAt : nil }
 }

@@ -42,7 +42,7 @@ final class AgentShell: LoopDelegate {
   /// Waits to be written as the recovery file.
   var committedConfiguration: RaftConfiguration?
   var isWritingPeers = false
-  var isWritingCommitMark = false
+  var commitMarkSync = CommitMarkSync(allowedAt: .start)
   var host = HostStatistics()
   let taskMeter = TaskMeter()
   var saturation = Saturation()
@@ -117,6 +117,7 @@ final class AgentShell: LoopDelegate {
       host.sample(directory: clientStorage.map(configuration.allocationsDirectory), at: now)
     }
     if reloadDue.map({ $0 <= now.instant }) ?? false { reload() }
+    synchronizeCommitMark()
   }
 
   private var nextSample: Instant? { configuration.isClient ? host.history.deadline : nil }
@@ -149,7 +150,7 @@ final class AgentShell: LoopDelegate {
     feedFollowers()
     var deadline = earliest(earliest(agent.deadline, notifier?.deadline), nextSample)
     deadline = earliest(deadline, earliest(directoriesCheckedNext, reloadDue))
-    loop.setDeadline(deadline)
+    loop.setDeadline(earliest(deadline, commitMarkSync.deadline))
     agent.beginTurn()
     printer.print(&agent.effects.log, at: loop.wall, from: agent.settings.logLevel)
     // What must be sent before the end (answers, the leave message) was handed to the network above.

@@ -63,6 +63,7 @@ extension ServerStorage {
     }
     restored.region.raft.snapshot = metadata
     restored.region.raft.bounds = nil
+    restored.region.raft.commitMark = CommitMark(index: metadata.index, term: metadata.term)
     restored.state = state.store
     return Recovery(index: metadata.index, term: metadata.term, before: summary.configuration, after: after)
   }

@@ -20,7 +20,7 @@ final class ServerStorage {
   let keyringFile: SmallFile
   /// A ready `peers.json` of the last committed configuration.
   let currentPeersFile: SmallFile
-  var commitMarkFile: SmallFile { SmallFile(directory + "/raft/commit-mark") }
+  let commitMarkFile: CommitMarkFile
   /// The gossip snapshot is rewritten when this much has been appended.
   static let gossipCompactionBytes = 128 << 10
   private var gossipBytes = 0
@@ -40,6 +40,7 @@ final class ServerStorage {
     lock = try DirectoryLock(self.directory)
     log = try LogStore(directory: self.directory + "/raft")
     snapshots = try SnapshotStore(directory: self.directory + "/raft/snapshots")
+    commitMarkFile = try CommitMarkFile(path: self.directory + "/raft/commit-mark")
     try SmallFile.makeDirectory(self.directory + "/serf")
     bootstrapFile = SmallFile(self.directory + "/bootstrap")
     gossipFile = SmallFile(self.directory + "/serf/snapshot")
@@ -109,7 +110,9 @@ final class ServerStorage {
     }
     restored.region.raft = raft
     restored.state = state
-    restored.commitMark = try commitMarkFile.read().flatMap { CommitMark(text: String(decoding: $0, as: UTF8.self)) }
+    if let mark = try commitMarkFile.read(), raft != RaftRestoredState() {
+      restored.region.raft.commitMark = CommitMark(index: LogIndex(mark.index), term: Term(mark.term))
+    }
     if let bytes = try bootstrapFile.readChecked() {
       do throws(WireError) {
         var reader = MessagePackReader(bytes.bytes)

@@ -30,7 +30,9 @@ struct RaftLog {
       guard let term = reader.term(at: bounds.upperBound) else {
         throw .damaged(.unreadableEntry(bounds.upperBound))
       }
-      guard bounds.lowerBound <= snapshotIndex.next else { throw .damaged(.gapAfterSnapshot) }
+      // A crash in the middle of a rollback leaves a gap too, and that log is discarded.
+      let isRolledBack = term < state.snapshot?.voteFloor ?? 0
+      guard bounds.lowerBound <= snapshotIndex.next || isRolledBack else { throw .damaged(.gapAfterSnapshot) }
       firstIndex = bounds.lowerBound
       lastIndex = bounds.upperBound
       lastTerm = term

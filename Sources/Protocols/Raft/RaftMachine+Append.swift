@@ -54,20 +54,24 @@ extension RaftMachine {
       return answerAppend(false, lastIndex, token)
     }
     if request.isHeartbeat {
+      stalledAccordingToLeader = request.stalledServers
       heardFromLeader(at: now, effects: &effects)
       let response = AppendEntriesResponse(header: header, term: term, lastIndex: lastIndex, success: true)
       return outputs.append(.reply(RaftReply(.appendEntries(response)), token))
     }
     namedCommit = max(namedCommit ?? 0, request.commitIndex)
+    probeIdleDisk(at: now)
+    // Whatever is acknowledged now would be dropped with the log a moment later.
+    guard incoming?.isRollback != true else { return answerAppend(false, lastIndex, token) }
     if let index = contradiction(of: request) {
-      dispute("entry \(index) from the leader differs from the committed entry on this server", effects: &effects)
-      return answerAppend(false, lastIndex, token)
+      let reason = "entry \(index) from the leader differs from the committed entry on this server"
+      return dispute(index, reason, token, effects: &effects)
     }
     if isUnproven(request) {
       // The snapshot's own sender has it. Its older requests may still arrive on a connection that it has given up.
       guard request.term > snapshotSenderTerm else { return answerAppend(false, lastIndex, token) }
-      dispute("the leader's log does not contain this server's snapshot \(log.snapshotIndex)", effects: &effects)
-      return answerAppend(false, lastIndex, token)
+      let reason = "the leader's log does not contain this server's snapshot \(log.snapshotIndex)"
+      return dispute(log.snapshotIndex, reason, token, effects: &effects)
     }
     if let retryAfter = mismatch(request.previousIndex, request.previousTerm) {
       return answerAppend(false, retryAfter, noRetryBackoff: true, token)
@@ -76,8 +80,11 @@ extension RaftMachine {
       return answerAppend(false, lastIndex, token)
     }
     if cluster == nil, verified > 0 { cluster = request.header.cluster ?? request.entries.first?.foundedCluster }
-    // Entries below the snapshot cannot be compared, so they do not show that we agree.
-    if verified >= log.snapshotIndex { disputes = Disputes() }
+    // Only a request that reaches our last committed entry shows that we agree with the leader.
+    if verified >= commitIndex {
+      disputes = Disputes()
+      rollbackTerm = nil
+    }
     // Commit only what this request has verified: entries beyond it may still be replaced.
     let limit = flaw == .commitBeyondVerified ? log.lastIndex : verified
     advanceCommit(to: min(request.commitIndex, limit), effects: &effects)

@@ -140,6 +140,7 @@ extension RaftMachine {
   ) {
     precondition(operations.first?.ticket == ticket, "storage must complete in order")
     let operation = operations.removeFirst()
+    diskProgress.completed(at: now)
     if lastWriteTicket == ticket { lastWriteTicket = nil }
     if hardTicket == ticket { hardTicket = nil }
     guard !isHalted else { return }
@@ -224,18 +225,29 @@ extension RaftMachine {
         return halt("cannot read entry \(deliveredIndex.next) of the log", effects: &effects)
       }
       budget -= entries.count
-      for entry in entries { bytes -= entry.data.count }
+      for entry in entries {
+        bytes -= entry.data.count
+        logSize.add(entry)
+      }
       deliveredIndex = last.index
       events.append(.committed(entries: entries))
     }
     askForSnapshotWhenLogHasGrown()
   }
 
+  /// A large state is not written again for a log that is smaller than it.
+  var snapshotThresholdBytes: Int { max(configuration.limits.snapshotThresholdBytes, logSize.snapshotBytes) }
+
+  /// Whether the entries after `index` are `quarters` fourths of a snapshot threshold, by count or by size.
+  func hasLogGrown(after index: LogIndex, quarters: Int) -> Bool {
+    deliveredIndex - index >= configuration.limits.snapshotThreshold * quarters / 4
+      || logSize.bytes(after: index) >= snapshotThresholdBytes * quarters / 4
+  }
+
   private mutating func askForSnapshotWhenLogHasGrown() {
-    let grown = deliveredIndex - log.snapshotIndex
-    guard grown >= configuration.limits.snapshotThreshold, !isSavingSnapshot else { return }
+    guard hasLogGrown(after: log.snapshotIndex, quarters: 4), !isSavingSnapshot else { return }
     // A failed snapshot is requested again, but not for every new entry.
-    if let asked = snapshotAskedAt, deliveredIndex - asked < configuration.limits.snapshotThreshold / 4 { return }
+    if let asked = snapshotAskedAt, !hasLogGrown(after: asked, quarters: 1) { return }
     snapshotAskedAt = deliveredIndex
     events.append(.snapshotWanted)
   }
@@ -251,6 +263,13 @@ struct StorageOperation {
     case restoredSnapshot
     case incomingSnapshot
     case compaction
+
+    var isSnapshot: Bool {
+      switch self {
+      case .ownSnapshot, .restoredSnapshot, .incomingSnapshot: true
+      case .write, .compaction: false
+      }
+    }
   }
 
   var ticket: StorageTicket

@@ -37,6 +37,7 @@ struct VoteTally {
 extension RaftMachine {
   /// True for a voter, and for one that an uncommitted entry would remove, because that entry may need it to commit.
   var mayCampaign: Bool {
+    guard log.lastTerm >= voteFloor else { return false }
     if isVoter { return true }
     guard history.latestIndex > commitIndex else { return false }
     let committed = history.item(at: commitIndex).index
@@ -83,6 +84,10 @@ extension RaftMachine {
       setLeader(nil)
       return restartElectionTimer(at: now, effects: &effects)
     }
+    // A candidate whose disk hangs would raise its term again and again, and could never ask for a vote.
+    guard diskStall(at: now) < timings.stallTimeout else {
+      return postponeElection(at: now, effects: &effects)
+    }
     if role == .follower {
       activity.heartbeatTimeouts.add(at: now)
       effects.log.log(
@@ -98,6 +103,12 @@ extension RaftMachine {
     } else {
       startPreVote(at: now, effects: &effects)
     }
+  }
+
+  private mutating func postponeElection(at now: Instant, effects: inout Effects) {
+    // A candidate keeps its role, because its vote may be what a slow disk is still writing.
+    if role != .candidate { becomeFollower(term: term, at: now, effects: &effects) }
+    restartElectionTimer(at: now, effects: &effects)
   }
 
   private mutating func setRoundDeadline(at now: Instant, effects: inout Effects) {

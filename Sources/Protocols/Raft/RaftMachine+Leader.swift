@@ -52,6 +52,7 @@ extension RaftMachine {
       effects.log.log(.warn, "nomad.raft", "failed to contact quorum of nodes, stepping down")
       return becomeFollower(term: term, at: now, effects: &effects)
     }
+    if let reason = reasonToGiveWay(at: now) { return giveWay(reason, at: now, effects: &effects) }
     if let transfer = leadership.transfer, now >= transfer.deadline {
       leadership.transfer = nil
       events.append(.transferFailed)
@@ -68,7 +69,8 @@ extension RaftMachine {
   // MARK: Heartbeats
 
   private mutating func sendHeartbeats(at now: Instant, effects: inout Effects) {
-    let request = AppendEntriesRequest(header: header, term: term, leader: configuration.address)
+    var request = AppendEntriesRequest(header: header, term: term, leader: configuration.address)
+    request.stalledServers = stalledServers(at: now)
     let tenth = timings.heartbeatTimeout / 10
     for position in leadership.peers.indices {
       let peer = leadership.peers[position]
@@ -89,6 +91,7 @@ extension RaftMachine {
       return heartbeatFailed(position, at: now)
     }
     if response.term > term { return becomeFollower(term: response.term, at: now, effects: &effects) }
+    let wasAway = now - leadership.peers[position].lastContact >= timings.stallTimeout
     // Any answer counts as contact; success says nothing about the log.
     leadership.peers[position].lastContact = now
     pace.noteRoundTrip(now - leadership.peers[position].heartbeatSentAt, at: now)
@@ -98,6 +101,7 @@ extension RaftMachine {
     }
     if leadership.peers[position].heartbeatFailures > 0 {
       // The peer is back, so do not wait for the rest of a long back-off.
+      if wasAway { leadership.peers[position].madeProgress(at: now) }
       leadership.peers[position].heartbeatFailures = 0
       leadership.peers[position].failures = 0
       leadership.peers[position].retryAt = min(leadership.peers[position].retryAt, now)

@@ -27,6 +27,12 @@ extension RaftMachine {
         from: peer.nextIndex, through: log.lastIndex, count: configuration.limits.entriesPerRequest,
         bytes: configuration.limits.bytesPerRequest)
       if entries.isEmpty {
+        if peer.nextIndex <= deliveredIndex {
+          effects.log.logSparingly(
+            .warn, "nomad.raft", "cannot read an old entry of the log, sending a snapshot instead",
+            ["index": "\(peer.nextIndex)", "peer": peer.server.id], at: now)
+          return wantSnapshot(for: position, at: now)
+        }
         if peer.nextIndex <= log.lastIndex {
           return halt("cannot read entry \(peer.nextIndex) of the log", effects: &effects)
         }
@@ -44,9 +50,10 @@ extension RaftMachine {
     let previous = leadership.peers[position].nextIndex.previous
     let request = AppendEntriesRequest(
       header: header, term: term, leader: configuration.address, previousIndex: previous, previousTerm: previousTerm,
-      entries: entries, commitIndex: commitIndex)
+      entries: entries, commitIndex: announcedCommit)
     let told = min(commitIndex, previous + entries.count)
     leadership.peers[position].inFlight += 1
+    leadership.peers[position].waitingSince = leadership.peers[position].waitingSince ?? now
     leadership.peers[position].sentCommit = told
     if told == commitIndex { leadership.peers[position].noticeAt = nil }
     if leadership.peers[position].state == .pipeline {
@@ -76,9 +83,12 @@ extension RaftMachine {
     if response.term > term { return becomeFollower(term: response.term, at: now, effects: &effects) }
     leadership.peers[position].lastContact = now
     if isCurrent { leadership.peers[position].inFlight -= 1 }
+    if response.success || response.noRetryBackoff { leadership.peers[position].madeProgress(at: now) }
     if response.success {
       leadership.peers[position].failures = 0
       appended(through: previous + count, commit: commit, position, isCurrent: isCurrent, at: now, effects: &effects)
+    } else if isCurrent, response.needsSnapshot {
+      sendRollback(to: position, at: now)
     } else if isCurrent {
       refused(previous, response, position, at: now, effects: &effects)
     }

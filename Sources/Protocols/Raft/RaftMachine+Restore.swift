@@ -7,9 +7,28 @@ extension RaftMachine {
     let index = log.snapshotIndex
     guard index > 0, !log.isEmpty else { return }
     let covers = log.lastIndex >= index && (log.firstIndex > index || log.storedTerm(at: index) == log.snapshotTerm)
-    guard !covers else { return }
+    guard !covers || log.lastTerm < voteFloor else { return }
     discardStoredLog(through: index)
     log.reset(toSnapshot: index, term: log.snapshotTerm)
+  }
+
+  /// Takes the entries up to the mark as committed again. One entry with the mark's index and term proves all before it.
+  mutating func resume(from mark: CommitMark?) {
+    defer { markedIndex = commitIndex }
+    guard let mark, mark.index < log.snapshotIndex || log.term(at: mark.index) == mark.term else { return }
+    commitIndex = max(commitIndex, mark.index)
+    resumedCommit = commitIndex
+  }
+
+  mutating func takeCommitMark() -> CommitMark? {
+    let index = min(deliveredIndex, log.durableIndex)
+    // While the entries up to the old mark are delivered again, that mark is still the better one.
+    guard index != markedIndex, commitIndex != resumedCommit, restoreTicket == nil, let term = log.term(at: index)
+    else {
+      return nil
+    }
+    markedIndex = index
+    return CommitMark(index: index, term: term)
   }
 
   /// Reads the configurations in the log after the snapshot.

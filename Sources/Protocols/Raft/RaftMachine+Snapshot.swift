@@ -6,6 +6,8 @@ struct IncomingSnapshot {
   var metadata: SnapshotMetadata
   var state: Spool
   var token: ReplyToken
+  /// It replaces a state that the leader contradicts, although it may be older.
+  var isRollback: Bool
 }
 
 extension RaftMachine {
@@ -18,6 +20,7 @@ extension RaftMachine {
       return
     }
     leadership.peers[position].state = .awaitingSnapshot
+    leadership.peers[position].waitingSince = leadership.peers[position].waitingSince ?? now
     leadership.peers[position].retryAt = now + timings.ioTimeout
     events.append(.snapshotWanted)
   }
@@ -41,15 +44,21 @@ extension RaftMachine {
     guard !isHalted, index <= deliveredIndex, index >= log.snapshotIndex, index > 0,
       let snapshotTerm = log.term(at: index)
     else { return }
-    let item = history.item(at: index)
-    let metadata = SnapshotMetadata(
-      index: index, term: snapshotTerm, configuration: item.configuration, configurationIndex: item.index,
-      cluster: cluster)
+    let metadata = snapshotMetadata(index, snapshotTerm, history.item(at: index))
     if role == .leader { sendSnapshot(metadata, state, at: now) }
     // A leader's snapshot that is being saved must remain the newest one on disk.
     guard index > log.snapshotIndex, !isSavingSnapshot, incoming == nil else { return }
     isSavingSnapshot = true
+    logSize.snapshotBytes = state.count
     storage.append(.saveSnapshot(makeTicket(.ownSnapshot(metadata)), metadata, state))
+  }
+
+  /// The metadata of a snapshot for this server's own disk.
+  func snapshotMetadata(_ index: LogIndex, _ term: Term, _ item: ConfigurationHistory.Item) -> SnapshotMetadata {
+    var metadata = SnapshotMetadata(
+      index: index, term: term, configuration: item.configuration, configurationIndex: item.index, cluster: cluster)
+    metadata.voteFloor = voteFloor
+    return metadata
   }
 
   private mutating func sendSnapshot(_ metadata: SnapshotMetadata, _ state: Spool, at now: Instant) {
@@ -79,6 +88,7 @@ extension RaftMachine {
         leadership.peers[position].failures = 0
         leadership.peers[position].matchIndex = max(leadership.peers[position].matchIndex, index)
         leadership.peers[position].restart()
+        leadership.peers[position].madeProgress(at: now)
         leadership.peers[position].nextIndex = leadership.peers[position].matchIndex.next
         commitByCounting(at: now, effects: &effects)
         guard role == .leader else { return }
@@ -116,17 +126,21 @@ extension RaftMachine {
   private mutating func compactLog() {
     // Keep at least the snapshot's own entry: without it, a server's log counts as replaced (see `isUnproven`).
     let trailing = max(configuration.limits.trailingEntries, 1)
-    guard log.snapshotIndex.value > UInt64(trailing) else { return }
-    var last = LogIndex(log.snapshotIndex.value - UInt64(trailing))
+    let byCount = LogIndex(log.snapshotIndex.value - min(log.snapshotIndex.value, UInt64(trailing)))
+    let bySize = logSize.index(configuration.limits.trailingBytes, before: log.snapshotIndex)
+    var last = min(max(byCount, bySize), log.snapshotIndex.previous)
     // Keep the last entry of a snapshot that is being sent, and all that follow, or its receiver would need another
     // snapshot at once. There is a limit, so that a peer that never gets there does not keep the log forever.
     let bound = UInt64(configuration.limits.snapshotThreshold * Self.heldThresholds)
     for peer in leadership.peers {
-      guard let held = peer.heldAfter, held <= last, log.snapshotIndex.value - held.value <= bound else { continue }
+      guard let held = peer.heldAfter, held <= last, log.snapshotIndex.value - held.value <= bound,
+        logSize.bytes(after: held) <= snapshotThresholdBytes * Self.heldThresholds
+      else { continue }
       last = held.previous
     }
     guard !log.isEmpty, last >= log.firstIndex else { return }
     log.compact(through: last)
+    logSize.compact(through: last)
     storage.append(.compact(makeTicket(.compaction), through: last))
   }
 
@@ -146,9 +160,13 @@ extension RaftMachine {
     guard request.state.count == request.size else {
       return answerSnapshot(false, token, error: "failed to create snapshot: too large")
     }
-    if request.lastIndex <= commitIndex {
-      // Our entry may contradict the snapshot, which must then not count as replicated here.
-      let isSame = log.term(at: request.lastIndex).map { $0 == request.lastTerm } ?? true
+    // Our entry may contradict the snapshot, which must then not count as replicated here.
+    let isSame = log.term(at: request.lastIndex).map { $0 == request.lastTerm } ?? true
+    let isRollback =
+      request.lastIndex <= commitIndex && (rollbackTerm == term || !isSame && mayRollBack(request.lastIndex))
+    if isRollback {
+      disputes = Disputes()
+    } else if request.lastIndex <= commitIndex {
       guard isUnfit, isSame, request.lastIndex >= log.snapshotIndex else { return answerSnapshot(isSame, token) }
       // A snapshot of our wrong state that is being saved must not be written after this one.
       guard !isSavingSnapshot else { return answerSnapshot(false, token, error: "failed to create snapshot: busy") }
@@ -160,11 +178,11 @@ extension RaftMachine {
       .info, "nomad.raft", "installing snapshot",
       ["index": "\(request.lastIndex)", "term": "\(request.lastTerm)", "size": "\(request.size)"])
     cluster = cluster ?? request.header.cluster
-    let metadata = SnapshotMetadata(
-      index: request.lastIndex, term: request.lastTerm, configuration: request.configuration,
-      configurationIndex: request.configurationIndex, cluster: cluster)
+    let item = ConfigurationHistory.Item(index: request.configurationIndex, configuration: request.configuration)
+    var metadata = snapshotMetadata(request.lastIndex, request.lastTerm, item)
+    if isRollback { metadata.voteFloor = term }
     snapshotSenderTerm = request.term
-    incoming = IncomingSnapshot(metadata: metadata, state: request.state, token: token)
+    incoming = IncomingSnapshot(metadata: metadata, state: request.state, token: token, isRollback: isRollback)
     events.append(.snapshotReceived(metadata, request.state))
   }
 
@@ -184,7 +202,12 @@ extension RaftMachine {
     if case .failed(let reason) = result {
       return answerSnapshot(false, snapshot.token, error: "failed to create snapshot: \(reason)")
     }
-    if snapshot.metadata.index > commitIndex {
+    if snapshot.isRollback {
+      effects.log.log(
+        .warn, "nomad.raft", "the cluster has gone on without this server's latest state, rolling back to the leader's",
+        ["from": "\(commitIndex)", "to": "\(snapshot.metadata.index)"])
+      adopt(snapshot)
+    } else if snapshot.metadata.index > commitIndex {
       adopt(snapshot)
     } else if isUnfit, snapshot.metadata.index >= log.snapshotIndex {
       replaceState(snapshot, effects: &effects)
@@ -196,12 +219,12 @@ extension RaftMachine {
   /// The snapshot is durable: it replaces the state, and also the log unless the log continues it.
   private mutating func adopt(_ snapshot: IncomingSnapshot) {
     let metadata = snapshot.metadata
-    if !log.isEmpty, log.storedTerm(at: metadata.index) == metadata.term {
+    if !snapshot.isRollback, !log.isEmpty, log.storedTerm(at: metadata.index) == metadata.term {
       let later = history.items.filter { $0.index > metadata.index }
       log.setSnapshot(index: metadata.index, term: metadata.term)
       history = ConfigurationHistory(metadata.configuration, at: metadata.configurationIndex)
       for item in later { history.append(item.configuration, at: item.index) }
-    } else if flaw == .snapshotKeepsConflictingLog, log.lastIndex > metadata.index {
+    } else if flaw == .snapshotKeepsConflictingLog, !snapshot.isRollback, log.lastIndex > metadata.index {
       log.setSnapshot(index: metadata.index, term: metadata.term)
     } else {
       discardStoredLog(through: metadata.index)
@@ -210,7 +233,11 @@ extension RaftMachine {
     }
     commitIndex = metadata.index
     deliveredIndex = metadata.index
+    voteFloor = metadata.voteFloor
+    rollbackTerm = nil
+    resumedCommit = nil
     snapshotAskedAt = nil
+    logSize = LogSize(snapshotBytes: snapshot.state.count)
     events.append(.restoreSnapshot(metadata, snapshot.state))
     events.append(.configurationChanged)
     compactLog()
@@ -221,6 +248,7 @@ extension RaftMachine {
     log.setSnapshot(index: snapshot.metadata.index, term: snapshot.metadata.term)
     history.compact(through: snapshot.metadata.index)
     deliveredIndex = snapshot.metadata.index
+    logSize = LogSize(snapshotBytes: snapshot.state.count)
     snapshotAskedAt = nil
     events.append(.restoreSnapshot(snapshot.metadata, snapshot.state))
     compactLog()

@@ -62,7 +62,7 @@ extension RaftMachine {
     _ request: TimeoutNowRequest, _ token: ReplyToken, at now: Instant, effects: inout Effects
   ) {
     outputs.append(.reply(RaftReply(.timeoutNow(TimeoutNowResponse())), token))
-    guard role != .leader, isVoter else { return }
+    guard role != .leader, isVoter, log.lastTerm >= voteFloor else { return }
     if let sender = request.header.identity?.id, !sender.isEmpty, let leader, !leader.id.isEmpty, leader.id != sender {
       return effects.log.log(.warn, "nomad.raft", "ignoring a leadership transfer by a former leader", ["from": sender])
     }
@@ -90,7 +90,7 @@ extension RaftMachine {
   }
 
   private func isUpToDate(_ lastIndex: LogIndex, _ lastTerm: Term) -> Bool {
-    (lastTerm, lastIndex) >= (log.lastTerm, log.lastIndex) || flaw == .voteIgnoresLog
+    (lastTerm, lastIndex) >= (log.lastTerm, log.lastIndex) && lastTerm >= voteFloor || flaw == .voteIgnoresLog
   }
 
   func address(of header: RaftHeader, or legacy: String) -> String {

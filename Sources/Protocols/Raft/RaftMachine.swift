@@ -25,6 +25,10 @@ struct RaftMachine {
   var namedCommit: LogIndex?
   /// Last entry passed to the owner.
   var deliveredIndex: LogIndex
+  /// The commit index that the commit mark gave at the start; nil if there was no usable mark.
+  var resumedCommit: LogIndex?
+  /// The index of the last commit mark that the owner has taken.
+  var markedIndex: LogIndex = 0
   /// When a server that is not leader starts an election.
   var electionDeadline: Instant
   /// When a leader last reached us successfully.
@@ -61,6 +65,12 @@ struct RaftMachine {
   var incoming: IncomingSnapshot?
   /// The delivered index at which the owner was last asked for a snapshot.
   var snapshotAskedAt: LogIndex?
+  var logSize = LogSize()
+  var diskProgress: DiskProgress
+  /// What the leader's last heartbeat said.
+  var stalledAccordingToLeader: [String] = []
+  /// This server gave up leadership because it could not write or replicate, and stands last until this time.
+  var yieldsUntil = Instant.start
   var isSavingSnapshot = false
   /// The disk holds entries from before the start of `log`.
   var hasFailedCompaction = false
@@ -73,6 +83,10 @@ struct RaftMachine {
   var disputes = Disputes()
   /// The term of the last leader that sent us a snapshot.
   var snapshotSenderTerm: Term = 0
+  /// The term of the leader that was asked for a snapshot to roll this server back with.
+  var rollbackTerm: Term?
+  /// See `SnapshotMetadata.voteFloor`.
+  var voteFloor: Term
   /// The owner's replicated state is wrong.
   var isUnfit = false
   /// The last snapshot of our own could not be written.
@@ -94,8 +108,11 @@ struct RaftMachine {
       state.snapshot?.configuration ?? RaftConfiguration(), at: state.snapshot?.configurationIndex ?? 0)
     electionDeadline = now
     pace = RaftPace(configuration.timings)
+    diskProgress = DiskProgress(at: now)
+    voteFloor = state.snapshot?.voteFloor ?? 0
     discardLogBehindSnapshot()
     try restoreHistory()
+    resume(from: state.commitMark)
     cluster = state.snapshot?.cluster ?? log.entries(from: 1, through: 1, count: 1, bytes: .max).first?.foundedCluster
     // The log cannot have a higher term than the stored one, because the term is written first.
     if log.lastTerm > hardState.term { hardState = HardState(term: log.lastTerm) }
@@ -183,6 +200,7 @@ struct RaftMachine {
   mutating func setLeader(_ new: RaftLeader?) {
     guard new != leader else { return }
     leader = new
+    stalledAccordingToLeader = []
     events.append(.leaderChanged(new))
   }
 
@@ -190,7 +208,7 @@ struct RaftMachine {
   static let lastFactor = 4
 
   mutating func restartElectionTimer(at now: Instant, effects: inout Effects) {
-    let shortest = pace.heartbeatTimeout * (standsLast ? Self.lastFactor : 1)
+    let shortest = pace.heartbeatTimeout * (standsLast || now < yieldsUntil ? Self.lastFactor : 1)
     electionDeadline = now + effects.random.interval(shortest, shortest + (timings.timeoutSpread ?? shortest))
   }
 

@@ -169,6 +169,9 @@ public struct RaftNode {
     settle(at: now, effects: &effects)
   }
 
+  /// True if the log since the last snapshot is four times what triggers one, by count or by size.
+  public var isSnapshotOverdue: Bool { machine.hasLogGrown(after: machine.log.snapshotIndex, quarters: 16) }
+
   /// True if our last snapshot could not be written; the next one is requested when the log has grown further.
   public var hasFailedSnapshot: Bool { machine.hasFailedSnapshot }
 
@@ -189,6 +192,18 @@ public struct RaftNode {
   public mutating func takeEvents() -> [RaftEvent] {
     defer { machine.events.removeAll(keepingCapacity: true) }
     return machine.events
+  }
+
+  /// The mark to store, if it has changed since the last call. Write it before anything that was applied is
+  /// acknowledged. It need not be durable: an older mark is safe, and only shows less after a restart.
+  public mutating func takeCommitMark() -> CommitMark? { machine.takeCommitMark() }
+
+  /// Puts the next committed entries into `events`; false if there are none. After the start, call it until then, so
+  /// that the state is as new as the commit mark before any request sees it.
+  public mutating func deliverCommitted(effects: inout Effects) -> Bool {
+    guard machine.deliveredIndex < machine.commitIndex, !machine.isHalted else { return false }
+    machine.deliver(effects: &effects)
+    return true
   }
 
   /// The current addresses of servers whose address differs from the configuration, by ID. Requests go there, so that a
@@ -232,14 +247,20 @@ public struct RaftNode {
   public var firstLogIndex: LogIndex { machine.log.firstIndex }
   /// The highest index known to be committed.
   public var commitIndex: LogIndex { machine.commitIndex }
+  /// True if the commit mark fitted the log at the start, and no snapshot has replaced the state since.
+  public var hasResumedFromCommitMark: Bool { machine.resumedCommit != nil }
   /// Last index that was put into `events`. Only the owner knows how far it has applied them.
   public var deliveredIndex: LogIndex { machine.deliveredIndex }
   /// True if a leader was heard from since the start, and everything it reported as committed is in `events`. That
   /// must include an entry of the current term: until then a leader may itself know of no commit (Raft thesis, 6.4).
+  /// A snapshot counts once the leader has reported it as committed, because a restored one may still be abandoned.
   public var hasCaughtUp: Bool {
     guard let named = machine.namedCommit, named <= machine.deliveredIndex else { return false }
+    guard !machine.hasUnconfirmedSnapshot || named == machine.commitIndex else { return false }
     return machine.log.term(at: machine.deliveredIndex) == machine.term
   }
+  /// True while this leader has no committed entry of its own: after its election, and after a restore.
+  public var awaitsFirstCommit: Bool { machine.commitIndex < machine.leadership.firstIndex }
   /// The entry on this server, durable or not; for checkers.
   package func entry(at index: LogIndex) -> LogEntry? {
     machine.log.entries(from: index, through: index, count: 1, bytes: .max).first
@@ -289,7 +310,8 @@ public struct RaftNode {
     machine.leadership.peers.map { peer in
       RaftPeerProgress(
         id: peer.server.id, address: peer.server.address, isVoter: peer.server.isVoter, matchIndex: peer.matchIndex,
-        nextIndex: peer.nextIndex, lastContact: now - peer.lastContact)
+        nextIndex: peer.nextIndex, lastContact: now - peer.lastContact,
+        isStalled: peer.stall(at: now) >= machine.timings.stallTimeout)
     }
   }
 
@@ -306,6 +328,7 @@ public struct RaftNode {
       transport.arrivals.removeAll(keepingCapacity: true)
       for arrival in arrivals { hand(arrival, at: now, effects: &effects) }
     }
+    if !machine.operations.isEmpty { machine.diskProgress.hasWork(at: now) }
   }
 
   private mutating func carryOut(_ output: RaftOutput, at now: Instant, effects: inout Effects) {

@@ -66,6 +66,9 @@ public struct RaftTimings: Hashable, Sendable {
   public var commitTimeout = Interval.milliseconds(50)
   /// Time limit for one exchange on a replication connection.
   public var ioTimeout = Interval.seconds(10)
+  /// A disk or a peer that has work and completes none of it for this long is unhealthy. After twice this long a leader
+  /// gives way. An idle disk is tried this often.
+  public var stallTimeout = Interval.seconds(5)
 
   /// First delay after a failed exchange; doubles up to `retryDelayMax`.
   public var retryDelayMin = Interval.milliseconds(10)
@@ -82,6 +85,7 @@ public struct RaftTimings: Hashable, Sendable {
     leaderLeaseTimeout = leaderLeaseTimeout * factor
     commitTimeout = commitTimeout * factor
     retryDelayMax = retryDelayMax * factor
+    stallTimeout = stallTimeout * factor
   }
 }
 
@@ -97,6 +101,10 @@ public struct RaftLimits: Hashable, Sendable {
   public var trailingEntries = 10_240
   /// Number of entries after the last snapshot that triggers the next one.
   public var snapshotThreshold = 8192
+  /// Bytes of entries after the last snapshot that trigger the next one. If that snapshot is larger, its size counts.
+  public var snapshotThresholdBytes = 32 << 20
+  /// Bytes of entries to keep before a snapshot, if those are fewer than `trailingEntries`.
+  public var trailingBytes = 16 << 20
   /// Largest command, in bytes.
   public var commandBytes = 32 << 20
   /// Commands proposed and not yet committed.

@@ -54,6 +54,9 @@ public struct SnapshotMetadata: Hashable, Sendable {
   public var configurationIndex: LogIndex
   /// See `RaftNode.cluster`: the snapshot keeps it when the first entry is gone.
   public var cluster: String?
+  /// After a rollback, the term of the leader that caused it; otherwise 0. This server has dropped entries that it had
+  /// acknowledged, so it votes only for logs that reach this term, which have every committed one of them.
+  public var voteFloor: Term = 0
 
   public init(
     index: LogIndex, term: Term, configuration: RaftConfiguration, configurationIndex: LogIndex, cluster: String? = nil
@@ -66,6 +69,20 @@ public struct SnapshotMetadata: Hashable, Sendable {
   }
 }
 
+/// The last entry that a server has applied and has on its own disk. Raft learns only from a leader what is committed,
+/// so without this a server that restarts during an outage would know nothing newer than its last snapshot.
+public struct CommitMark: Hashable, Sendable {
+  /// The index of the entry.
+  public var index: LogIndex
+  /// The term of the entry. A mark that does not match the log is ignored.
+  public var term: Term
+
+  public init(index: LogIndex, term: Term) {
+    self.index = index
+    self.term = term
+  }
+}
+
 /// What the owner found on disk. For an empty node: `RaftRestoredState()`.
 public struct RaftRestoredState: Hashable, Sendable {
   /// The term and vote that were last made durable.
@@ -74,6 +91,8 @@ public struct RaftRestoredState: Hashable, Sendable {
   public var bounds: ClosedRange<LogIndex>?
   /// The newest readable snapshot. The owner restores the replicated state from it *before* it creates the node.
   public var snapshot: SnapshotMetadata?
+  /// The last result of `takeCommitMark`, or an earlier one; nil if the disk has none.
+  public var commitMark: CommitMark?
 
   public init(
     hardState: HardState = HardState(), bounds: ClosedRange<LogIndex>? = nil, snapshot: SnapshotMetadata? = nil
@@ -229,6 +248,8 @@ public struct RaftPeerProgress: Hashable, Sendable {
   public var nextIndex: LogIndex
   /// Time since the peer last answered anything.
   public var lastContact: Interval
+  /// True if the peer has stored nothing of what it was sent for `stallTimeout`, even if it answers heartbeats.
+  public var isStalled: Bool
 }
 
 /// A change to one server of the configuration.

@@ -45,6 +45,8 @@ struct PeerProgress {
   var sentCommit: LogIndex = 0
   var confirmedCommit: LogIndex = 0
   var lastContact: Instant
+  /// Since when the peer has had requests, or a snapshot, without storing anything. Failures do not reset it.
+  var waitingSince: Instant?
   var failures = 0
   /// Earliest time for the next replication request.
   var retryAt: Instant
@@ -75,6 +77,12 @@ struct PeerProgress {
 
   /// When to send an empty request to a peer that has answered everything.
   var nextRequestAt: Instant { min(refreshAt, noticeAt ?? .distantFuture) }
+
+  var isReceivingSnapshot: Bool { state == .awaitingSnapshot || state == .sendingSnapshot }
+
+  func stall(at now: Instant) -> Interval { waitingSince.map { now - $0 } ?? .zero }
+
+  mutating func madeProgress(at now: Instant) { waitingSince = inFlight > 0 ? now : nil }
 
   /// Starts over after requests in flight were lost or became obsolete.
   mutating func restart() {

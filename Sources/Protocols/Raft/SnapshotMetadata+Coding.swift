@@ -6,7 +6,7 @@ extension SnapshotMetadata {
   /// `size` bytes, unless it needs more. Precondition: `size` is below 64 KiB.
   public func encoded(paddedTo size: Int) -> [UInt8] {
     var out: [UInt8] = []
-    out.packMapHeader(cluster == nil ? 5 : 6)
+    out.packMapHeader(cluster == nil ? 6 : 7)
     out.pack("Index" as StaticString)
     out.pack(unsigned: index.value)
     out.pack("Term" as StaticString)
@@ -19,6 +19,7 @@ extension SnapshotMetadata {
       out.pack("Cluster" as StaticString)
       out.pack(cluster)
     }
+    out.pack("VoteFloor", voteFloor)
     out.pack("Padding" as StaticString)
     // From 32 bytes on, a string has a header of three.
     out.pack(raw: [UInt8](repeating: 0, count: max(32, size - out.count - 3)))
@@ -36,6 +37,7 @@ extension SnapshotMetadata {
       case "ConfigurationIndex": configurationIndex = LogIndex(try reader.readUInt64())
       case "Configuration": configuration = try RaftConfiguration(decoding: try reader.readRaw())
       case "Cluster": cluster = try reader.readString()
+      case "VoteFloor": voteFloor = try reader.readTerm()
       default: try reader.skip()
       }
     }

@@ -90,7 +90,7 @@ extension RegionMachine {
       let entry = entry(of: server, in: members)
       var health = ServerHealth(
         server: server, entry: entry, isLeader: true, lastContact: .zero, lastIndex: raft.lastLogIndex,
-        isHealthy: true, stableSince: duties?.healthySince[server.id])
+        isHealthy: raft.diskStall(at: now.instant) == nil, stableSince: duties?.healthySince[server.id])
       if server.id == configuration.raftID { return health }
       let peer = progress.first { $0.id == server.id }
       health.isLeader = false
@@ -99,7 +99,7 @@ extension RegionMachine {
       let behind = healthIndex.value - min(health.lastIndex.value, healthIndex.value)
       // Heartbeats are up to 200 ms apart, so a healthy server's last answer may be that old.
       health.isHealthy =
-        entry?.status == .alive && behind <= settings.maxTrailingLogs
+        entry?.status == .alive && behind <= settings.maxTrailingLogs && peer?.isStalled != true
         && health.lastContact <= settings.lastContactThreshold + .milliseconds(200)
       // In a short log, even a new server that cannot read our snapshot is not far behind.
       if !server.isVoter, health.lastIndex == .none { health.isHealthy = false }

@@ -67,6 +67,7 @@ extension RegionMachine {
     let instant = now.instant
     if duties.healthAt <= instant {
       self.duties?.healthAt = instant + LeaderDuties.healthInterval
+      raft.probeIdleDisk(at: instant, effects: &effects)
       checkHealth(&effects)
     }
     if duties.stepAsideAt.isDue(at: instant) {

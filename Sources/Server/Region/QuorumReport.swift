@@ -22,6 +22,8 @@ public struct QuorumReport: Hashable, Sendable {
     public var note: String
     /// Whether it counts as present, by what Raft or else gossip knows.
     public var isReachable = false
+    /// It answers, but stores nothing: its disk hangs, or the leader's entries do not reach it.
+    public var isStalled = false
   }
 
   /// Raft address, empty when none is known.
@@ -146,8 +148,13 @@ extension RegionMachine {
           name: "(unknown)", id: server.id, address: server.address, status: "unknown", isVoter: server.isVoter,
           expect: 0, note: "a Raft peer that gossip does not show"))
     }
+    let stalled = raft.stalledServers(at: now.instant)
     for (position, server) in list.enumerated() where server.status != "left" {
       let member = raft.configuration.servers.first { $0.address == server.address }
+      if let member, stalled.contains(member.id) {
+        list[position].isStalled = true
+        list[position].note = (server.note.isEmpty ? "" : server.note + "; ") + "stores no writes"
+      }
       list[position].isReachable = member.map(isReachable) ?? directory.localAlive.contains { $0.id == server.id }
     }
     return list

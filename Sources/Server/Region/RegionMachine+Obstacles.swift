@@ -2,7 +2,8 @@ import Base
 import Membership
 import Raft
 
-/// What stands in the way besides missing servers: a firewall that drops UDP, a name that two servers have.
+/// What stands in the way besides missing servers: a disk that hangs, a firewall that drops UDP, a name that two
+/// servers have.
 extension RegionMachine {
   /// The name conflict query repeats every minute while the conflict lasts.
   static let verdictMemory = Interval.minutes(3)
@@ -25,7 +26,35 @@ extension RegionMachine {
     return blocked.isEmpty ? [] : directory.localAlive.map(\.gossipName).filter { blocked.contains($0) }
   }
 
+  /// Why this server is not healthy although it may know a leader; nil if its writes reach a majority, as far as it
+  /// knows.
+  public var writeObstacle: String? {
+    if let stall = raft.diskStall(at: now.instant) {
+      return "this server's disk has not completed a write for \(Int(stall.seconds)) seconds"
+    }
+    let stalled = raft.stalledServers(at: now.instant)
+    guard !stalled.isEmpty else { return nil }
+    if stalled.contains(configuration.raftID) { return "this server does not store the leader's writes" }
+    let storing = quorumReport.servers.count { $0.isVoter && $0.isReachable && !$0.isStalled }
+    return storing < raft.configuration.quorum ? "no majority of the servers stores the leader's writes" : nil
+  }
+
+  private func addStalls(to report: inout QuorumReport) {
+    let diskStall = raft.diskStall(at: now.instant)
+    if let diskStall {
+      report.summary += " This server's disk has not completed a write for \(Int(diskStall.seconds)) seconds."
+      report.add(remedy: "Repair the disk of this server's data directory, or replace the server.")
+    }
+    let names = report.servers.filter { $0.isStalled && (diskStall == nil || $0.id != configuration.id) }.map(\.name)
+    guard !names.isEmpty else { return }
+    report.summary += " Writes are not being stored on \(names.joined(separator: ", "))."
+    report.add(
+      remedy: "Run 'nomad operator quorum' there, which tells whether a disk hangs. If none does, check that large "
+        + "packets get through from the leader (the MTU).")
+  }
+
   func addObstacles(to report: inout QuorumReport) {
+    addStalls(to: &report)
     let blocked = datagramBlocked
     if !blocked.isEmpty {
       report.summary +=

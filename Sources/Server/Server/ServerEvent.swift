@@ -25,7 +25,7 @@ public indirect enum ServerEvent: Sendable {
   /// Call `monitored` with the log lines of at least this level, and with nothing about once a second.
   case monitorStarted(MonitorID, level: LogLevel, json: Bool, plain: Bool)
   case monitorEnded(MonitorID)
-  /// Keep this for `ServerRestoredState`. Nothing waits for the write, and losing it does no harm.
+  /// Write this before the output of the same turn is sent, and hand it back in `RaftRestoredState` at the next start.
   case storeCommitMark(CommitMark)
   /// Read this off the loop, and call `lookedUp`.
   case lookUp(Lookup)
@@ -46,8 +46,6 @@ public struct ServerRestoredState: Sendable {
   public var region = RegionRestoredState()
   /// Restored from the snapshot named in `region.raft`, else empty.
   public var state = StateStore()
-  /// Nil if the disk has none.
-  public var commitMark: CommitMark?
 
   public init() {}
 }

@@ -8,6 +8,12 @@ import Wire
 
 /// Commands and accessors for the enclosing agent.
 extension ServerMachine {
+  /// Why this server is not healthy although it may know a leader; nil if nothing is known to keep writes from disks.
+  public mutating func writeObstacle(at now: Moment) -> String? {
+    core.advance(to: now)
+    return core.region.writeObstacle
+  }
+
   /// The settings that it was made with.
   public var configuration: ServerConfiguration { core.configuration }
   /// The server's view of members and leader, borrowed and not copied.

@@ -19,7 +19,6 @@ extension ServerMachine {
       case .leaderChanged(let leader):
         core.parsedLeader = leader.map { ($0.address, SocketAddress($0.address)) }
         core.events.append(.leaderChanged(leader?.address))
-        if leader == nil { core.markCommit() }
         operators.leaderChanged(&core, &effects)
         retryHeld(&effects)
       case .proposalsFailed(let range): failProposals(range, &effects)
@@ -36,7 +35,7 @@ extension ServerMachine {
       case .configurationChanged, .storageFailed: break
       }
     }
-    if core.region.isEstablished || core.region.raft.hasCaughtUp { core.replica.caughtUp() }
+    if core.region.isEstablished || core.region.raft.hasCaughtUp { core.replica.hasCaughtUp = true }
     keyring.warnAboutForeignTables(&core, &effects)
     core.warnAboutUnreadableRecords(&effects)
     core.region.follow(RegionFacts(core.replica.state), &effects)
@@ -68,6 +67,8 @@ extension ServerMachine {
     guard let last = entries.last else { return }
     core.pending.release(through: last.index)
     tellServices(.applied(through: last.index), &effects)
+    // Requests wait while a restored state lacks a majority, which the no-op entry after it proves.
+    if entries.contains(where: { $0.kind == .noop }) { retryHeld(&effects) }
   }
 
   private mutating func answer(

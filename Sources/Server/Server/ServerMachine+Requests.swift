@@ -81,11 +81,8 @@ extension ServerMachine {
       try core.authorize(&request)
       return try keyring.hold(request, &core, &effects)
     }
-    if request.options.allowStale, try core.answerFromBeforeRestart(row, &request, &effects) { return }
     if request.options.allowStale, core.mayAnswerStale(row, request) {
-      if row.traits.contains(.explainsOutage), core.isBlind, core.replica.recalled == nil {
-        request.options.authToken = ""
-      }
+      if row.traits.contains(.explainsOutage), core.lacksState { request.options.authToken = "" }
       let isFollower = if case .leader = core.route { true } else { false }
       do {
         let reading = try core.prepare(row, &request)

@@ -44,12 +44,11 @@ public struct ServerMachine: ~Copyable {
       configuration: configuration.region, restoring: restored.region, facts: RegionFacts(restored.state),
       reader: reader, at: now, effects: &effects)
     core = ServerCore(configuration, region: region, state: restored.state, at: now)
-    core.replica.commitMark = restored.commitMark
     // Any other server's state may be behind, and lack the news that this token was deleted.
     if restored.region.raft == RaftRestoredState(), configuration.region.bootstrapExpect > 0 {
       core.authenticator.initialSecret = configuration.initialManagementSecret
     }
-    settle(&effects)
+    repeat { settle(&effects) } while core.region.raft.deliverCommitted(effects: &effects)
   }
 
   // MARK: Inputs
@@ -198,10 +197,13 @@ public struct ServerMachine: ~Copyable {
         core.region.raft.sendProposals(at: core.now.instant, effects: &effects)
       } else if core.canServeHeldReads {
         retryHeld(&effects)
+      } else if streams.takeConfirmedBackups(core) {
+        streams.retryHeld(&core, &effects)
       } else {
         break
       }
     }
+    if let mark = core.region.raft.takeCommitMark() { core.events.append(.storeCommitMark(mark)) }
     streams.publishEvents(&core, &effects)
     startLongLists()
     core.region.reportStatus()

@@ -47,7 +47,8 @@ public struct SnapshotStore: Sendable {
     Spool(file: SnapshotFile(in: directory, gap: Self.headerBytes + Self.metadataRoom))
   }
 
-  /// Makes a snapshot durable, then removes those no longer needed.
+  /// Makes a snapshot durable as the newest, then removes those no longer needed. After a rollback these include the
+  /// ones that reach further than it.
   public func save(_ snapshot: StoredSnapshot) throws(DurableError) {
     var head = Self.signature
     head.append(bigEndian: snapshot.index)
@@ -55,9 +56,12 @@ public struct SnapshotStore: Sendable {
     head.append(bigEndian: UInt32(clamping: snapshot.metadata.count))
     head.append(bigEndian: UInt64(snapshot.state.count))
     head += snapshot.metadata
-    let path = directory + "/" + Self.name(index: snapshot.index, term: snapshot.term)
-    try file(of: snapshot.state, after: head.count).seal(head: head, as: path)
+    let saved = Self.name(index: snapshot.index, term: snapshot.term)
+    try file(of: snapshot.state, after: head.count).seal(head: head, as: directory + "/" + saved)
     try Files.synchronizeDirectory(directory)
+    for name in try names() where name > saved || name != saved && Self.index(of: name) >= snapshot.index {
+      try SmallFile(directory + "/" + name).remove()
+    }
     for name in try names().dropFirst(Self.retained) {
       // While it is open its blocks stay, and the log need not wait until they are freed.
       let open = try? SnapshotFile(reading: directory + "/" + name)

@@ -11,6 +11,8 @@ public struct Sender: Sendable {
   public var isServer = false
   /// The request came through a task's `secrets/api.sock`, where every path needs a valid token.
   public var isTask = false
+  /// This agent is a server that knows no leader, so it may not know the sender's token either.
+  public var findsNoLeader = false
   /// The ID of this agent's node; nil without a client.
   public var ownNode: String?
   /// Whose token it is. Nil until `APIOutcome.identify` asks for it: most requests are checked by a server.

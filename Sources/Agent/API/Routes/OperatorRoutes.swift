@@ -9,7 +9,7 @@ extension APIRequest {
   static let operatorRoutes: [Route] = [
     Route(
       .get, "/v1/operator/quorum", .agent(.agentRead, quorum),
-      "Says why there is a leader or none, from this agent's own knowledge (nomadd only)."),
+      "Says why there is a leader or none, from this agent's own knowledge (nomadd only).", explainsOutage: true),
     Route(
       .get, "/v1/operator/raft/configuration", .rpc(.operatorRaftGetConfiguration, raftConfiguration),
       "Shows Raft's configuration.", otherVerbs: APIFailure("", status: 405)),

@@ -62,6 +62,11 @@ enum SnapshotCommands {
       try verify(openSpool(output.temporary), digest: response.headers.first(named: "digest"))
       try output.commit()
       call.console.print("State file written to \(file)")
+      if response.headers.first(named: "x-nomad-knownleader") == "false" {
+        call.console.error(
+          "Warning: the server has no leader. The file holds all that this server has applied, and lacks any later "
+            + "write that only other servers know of.")
+      }
       return 0
     } catch let error as SystemError {
       return call.fail("Failed to write snapshot file: \(error.text)")

@@ -17,6 +17,9 @@ public struct AppendEntriesRequest: Hashable, Sendable {
   public var entries: [LogEntry]
   /// The leader's commit index.
   public var commitIndex: LogIndex
+  /// In a heartbeat, the IDs of the servers that the leader sees stalled. An extension of nomadd, which is sent only
+  /// when there are any.
+  public var stalledServers: [String] = []
 
   public init(
     header: RaftHeader, term: Term, leader: String, previousIndex: LogIndex = 0, previousTerm: Term = 0,
@@ -46,6 +49,11 @@ public struct AppendEntriesRequest: Hashable, Sendable {
       case "PrevLogEntry": previousIndex = try reader.readIndex()
       case "PrevLogTerm": previousTerm = try reader.readTerm()
       case "LeaderCommitIndex": commitIndex = try reader.readIndex()
+      case "Stalled":
+        let count = try reader.readArrayHeader()
+        guard count <= RaftWire.maximumServers else { throw .outOfRange }
+        stalledServers = []
+        for _ in 0..<count { stalledServers.append(try reader.readName()) }
       case "Entries":
         let count = try reader.readArrayHeader()
         guard count <= RaftWire.maximumEntries else { throw .outOfRange }
@@ -59,7 +67,7 @@ public struct AppendEntriesRequest: Hashable, Sendable {
   }
 
   func encode(into out: inout [UInt8]) {
-    out.packMapHeader(6 + header.fieldCount)
+    out.packMapHeader((stalledServers.isEmpty ? 6 : 7) + header.fieldCount)
     out.packAddress(header)
     out.pack("Entries" as StaticString)
     if isHeartbeat {
@@ -75,6 +83,11 @@ public struct AppendEntriesRequest: Hashable, Sendable {
     out.pack("PrevLogEntry", previousIndex)
     out.pack("PrevLogTerm", previousTerm)
     out.packVersion(header)
+    if !stalledServers.isEmpty {
+      out.pack("Stalled" as StaticString)
+      out.packArrayHeader(stalledServers.count)
+      for id in stalledServers { out.pack(id) }
+    }
     out.pack("Term", term)
   }
 }
@@ -91,6 +104,9 @@ public struct AppendEntriesResponse: Hashable, Sendable {
   public var success: Bool
   /// The rejection is about the log, not about load, so the leader may retry at once.
   public var noRetryBackoff: Bool
+  /// The receiver's state is not part of the leader's history, and only a snapshot can replace it. An extension of
+  /// nomadd, which is sent only when it is true.
+  public var needsSnapshot = false
 
   public init(header: RaftHeader, term: Term, lastIndex: LogIndex, success: Bool, noRetryBackoff: Bool = false) {
     self.header = header
@@ -109,6 +125,7 @@ public struct AppendEntriesResponse: Hashable, Sendable {
       case "LastLog": lastIndex = try reader.readIndex()
       case "Success": success = try reader.readBool()
       case "NoRetryBackoff": noRetryBackoff = try reader.readBool()
+      case "NeedsSnapshot": needsSnapshot = try reader.readBool()
       case let key:
         if try !fields.decode(key, &reader) { try reader.skip() }
       }
@@ -117,10 +134,11 @@ public struct AppendEntriesResponse: Hashable, Sendable {
   }
 
   func encode(into out: inout [UInt8]) {
-    out.packMapHeader(4 + header.fieldCount)
+    out.packMapHeader((needsSnapshot ? 5 : 4) + header.fieldCount)
     out.packAddress(header)
     out.packID(header)
     out.pack("LastLog", lastIndex)
+    if needsSnapshot { out.pack("NeedsSnapshot", needsSnapshot) }
     out.pack("NoRetryBackoff", noRetryBackoff)
     out.packVersion(header)
     out.pack("Success", success)

@@ -94,6 +94,8 @@ extension ServerCore {
     var caller = Caller(
       address: origin.host, certificate: origin.certificate, identity: .unchecked, rights: .management)
     guard configuration.acl.isEnabled else { return caller }
+    // The entries after the snapshot may have deleted the token, and this server may have applied them before.
+    if lacksState, !token.isEmpty, region.raft.snapshotIndex > 0 { throw .unknown }
     (caller.identity, caller.rights) = try authenticator.identify(token, in: replica.state, at: now.wall)
     return caller
   }

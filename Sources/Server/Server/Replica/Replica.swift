@@ -13,10 +13,7 @@ struct Replica: Sendable {
   var isDoubted = false
   var snapshots = Snapshots()
   /// The state has been as new as a leader's since this process started.
-  private(set) var hasCaughtUp = false
-  /// From the last run, and the state that it stands for once a read has needed it. Both go when `hasCaughtUp` is set.
-  var commitMark: CommitMark?
-  var recalled: Box<StateStore>?
+  var hasCaughtUp = false
   /// What the operator has been warned about.
   var reportedTables = ForeignTables.none
   var reportedUnreadable = 0
@@ -34,8 +31,6 @@ struct Replica: Sendable {
   }
 
   init(_ state: StateStore) { self.state = state }
-
-  mutating func caughtUp() { (hasCaughtUp, commitMark, recalled) = (true, nil, nil) }
 
   /// Index of the last entry in the state. Raft may have delivered more that is not drained yet.
   var appliedIndex: LogIndex { LogIndex(state.lastIndex) }

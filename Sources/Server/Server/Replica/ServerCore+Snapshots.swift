@@ -7,8 +7,6 @@ import Wire
 
 /// Snapshots between servers: when one is taken, and how a leader's replaces our state.
 extension ServerCore {
-  /// `raft_snapshot_interval` applies until the log exceeds this multiple of the threshold.
-  private static let snapshotThresholdsMax = 4
   /// After a snapshot that could not be written: the disk may be full for hours.
   private static let snapshotRetryInterval = Interval.seconds(10)
 
@@ -40,8 +38,7 @@ extension ServerCore {
     let hasFailed = region.raft.hasFailedSnapshot || replica.snapshots.wasUnreadable
     if hasFailed, now.instant - begun < Self.snapshotRetryInterval { return false }
     guard now.instant - begun < configuration.snapshotInterval else { return true }
-    let bound = configuration.region.raftLimits.snapshotThreshold * Self.snapshotThresholdsMax
-    return region.raft.isSnapshotAwaited || replica.appliedIndex - region.raft.snapshotIndex >= bound
+    return region.raft.isSnapshotAwaited || region.raft.isSnapshotOverdue
   }
 
   /// If the disk has refused the snapshot, Raft hears of it when it is saved.

@@ -48,9 +48,9 @@ struct ReadRow {
     static let steersTasks = Traits(rawValue: 2)
     /// The leader first makes the region's root key, if there is none yet.
     static let needsRootKey = Traits(rawValue: 4)
-    /// A server that `isBlind` answers as if there were no token, since it would refuse even a good one.
+    /// A server that `lacksState` answers as if there were no token, since it would refuse even a good one.
     static let explainsOutage = Traits(rawValue: 8)
-    /// It serves diagnosis, so even a server that `isBlind` answers it.
+    /// It serves diagnosis, so even a server that `lacksState` answers it.
     static let isDiagnostic = Traits(rawValue: 16)
   }
 }

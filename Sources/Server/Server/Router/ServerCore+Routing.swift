@@ -30,13 +30,26 @@ extension ServerCore {
 
   /// Who answers consistent requests now.
   var route: Route {
-    if region.raft.role == .leader { return region.isEstablished ? .here : .notReady }
+    if region.raft.role == .leader { return region.isEstablished && !region.raft.awaitsFirstCommit ? .here : .notReady }
     guard let text = region.raft.leader?.address else { return .nobody }
     return (text == parsedLeader?.text ? parsedLeader?.address : SocketAddress(text)).map { .leader($0) } ?? .nobody
   }
 
-  /// It has not applied its log since it started, and has no leader to ask.
-  var isBlind: Bool { !route.isOpen && !replica.hasCaughtUp && !region.raft.hasCaughtUp }
+  /// This server has no leader to ask, and its state may lack entries that it has applied before: it is new, or it
+  /// started without a commit mark.
+  var lacksState: Bool {
+    !replica.hasCaughtUp && !region.raft.hasCaughtUp && !region.raft.hasResumedFromCommitMark && !route.isOpen
+  }
+
+  /// Whether a backup that any server may make can be made from this server's state.
+  var mayBackUpStale: Bool {
+    switch route {
+    case .here: true
+    case .leader: !replica.isDoubted && region.raft.hasCaughtUp
+    case .nobody: !replica.isDoubted && !lacksState
+    case .notReady: false
+    }
+  }
 
   var noLeaderText: String {
     region.raft.role == .leader ? "Not ready to serve consistent reads" : "No cluster leader"
@@ -63,7 +76,7 @@ extension ServerCore {
   func mayAnswerStale(_ row: ReadRow, _ request: borrowing Request) -> Bool {
     if replica.isDoubted { return false }
     guard row.traits.contains(.needsCurrentState) || !row.foreignTables.isEmpty else {
-      return !isBlind || row.traits.contains(.isDiagnostic)
+      return !lacksState || row.traits.contains(.isDiagnostic)
     }
     guard replica.state.foreignTables.isDisjoint(with: row.foreignTables) else { return false }
     switch route {
@@ -75,8 +88,7 @@ extension ServerCore {
     case .nobody, .notReady:
       // This server may be cut off from a majority that has moved on. That is good enough for people who look into an
       // outage, but not for what runs tasks, and not for a caller who has seen something newer.
-      return (replica.hasCaughtUp || region.raft.hasCaughtUp) && !steersTasks(row, request)
-        && request.options.minimumQueryIndex <= replica.state.lastIndex
+      return !lacksState && !steersTasks(row, request) && request.options.minimumQueryIndex <= replica.state.lastIndex
     }
   }
 

@@ -12,17 +12,18 @@ enum OverviewReads {
   /// token. As a stale read it works without a leader, and then says why there is none.
   static func overview(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
     let query = StateQuery(request, core)
-    let (state, isBlind) = (query.state, core.isBlind && core.replica.recalled == nil)
+    let state = query.state
+    let lacksState = core.lacksState
     var cluster = core.region.cluster
-    if isBlind, cluster.state == .ready { cluster.state = .leaderless }
+    if lacksState, cluster.state == .ready { cluster.state = .leaderless }
     let lastContact = core.region.raft.lastContact(at: core.now.instant).flatMap { $0 > .zero ? query.now - $0 : nil }
     let counts = state.workCounts
     let size = state.nodeCount + counts.jobs + counts.evaluations + counts.allocations
     // A survey decodes parts of many records, so less of it than of a list fits into a turn.
-    var reading = Reading(isBlind ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {
+    var reading = Reading(lacksState ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {
       [cluster] in
       var overview = survey(query, cluster)
-      if isBlind, query.caller.identity != .unchecked { overview.grants.identity = "unknown" }
+      if lacksState, query.caller.identity != .unchecked { overview.grants.identity = "unknown" }
       if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.activity.first?.at ?? 0 }
       return EncodedFields("Overview", overview)
     }
@@ -67,12 +68,14 @@ extension RegionMachine {
       server.name = known.status == "unknown" ? known.address : Overview.Cluster.name(known.name, in: cluster.region)
       (server.address, server.status, server.note) = (known.address, known.status, known.note)
       (server.isVoter, server.isReachable) = (known.isVoter, known.isReachable)
+      server.isStalled = known.isStalled
       server.isLeader = known.address == report.leader && known.status != "left"
       return server
     }.sorted { $0.name < $1.name }
     cluster.leader = cluster.servers.first(where: \.isLeader)?.name ?? report.leader
     cluster.present = cluster.servers.count(where: \.isReachable)
     cluster.reachableVoters = cluster.servers.count { $0.isVoter && $0.isReachable }
+    cluster.stalledVoters = cluster.servers.count { $0.isVoter && $0.isReachable && $0.isStalled }
     if cluster.state == .forming {
       (cluster.cause, cluster.remedy) = (String(report.summary.drop { $0 != ":" }.dropFirst(2)), report.remedy)
     }

@@ -46,7 +46,7 @@ export function servers() {
         : cluster.Voters > 0 && `A quorum is ${cluster.Needed} of ${plural(cluster.Voters, 'voter')}`,
       tolerance(cluster),
     ]}),
-    verdictList(Verdicts.filter(verdict => /^(no-leader|forming|unreachable|server-down)$/.test(verdict.Kind))),
+    verdictList(Verdicts.filter(verdict => /^(no-leader|forming|unreachable|server-\w+)$/.test(verdict.Kind))),
     h('ul.tiles', {'aria-label': 'Servers'},
       cluster.Servers.map(server => seat(server, cluster, healths?.find(each => each.Address === server.Address))),
       Array.from({length: awaited}, () => h('li.card.seat.awaited',

@@ -260,8 +260,7 @@ extension StreamService {
     return false
   }
 
-  private mutating func hold(_ id: StreamTaskID, _ until: Instant?, _ core: inout ServerCore, _ effects: inout Effects)
-  {
+  mutating func hold(_ id: StreamTaskID, _ until: Instant?, _ core: inout ServerCore, _ effects: inout Effects) {
     let until = until ?? core.now.instant + ServerCore.leaderHold
     guard until > core.now.instant else { return failStream(id, 500, core.noLeaderText, &core, &effects) }
     tasks[id]?.stage = .held(until: until)

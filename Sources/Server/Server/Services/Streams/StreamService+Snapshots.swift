@@ -36,10 +36,23 @@ extension StreamService {
 
   /// `Operator.SnapshotSave`.
   mutating func save(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
-    guard request.options.allowStale || leads(request, &core, &effects), hasRoom(request.id, &core, &effects) else {
-      return
+    if !request.options.allowStale || !core.mayBackUpStale {
+      guard leads(request, &core, &effects) else { return }
+      // A leader that was deposed without knowing it lacks what its successor has acknowledged.
+      guard core.isConfirmedLeader(since: request.until) else {
+        backupsHeldUntil = request.until ?? core.now.instant + ServerCore.leaderHold
+        return hold(request.id, request.until, &core, &effects)
+      }
     }
+    guard hasRoom(request.id, &core, &effects) else { return }
     queue(request.id, &core, &effects)
+  }
+
+  /// True once when backups wait for a majority to confirm this leader, and it has.
+  mutating func takeConfirmedBackups(_ core: borrowing ServerCore) -> Bool {
+    guard let until = backupsHeldUntil, core.isConfirmedLeader(since: until) else { return false }
+    backupsHeldUntil = nil
+    return true
   }
 
   /// The reply names the digest of the archive, so all of it is made before any is sent.
@@ -264,7 +277,8 @@ extension StreamService {
       failRestore(
         restore.task,
         restore.snapshot == nil
-          ? "leadership lost before a majority had the new state; check which state is active and retry"
+          ? "leadership lost before a majority had confirmed the new state; the next leader completes the restore on all "
+            + "servers or undoes it on all, so repeat it to be sure"
           : "leadership lost; nothing was changed", &core, &effects)
     }
     restores.removeAll()

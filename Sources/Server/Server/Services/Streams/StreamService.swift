@@ -173,6 +173,8 @@ struct StreamService: Service {
   private var tally = AddressTally()
   /// One archive at a time is packed or unpacked, so that they leave threads and memory for the rest.
   var isArchiving = false
+  /// The deadline of the last backup that waits for a majority to confirm this leader.
+  var backupsHeldUntil: Instant?
   var backup = PendingBackup()
   var monitors: [MonitorID: StreamTaskID] = [:]
   var subscribers = EventSubscribers()

@@ -1,0 +1,85 @@
+import Base
+import MessagePack
+
+// What a follower does when its leader contradicts its state. Raft's own rules exclude that, but two things that
+// operators do can cause it: a restored snapshot that never reached a majority, and a recovery with `peers.json` that
+// this server missed. The follower then takes the leader's snapshot, even an older one, and drops its log.
+
+extension RaftMachine {
+  /// True if a snapshot has replaced the whole log and nothing after it is known to be committed. The wire format does
+  /// not say whether a snapshot was restored by an operator, so every such snapshot may still be abandoned.
+  var hasUnconfirmedSnapshot: Bool {
+    log.snapshotIndex > 0 && commitIndex == log.snapshotIndex && log.firstIndex > log.snapshotIndex
+  }
+
+  /// The commit index that a leader tells its peers. Followers answer stale reads only from what it covers.
+  var announcedCommit: LogIndex { hasUnconfirmedSnapshot && commitIndex < leadership.firstIndex ? 0 : commitIndex }
+
+  /// The index at which the leader's log differs from what we have committed.
+  func contradiction(of request: AppendEntriesRequest) -> LogIndex? {
+    if request.previousIndex > 0, differs(request.previousIndex, request.previousTerm) { return request.previousIndex }
+    return request.entries.first { differs($0.index, $0.term) }?.index
+  }
+
+  /// True if the request lies below a snapshot that replaced our whole log, and does not show that the leader has that
+  /// snapshot too. We do not have the entries it refers to, so we must not confirm them: if the snapshot was restored
+  /// and never reached a majority, the leader would count a copy that does not exist. A leader that has committed
+  /// that far counts nothing below it any more. It may have missed our answer to its snapshot, and must not be refused.
+  func isUnproven(_ request: AppendEntriesRequest) -> Bool {
+    let index = log.snapshotIndex
+    return hasUnconfirmedSnapshot && request.previousIndex < index && request.commitIndex < index
+      && !request.entries.contains { $0.index == index } && flaw != .restoreHidesGap
+  }
+
+  /// Whether the current leader may replace a state that it contradicts at `index`. What this server has seen committed
+  /// since its start is never given up: then two clusters are running, and only the operator knows which is right.
+  func mayRollBack(_ index: LogIndex) -> Bool {
+    guard term > log.lastTerm else { return false }
+    return hasUnconfirmedSnapshot || commitIndex == resumedCommit && index > log.snapshotIndex
+  }
+
+  /// Rejects a request that contradicts our state at `index`, and asks for a snapshot if that may be rolled back. Halts
+  /// if the leader insists and sends none. A single message may come from anywhere or be a late duplicate, and only a
+  /// server in our own configuration can make us halt.
+  mutating func dispute(_ index: LogIndex, _ reason: String, _ token: ReplyToken, effects: inout Effects) {
+    if disputes.leader != leader || disputes.term != term { disputes = Disputes(leader: leader, term: term) }
+    disputes.count += 1
+    var response = AppendEntriesResponse(header: header, term: term, lastIndex: log.lastIndex, success: false)
+    response.needsSnapshot = mayRollBack(index)
+    if response.needsSnapshot {
+      rollbackTerm = term
+    } else if disputes.count == 1 {
+      effects.log.log(.error, "nomad.raft", "rejecting entries", ["from": leader?.address ?? "", "reason": reason])
+    }
+    if disputes.count >= Disputes.limit, let leader, history.latest.server(address: leader.address) != nil {
+      isContradicted = true
+      halt(reason, effects: &effects)
+    }
+    reply(RaftReply(.appendEntries(response)), to: token)
+  }
+
+  /// The leader's side: a peer has asked for a snapshot to roll back with.
+  mutating func sendRollback(to position: Int, at now: Instant) {
+    leadership.peers[position].restart()
+    leadership.peers[position].matchIndex = 0
+    // The peer will vote only for logs that reach this term, so one such log must survive a crash.
+    guard log.durableIndex >= leadership.firstIndex else {
+      leadership.peers[position].retryAt = now + timings.retryDelayMax
+      return
+    }
+    wantSnapshot(for: position, at: now)
+  }
+
+  private func differs(_ index: LogIndex, _ term: Term) -> Bool {
+    guard index <= commitIndex, let own = log.term(at: index) else { return false }
+    return own != term
+  }
+}
+
+/// Repeated requests of a leader that contradict our committed entries.
+struct Disputes: Hashable {
+  static let limit = 16
+  var leader: RaftLeader?
+  var term: Term = 0
+  var count = 0
+}

@@ -1,0 +1,87 @@
+import Base
+import MessagePack
+
+// Heartbeats touch no disk and fit into one packet, so they go on while a disk hangs or a link drops large packets.
+// What shows health is progress: completed writes, and entries that peers have stored.
+
+/// Since when the disk has had work without completing any.
+struct DiskProgress {
+  /// Nil while the disk has nothing to do.
+  private(set) var busySince: Instant?
+  private(set) var completedAt: Instant
+
+  init(at now: Instant) { completedAt = now }
+
+  mutating func hasWork(at now: Instant) { busySince = busySince ?? now }
+
+  mutating func completed(at now: Instant) {
+    busySince = nil
+    completedAt = now
+  }
+}
+
+extension RaftNode {
+  /// How long this server's disk has had work without completing any; nil below `stallTimeout`.
+  public func diskStall(at now: Instant) -> Interval? {
+    let stall = machine.diskStall(at: now)
+    return stall >= machine.timings.stallTimeout ? stall : nil
+  }
+
+  /// The IDs of the servers that answer heartbeats but have stored nothing for `stallTimeout`, as this server and its
+  /// leader see it.
+  public func stalledServers(at now: Instant) -> [String] { machine.stalledServers(at: now) }
+
+  /// Gives a leader's idle disk something to write, so that `diskStall` notices a hang before a caller does. Call it
+  /// every few seconds. Followers do the same when they hear from their leader.
+  public mutating func probeIdleDisk(at now: Instant, effects: inout Effects) {
+    machine.probeIdleDisk(at: now)
+    settle(at: now, effects: &effects)
+  }
+}
+
+extension RaftMachine {
+  /// For every so many bytes of a snapshot that it is writing, a leader waits once more for its disk.
+  private static let snapshotBytesPerStall = 64 << 20
+
+  func diskStall(at now: Instant) -> Interval { diskProgress.busySince.map { now - $0 } ?? .zero }
+
+  func stalledServers(at now: Instant) -> [String] {
+    var stalled = stalledAccordingToLeader
+    for peer in leadership.peers where peer.stall(at: now) >= timings.stallTimeout {
+      let isAnswering = now - peer.lastContact < timings.stallTimeout
+      if isAnswering, !peer.isReceivingSnapshot || peer.failures > 0 { stalled.append(peer.server.id) }
+    }
+    if diskStall(at: now) >= timings.stallTimeout, !stalled.contains(configuration.id) {
+      stalled.append(configuration.id)
+    }
+    return stalled
+  }
+
+  /// Writes the unchanged term and vote. Replies to the leader wait for that write, so it sees a hang too.
+  mutating func probeIdleDisk(at now: Instant) {
+    guard !isHalted, lastWriteTicket == nil, now - diskProgress.completedAt >= timings.stallTimeout else { return }
+    persist(hardState)
+  }
+
+  /// Why another server would lead better than this one; nil if none would.
+  func reasonToGiveWay(at now: Instant) -> String? {
+    let limit = timings.stallTimeout * 2
+    let working = leadership.peers.count { peer in
+      // A snapshot takes as long as it takes, and its transfer has a deadline of its own.
+      peer.server.isVoter && peer.departsAt == nil && (peer.stall(at: now) < limit || peer.isReceivingSnapshot)
+    }
+    let quorum = history.latest.quorum
+    if working + (isVoter ? 1 : 0) < quorum { return "no majority stores this leader's entries, stepping down" }
+    guard diskStall(at: now) >= limit, working >= quorum else { return nil }
+    let snapshotBytes = operations.contains(where: \.meaning.isSnapshot) ? logSize.snapshotBytes : 0
+    guard diskStall(at: now) >= limit * (1 + snapshotBytes / Self.snapshotBytesPerStall) else { return nil }
+    return "this leader's disk does not complete its writes, stepping down"
+  }
+
+  /// Steps down, and lets the others go first in the election that follows.
+  mutating func giveWay(_ reason: String, at now: Instant, effects: inout Effects) {
+    effects.log.log(.error, "nomad.raft", reason)
+    yieldsUntil = now + .minutes(1)
+    becomeFollower(term: term, at: now, effects: &effects)
+  }
+}
