@@ -101,6 +101,7 @@ import Workload
     try story.form()
     story.run(.seconds(5))
     for server in story.servers { story.simulation.crash(server) }
+    story.simulation.loseCommitMark(of: story.servers[0])
     story.simulation.start(story.servers[0])
     story.run(.seconds(1))
     let paths = ["nodes", "namespaces", "node/pools", "status/peers", "operator/raft/configuration"]

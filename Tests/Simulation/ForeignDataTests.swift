@@ -46,6 +46,7 @@ import Workload
     story.run(.seconds(1))
     let follower = try #require(story.followers.first)
     story.simulation.crash(follower)
+    story.simulation.loseCommitMark(of: follower)
     story.simulation.start(follower)
     #expect(follower.server?.state.hasForeignData == false)
     let client = try #require(story.clients.first)

@@ -47,6 +47,7 @@ import Wire
     try story.form()
     for _ in 0..<4 { try story.register(6) }
     for server in story.servers { story.simulation.crash(server) }
+    for server in story.servers { story.simulation.loseCommitMark(of: server) }
     for server in story.servers { story.simulation.start(server) }
     try story.wait("a leader") { story.leader != nil }
     let leader = try #require(story.leader)

@@ -84,6 +84,9 @@ extension Simulation {
     end(agent, endOf: death == .kill ? (random.chance(0.5) ? .finished : .reset) : nil)
   }
 
+  /// Removes the file that tells a stopped server how far it had applied its log.
+  public func loseCommitMark(of agent: VirtualAgent) { agent.disk.commitMark = nil }
+
   /// Freezes the process for a while.
   public func freeze(_ agent: VirtualAgent, for time: Interval) {
     guard agent.isRunning else { return }

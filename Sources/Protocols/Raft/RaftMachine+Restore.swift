@@ -12,7 +12,7 @@ extension RaftMachine {
     log.reset(toSnapshot: index, term: log.snapshotTerm)
   }
 
-  /// Takes the entries up to the mark as committed again. One entry with the mark's index and term proves all before it.
+  /// Takes the entries up to the mark as committed again. An entry with its index and term proves all before it.
   mutating func resume(from mark: CommitMark?) {
     defer { markedIndex = commitIndex }
     guard let mark, mark.index < log.snapshotIndex || log.term(at: mark.index) == mark.term else { return }

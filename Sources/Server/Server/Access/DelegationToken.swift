@@ -66,7 +66,7 @@ struct DelegationToken: Record, Sendable {
     return policy
   }
 
-  /// The ACL token that a client takes it for. Nomad's client asks for the policies with the secret that it finds there.
+  /// The ACL token that a client takes it for. Nomad's client asks for the policies with the secret in it.
   func aclToken(secret: String) -> ACLToken {
     var token = ACLToken()
     token.secretID = secret

@@ -277,8 +277,8 @@ extension StreamService {
       failRestore(
         restore.task,
         restore.snapshot == nil
-          ? "leadership lost before a majority had confirmed the new state; the next leader completes the restore on all "
-            + "servers or undoes it on all, so repeat it to be sure"
+          ? "leadership lost before a majority had confirmed the new state; the next leader completes the "
+            + "restore on all servers or undoes it on all, so repeat it to be sure"
           : "leadership lost; nothing was changed", &core, &effects)
     }
     restores.removeAll()
