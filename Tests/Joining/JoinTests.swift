@@ -65,12 +65,13 @@ private struct Bench {
   /// One exchange. The two ends are in different sessions if somebody sits between them.
   mutating func ask(
     _ credential: JoinDialer.Credential, key: PrivateKey? = nil, isRelayed: Bool = false,
+    for purpose: JoinDialer.Purpose = .admission,
     tampering: (inout [UInt8]) -> Void = { _ in }
   ) throws -> JoinDialer {
     var own = Effects(seed: 2)
     var dialer = JoinDialer(
-      with: credential, key: try key ?? .generate(), name: "n", region: nil, servers: [Self.address], at: now.instant,
-      effects: &own)
+      with: credential, key: try key ?? .generate(), name: "n", region: nil, servers: [Self.address], for: purpose,
+      at: now.instant, effects: &own)
     let id = try #require(own.dialed)
     let peer = TLSPeer(identity: PeerIdentity(.server, of: "global"), sessionSecret: [1])
     dialer.handleSecured(id, peer, at: now.instant, effects: &own)
@@ -125,6 +126,40 @@ extension JoinDialer {
     let grant = try #require(try bench.ask(.token(bench.token(.server))).grant)
     #expect(grant.authorityKey == bench.authority.authority.key.pem && grant.gossipKey == bench.cluster.gossipKey)
     #expect(grant.bootstrapExpect == 0)
+  }
+
+  @Test func `only a server is told the region's tokens and members`() throws {
+    var bench = try Bench()
+    var details = RegionDetails()
+    details.stateCluster = "cluster"
+    details.replicationToken = "secret"
+    details.managementTokens = [ManagementToken(secret: "secret", isGlobal: true)]
+    bench.cluster.details = { details }
+    #expect(try bench.ask(.token(bench.token(.server))).grant?.details == details)
+    let forClient = try #require(try bench.ask(.token(bench.token(.client))).grant)
+    #expect(forClient.details?.stateCluster == "cluster" && forClient.packed.firstRange(of: "secret".utf8) == nil)
+  }
+
+  @Test func `a server without the log admits nobody, and spends no use`() throws {
+    var bench = try Bench()
+    bench.cluster.details = { nil }
+    #expect(try bench.ask(.token(bench.token(.server))).outcome == nil)
+    #expect(bench.stored.isEmpty)
+  }
+
+  @Test func `a server's own token needs no leader, and confirms only an agent that is there`() throws {
+    var bench = try Bench()
+    bench.leaderSays = .failed("No cluster leader")
+    bench.cluster.isPresent = { $0.id == "here" }
+    let own = JoinDialer.Credential.token(try bench.token(.server, uses: 0, beforeQuorum: false))
+    #expect(try bench.ask(own, for: .confirmation(of: AgentIdentity(id: "here"))).grant != nil)
+    #expect(try bench.ask(own, for: .confirmation(of: AgentIdentity(id: "away"))).grant == nil)
+    #expect(try bench.ask(.token(bench.token(.client, uses: 0))).isRefused)
+  }
+
+  @Test func `a plain request has no field that older servers would leave out of the proof`() {
+    let packed = JoinRequest(name: "n").packed
+    #expect(packed.firstRange(of: "Awaited".utf8) == nil && packed.firstRange(of: "NewRegion".utf8) == nil)
   }
 
   @Test func `uses are counted across a restart, and a lost answer costs none`() throws {

@@ -32,6 +32,8 @@ struct Settings: Sendable {
     if !warnings.contains(sentence) { warnings.append(sentence) }
   }
 
+  mutating func remove(_ path: String) { byPath[path] = nil }
+
   subscript(path: String) -> GivenValue? { byPath[path] }
 
   func refused(_ message: String, _ path: String) -> ConfigurationError {

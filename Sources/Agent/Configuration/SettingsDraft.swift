@@ -31,6 +31,15 @@ public struct SettingsDraft {
     try settings.merge(list: texts, path, from: Self.place)
   }
 
+  /// Takes a setting out, so that it can be given a value that would not replace the old one, such as 0 or a list.
+  public mutating func remove(_ path: String) { settings.remove(path) }
+
+  /// The elements of a list; empty if it is not set.
+  public func list(_ path: String) -> [String] { settings.list(path).map(\.text) }
+
+  /// Whether the draft has a value for the setting.
+  public func contains(_ path: String) -> Bool { settings[path] != nil }
+
   /// HCL, in the order of the table.
   public var text: String { lines(of: .agent, below: "").map { $0 + "\n" }.joined() }
 

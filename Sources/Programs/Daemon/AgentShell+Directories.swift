@@ -10,10 +10,12 @@ extension AgentShell {
     directoriesCheckedNext = nil
     let serverCheck = serverStorage?.makeCheck()
     let clientCheck = clientStorage?.makeCheck()
-    loop.submitWork { () -> (server: String?, client: String?) in
-      (serverCheck?(), clientCheck?())
+    let lock = SetUpLock.path(for: configuration)
+    loop.submitWork { () -> (server: String?, client: String?, isWanted: Bool) in
+      (serverCheck?(), clientCheck?(), lock.map(SetUpLock.isHeld) ?? false)
     } completion: { [unowned self] gone in
       directoriesCheckedNext = loop.now + Self.directoryCheckInterval
+      if gone.isWanted, exitStatus == nil { return makeWayForSetUp() }
       if let path = gone.server, exitStatus == nil {
         agent.fail(
           "the data directory is gone: \(path) was removed or replaced while in use; further writes would "

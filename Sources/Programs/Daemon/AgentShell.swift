@@ -205,6 +205,7 @@ final class AgentShell: LoopDelegate {
       committedConfiguration = configuration
       network.preferredHosts = Set(configuration.servers.compactMap { SocketAddress($0.address)?.host })
       keepPeersFileCurrent()
+      rememberFormation()
     case .work(let work):
       loop.submitWork {
         work.carryOut()

@@ -22,7 +22,9 @@ import Wire
 /// with status 1, and nothing is left half-started. `announcement` is printed once the agent listens.
 public func runAgent(arguments: [String], announcing announcement: String? = nil) -> Int32 {
   let resolve = { resolveCommandLine(arguments, host: .forAgent(arguments), version: ProgramVersion.text) }
-  switch resolve() {
+  var outcome = resolve()
+  if case .run(let configuration, _) = outcome, SetUpLock.wait(for: configuration) { outcome = resolve() }
+  switch outcome {
   case .printAndExit(let text, let status):
     printText(text, to: status == 0 ? STDOUT_FILENO : STDERR_FILENO)
     return status
@@ -59,7 +61,7 @@ func printText(_ text: String, to descriptor: Int32) {
 }
 
 /// The steps from a configuration to a running agent.
-private struct AgentStart {
+struct AgentStart {
   var configuration: AgentConfiguration
   let warnings: [String]
   let arguments: [String]
@@ -103,6 +105,7 @@ private struct AgentStart {
     let membership = try StoredMembership(configuration, resolved, at: loop.moment)
     configuration.server.initialManagementSecret = membership.managementSecret
     configuration.server.initialSignInSecret = membership.signInSecret
+    membership.origin?.apply(to: &configuration.server)
     configuration.server.rpc.tls?.acceptsJoiners = membership.acceptsJoiners
     let certificates = try AgentCertificates(configuration, at: loop.wall)
     network.tls = certificates?.context
@@ -262,7 +265,7 @@ private struct AgentStart {
     if !resolved.bindSerf.host.isUnspecified { result.region.ownGossipAddresses = [resolved.bindSerf] }
     result.region.gossipBindPort = resolved.bindSerf.port
     result.region.stopwatch = .real
-    result.region.join.remembered = RegionConfiguration.rememberedMembers(
+    result.region.join.remembered += RegionConfiguration.rememberedMembers(
       in: result.region.federated(restored.region.gossipSnapshot),
       keepingFailed: restored.region.raft == RaftRestoredState())
     result.hostReport = configuration.hostReport

@@ -26,7 +26,7 @@ final class DataDirectory {
     descriptor = unsafe open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard descriptor >= 0 else { throw Self.failure("open", path) }
     // A file system that cannot lock directories is left to the locks of the roles.
-    if flock(descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK {
+    if Self.isRefusedLock(descriptor) {
       throw StartFailure(
         sentence: "another agent is already running on \(path); one agent can be both --server and --client, and a "
           + "second one needs its own --data-dir and ports")
@@ -45,6 +45,15 @@ final class DataDirectory {
       warnings.append(
         "\(path) also holds a server's state, and its cluster may be missing it; add --server to run both roles")
     }
+  }
+
+  /// Takes the lock if it can. `isInUse` holds it for an instant, which must not pass for another agent.
+  private static func isRefusedLock(_ descriptor: Int32) -> Bool {
+    for _ in 0..<20 {
+      guard flock(descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK else { return false }
+      usleep(10_000)
+    }
+    return true
   }
 
   /// Whether an agent is running on the directory.

@@ -38,6 +38,11 @@ public struct JoinAcceptor: Sendable {
     public var rpcAddresses: [SocketAddress] = []
     /// Whether the operator has banned the key with this `PublicKey.name`; nil while this server cannot know.
     public var isBanned: (String) -> Bool? = { _ in false }
+    /// What joiners are told about the region. Nil while this server has not received the log of a region that has
+    /// formed: it cannot say then which servers belong to it.
+    public var details: () -> RegionDetails? = { RegionDetails() }
+    /// Whether this server sees the agent as a working part of the cluster.
+    public var isPresent: (AgentIdentity) -> Bool = { _ in false }
 
     public init() {}
   }
@@ -64,6 +69,7 @@ public struct JoinAcceptor: Sendable {
   /// A server without a leader holds a call for five seconds.
   static let recordingTime = Interval.seconds(8)
   private static let serversMax = JoinToken.addressesMax
+  private static let absent = "it does not see this machine's agent in the cluster"
 
   private let authority: ClusterAuthority
   /// Nil unless this is the first server.
@@ -177,7 +183,22 @@ public struct JoinAcceptor: Sendable {
     do throws(CryptoError) { key = try CertificateRequest(der: request.request).publicKey } catch {
       throw JoinFailure("the request for a certificate is not valid: \(error)")
     }
+    guard cluster.details() != nil else {
+      return postpone(id, "this server has not received the cluster's state yet", in: cluster, &effects)
+    }
+    if let agent = request.awaited, !cluster.isPresent(agent) {
+      return postpone(id, Self.absent, in: cluster, &effects)
+    }
+    if terms.isUncounted {
+      do throws(CryptoError) {
+        let grant = try grant(for: key, as: .server, from: connection.from.host, in: cluster, at: now.wall)
+        return finish(id, JoinReply(grant: grant), &effects)
+      } catch {
+        return postpone(id, "cannot make a grant: \(error)", in: cluster, &effects)
+      }
+    }
     var use = TokenUse()
+    if terms.role == .server, !terms.isCountedByFounder { use.newRegion = request.newRegion }
     (use.token, use.uses, use.role) = (terms.name, Int(terms.uses), terms.role.rawValue)
     (use.key, use.name, use.address) = (key.name, Self.printable(request.name), "\(connection.from.host)")
     if terms.isCountedByFounder {
@@ -224,6 +245,9 @@ public struct JoinAcceptor: Sendable {
       return postpone(id, "the server has no leader yet", in: cluster, &effects)
     }
     if isBanned { throw JoinFailure("the key \(old.publicKey.name) is banned; \(remedy)") }
+    if let agent = request.awaited, !cluster.isPresent(agent) {
+      return postpone(id, Self.absent, in: cluster, &effects)
+    }
     do throws(CryptoError) {
       let grant = try grant(for: old.publicKey, as: .client, from: connection.from.host, in: cluster, at: now.wall)
       finish(id, JoinReply(grant: grant), &effects)
@@ -244,6 +268,7 @@ public struct JoinAcceptor: Sendable {
     (grant.region, grant.datacenter) = (authority.region, cluster.datacenter)
     let servers = role == .server ? cluster.gossipAddresses : cluster.rpcAddresses
     grant.servers = servers.distinct.prefix(Self.serversMax).map(\.description)
+    grant.details = role == .server ? cluster.details() : cluster.details()?.forClients
     if role == .server {
       (grant.authorityKey, grant.gossipKey) = (authority.authority.key.pem, cluster.gossipKey)
       // A server with 1 would found a cluster of its own.

@@ -15,6 +15,15 @@ public struct JoinDialer: Sendable {
     case certificate(Certificate, authority: Certificate)
   }
 
+  /// What the machine asks for. Each is answered by a grant.
+  public enum Purpose: Sendable {
+    case admission
+    /// The grant comes only from a server that sees this agent in the cluster.
+    case confirmation(of: AgentIdentity)
+    /// The grant comes when the region has made the replication token. It takes a token that the leader counts.
+    case federation(NewRegion)
+  }
+
   private enum State {
     /// -> dialing, done
     case pausing(until: Instant)
@@ -25,7 +34,7 @@ public struct JoinDialer: Sendable {
     case done(Result<JoinGrant, JoinFailure>)
   }
 
-  /// No new round over the servers begins after this time.
+  /// By default, no new round over the servers begins after this time.
   public static let patience = Interval.seconds(12)
   static let pause = Interval.milliseconds(500)
   static let dialTime = Interval.seconds(5)
@@ -33,6 +42,7 @@ public struct JoinDialer: Sendable {
   private static let serversMax = 4 * JoinToken.addressesMax
 
   private let credential: Credential
+  private let purpose: Purpose
   private let key: PrivateKey
   private let name: String
   private let region: String?
@@ -43,18 +53,23 @@ public struct JoinDialer: Sendable {
   private var hasHope = false
   private var state: State
   private let givesUp: Instant
+  /// Whether a request has been sent to a server of the cluster, which may therefore have counted a use of the token.
+  public private(set) var hasAsked = false
+  /// Whether a server has refused for good, so that asking again with the same credential is pointless.
+  public private(set) var isRefused = false
 
   /// Dials the first server. `region`: what the machine is configured for; nil if it takes the cluster's.
   public init(
     with credential: Credential, key: PrivateKey, name: String, region: String?, servers: [SocketAddress],
-    at now: Instant, effects: inout Effects
+    for purpose: Purpose = .admission, patience: Interval = Self.patience, at now: Instant, effects: inout Effects
   ) {
     self.credential = credential
+    self.purpose = purpose
     self.key = key
     self.name = name
     self.region = region
     self.servers = Array(servers.distinct.prefix(Self.serversMax))
-    givesUp = now + Self.patience
+    givesUp = now + patience
     state = .pausing(until: now)
     dial(at: now, &effects)
   }
@@ -93,6 +108,7 @@ public struct JoinDialer: Sendable {
     }
     do throws(CryptoError) {
       effects.outbox.send(id, bytes: JoinFrame.wrapping(try request(in: session.sessionSecret)))
+      hasAsked = true
       state = .asking(id, JoinFrame(), until: now + Self.answerTime)
     } catch {
       end(.failure(JoinFailure("cannot make a request: \(error)")), &effects)
@@ -110,7 +126,10 @@ public struct JoinDialer: Sendable {
         try check(grant)
         return end(.success(grant), &effects)
       }
-      guard reply.isTemporary else { return end(.failure(JoinFailure(reply.refusal)), &effects) }
+      guard reply.isTemporary else {
+        isRefused = true
+        return end(.failure(JoinFailure(reply.refusal)), &effects)
+      }
       servers = Array((servers + reply.others.compactMap { SocketAddress($0) }).distinct.prefix(Self.serversMax))
       moveOn(reply.refusal, hasHope: true, at: now, &effects)
     } catch {
@@ -193,6 +212,11 @@ public struct JoinDialer: Sendable {
 
   private func request(in sessionSecret: [UInt8]) throws(CryptoError) -> JoinRequest {
     var request = JoinRequest(name: name)
+    switch purpose {
+    case .admission: break
+    case .confirmation(let agent): request.awaited = agent
+    case .federation(let region): request.newRegion = region
+    }
     switch credential {
     case .token(let token):
       (request.terms, request.request) = (token.terms.bytes, try CertificateRequest(for: key).der)

@@ -18,10 +18,17 @@ struct JoinRequest: Record {
   var proof: [UInt8] = []
   /// The agent's name, for logs alone.
   var name = ""
+  /// Set if the answer is to wait until this agent is part of the cluster.
+  var awaited: AgentIdentity?
+  /// Set by the first server of a further region.
+  var newRegion: NewRegion?
 
   mutating func declare(_ field: inout Fields) {
+    // A server that does not know a field cannot check the proof, so later fields are left out unless they are needed.
+    field("Awaited", &awaited, .sparse)
     field("Certificate", &certificate, .omitEmpty)
     field("Name", &name)
+    field("NewRegion", &newRegion, .sparse)
     field("Proof", &proof)
     field("Request", &request, .omitEmpty)
     field("Terms", &terms, .omitEmpty)
@@ -54,6 +61,9 @@ public struct JoinGrant: Record, Sendable {
   public var datacenter = ""
   /// `ip:port` of the servers: their gossip ports for a server, their RPC ports for a client.
   public var servers: [String] = []
+  /// The state of the region. Nil from a server of an earlier version, which also knows no `JoinDialer.Purpose` but
+  /// admission.
+  public var details: RegionDetails?
 
   public init() {}
 
@@ -63,6 +73,7 @@ public struct JoinGrant: Record, Sendable {
     field("BootstrapExpect", &bootstrapExpect, .omitEmpty)
     field("Certificate", &certificate, .omitEmpty)
     field("Datacenter", &datacenter)
+    field("Details", &details, .sparse)
     field("GossipKey", &gossipKey, .omitEmpty)
     field("Region", &region)
     field("Servers", &servers)
@@ -127,6 +138,8 @@ public struct TokenUse: Record, Hashable, Sendable {
   public var name = ""
   /// Where it came from.
   public var address = ""
+  /// Set if the leader is to make the token with which this region copies the ACLs.
+  public var newRegion: NewRegion?
 
   public init() {}
 
@@ -134,6 +147,7 @@ public struct TokenUse: Record, Hashable, Sendable {
     field("Address", &address)
     field("Key", &key)
     field("Name", &name)
+    field("NewRegion", &newRegion, .sparse)
     field("Role", &role)
     field("Token", &token)
     field("Uses", &uses)

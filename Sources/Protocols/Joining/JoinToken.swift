@@ -24,6 +24,10 @@ public struct JoinToken: Hashable, Sendable {
     /// way.
     public var isCountedByFounder: Bool { id & Self.founderBit != 0 }
 
+    /// The token is one that a server has made for itself, to ask the others about the region. Only the holder of the
+    /// CA's key can make one, and it gives nothing that the key does not, so its uses are not counted.
+    var isUncounted: Bool { role == .server && uses == 0 }
+
     /// The ID as logs and variables show it.
     public var name: String { bytes[1..<9].hexadecimal }
 

@@ -80,6 +80,13 @@ struct AutopilotPlan {
 extension RegionMachine {
   private var autopilotSettings: AutopilotConfiguration { facts.autopilot ?? configuration.autopilot }
 
+  /// How many servers the region is meant to have: this server's `bootstrap_expect` or, if that names no size, the
+  /// largest that another server announces. It is 0 or 1 if none names a size.
+  public var expectedServers: Int {
+    if configuration.bootstrapExpect > 1 { return configuration.bootstrapExpect }
+    return directory.local.filter { $0.status != .left }.map(\.expect).max() ?? configuration.bootstrapExpect
+  }
+
   /// Health of every server of the Raft configuration, in its order. Meaningful on the leader.
   public var serverHealth: [ServerHealth] {
     let settings = autopilotSettings
@@ -134,8 +141,10 @@ extension RegionMachine {
     }
     duties?.healthySince = since
     duties?.healthIndex = raft.lastLogIndex
-    let plan = AutopilotPlan(
-      health: health, settings: autopilotSettings, expected: configuration.bootstrapExpect, now: now.instant)
+    // Where nobody has named a size, three voters stay three: two would tolerate no failure, and could not get the
+    // third one back while one of them is away.
+    let expected = expectedServers > 1 ? expectedServers : 3
+    let plan = AutopilotPlan(health: health, settings: autopilotSettings, expected: expected, now: now.instant)
     switch plan.next {
     case .promote(let id): change(id, in: health, "Promoting server to voter", &effects) { .addVoter($0) }
     case .demote(let id):

@@ -125,6 +125,9 @@ extension RegionMachine {
         + "silent one until it answers. Start those servers, or correct retry_join. If you know that no cluster runs "
         + "there, run 'nomad server bootstrap' against this server."
     case .joinsCluster(let name): "If this lasts, see 'nomad operator quorum' on \(name)."
+    case .waitsForLeader where configuration.hasFormed:
+      "If other servers run, run 'nomadd join' here with a token of theirs. If all are lost, run "
+        + "'nomadd init --from-backup'."
     case .waitsForLeader: "Set bootstrap_expect, or join a cluster that has a leader."
     case .leftToPeer, .ready, .finished: ""
     }

@@ -30,6 +30,9 @@ public struct RegionConfiguration: Sendable {
   public var bootstrapExpect: Int = 0
   /// Where the value was set (`server.hcl:4:3`, `--bootstrap-expect`), for the error about a mismatch.
   public var bootstrapExpectPlace: String = "bootstrap_expect"
+  /// The server's cluster is known to have formed, even if the log is empty. Such a server takes part in no first
+  /// quorum, so `bootstrapExpect` only says how many servers the region is meant to have.
+  public var hasFormed = false
   /// False for a server that receives the log but is not to vote.
   public var isVoter = true
   /// Votes, and leads only while no other server can.

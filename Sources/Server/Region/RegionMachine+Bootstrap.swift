@@ -146,6 +146,8 @@ extension RegionMachine {
     let expect = configuration.bootstrapExpect
     switch bootstrap.standing {
     case .ready: return "all expected servers are present, agreeing on the first configuration"
+    case .waitsForLeader where configuration.hasFormed:
+      return "this server has no log, but its cluster has formed before; waiting to be added by a leader"
     case .waitsForLeader: return "bootstrap_expect is not set; waiting to be added by a leader"
     case .tooFew(let have, let need): return "waiting for servers: \(have) of \(need) present"
     case .notJoined: return "waiting for an answer from the servers in retry_join"

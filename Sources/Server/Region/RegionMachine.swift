@@ -105,7 +105,8 @@ public struct RegionMachine {
     bootstrap = BootstrapMachine(
       configuration: .init(
         own: BootstrapServer(id: configuration.raftID, address: "\(configuration.raftAddress)"),
-        name: configuration.gossipName, expect: configuration.bootstrapExpect, isVoter: configuration.isVoter),
+        name: configuration.gossipName, expect: configuration.bootstrapExpect,
+        isVoter: configuration.isVoter && !configuration.hasFormed),
       restoring: restored.bootstrap,
       view: BootstrapView(
         peers: [], unreachedJoinAddresses: configuration.join.remembered.count, isPristine: raft.isPristine,

@@ -59,6 +59,11 @@ public struct ServerConfiguration: Sendable {
   public var initialManagementSecret: String?
   /// The one-time token that is made with it; nil for none.
   public var initialSignInSecret: String?
+  /// After the servers were rebuilt from a backup: until then, a new leader declares no client down that it has not
+  /// heard from, because an operator has to tell each one where the servers are.
+  public var clientsAwaitedUntil: WallTime?
+  /// How long clients are awaited. A time that lies further ahead was stored under a wrong clock, and is ignored.
+  public static let clientsAwaitedFor = Interval.minutes(15)
 
   public init(region: RegionConfiguration) { self.region = region }
 }

@@ -45,7 +45,9 @@ public struct ServerMachine: ~Copyable {
       reader: reader, at: now, effects: &effects)
     core = ServerCore(configuration, region: region, state: restored.state, at: now)
     // Any other server's state may be behind, and lack the news that this token was deleted.
-    if restored.region.raft == RaftRestoredState(), configuration.region.bootstrapExpect > 0 {
+    if restored.region.raft == RaftRestoredState(), configuration.region.bootstrapExpect > 0,
+      !configuration.region.hasFormed, ACLAuthority.isHere(core)
+    {
       core.authenticator.initialSecret = configuration.initialManagementSecret
     }
     repeat { settle(&effects) } while core.region.raft.deliverCommitted(effects: &effects)

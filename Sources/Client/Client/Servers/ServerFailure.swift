@@ -62,7 +62,8 @@ struct ServerFailure: Hashable, Sendable {
     case .port: return usePort
     case .otherCluster:
       return "this client stays with its own cluster and keeps its tasks; correct the address, or, to move the client "
-        + "to that cluster, drain it and run `nomad node config -update-servers \(address)` on it"
+        + "to that cluster, drain it and run `nomadd join` on it with a token of that cluster, or, where there are no "
+        + "ACLs, `nomad node config -update-servers \(address)`"
     case .refusal(let text) where text.contains("No path to region"):
       return "this client has region = \"\(region)\"; set it to the region of its servers"
     case .refusal(let text) where Self.isLeaderless(text):

@@ -13,6 +13,7 @@ struct StoredMembership {
   /// On servers.
   var managementSecret: String?
   var signInSecret: String?
+  var origin: ServerOrigin?
   var acceptsJoiners: Bool { managementSecret != nil }
 
   /// A server whose certificate is due, or lacks one of its addresses, signs a new one here, before it is first shown.
@@ -46,6 +47,7 @@ struct StoredMembership {
           "\(secrets.authorityFile.path) does not hold the key of the CA in \(tls.caFile), so this server could "
           + "not renew its certificate; name the right data_dir, or run `nomadd join` with a token for a server")
     }
+    origin = secrets.origin
     let names = configuration.certificateNames(resolved)
     do throws(CryptoError) {
       (managementSecret, signInSecret) = (try authority.managementSecret(), try authority.signInSecret())

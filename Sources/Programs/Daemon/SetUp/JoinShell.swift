@@ -11,30 +11,21 @@ final class JoinShell: LoopDelegate {
   private var effects = Effects(seed: 0)
   private var dialer: JoinDialer
 
-  /// Returns the grant and the server that gave it. `region`: the only one that will do.
-  static func ask(with token: JoinToken, key: PrivateKey, as given: AgentConfiguration, region: String?) throws
-    -> (JoinGrant, SocketAddress)
-  {
-    let servers = try addresses(in: token)
+  /// Runs the dialer that `start` makes until it has an outcome, and returns it.
+  static func run(as given: AgentConfiguration, _ start: (Instant, inout Effects) -> JoinDialer) throws -> JoinDialer {
     let loop = try Loop()
     defer { loop.shutDown() }
     let network = try NetworkShell(loop: loop)
     // A client's certificate names the address that the server sees.
     let own = try ResolvedAddresses(given).bindRPC.host
     if !own.isUnspecified { network.dialFrom = [own] }
-    let shell = JoinShell(loop, network) {
-      JoinDialer(
-        with: .token(token), key: key, name: given.name, region: region, servers: servers, at: loop.now, effects: &$0)
-    }
+    let shell = JoinShell(loop, network) { start(loop.now, &$0) }
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
-    guard let grant = try shell.dialer.outcome?.get(), let server = shell.dialer.server else {
-      throw StartFailure(sentence: "joining was interrupted; run the command again")
-    }
-    return (grant, server)
+    return shell.dialer
   }
 
-  private static func addresses(in token: JoinToken) throws(StartFailure) -> [SocketAddress] {
+  static func addresses(in token: JoinToken) throws(StartFailure) -> [SocketAddress] {
     let addresses = token.addresses.compactMap { text -> SocketAddress? in
       switch try? HostAndPort(text, defaultPort: AgentConfiguration.defaultRPCPort) {
       case .address(let address): address

@@ -5,7 +5,6 @@ import Durable
 import Flags
 import Glibc
 import Joining
-import Reactor
 import Verdicts
 
 extension Command {
@@ -31,9 +30,22 @@ extension Command {
         nomadd init --bootstrap-expect 3
       For one machine that also runs tasks:
         nomadd init --client
+      After all servers were lost:
+        nomadd init --from-backup <file>
+      For a further region, with a token for a server of the first:
+        nomadd init --region west --federate-with <token>
 
       \(starting)
-      """, dashes: "--", options: settingUp)
+      """, dashes: "--",
+    options: [
+      Option(
+        "from-backup", .string, "<file>",
+        "Bring a lost cluster back from a server's backup, or from a file of `nomad operator snapshot save`."),
+      Option(
+        "federate-with", .string, "<token>",
+        "Found a further region of the cluster that made this token for a server. - reads it from standard input."),
+      Option("new-ca", help: "If the CA has expired or is not valid yet, make a new one and keep the state."),
+    ] + settingUp)
 
   static let join = Command(
     "nomadd join", synopsis: "Add this machine to a secure cluster", usage: "[options] <token>",
@@ -41,8 +53,14 @@ extension Command {
       Makes this machine a server or a client, as the token says. `nomadd init` and `nomadd join-token` print tokens. \
       With - in place of the token it is read from standard input, where other users cannot see it.
 
+      On a machine that was set up before, it mends what keeps the machine out of that cluster. Data of which the \
+      cluster cannot make use is set aside, and an agent that is running starts again while its tasks go on.
+
       \(starting)
-      """, arguments: .anywhere, dashes: "--", options: settingUp)
+      """, arguments: .anywhere, dashes: "--",
+    options: [
+      Option("abandon-tasks", help: "Move a client to another cluster, which stops its tasks and deletes their data.")
+    ] + settingUp)
 
   static let joinToken = Command(
     "nomadd join-token", synopsis: "Print a token that lets another machine join", usage: "[options] client|server",
@@ -72,8 +90,12 @@ extension Command {
 public func runSetUp(arguments words: ArraySlice<String>) -> Int32? {
   do {
     switch words.first {
-    case "init": return try initialize(Flags(words.dropFirst(), of: .initialize))
-    case "join": return try join(Flags(words.dropFirst(), of: .join))
+    case "init":
+      var command = try InitCommand(Flags(words.dropFirst(), of: .initialize))
+      return try command.run()
+    case "join":
+      var command = try JoinCommand(Flags(words.dropFirst(), of: .join))
+      return try command.run()
     case "join-token": try printToken(Flags(words.dropFirst(), of: .joinToken))
     case "env": try printEnvironment(Flags(words.dropFirst(), of: .environment))
     default: return nil
@@ -86,92 +108,6 @@ public func runSetUp(arguments words: ArraySlice<String>) -> Int32? {
   } catch {
     return exitStatus(of: "nomadd", after: error)
   }
-}
-
-private func initialize(_ flags: Flags) throws -> Int32 {
-  var setUp = try SetUp(flags, as: .server)
-  let isNew = !setUp.isComplete
-  if isNew, try setUp.configuration().server.region.bootstrapExpect == 0, !flags.isGiven("bootstrap-expect") {
-    try setUp.options.set("server.bootstrap_expect", "1")
-  }
-  let given = try setUp.configuration()
-  let files = try ServerSecrets(given)
-  var authority = try files.authority()
-  let isFounding = isNew && authority == nil
-  if isNew {
-    let own = try authority ?? ClusterAuthority.create(region: given.region, at: Loop.wallNow())
-    try setUp.write(as: .server(own, founds: isFounding), key: .generate(), gossipKey: given.gossipKey ?? randomKey())
-    authority = own
-  }
-  guard let authority else {
-    throw StartFailure(
-      sentence: "\(setUp.directory.path) belongs to a cluster whose CA is not in \(files.directory); to be a server of "
-        + "that cluster use `nomadd join`, and for a new one name another directory with --config")
-  }
-  if !isNew { try setUp.saveOptions() }
-
-  let configuration = try setUp.configuration()
-  let joined = try files.founderUses()?.count { $0.role == "server" } ?? 0
-  let expected = files.hasFormed && !isNew ? 0 : configuration.server.region.bootstrapExpect - 1 - joined
-  func line(_ role: PeerIdentity.Role, uses: Int) throws -> String {
-    // An open cluster that is being closed has formed, but has no leader until its servers have joined. A
-    // server that is set up with a CA from a backup counts no uses itself, and has no first server to ask.
-    let token = try files.token(
-      of: authority, for: role, uses: uses, life: .hours(1), addresses: [],
-      needsNoLeader: (!files.hasFormed && !isNew) || SmallFile.exists(files.usesFile.path))
-    return "      nomadd join \(token.text.forShell)\n"
-  }
-  var text =
-    "==> " + (isNew ? "This is the first server of a new cluster" : "This server was set up before")
-    + "; its configuration is in \(setUp.directory.path).\n"
-  if isNew || expected > 0 {
-    let place =
-      expected > 1 ? "each of the \(expected) other servers" : expected == 1 ? "the other server" : "a further server"
-    text += "    Within an hour, run on \(place):\n" + (try line(.server, uses: max(1, expected)))
-  }
-  text += "    Within an hour, run on one client (`nomadd join-token client` prints more tokens):\n"
-  text += try line(.client, uses: 1)
-  let page = "https://\(try ResolvedAddresses(configuration).advertiseHTTP)/ui/"
-  if isFounding {
-    text += "    This link signs in to the web page, once and within an hour (`nomad ui -authenticate` makes more):\n"
-    text += "      \(page)?ott=\(try authority.signInSecret())\n"
-  } else {
-    text += "    The web page is at \(page), and `nomad ui -authenticate` signs in.\n"
-  }
-  return try setUp.start(announcing: text + "    A browser has to trust the CA in \(setUp.directory.authority).\n")
-}
-
-private func randomKey() throws(StartFailure) -> [UInt8] {
-  guard let key = SecureRandom.bytes(32) else { throw StartFailure(sentence: "the system gives no random bytes") }
-  return key
-}
-
-private func join(_ flags: Flags) throws -> Int32 {
-  guard flags.arguments.count == 1 else {
-    throw FlagError.misuse("name one token; `nomadd join-token client` on a server prints one")
-  }
-  let token = try JoinToken(
-    (flags.arguments[0] == "-" ? readLine() ?? "" : flags.arguments[0]).filter { !$0.isWhitespace })
-  let role = token.terms.role
-  var setUp = try SetUp(flags, as: role)
-  let given = try setUp.configuration()
-  if role == .client, given.isServer {
-    throw StartFailure(
-      sentence: "the token is for a client, but this machine is configured as a server; remove that, or get a token "
-        + "with `nomadd join-token server`")
-  }
-  guard try setUp.needsToJoin(token) else {
-    try setUp.saveOptions()
-    return try setUp.startAnew(announcing: "==> This machine has joined before; the token was not needed.\n")
-  }
-  let key = try PrivateKey.generate()
-  try setUp.checkBeforeJoining()
-  let namesRegion = flags.isGiven("region") || given.region != AgentConfiguration().region
-  let (grant, server) = try JoinShell.ask(with: token, key: key, as: given, region: namesRegion ? given.region : nil)
-  try setUp.adopt(grant, from: server, as: role, key: key)
-  return try setUp.startAnew(
-    announcing: "==> Joined as a \(role.rawValue) through \(server); the configuration is in \(setUp.directory.path).\n"
-  )
 }
 
 private func printToken(_ flags: Flags) throws {
@@ -187,6 +123,7 @@ private func printToken(_ flags: Flags) throws {
       sentence: "\(files.directory) holds no CA; tokens are made on a server that `nomadd init` or `nomadd join` has "
         + "set up")
   }
+  try authority.requireValidNow(in: files.authorityFile.path)
   let token = try files.token(
     of: authority, for: role, uses: flags.integer("uses"), life: flags.duration("for"),
     addresses: flags.strings("address"), needsNoLeader: !files.hasFormed)

@@ -41,6 +41,24 @@ struct SetUpDirectory {
   var authority: String { tls + "/ca.pem" }
   var certificate: String { tls + "/agent.pem" }
   var key: String { tls + "/agent-key.pem" }
+  /// The key for which a token is being used, until it has become `key`.
+  var joiningKey: String { tls + "/joining-key.pem" }
+
+  /// The agent's key and certificate; nil unless both can be read and belong together.
+  var credentials: (key: PrivateKey, certificate: Certificate)? {
+    guard let key = try? SmallFile(key).decoded(PrivateKey.init(pem:)),
+      let certificate = try? SmallFile(certificate).certificate(), certificate.publicKey == key.publicKey
+    else { return nil }
+    return (key, certificate)
+  }
+
+  /// The CAs that the agent trusts; empty if the file is missing or damaged.
+  var trusted: [Certificate] { (try? SmallFile(authority).decoded(Certificate.all(inPEM:))) ?? [] }
+
+  /// The secret in `management.token`; nil if there is none.
+  var managementSecret: String? {
+    (try? SmallFile(managementToken).text())?.split(whereSeparator: \.isWhitespace).first.map(String.init)
+  }
 
   /// What an agent would make of the directory as it is.
   func configuration(_ flags: Flags) throws(StartFailure) -> AgentConfiguration {
@@ -79,14 +97,24 @@ struct ServerSecrets {
   var authorityFile: SmallFile { SmallFile(directory + "/ca-key.pem") }
   /// Exists on the first server alone: the uses of tokens from before the quorum.
   var usesFile: SmallFile { SmallFile(directory + "/join-uses") }
+  /// Holds a `ServerOrigin`.
+  var originFile: SmallFile { SmallFile(directory + "/origin") }
   /// This server has been part of a quorum.
-  var hasFormed: Bool { SmallFile.exists(ServerStorage.currentPeersFile(in: directory).path) }
+  var hasCommitted: Bool { SmallFile.exists(ServerStorage.currentPeersFile(in: directory).path) }
+  /// This server's cluster has had a quorum.
+  var hasFormed: Bool { hasCommitted || origin?.hasFormed == true }
+
+  /// Nil if there is none. A damaged one says that the cluster has formed: in doubt, no second one is founded.
+  var origin: ServerOrigin? {
+    do { return try originFile.readChecked().map { try ServerOrigin(decoding: $0.bytes) } } catch {
+      return ServerOrigin(hasFormed: true)
+    }
+  }
 
   /// Nil if there is none.
   func authority() throws(StartFailure) -> ClusterAuthority? {
     try authorityFile.decoded { text throws(CryptoError) in
-      let authority = try CertificateAuthority(certificate: Certificate(pem: text), key: PrivateKey(pem: text))
-      return ClusterAuthority(authority, region: configuration.region)
+      try ClusterAuthority(pem: text, region: configuration.region)
     }
   }
 
@@ -113,6 +141,33 @@ struct ServerSecrets {
       for: role, uses: UInt8(clamping: uses),
       until: WallTime(unixNanoseconds: Loop.wallNow().unixNanoseconds + life.nanoseconds), beforeQuorum: needsNoLeader,
       addresses: endpoints.map { $0.port == usual ? $0.host.description : $0.description })
+  }
+}
+
+extension ClusterAuthority {
+  /// Reads the text of `ca-key.pem`.
+  init(pem: String, region: String) throws(CryptoError) {
+    self.init(try CertificateAuthority(certificate: Certificate(pem: pem), key: PrivateKey(pem: pem)), region: region)
+  }
+
+  /// The text of `ca-key.pem`.
+  var pem: String { authority.key.pem + authority.certificate.pem }
+
+  /// Whether anybody can trust the CA by this machine's clock.
+  var isValidNow: Bool {
+    (authority.certificate.notBefore..<max(authority.certificate.notBefore, authority.certificate.notAfter))
+      .contains(Loop.wallNow().unixSeconds)
+  }
+
+  /// Throws unless `isValidNow`. `place` is the file that holds the CA.
+  func requireValidNow(in place: String) throws(StartFailure) {
+    guard !isValidNow else { return }
+    func text(_ seconds: Int64) -> String { CalendarTime(clamping: seconds).text + "Z" }
+    throw StartFailure(
+      sentence: "the CA in \(place) is valid from \(text(authority.certificate.notBefore)) to "
+        + "\(text(authority.certificate.notAfter)), but this machine's clock says "
+        + "\(text(Loop.wallNow().unixSeconds)), so nothing could connect. If the clock is wrong, set it. Otherwise "
+        + "run `nomadd init` with --new-ca on one server, and the `nomadd join` that it prints on every other machine")
   }
 }
 

@@ -10,7 +10,7 @@ struct ClientError: Error {
   var textForServerCommand: String {
     guard text.hasSuffix("501 (Invalid method)") else { return text }
     return text + ": this agent is a client; run the command on a server. Clients find theirs through --servers, or "
-      + "'nomad node config -update-servers'"
+      + "'nomadd join'"
   }
 }
 

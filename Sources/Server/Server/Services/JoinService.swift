@@ -1,4 +1,5 @@
 import ACL
+import ACLRecords
 import Base
 import Joining
 import RPC
@@ -22,6 +23,10 @@ public enum JoinService {
   static func record(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let use = try request.decoded(as: UseJoinTokenRequest.self).use
     guard (1...255).contains(use.uses) else { throw RequestError.invalid("a join token has 1 to 255 uses") }
+    if let region = use.newRegion {
+      if core.defers(request, until: [.accessRules], &effects) { return }
+      try makeReplicationToken(for: region, &core, &effects)
+    }
     // Machines that come at once begin to look in different places.
     let first = Int(use.key.prefix(4), radix: 16)?.magnitude ?? 0
     var free: ScopedName?
@@ -47,6 +52,39 @@ public enum JoinService {
     var write = Request(request.caller, .variablesApply, "", body.bytes)
     write.from.rights = .management
     try VariableService(query: StateQuery(write, core)).apply(for: request.caller, &core, &effects)
+  }
+
+  /// Proposes a token for a further region alone, so that replacing the first management token does not end its
+  /// replication. It precedes the use in the log, so it exists when the use is answered.
+  private static func makeReplicationToken(for region: NewRegion, _ core: inout ServerCore, _ effects: inout Effects)
+    throws(RequestError)
+  {
+    guard ACLAuthority.isHere(core), RecordID<ACLToken>(region.replicationToken) != nil else {
+      throw .invalid("only the authoritative region makes replication tokens, and their secrets are UUIDs")
+    }
+    guard core.replica.state.access.token(secret: region.replicationToken) == nil else { return }
+    var token = ACLToken()
+    token.accessorID = effects.random.uuid()
+    token.secretID = region.replicationToken
+    token.name = replicationTokenPrefix + region.name.prefix(128)
+    token.type = ACLToken.management
+    token.isGlobal = true
+    token.createTime = GoTime(core.now.wall)
+    token.hash = token.computedHash
+    core.proposeOwn(ACLToken.storage.upsert.entry(ACLUpsert([token])), &effects)
+    core.noteChange(to: [.accessRules])
+  }
+
+  private static let replicationTokenPrefix = "Replication to region "
+
+  /// The management tokens that do not expire, in the order in which they are fit for a server's `management.token`:
+  /// the oldest first, and those that replicate a region last. O(tokens).
+  public static func managementTokens(in state: borrowing StateStore) -> [ManagementToken] {
+    func rank(_ token: ACLToken) -> (Int, WallTime) {
+      (token.name.hasPrefix(replicationTokenPrefix) ? 1 : 0, token.createTime.wall)
+    }
+    return state.access.tokens.filter { $0.isManagement && $0.expiry == nil }.sorted { rank($0) < rank($1) }
+      .map { ManagementToken(secret: $0.secretID, isGlobal: $0.isGlobal) }
   }
 
   /// The variable that bans the key with this `PublicKey.name`.
@@ -94,8 +132,50 @@ extension ServerMachine {
     cluster.gossipAddresses = [own.gossipAdvertise] + others.map(\.gossipAddress)
     cluster.rpcAddresses = [own.rpcAdvertise] + others.map(\.clientAddress)
     let isCurrent = core.region.isEstablished || core.region.raft.leader != nil && core.region.raft.hasCaughtUp
+    cluster.details = detailsForJoiners(isCurrent: isCurrent)
+    cluster.isPresent = presenceForJoiners(isCurrent: isCurrent)
     cluster.isBanned = { isCurrent ? state.variable(JoinService.ban(of: $0)) != nil : nil }
     return cluster
+  }
+
+  private func detailsForJoiners(isCurrent: Bool) -> () -> RegionDetails? {
+    let servers = core.region.raft.configuration.servers
+    if servers.isEmpty, core.configuration.region.hasFormed { return { nil } }
+    var details = RegionDetails()
+    details.hasLeader = isCurrent
+    details.stateCluster = core.replica.state.cluster?.clusterID ?? ""
+    details.raftCluster = core.region.raft.cluster ?? ""
+    details.serverID = core.configuration.region.id
+    details.members = servers.map { AgentIdentity(id: $0.id, address: $0.address) }
+    details.expectedServers = core.region.expectedServers
+    details.clientsAwaitedUntil = core.configuration.clientsAwaitedUntil?.unixSeconds ?? 0
+    if !ACLAuthority.isHere(core) {
+      details.authoritativeRegion = core.configuration.acl.authoritativeRegion
+      details.replicationToken = core.configuration.acl.replicationToken
+    }
+    // Strangers can make a server prepare this, so the tokens are read only for a joiner that has proved itself.
+    return { [details, state = core.replica.state] in
+      var details = details
+      details.managementTokens = Array(JoinService.managementTokens(in: state).prefix(RegionDetails.tokensMax))
+      return details
+    }
+  }
+
+  private func presenceForJoiners(isCurrent: Bool) -> (AgentIdentity) -> Bool {
+    let own = core.configuration.region
+    let alive = core.region.directory.all.filter { $0.status == .alive }
+    let local = Set(core.region.directory.localAlive.map(\.gossipName))
+    let members = core.region.raft.configuration
+    return { [state = core.replica.state, clients = core.clients] agent in
+      if let entry = alive.first(where: { $0.id == agent.id && "\($0.address)" == agent.address }) {
+        if entry.region != own.name { return true }
+        guard local.contains(entry.gossipName) else { return false }
+        // Without a leader nobody can be added, and being seen by another server is all that a newcomer can achieve.
+        return isCurrent ? members.server(id: entry.raftID)?.address == agent.address : entry.id != own.id
+      }
+      guard agent.address.isEmpty, let node = try? NodeID(agent.id) else { return false }
+      return clients.session(of: node) != nil && state.status(ofNode: node) == Node.ready
+    }
   }
 }
 

@@ -29,6 +29,12 @@ struct ACLService: Service {
     guard let secret = core.configuration.initialManagementSecret, core.replica.state.bootstrapIndex == 0 else {
       return
     }
+    guard core.replica.state.access.tokens.count == 0 else {
+      return effects.log.log(
+        .error, "nomad.acl",
+        "ACLs are not replicated: this region's tokens are copies, but this server has no authoritative_region; run "
+          + "`nomadd join` here with a token of a server that has it")
+    }
     // Before any request is served, so that no stranger can be first.
     let message = Self.bootstrap(secret, core, &effects)
     core.proposeOwn(MessageType.aclBootstrap.entry(message), &effects)

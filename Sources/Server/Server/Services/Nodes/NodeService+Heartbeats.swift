@@ -23,10 +23,12 @@ extension NodeService {
     let nodes = core.replica.state.nodeCount
     let configuration = core.configuration
     let longest = Self.baseTTL(nodes: nodes, configuration) * 2 + configuration.heartbeatGrace + Self.retryMargin
+    let awaited = configuration.clientsAwaitedUntil.map { Interval.seconds($0.unixSeconds - core.now.wall.unixSeconds) }
+    let wait = max(
+      configuration.heartbeatFailoverTTL ?? longest,
+      awaited.flatMap { $0 <= ServerConfiguration.clientsAwaitedFor ? $0 : nil } ?? .zero)
     watch.timers.reserve(nodes)
-    watch.arming = NodeWatch.Arming(
-      next: NodeID(high: 0, low: 0), until: core.now.instant + (configuration.heartbeatFailoverTTL ?? longest),
-      at: core.now.instant)
+    watch.arming = NodeWatch.Arming(next: NodeID(high: 0, low: 0), until: core.now.instant + wait, at: core.now.instant)
     armSomeAfterFailover(core)
   }
 

@@ -1,0 +1,82 @@
+import Archive
+import Base
+import Configuration
+import Crypto
+import Durable
+import Joining
+import Raft
+import Server
+import State
+import Wire
+
+/// The file of `init --from-backup`, which becomes a server's first snapshot before that server starts. So the server
+/// never serves an empty state, and needs neither a leader nor a token to be restored.
+struct BackupSeed {
+  let path: String
+  /// Nil for a file of `nomad operator snapshot save`, which holds no keys and names no region.
+  let backup: ClusterBackup?
+  /// Tells a repeated command from one that names another backup.
+  let digest: String
+  /// How many servers voted when it was made.
+  let voters: Int
+  private let archive: Spool
+
+  /// Reads and checks the whole file.
+  init(_ path: String) throws(StartFailure) {
+    self.path = path
+    do {
+      guard !SmallFile.directoryExists(path) else { throw StartFailure(sentence: "it is a directory") }
+      let file = try Spool(reading: path)
+      backup = try ClusterBackup.isBackup(file) ? ClusterBackup(reading: file) : nil
+      archive = backup?.snapshot ?? file
+      voters = try SnapshotArchive.read(archive) { _ in }.configuration.voterCount
+      digest = try SnapshotArchive.digest(of: archive)
+    } catch {
+      throw StartFailure(sentence: "the backup \(path) cannot be used: \(error); name another file")
+    }
+  }
+
+  /// The cluster's CA; nil if the file has none.
+  func authority(for region: String) throws(StartFailure) -> ClusterAuthority? {
+    guard let text = backup?.authority else { return nil }
+    do throws(CryptoError) { return try ClusterAuthority(pem: text, region: region) } catch {
+      throw StartFailure(sentence: "the CA in the backup \(path) cannot be used: \(error); name another file")
+    }
+  }
+
+  /// Makes the snapshot the state of a cluster of this server alone, and returns that state. `beforeWriting` is called
+  /// when the state has proved readable. Precondition: the server has no log, and does not run.
+  ///
+  /// The server and the Raft cluster get new IDs, so that lost servers which come back are kept out. The cluster ID in
+  /// the state stays, so that the clients find their own cluster again.
+  func plant(in given: AgentConfiguration, beforeWriting: () throws -> Void) throws -> StateStore {
+    let secrets = try ServerSecrets(given)
+    let storage = try ServerStorage(directory: secrets.directory)
+    var bytes = storage.snapshots.makeSpool()
+    let saved = try SnapshotArchive.read(archive) { piece in
+      bytes.append(piece)
+      bytes.spill()
+    }
+    let state: StateStore
+    do { state = try StateStore(snapshot: bytes, index: saved.index.value) } catch {
+      throw StartFailure(sentence: "the state in the backup \(path) cannot be decoded (\(error)); name another file")
+    }
+    guard saved.index.value < Int64.max, saved.term.value < Int64.max else {
+      throw StartFailure(sentence: "the backup \(path) has an impossible index or term; name another file")
+    }
+    try beforeWriting()
+
+    guard let id = SecureRandom.uuid(), let cluster = SecureRandom.uuid() else {
+      throw StartFailure(sentence: "the system gives no random bytes")
+    }
+    for file in [storage.bootstrapFile, storage.gossipFile] { try file.remove() }
+    try secrets.identityFile.replace(Array(id.utf8))
+    if let keys = backup?.gossipKeys, !keys.isEmpty { try storage.keyringFile.replace(KeyringFile.encode(keys)) }
+    let identity = try given.serverIdentity() ?? AgentIdentity()
+    let servers = RaftConfiguration([RaftServer(id: given.raftID(of: identity), address: identity.address)])
+    let metadata = SnapshotMetadata(
+      index: saved.index.next, term: saved.term, configuration: servers, configurationIndex: 1, cluster: cluster)
+    try storage.snapshots.save(metadata, bytes)
+    return state
+  }
+}

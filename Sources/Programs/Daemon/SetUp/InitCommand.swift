@@ -1,0 +1,285 @@
+import Base
+import Configuration
+import Crypto
+import Durable
+import Flags
+import Glibc
+import Joining
+import Raft
+import Reactor
+import Server
+import State
+import Verdicts
+
+/// `nomadd init`: makes this machine the first server of a new cluster, of a further region, or of a cluster that comes
+/// back from a backup. On a server that is set up it mends the files and prints fresh tokens.
+struct InitCommand {
+  private var setUp: SetUp
+  private let flags: Flags
+  private let seed: BackupSeed?
+  private let secrets: ServerSecrets
+  private let region: String
+  private let wasComplete: Bool
+  /// The CA in the data directory; nil if there is none, or if a backup brings its own.
+  private let stored: ClusterAuthority?
+  /// Set when this run has asked the first region to admit this one.
+  private var federation: Federation?
+  /// What the log amounts to; nil unless this run had to read it.
+  private var state: StateStore?
+  /// How many servers have to join so that the region is whole again; nil if `bootstrap_expect` says that.
+  private var missingServers: Int?
+
+  init(_ flags: Flags) throws {
+    self.flags = flags
+    var setUp = try SetUp(flags, as: .server)
+    wasComplete = setUp.isComplete
+    seed = try flags.ifGiven("from-backup", flags.string).map { try BackupSeed($0.absolute) }
+    let given = try setUp.configuration()
+    if let own = seed?.backup?.manifest.region {
+      guard !flags.isGiven("region") || given.region == own else {
+        throw StartFailure(sentence: "the backup is of the region \(own.quoted); remove --region")
+      }
+      try setUp.options.set("region", own)
+    } else if !setUp.options.contains("region"), given.region == AgentConfiguration().region,
+      let own = try ServerSecrets(given).origin?.region, !own.isEmpty, own != given.region
+    {
+      try setUp.options.set("region", own)
+    }
+    try setUp.checkBeforeChanging()
+    region = try setUp.configuration().region
+    secrets = try ServerSecrets(setUp.configuration())
+    stored = seed?.backup?.authority == nil ? try secrets.authority() : nil
+    self.setUp = setUp
+  }
+
+  /// Returns the exit status.
+  mutating func run() throws -> Int32 {
+    let authority = try chooseAuthority()
+    let isNewAuthority = (try? secrets.authority())?.pem != authority.pem
+    // A running server that has a log and nothing to change is not disturbed to read it.
+    let servers: [RaftServer]?
+    if try setUp.isAgentRunning(), secrets.hasCommitted, !isNewAuthority, !changesRegion {
+      servers = []
+    } else if try setUp.isAgentRunning(), !secrets.hasCommitted, seed == nil, !changesRegion, !isNewAuthority {
+      servers = nil
+    } else {
+      try setUp.pauseAgent()
+      let found = try secrets.storedLog()
+      servers = found.log == .empty ? nil : found.servers
+    }
+    try chooseGossipKey()
+    var founds = false
+    if let seed {
+      try restore(seed, hasLog: servers != nil)
+    } else {
+      founds = try prepare(servers: servers, isNewAuthority: isNewAuthority)
+    }
+    let secret = try managementSecret(authority, hasLog: servers != nil || seed != nil, founds: founds)
+    let own = setUp.directory.credentials
+    let keepsKey = own?.certificate.identity.region(as: .server) != nil && !isNewAuthority
+    try setUp.installServer(authority, key: (keepsKey ? own?.key : nil) ?? .generate(), managementSecret: secret)
+
+    let isFirstStart = (founds || !wasComplete) && state?.bootstrapIndex ?? 0 == 0
+    let text = try announcement(authority, founds: founds, signsIn: isFirstStart && !followsOtherRegion())
+    let given = try setUp.configuration()
+    return try setUp.start(announcing: text, hidingArguments: flags.isGiven("federate-with")) { [federation] in
+      try federation?.confirm(given)
+    }
+  }
+
+  /// The machine has a server's certificate for another region.
+  private var changesRegion: Bool {
+    setUp.directory.credentials?.certificate.identity.region(as: .server).map { $0 != region } ?? false
+  }
+
+  private func followsOtherRegion() throws -> Bool { try setUp.configuration().acl.authoritativeRegion != region }
+
+  // MARK: Keys
+
+  private mutating func chooseAuthority() throws -> ClusterAuthority {
+    let own = try seed?.authority(for: region) ?? stored
+    if let token = try flags.ifGiven("federate-with", flags.string).map({ try JoinToken(argument: $0) }) {
+      let isFederated = try wasComplete && seed == nil && !changesRegion && followsOtherRegion()
+      if let own, isFederated, own.authority.certificate.publicKey.fingerprint == token.pin { return own }
+      let federation = try Federation(token, region: region, &setUp)
+      self.federation = federation
+      return federation.authority
+    }
+    guard let own else {
+      guard !wasComplete || seed != nil else {
+        throw StartFailure(
+          sentence: "\(setUp.directory.path) belongs to a cluster whose CA is not in \(secrets.directory). To be a "
+            + "server of that cluster use `nomadd join`; if all its servers are lost, add --from-backup; for a new "
+            + "one, move \(setUp.directory.path) away or name another directory with --config")
+      }
+      return try .create(region: region, at: Loop.wallNow())
+    }
+    guard flags.bool("new-ca") else {
+      try own.requireValidNow(in: seed?.backup?.authority == nil ? secrets.authorityFile.path : seed?.path ?? "")
+      return own
+    }
+    // A repeated command must keep the CA that it has made, or it would shut out the machines that have joined since.
+    if let current = try? secrets.authority(), current.isValidNow, !own.isValidNow { return current }
+    guard own.isValidNow else { return try .create(region: region, at: Loop.wallNow()) }
+    printNote("The CA is valid, so it is kept.")
+    return own
+  }
+
+  private mutating func chooseGossipKey() throws {
+    if let key = federation?.admission.grant.gossipKey ?? seed?.backup?.gossipKeys.first, !key.isEmpty {
+      return try setUp.useGossipKey(key)
+    }
+    guard try setUp.configuration().gossipKey == nil else { return }
+    guard let key = secrets.gossipKeys.first ?? SecureRandom.bytes(32) else {
+      throw StartFailure(sentence: "the system gives no random bytes")
+    }
+    try setUp.useGossipKey(key)
+  }
+
+  /// The secret for `management.token`: one that the state knows, or the one that the first leader will make.
+  private mutating func managementSecret(_ authority: ClusterAuthority, hasLog: Bool, founds: Bool) throws -> String {
+    let own = setUp.directory.managementSecret
+    if let federation { return federation.managementSecret(preferring: own) }
+    let isSame = setUp.directory.trusted.contains(authority.authority.certificate) && !changesRegion
+    if let own, own.utf8.count == 36, isSame, state == nil, seed == nil, try !founds || followsOtherRegion() {
+      return own
+    }
+    if hasLog, state == nil {
+      // A repeated restore does not stop a running server to look at a token that the first run has checked.
+      if let own, isSame, seed != nil, try setUp.isAgentRunning() { return own }
+      try setUp.pauseAgent()
+      state = try secrets.storedState()
+    }
+    let valid = state.map { JoinService.managementTokens(in: $0).map(\.secret) } ?? []
+    if let secret = valid.first(where: { $0 == own }) ?? valid.first { return secret }
+    if state?.bootstrapIndex ?? 0 > 0 {
+      printNote("The state has no management token that lasts; see \"The first token\" in the guide to make one.")
+    }
+    return try authority.managementSecret()
+  }
+
+  // MARK: The data directory
+
+  /// Gets the data directory ready without a backup. `servers` is nil if there is no log. Returns whether the server
+  /// will found a cluster that has not been prepared for before.
+  private mutating func prepare(servers: [RaftServer]?, isNewAuthority: Bool) throws -> Bool {
+    if servers == nil, secrets.origin?.hasFormed == true {
+      throw StartFailure(
+        sentence: "this server's cluster has formed before, but \(secrets.directory) has none of its state. If other "
+          + "servers run, use `nomadd join` with a token of theirs. If all are lost, add --from-backup. To begin an "
+          + "empty cluster with the same CA, run `rm -f \(secrets.originFile.path.forShell) "
+          + "\(secrets.usesFile.path.forShell)` and repeat this command")
+    }
+    if changesRegion, let servers, servers.count > 1 {
+      throw StartFailure(
+        sentence: "this server is one of \(servers.count) in another region than \(region.quoted), and would be lost "
+          + "to them; remove --region, or name other directories with --config and --data-dir")
+    }
+    let countsUses = SmallFile.exists(secrets.usesFile.path)
+    let founds = servers == nil && (isNewAuthority || secrets.origin == nil && !countsUses)
+    var origin = secrets.origin ?? ServerOrigin(hasFormed: servers != nil)
+    origin.region = region
+    if founds || federation != nil {
+      origin.servers = try setUp.useGossipAddresses(federation?.admission.grant.servers ?? [])
+    }
+    if founds || !wasComplete && !setUp.options.contains("server.bootstrap_expect") { try setUp.expectServers(1) }
+    if founds || isNewAuthority {
+      // The options come first: once the other files are there, a repeated command takes the options for settled.
+      try setUp.saveOptions()
+      try setUp.prepareServerDirectory()
+      // The servers of an open cluster, or of one with a new CA, must join before there can be a leader to count.
+      try setUp.update(secrets.usesFile.path, to: [TokenUse]().packed, mode: 0o600, .agent)
+    }
+    if let servers, servers.count > 1, isNewAuthority { missingServers = servers.count - 1 }
+    if let key = federation?.admission.grant.gossipKey, !secrets.gossipKeys.isEmpty, !secrets.gossipKeys.contains(key) {
+      try setUp.update(secrets.keyringFile.path, to: KeyringFile.encode([key]), mode: 0o600, .agent)
+    }
+    // A running server notes by itself that its cluster has formed.
+    if try !setUp.isAgentRunning() { try setUp.save(origin) }
+    return founds
+  }
+
+  private mutating func restore(_ seed: BackupSeed, hasLog: Bool) throws {
+    let isRepeated = hasLog && secrets.origin?.backup == seed.digest
+    guard !hasLog || isRepeated else {
+      let path = secrets.directory.forShell
+      throw StartFailure(
+        sentence: "\(secrets.directory) holds a server's state, which the backup would replace. If its cluster has a "
+          + "leader, use `nomad operator snapshot restore`. Otherwise stop the agent, set the state aside with "
+          + "`mv \(path)/raft \(path)/raft.old`, and repeat this command")
+    }
+    var origin = ServerOrigin(hasFormed: true, region: region, backup: seed.digest)
+    origin.clientsAwaitedUntil = Loop.wallNow().unixSeconds + Int64(ServerConfiguration.clientsAwaitedFor.seconds)
+    if !isRepeated || !wasComplete {
+      origin.servers = try setUp.useGossipAddresses(federation?.admission.grant.servers ?? [])
+      try setUp.expectServers(max(1, seed.voters))
+      if !flags.isGiven("servers") { try setUp.replaceAddresses(in: "client.servers", by: []) }
+    }
+    let given = try setUp.checkedConfiguration()
+    missingServers = given.server.region.bootstrapExpect - 1
+    if isRepeated {
+      printNote("This server was restored from that backup before, and keeps what it has written since.")
+      if try !setUp.isAgentRunning() { try setUp.save(origin) }
+      return
+    }
+    try setUp.prepareServerDirectory()
+    state = try seed.plant(in: given) {
+      // From here on no agent founds an empty cluster in this directory.
+      try setUp.save(origin)
+      try setUp.saveOptions()
+      try secrets.usesFile.remove()
+    }
+    setUp.hasChanged = true
+    if let state, state.bootstrapIndex == 0, state.access.tokens.count > 0, try !followsOtherRegion() {
+      printNote(
+        "Warning: this region copied its ACLs from another one, and does not now. Repeat this command with "
+          + "--federate-with and a token for a server of that region.")
+    }
+  }
+
+  // MARK: What is printed
+
+  private func announcement(_ authority: ClusterAuthority, founds: Bool, signsIn: Bool) throws -> String {
+    let given = try setUp.configuration()
+    let uses = try secrets.founderUses()
+    func line(_ role: PeerIdentity.Role, uses count: Int) throws -> String {
+      // A server that has joined before the quorum leads the joiner to the first server, which counts the uses.
+      let token = try secrets.token(
+        of: authority, for: role, uses: count, life: .hours(1), addresses: [],
+        needsNoLeader: uses != nil || !secrets.hasFormed)
+      return "      nomadd join \(token.text.forShell)\n"
+    }
+    let opening: String
+    if let seed {
+      opening = "The region \(region.quoted) is back from \(seed.path)"
+    } else if federation != nil {
+      opening = "This is the first server of the region \(region.quoted)"
+    } else {
+      opening = founds || !wasComplete ? "This is the first server of a new cluster" : "This server was set up before"
+    }
+    var text = "==> \(opening); its configuration is in \(setUp.directory.path).\n"
+    let joined = uses?.count { $0.role == "server" }
+    let expected = missingServers ?? joined.map { given.server.region.bootstrapExpect - 1 - $0 } ?? 0
+    let place =
+      expected > 1 ? "each of the \(expected) other servers" : expected == 1 ? "the other server" : "a further server"
+    text += "    Within an hour, run on \(place):\n" + (try line(.server, uses: max(1, expected)))
+    let clients = state?.nodeCount ?? 0
+    if seed != nil {
+      let minutes = Int(ServerConfiguration.clientsAwaitedFor.seconds) / 60
+      text += "    Within \(minutes) minutes, after which its tasks count as lost, run on each client:\n"
+    } else if clients > 1 {
+      text += "    Within an hour, run on each client:\n"
+    } else {
+      text += "    Within an hour, run on one client (`nomadd join-token client` prints more tokens):\n"
+    }
+    text += try line(.client, uses: max(1, clients))
+    let page = "https://\(try ResolvedAddresses(given).advertiseHTTP)/ui/"
+    if signsIn {
+      text += "    This link signs in to the web page, once and within an hour (`nomad ui -authenticate` makes more):\n"
+      text += "      \(page)?ott=\(try authority.signInSecret())\n"
+    } else {
+      text += "    The web page is at \(page), and `nomad ui -authenticate` signs in.\n"
+    }
+    return text + "    A browser has to trust the CA in \(setUp.directory.authority).\n"
+  }
+}

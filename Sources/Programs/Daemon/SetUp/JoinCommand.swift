@@ -1,0 +1,287 @@
+import Base
+import Client
+import Configuration
+import Crypto
+import Durable
+import Flags
+import Glibc
+import Joining
+import Reactor
+
+/// `nomadd join`: makes this machine a member of the cluster that the token names, whatever it was before.
+///
+/// It always asks a server, because only the cluster knows where its servers are and whether it still counts on this
+/// machine's data. A machine that holds a credential of that cluster asks with it, and spends no use of the token.
+struct JoinCommand {
+  private let token: JoinToken
+  private var setUp: SetUp
+  private let inquiry: JoinInquiry
+  /// The region for which the machine has a certificate from before.
+  private let formerRegion: String?
+
+  private var role: PeerIdentity.Role { token.terms.role }
+
+  init(_ flags: Flags) throws {
+    guard flags.arguments.count == 1 else {
+      throw FlagError.misuse("name one token; `nomadd join-token client` on a server prints one")
+    }
+    token = try JoinToken(argument: flags.arguments[0])
+    setUp = try SetUp(flags, as: token.terms.role)
+    let given = try setUp.configuration()
+    if token.terms.role == .client, given.isServer {
+      throw StartFailure(
+        sentence: "the token is for a client, but this machine is configured as a server; get a token with `nomadd "
+          + "join-token server`, or remove --server, and the server block in \(setUp.directory.options)")
+    }
+    try setUp.checkBeforeChanging()
+    let identity = setUp.directory.credentials?.certificate.identity
+    formerRegion = identity?.region(as: .server) ?? identity?.region(as: .client)
+    // The region that an earlier run has saved is not the operator's choice for this one.
+    let namesRegion =
+      try flags.isGiven("region") || setUp.configuration(without: ["region"]).region != AgentConfiguration().region
+    inquiry = JoinInquiry(
+      servers: try JoinShell.addresses(in: token), given: given, region: namesRegion ? given.region : nil)
+  }
+
+  /// Returns the exit status.
+  mutating func run() throws -> Int32 {
+    guard let own = try ownCredential() else { return try adopt(inquiry.useToken(token, for: setUp), isMember: false) }
+    let dialer = try inquiry.ask(own.credential, key: own.key)
+    guard case .failure(let failure) = dialer.outcome else {
+      return try adopt(dialer.admission(for: own.key), isMember: true)
+    }
+    if dialer.isRefused, role == .client {
+      // The key may be banned, so it must not be the one that an interrupted run has left for the token.
+      let left = SmallFile(setUp.directory.joiningKey)
+      if try left.text() == own.key.pem { try left.remove() }
+      return try adopt(inquiry.useToken(token, for: setUp), isMember: false)
+    }
+    guard dialer.hasAsked else { return try startUnconfirmed(failure) }
+    // A region without a leader renews no certificate, but its first server may take the token.
+    guard role == .client || setUp.directory.credentials != nil, !SmallFile.exists(setUp.directory.joiningKey) else {
+      return try adopt(inquiry.useToken(token, for: setUp), isMember: false)
+    }
+    let second = try inquiry.ask(.token(token), key: own.key)
+    if case .failure = second.outcome, !dialer.isRefused { return try startUnconfirmed(failure) }
+    return try adopt(second.admission(for: own.key), isMember: false)
+  }
+
+  /// What this machine holds of the cluster that the token names; nil if that is nothing usable.
+  private func ownCredential() throws -> (credential: JoinDialer.Credential, key: PrivateKey)? {
+    let stored = setUp.directory.credentials
+    guard role == .client else {
+      let secrets = try ServerSecrets(inquiry.given)
+      let region = formerRegion ?? secrets.origin?.region ?? inquiry.given.region
+      // A damaged file is replaced by the grant's.
+      guard let text = try secrets.authorityFile.text(), let own = try? ClusterAuthority(pem: text, region: region),
+        own.authority.certificate.publicKey.fingerprint == token.pin
+      else { return nil }
+      let isServerKey = stored?.certificate.identity.region(as: .server) != nil
+      return (try own.ownCredential(), try (isServerKey ? stored?.key : nil) ?? .generate())
+    }
+    // A copy of another machine needs a key of its own, or a ban of one would hit both.
+    let isCopy = clientState.map { !$0.machineID.isEmpty && $0.machineID != HostSystem.machineID } ?? false
+    guard let stored, !isCopy,
+      let root = setUp.directory.trusted.first(where: { $0.publicKey.fingerprint == token.pin })
+    else { return nil }
+    return (.certificate(stored.certificate, authority: root), stored.key)
+  }
+
+  /// No server can say whether the machine is still a member. Its agent is started all the same, since the cluster may
+  /// be waiting for it, but the command does not end with 0.
+  private mutating func startUnconfirmed(_ failure: JoinFailure) throws -> Int32 {
+    let unconfirmed = StartFailure(
+      sentence: "this machine has joined before, but no server confirms that it is in the cluster; run this command "
+        + "again when one answers\n\(failure)")
+    guard setUp.isComplete, setUp.directory.credentials != nil else { throw failure }
+    guard try !setUp.flags.bool("no-start") && !setUp.isAgentRunning() else { throw unconfirmed }
+    try setUp.saveOptions()
+    try setUp.saveCommandEnvironment()
+    return try setUp.start(announcing: "Warning: \(unconfirmed)", hidingArguments: true) { throw unconfirmed }
+  }
+
+  // MARK: The grant
+
+  /// Writes the files, starts the agent and sees that it arrives. `isMember`: the token was not needed.
+  private mutating func adopt(_ admission: ReceivedGrant, isMember: Bool) throws -> Int32 {
+    let grant = admission.grant
+    let root = try Certificate(der: grant.authority)
+    let credential =
+      role == .server
+      ? try admission.authority(for: grant.region).ownCredential()
+      : .certificate(try Certificate(der: grant.certificate), authority: root)
+    let inquiry = JoinInquiry(servers: [admission.server], given: inquiry.given)
+    // An agent that is in the cluster has current addresses and keys, so it is left alone.
+    var isPresent = false
+    if isMember, grant.details != nil, try setUp.isAgentRunning(), let agent = try identity() {
+      isPresent = try inquiry.absence(of: agent, credential, key: admission.key) == nil
+    }
+    try setUp.options.set("region", grant.region)
+    if !setUp.options.contains("datacenter"), !setUp.isComplete,
+      inquiry.given.datacenter == AgentConfiguration().datacenter
+    {
+      try setUp.options.set("datacenter", grant.datacenter)
+    }
+    if !isPresent, inquiry.given.isClient { try checkTasks(before: grant, root: root) }
+    if role == .server {
+      try adoptAsServer(admission, credential, isPresent: isPresent)
+    } else {
+      if !isPresent {
+        if !setUp.flags.isGiven("servers") { try setUp.replaceAddresses(in: "client.servers", by: []) }
+        try setUp.options.set("client.servers", ["\(admission.server)"] + grant.servers)
+        try redirectClient(to: grant, servers: [admission.server] + grant.servers.compactMap { SocketAddress($0) })
+      }
+      try setUp.installClient(Certificate(der: grant.certificate), key: admission.key, root: root)
+    }
+
+    var text =
+      isPresent
+      ? "==> This machine is in the cluster; the token was not needed.\n"
+      : "==> Joined as a \(role.rawValue) through \(admission.server); the configuration is in "
+        + "\(setUp.directory.path).\n"
+    let waitsForLeader = role == .client && grant.details?.hasLeader == false
+    if waitsForLeader { text += "    The servers have no leader yet; this client registers when they have one.\n" }
+    if grant.details == nil { text += "    That server is too old to confirm the agent's arrival; see its log.\n" }
+    let given = try setUp.configuration()
+    return try setUp.start(announcing: text, hidingArguments: true) { [role] in
+      guard grant.details != nil, !waitsForLeader else { return }
+      try inquiry.confirm(credential, key: admission.key) { try Self.identity(as: role, given) }
+    }
+  }
+
+  private func identity() throws -> AgentIdentity? { try Self.identity(as: role, setUp.configuration()) }
+
+  private static func identity(as role: PeerIdentity.Role, _ given: AgentConfiguration) throws -> AgentIdentity? {
+    role == .server ? try given.serverIdentity() : clientState(given).map { AgentIdentity(id: $0.nodeID) }
+  }
+
+  // MARK: Servers
+
+  private mutating func adoptAsServer(_ admission: ReceivedGrant, _ credential: JoinDialer.Credential, isPresent: Bool)
+    throws
+  {
+    let grant = admission.grant
+    let authority = try admission.authority(for: grant.region)
+    let secrets = try ServerSecrets(setUp.configuration())
+    if let details = grant.details {
+      try setUp.follow(authoritativeRegion: details.authoritativeRegion, replicationToken: details.replicationToken)
+    }
+    if !grant.gossipKey.isEmpty, try !isPresent || setUp.configuration().gossipKey == nil {
+      try setUp.useGossipKey(grant.gossipKey)
+    }
+    if !isPresent {
+      var origin = ServerOrigin(hasFormed: grant.bootstrapExpect == 0, region: grant.region)
+      origin.clientsAwaitedUntil = grant.details?.clientsAwaitedUntil ?? 0
+      origin.servers = try setUp.useGossipAddresses(grant.servers)
+      // A server that expects 1 would announce that it founds a cluster alone.
+      let size = max(grant.bootstrapExpect, grant.details?.expectedServers ?? 0)
+      try setUp.expectServers(size > 1 ? size : 0)
+      if !setUp.flags.isGiven("servers") { try setUp.replaceAddresses(in: "client.servers", by: []) }
+      _ = try setUp.checkedConfiguration()
+      try setUp.pauseAgent()
+      try settleFormerData(secrets, admission, credential)
+      // Two servers must never both count uses.
+      if (try? secrets.authority())?.pem != authority.pem, SmallFile.exists(secrets.usesFile.path) {
+        try secrets.usesFile.remove()
+      }
+      try setUp.save(origin)
+      // The keyring wins over the configuration, and lacks a key that was installed while this server was away.
+      if !grant.gossipKey.isEmpty, SmallFile.exists(secrets.keyringFile.path),
+        secrets.gossipKeys.first != grant.gossipKey
+      {
+        let kept =
+          secrets.gossipKeys.contains(grant.gossipKey) ? secrets.gossipKeys.filter { $0 != grant.gossipKey } : []
+        try setUp.update(
+          secrets.keyringFile.path, to: KeyringFile.encode([grant.gossipKey] + kept), mode: 0o600, .agent)
+      }
+      try redirectClient(to: grant, servers: [])
+    }
+    try setUp.installServer(authority, key: admission.key, managementSecret: managementSecret(grant, authority))
+  }
+
+  /// Keeps the server's data if the cluster can use it, and otherwise sets it aside.
+  private mutating func settleFormerData(
+    _ secrets: ServerSecrets, _ admission: ReceivedGrant, _ credential: JoinDialer.Credential
+  ) throws {
+    if SmallFile.exists(setUp.unfinishedAside(of: secrets)) {
+      return try setUp.setAside(secrets, because: "an earlier run of this command had begun to do so")
+    }
+    let given = try setUp.configuration()
+    let identity = try given.serverIdentity()
+    var former = FormerServer(id: identity.map(given.raftID), log: try secrets.storedLog().log)
+    let root = try Certificate(der: admission.grant.authority)
+    let formerRoot = try? secrets.authority()?.authority.certificate
+    former.hasOtherAuthority = formerRoot.map { $0.publicKey != root.publicKey } ?? false
+    // Gossip cannot tell a copy from a server that has just moved, but the original answers where it was.
+    if let listed = admission.grant.details?.members.first(where: { $0.id == former.id }),
+      listed.address != identity?.address, let address = SocketAddress(listed.address),
+      case .success(let answer) = try inquiry.ask(credential, key: admission.key, patience: .zero, at: [address])
+        .outcome
+    {
+      former.isCopy = answer.details?.serverID == identity?.id
+    }
+    switch former.fate(in: admission.grant.details) {
+    case .keep: break
+    case .setAside(let reason): try setUp.setAside(secrets, because: reason)
+    case .refuse(let sentence): throw StartFailure(sentence: sentence)
+    }
+  }
+
+  /// The token that the machine has if that is valid, since the operator may have put it there, and otherwise one that
+  /// is. Before there are any, it is the one that the first leader will make or copy.
+  private func managementSecret(_ grant: JoinGrant, _ authority: ClusterAuthority) throws -> String {
+    let valid = grant.details?.managementTokens.map(\.secret) ?? []
+    let own = setUp.directory.managementSecret
+    if let first = valid.first { return valid.first { $0 == own } ?? first }
+    if let own, formerRegion == grant.region, setUp.directory.trusted.contains(authority.authority.certificate) {
+      return own
+    }
+    if let replication = grant.details?.replicationToken, !replication.isEmpty { return replication }
+    return try authority.managementSecret()
+  }
+
+  // MARK: Clients
+
+  private var clientState: ClientPersistedState? { Self.clientState(inquiry.given) }
+
+  /// Nil if the client has never started. The agent reports a file that it cannot read when it starts.
+  private static func clientState(_ given: AgentConfiguration) -> ClientPersistedState? {
+    guard let directory = given.clientDirectory, let bytes = try? SmallFile(directory + "/client-state").readChecked()
+    else { return nil }
+    return try? ClientPersistedState(decoding: bytes.bytes)
+  }
+
+  /// Throws if the client has allocations of another cluster, which this one would stop and delete.
+  private func checkTasks(before grant: JoinGrant, root: Certificate) throws(StartFailure) {
+    guard let state = clientState, let directory = inquiry.given.clientDirectory,
+      DiskFiles().names(in: directory + "/allocations")?.isEmpty == false, !state.cluster.isEmpty,
+      state.cluster != grant.details?.stateCluster, !setUp.flags.bool("abandon-tasks")
+    else { return }
+    let trusted = setUp.directory.trusted
+    // An open cluster that is being closed has no CA yet, and its servers cannot name it while they lack a leader.
+    if trusted.isEmpty, grant.details?.stateCluster ?? "" == "" { return }
+    if trusted.contains(where: { $0.publicKey == root.publicKey }), formerRegion ?? grant.region == grant.region {
+      guard grant.details?.hasLeader == true else { return }
+      return printNote(
+        "The servers have begun again without the state that this client knows. Restore their snapshot within ten "
+          + "minutes, and run no job before that; otherwise the client stops its tasks.")
+    }
+    throw StartFailure(
+      sentence: "\(directory) holds allocations of another cluster than the token's, which would stop their tasks and "
+        + "delete their data. If that cluster is being rebuilt, restore its state first. To move this machine, save "
+        + "what you need and repeat this command with --abandon-tasks; the token stays valid for that")
+  }
+
+  /// Makes a client forget the servers and the cluster that it knew, which it would otherwise insist on.
+  private mutating func redirectClient(to grant: JoinGrant, servers: [SocketAddress]) throws {
+    guard let directory = inquiry.given.clientDirectory, SmallFile.exists(directory + "/client-state") else { return }
+    try setUp.pauseAgent()
+    let storage = try ClientStorage(directory: directory)
+    var state = try storage.load(machineID: HostSystem.machineID ?? "")
+    state.servers = servers
+    if let cluster = grant.details?.stateCluster, !cluster.isEmpty || setUp.flags.bool("abandon-tasks") {
+      state.cluster = cluster
+    }
+    try storage.save(state)
+  }
+}

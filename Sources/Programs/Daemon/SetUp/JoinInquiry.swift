@@ -1,0 +1,118 @@
+import Base
+import Configuration
+import Crypto
+import Durable
+import Glibc
+import Joining
+import Reactor
+
+/// A grant, and what it was given for.
+struct ReceivedGrant {
+  let grant: JoinGrant
+  /// Where the granting server was reached.
+  let server: SocketAddress
+  let key: PrivateKey
+
+  /// The CA that a grant for a server holds, acting for `region`.
+  func authority(for region: String) throws(CryptoError) -> ClusterAuthority {
+    try ClusterAuthority(pem: grant.authorityKey + Certificate(der: grant.authority).pem, region: region)
+  }
+}
+
+/// The questions that `init` and `join` ask the servers that a token names.
+struct JoinInquiry {
+  let servers: [SocketAddress]
+  let given: AgentConfiguration
+  /// The only region that will do; nil for any.
+  var region: String?
+
+  /// A new server is added within a second or two, but one that has moved only when its old address has been silent.
+  private static let confirmationTime = Interval.seconds(90)
+
+  /// Returns the dialer with its outcome.
+  func ask(
+    _ credential: JoinDialer.Credential, key: PrivateKey, for purpose: JoinDialer.Purpose = .admission,
+    patience: Interval = JoinDialer.patience, at others: [SocketAddress]? = nil
+  ) throws -> JoinDialer {
+    try JoinShell.run(as: given) { now, effects in
+      JoinDialer(
+        with: credential, key: key, name: given.name, region: region, servers: others ?? servers, for: purpose,
+        patience: patience, at: now, effects: &effects)
+    }
+  }
+
+  /// Spends a use of the token on a new key.
+  ///
+  /// The key is on disk before it is sent. The same key again counts as the same use, so a command that is killed or
+  /// loses its answer can be repeated. If the token is known not to be spent, nothing is left behind.
+  func useToken(_ token: JoinToken, for setUp: SetUp) throws -> ReceivedGrant {
+    let file = SmallFile(setUp.directory.joiningKey)
+    if let earlier = try? file.decoded(PrivateKey.init(pem:)) {
+      return try ask(.token(token), key: earlier).admission(for: earlier)
+    }
+    var created: [String] = []
+    var path = setUp.directory.tls
+    while !SmallFile.exists(path) {
+      created.append(path)
+      path = path.parentDirectory
+    }
+    let key = try PrivateKey.generate()
+    try setUp.makeConfigurationDirectories()
+    try setUp.writer().write(key.pem, to: file.path, mode: 0o600, .operator)
+    let dialer = try ask(.token(token), key: key)
+    if dialer.isRefused || !dialer.hasAsked {
+      try file.remove()
+      // A directory that is not empty belongs to somebody else by now.
+      for path in created { unsafe rmdir(path) }
+    }
+    return try dialer.admission(for: key)
+  }
+
+  /// Whether a server sees the agent in the cluster now. Otherwise returns what the servers have said.
+  func absence(of agent: AgentIdentity, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> JoinFailure? {
+    let dialer = try ask(credential, key: key, for: .confirmation(of: agent), patience: .zero)
+    if case .failure(let failure) = dialer.outcome { return failure }
+    return nil
+  }
+
+  /// Returns when a server sees the agent in the cluster, and throws if none does in time. `identity` is nil until the
+  /// agent has made its own.
+  func confirm(_ credential: JoinDialer.Credential, key: PrivateKey, identity: () throws -> AgentIdentity?) throws {
+    var failure: JoinFailure?
+    let isConfirmed = try waitUntil(within: Self.confirmationTime) {
+      guard let agent = try identity() else { return false }
+      failure = try absence(of: agent, credential, key: key)
+      return failure == nil
+    }
+    guard !isConfirmed else { return }
+    throw StartFailure(
+      sentence: "the files are written, but after \(Int(Self.confirmationTime.seconds)) s the agent is not in the "
+        + "cluster; its log says why. Servers need ports 4647 and 4648 between each other, and names of their own. "
+        + "This command can be repeated" + (failure.map { "\n\($0)" } ?? ""))
+  }
+}
+
+extension JoinDialer {
+  /// Throws why there is no grant.
+  func admission(for key: PrivateKey) throws -> ReceivedGrant {
+    guard let grant = try outcome?.get(), let server else {
+      throw StartFailure(sentence: "joining was interrupted; run the command again")
+    }
+    return ReceivedGrant(grant: grant, server: server, key: key)
+  }
+}
+
+extension ClusterAuthority {
+  /// What a server proves itself with to the others. With `uses` 0 nothing is counted, so it needs no leader.
+  func ownCredential(uses: UInt8 = 0) throws(CryptoError) -> JoinDialer.Credential {
+    let end = WallTime(unixNanoseconds: Loop.wallNow().unixNanoseconds + 2 * Self.clockTolerance.nanoseconds)
+    return .token(try token(for: .server, uses: uses, until: end, beforeQuorum: false, addresses: []))
+  }
+}
+
+extension JoinToken {
+  /// Reads a token from the command line, or with `-` from standard input.
+  init(argument: String) throws(JoinFailure) {
+    try self.init((argument == "-" ? readLine() ?? "" : argument).filter { !$0.isWhitespace })
+  }
+}

@@ -1,0 +1,55 @@
+import Base
+import Durable
+import Server
+import Wire
+
+/// What a server remembers outside its log about how it came into its cluster: the file `server/origin`.
+struct ServerOrigin: Record, Hashable, Sendable {
+  /// The cluster has had a quorum. An empty log then means that this server is new or has lost its data, so it neither
+  /// founds a cluster nor accepts the first management token, which may have been deleted.
+  var hasFormed = false
+  /// Lets `init` and `join` find the region when the configuration is lost.
+  var region = ""
+  /// The digest of the snapshot from which `init --from-backup` made the log; empty otherwise.
+  var backup = ""
+  /// `ServerConfiguration.clientsAwaitedUntil` in seconds since 1970; 0 for none.
+  var clientsAwaitedUntil: Int64 = 0
+  /// Gossip addresses from the last grant, if the operator's own `retry_join` left no room for them.
+  var servers: [String] = []
+
+  mutating func declare(_ field: inout Fields) {
+    field("Backup", &backup)
+    field("ClientsAwaitedUntil", &clientsAwaitedUntil)
+    field("Formed", &hasFormed)
+    field("Region", &region)
+    field("Servers", &servers)
+  }
+
+  func apply(to configuration: inout ServerConfiguration) {
+    configuration.region.hasFormed = hasFormed
+    configuration.region.join.remembered = servers.compactMap { SocketAddress($0) }
+    let (nanoseconds, overflows) = clientsAwaitedUntil.multipliedReportingOverflow(by: 1_000_000_000)
+    if nanoseconds > 0, !overflows { configuration.clientsAwaitedUntil = WallTime(unixNanoseconds: nanoseconds) }
+  }
+}
+
+extension AgentShell {
+  /// Notes in `server/origin`, once, that a configuration has been committed.
+  func rememberFormation() {
+    guard configuration.server.initialManagementSecret != nil, !configuration.server.region.hasFormed,
+      let secrets = try? ServerSecrets(configuration)
+    else { return }
+    configuration.server.region.hasFormed = true
+    let region = configuration.region
+    loop.submitWork { () -> DurableError? in
+      var origin = secrets.origin ?? ServerOrigin()
+      origin.hasFormed = true
+      origin.region = region
+      do throws(DurableError) { try secrets.originFile.replaceChecked(origin.packed) } catch { return error }
+      return nil
+    } completion: { [unowned self] error in
+      guard let error else { return }
+      agent.effects.log.log(.warn, "nomad", "cannot note that the cluster has formed", ["error": "\(error)"])
+    }
+  }
+}

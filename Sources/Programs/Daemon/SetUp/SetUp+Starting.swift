@@ -1,0 +1,71 @@
+import Base
+import Configuration
+import Glibc
+import Reactor
+
+/// Pausing the agent while its files change, and starting it.
+extension SetUp {
+  /// An agent looks at the lock every three seconds, and may have a write to finish.
+  private static let handOverTime = Interval.seconds(30)
+
+  /// Whether an agent has the data directory.
+  func isAgentRunning() throws(StartFailure) -> Bool {
+    try configuration().dataDirectory.map(DataDirectory.isInUse) ?? false
+  }
+
+  /// Returns when no agent runs on the data directory, and keeps it so until `start`.
+  mutating func pauseAgent() throws {
+    guard lock == nil, let path = SetUpLock.path(for: try configuration()) else { return }
+    try prepareDataDirectory()
+    hasPausedAgent = try isAgentRunning()
+    lock = try SetUpLock(path, owner: writer().service)
+    guard try waitUntil(within: Self.handOverTime, { try !isAgentRunning() }) else {
+      throw StartFailure(
+        sentence:
+          "the agent that runs on \(path.parentDirectory) does not make way; stop it, and run this command again")
+    }
+  }
+
+  /// Starts the agent, and prints the text. In the foreground this returns when the agent ends. Otherwise the text is
+  /// printed only after `confirm` has seen the running agent succeed.
+  ///
+  /// With `hidingArguments` the agent gets a process whose command line no longer shows a token.
+  mutating func start(announcing text: String, hidingArguments: Bool, confirm: () throws -> Void = {}) throws -> Int32 {
+    lock = nil
+    let given = try configuration()
+    if hasPausedAgent, !usesService, try !waitUntil(within: Self.handOverTime, { try isAgentRunning() }) {
+      throw StartFailure(
+        sentence: "the files are written, but the agent that was running has not started again; its log says why. "
+          + "Start it with: nomadd --config \(directory.path)")
+    }
+    let last: String
+    if flags.bool("no-start"), !hasPausedAgent {
+      last = "Start the agent with: nomadd --config \(directory.path)"
+    } else if usesService {
+      let service = PackagedService(runsTasks: given.isClient)
+      try service.start(anew: hasChanged && !hasPausedAgent)
+      try confirm()
+      last = "The service \(service.name) is running, and starts with the machine."
+    } else if try hasPausedAgent || isAgentRunning() {
+      try confirm()
+      last = hasPausedAgent ? "The agent has started again with these files." : "The agent is already running."
+    } else if hidingArguments {
+      printText(text, to: STDOUT_FILENO)
+      throw replaceProcess(arguments: [CommandLine.arguments[0], "--config", directory.path])
+    } else {
+      return runAgent(arguments: ["--config", directory.path], announcing: text)
+    }
+    printText(text + "==> " + last, to: STDOUT_FILENO)
+    return 0
+  }
+}
+
+/// Polls the condition. False if it did not hold in time.
+func waitUntil(within time: Interval, _ condition: () throws -> Bool) rethrows -> Bool {
+  let end = Loop.monotonicNow() + time
+  while try !condition() {
+    guard Loop.monotonicNow() < end else { return false }
+    usleep(100_000)
+  }
+  return true
+}

@@ -1,0 +1,200 @@
+import Base
+import Configuration
+import Crypto
+import Durable
+import Glibc
+import Joining
+import Reactor
+
+/// Bringing the files of the configuration and the server's secrets to what they should be.
+extension SetUp {
+  func writer() throws(StartFailure) -> SetUpWriter {
+    SetUpWriter(service: usesService ? try PackagedService(runsTasks: configuration().isClient).account() : nil)
+  }
+
+  /// Writes a server's files. It signs a certificate for `key`, unless the one that it has will do.
+  mutating func installServer(_ authority: ClusterAuthority, key: PrivateKey, managementSecret: String) throws {
+    let given = try checkedConfiguration()
+    let secrets = try ServerSecrets(given)
+    let root = authority.authority.certificate
+    var certificate = directory.credentials?.certificate
+    if certificate?.publicKey != key.publicKey || certificate?.issuer != root.subject
+      || certificate?.identity.isNamed(.server, of: authority.region) != true
+    {
+      let names = try given.certificateNames(ResolvedAddresses(given))
+      certificate = try authority.certificate(
+        for: key.publicKey, as: .server, hosts: names.hosts, addresses: names.addresses, at: Loop.wallNow())
+    }
+    let former = try? secrets.authority()
+    let replacesKey =
+      SmallFile.exists(secrets.authorityFile.path) && former?.authority.key.pem != authority.authority.key.pem
+    let replacesToken = directory.managementSecret.map { $0 != managementSecret } ?? false
+    try preserveFormerFiles(
+      before: root,
+      and: (replacesKey ? [secrets.authorityFile.path] : []) + (replacesToken ? [directory.managementToken] : []))
+    try prepareServerDirectory()
+    try update(secrets.authorityFile.path, to: authority.pem, mode: 0o600, .agent)
+    try makeConfigurationDirectories()
+    if directory.managementSecret != managementSecret {
+      try writer().write(managementSecret + "\n", to: directory.managementToken, mode: 0o600, .operator)
+    }
+    if let certificate { try install(key: key, certificate: certificate, root: root) }
+    if lock != nil { try writer().handOver(secrets.directory) }
+  }
+
+  /// Writes a client's files. It keeps the certificate that it has if the granted one says nothing new.
+  mutating func installClient(_ granted: Certificate, key: PrivateKey, root: Certificate) throws {
+    _ = try checkedConfiguration()
+    var certificate = granted
+    if let own = directory.credentials?.certificate, own.publicKey == granted.publicKey, own.issuer == granted.issuer,
+      own.dnsNames == granted.dnsNames, own.addresses == granted.addresses, !own.isDue(at: Loop.wallNow())
+    {
+      certificate = own
+    }
+    let isOtherCluster = try preserveFormerFiles(before: root, and: [])
+    if isOtherCluster, SmallFile.exists(directory.managementToken) { try SmallFile(directory.managementToken).remove() }
+    try makeConfigurationDirectories()
+    try install(key: key, certificate: certificate, root: root)
+  }
+
+  private mutating func install(key: PrivateKey, certificate: Certificate, root: Certificate) throws {
+    try update(directory.key, to: key.pem, mode: 0o600, .agent)
+    try update(directory.certificate, to: certificate.pem, mode: 0o644, .agent)
+    try saveOptions()
+    // While the old CA is in this file, a repeated run knows that the other files may be another cluster's.
+    if !directory.trusted.contains(root) { try update(directory.authority, to: root.pem, mode: 0o644, .operator) }
+    try saveCommandEnvironment()
+    if (try? SettingsDraft(continuing: directory.secure))?.text != secure.text {
+      let head = "# Written by `nomadd init` or `nomadd join`. The agent renews its certificate by itself.\n"
+      try update(directory.secure, to: head + secure.text, mode: 0o600, .both)
+    }
+    if SmallFile.exists(directory.joiningKey) { try SmallFile(directory.joiningKey).remove() }
+  }
+
+  /// Writes `options.hcl` if its settings have changed.
+  mutating func saveOptions() throws {
+    _ = try checkedConfiguration()
+    guard try SettingsDraft(continuing: directory.options).text != options.text else { return }
+    try makeConfigurationDirectories()
+    let head =
+      "# Rewritten by `nomadd init` and `nomadd join`. Other settings belong in other files of this directory.\n"
+    try update(directory.options, to: head + options.text, mode: 0o600, .both)
+  }
+
+  func saveCommandEnvironment() throws {
+    let given = try configuration()
+    var variables = try given.commandEnvironment().map { "\($0.name)=\($0.value)\n" }.joined()
+    // Every certificate is valid for loopback, and the management token must go to no holder of a client's.
+    if given.isServer { variables += "NOMAD_TLS_SERVER_NAME=\(PeerIdentity.Role.server.name(in: given.region))\n" }
+    if try SmallFile(directory.commandEnvironment).text() != variables {
+      try writer().write(variables, to: directory.commandEnvironment, mode: 0o644, .operator)
+    }
+  }
+
+  /// Writes `server/origin` if it would change.
+  mutating func save(_ origin: ServerOrigin) throws {
+    let secrets = try ServerSecrets(configuration())
+    guard secrets.origin != origin else { return }
+    try pauseAgent()
+    try prepareServerDirectory()
+    try secrets.originFile.replaceChecked(origin.packed)
+    try writer().handOver(secrets.originFile.path)
+  }
+
+  /// Replaces a file that the agent reads when it starts, unless the file has this content.
+  mutating func update(_ path: String, to bytes: [UInt8], mode: UInt32, _ reader: SetUpWriter.Reader) throws {
+    guard try SmallFile(path).read() != bytes else { return }
+    try pauseAgent()
+    try writer().write(bytes, to: path, mode: mode, reader)
+    hasChanged = true
+  }
+
+  private mutating func update(_ path: String, to text: String, mode: UInt32, _ reader: SetUpWriter.Reader) throws {
+    try update(path, to: Array(text.utf8), mode: mode, reader)
+  }
+
+  func makeConfigurationDirectories() throws(StartFailure) {
+    try writer().makeDirectory(directory.path, mode: 0o755, .operator)
+    try writer().makeDirectory(directory.tls, mode: 0o755, .agent)
+  }
+
+  func prepareDataDirectory() throws(StartFailure) {
+    let given = try configuration()
+    guard let data = given.dataDirectory else { return }
+    // Tasks of other users must get through to their directories.
+    try writer().makeDirectory(data, mode: given.isClient && geteuid() == 0 ? 0o711 : 0o700, .agent)
+  }
+
+  func prepareServerDirectory() throws(StartFailure) {
+    try prepareDataDirectory()
+    try writer().makeDirectory(ServerSecrets(configuration()).directory, mode: 0o700, .agent)
+  }
+
+  // MARK: Setting aside
+
+  /// Copies `paths` to a new directory, and with them all files of the configuration if they are of another CA than
+  /// `root`. Returns whether they are.
+  @discardableResult
+  private func preserveFormerFiles(before root: Certificate, and paths: [String]) throws -> Bool {
+    let trusted = directory.trusted
+    let isOtherAuthority = !trusted.isEmpty && !trusted.contains { $0.publicKey == root.publicKey }
+    let all = [
+      directory.authority, directory.certificate, directory.key, directory.managementToken, directory.options,
+      directory.secure,
+    ]
+    let existing = Set(paths + (isOtherAuthority ? all : [])).sorted().filter(SmallFile.exists)
+    guard !existing.isEmpty else { return false }
+    let place = Self.unusedName(in: directory.path + "/" + Self.asideName)
+    try writer().makeDirectory(place, mode: 0o700, .operator)
+    var names: [String] = []
+    for path in existing {
+      names.append(String(path.dropFirst(path.parentDirectory.count + 1)))
+      try writer().write(SmallFile(path).read() ?? [], to: place + "/" + names[names.count - 1], mode: 0o600, .operator)
+    }
+    printNote("Replacing \(names.joined(separator: ", ")); the former ones are set aside in \(place).")
+    return isOtherAuthority
+  }
+
+  /// Where a server's data is collected while it is being set aside.
+  func unfinishedAside(of secrets: ServerSecrets) -> String { "\(secrets.directory)/\(Self.asideName)/unfinished" }
+
+  /// Moves all of a server's data into a directory below its own, which works on a mount point too. The CA's key goes
+  /// first: without it no agent starts on the rest, and the next run finishes what this one has begun.
+  mutating func setAside(_ secrets: ServerSecrets, because reason: String) throws {
+    try pauseAgent()
+    let serverLock = try DirectoryLock(secrets.directory)
+    defer { withExtendedLifetime(serverLock) {} }
+    let writer = try writer()
+    let unfinished = unfinishedAside(of: secrets)
+    try writer.makeDirectory(unfinished.parentDirectory, mode: 0o700, .agent)
+    try writer.makeDirectory(unfinished, mode: 0o700, .agent)
+    let names = (DiskFiles().names(in: secrets.directory) ?? []).filter {
+      ![Self.asideName, "in-use", "lost+found"].contains($0)
+    }
+    let paths = names.sorted().map { secrets.directory + "/" + $0 }
+    let key = secrets.authorityFile.path
+    for path in paths.filter({ $0 == key }) + paths.filter({ $0 != key }) {
+      try writer.move(path, to: unfinished + path.dropFirst(secrets.directory.count))
+    }
+    let place = Self.unusedName(in: unfinished.parentDirectory)
+    printNote(
+      "The server's former data is set aside in \(place), because \(reason). It holds secrets; delete it when you are "
+        + "sure that you do not need it.")
+    try writer.move(unfinished, to: place)
+    hasChanged = true
+  }
+
+  private static let asideName = "set-aside"
+
+  /// A path in the directory that is named after the time.
+  private static func unusedName(in parent: String) -> String {
+    let path = parent + "/" + CalendarTime(clamping: Loop.wallNow().unixSeconds).text.filter { $0 != ":" } + "Z"
+    var candidate = path
+    var number = 1
+    while SmallFile.exists(candidate) {
+      number += 1
+      candidate = "\(path)-\(number)"
+    }
+    return candidate
+  }
+}

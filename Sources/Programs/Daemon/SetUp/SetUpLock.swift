@@ -1,0 +1,57 @@
+import Base
+import Configuration
+import Glibc
+
+/// How `init` and `join` get a running agent out of their way without a signal, which could make it leave its cluster
+/// or drain its node.
+///
+/// The command holds a lock on a file of the data directory while it changes anything. An agent looks at that lock
+/// every few seconds, and starts again when it is held. A starting agent waits until it is free, and only then reads
+/// its configuration. The lock ends with the command, so one that is killed leaves no agent waiting.
+final class SetUpLock {
+  private let descriptor: Int32
+
+  /// Nil for an agent without a `data_dir`.
+  static func path(for configuration: AgentConfiguration) -> String? {
+    configuration.dataDirectory.map { $0 + "/setting-up" }
+  }
+
+  /// Takes the lock, after any other command that has it. Only `owner` can open the file, since it stops the agent.
+  init(_ path: String, owner: (user: UInt32, group: UInt32)?) throws(StartFailure) {
+    descriptor = unsafe open(path, O_RDONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0o600)
+    guard descriptor >= 0, owner.map({ fchown(descriptor, $0.user, $0.group) }) ?? 0 == 0,
+      flock(descriptor, LOCK_EX) == 0
+    else {
+      throw StartFailure(
+        sentence: "cannot lock \(path): \(unsafe String(cString: strerror(errno))); use sudo, or name other "
+          + "directories with --config and --data-dir")
+    }
+  }
+
+  deinit { if descriptor >= 0 { close(descriptor) } }
+
+  /// Whether a command has the lock.
+  static func isHeld(_ path: String) -> Bool {
+    let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    guard descriptor >= 0 else { return false }
+    defer { close(descriptor) }
+    return flock(descriptor, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK
+  }
+
+  /// Returns when no command has the lock; true if one has ever had it, so that the configuration may have changed.
+  static func wait(for configuration: AgentConfiguration) -> Bool {
+    guard let path = path(for: configuration) else { return false }
+    let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    guard descriptor >= 0 else { return false }
+    defer { close(descriptor) }
+    while flock(descriptor, LOCK_SH) != 0, errno == EINTR {}
+    return true
+  }
+}
+
+extension AgentShell {
+  func makeWayForSetUp() {
+    agent.effects.log.log(.info, "agent", "starting again, because `nomadd init` or `nomadd join` changes its files")
+    exitStatus = AgentStart.startAgain
+  }
+}

@@ -1,0 +1,73 @@
+import Base
+import Configuration
+import Durable
+import Glibc
+
+/// Writes files with the owners and modes that their readers need, whatever the umask is.
+struct SetUpWriter {
+  enum Reader {
+    /// Whoever runs the command.
+    case `operator`
+    /// The agent, which may also replace the file.
+    case agent
+    /// The agent reads it, but must not change it.
+    case both
+  }
+
+  /// The service's account, if it is not the operator's.
+  let service: (user: UInt32, group: UInt32)?
+
+  func write(_ text: String, to path: String, mode: UInt32, _ reader: Reader) throws(DurableError) {
+    try write(Array(text.utf8), to: path, mode: mode, reader)
+  }
+
+  func write(_ bytes: [UInt8], to path: String, mode: UInt32, _ reader: Reader) throws(DurableError) {
+    switch (reader, service) {
+    case (.operator, _), (_, nil): try SmallFile(path).replace(bytes, mode: mode)
+    case (.agent, let service?): try SmallFile(path).replace(bytes, mode: mode, owner: service)
+    case (.both, let service?): try SmallFile(path).replace(bytes, mode: mode | 0o040, owner: (0, service.group))
+    }
+  }
+
+  /// A directory that exists keeps its mode.
+  func makeDirectory(_ path: String, mode: UInt32, _ reader: Reader) throws(StartFailure) {
+    if !SmallFile.directoryExists(path) {
+      try makeDirectory(path.parentDirectory, mode: 0o755, .operator)
+      guard unsafe mkdir(path, mode) == 0, unsafe chmod(path, mode) == 0 else { throw failure("create", path) }
+    }
+    guard reader == .agent, let service else { return }
+    guard unsafe lchown(path, service.user, service.group) == 0 else { throw failure("hand over", path) }
+  }
+
+  /// Gives the service's account a directory with all that is in it. Links are not followed.
+  func handOver(_ path: String) throws(StartFailure) {
+    var status = stat()
+    guard let service, unsafe lstat(path, &status) == 0 else { return }
+    if status.st_uid != service.user {
+      guard unsafe lchown(path, service.user, service.group) == 0 else { throw failure("hand over", path) }
+    }
+    guard status.st_mode & S_IFMT == S_IFDIR else { return }
+    for name in DiskFiles().names(in: path) ?? [] { try handOver(path + "/" + name) }
+  }
+
+  /// Renames a file or a directory within its file system, durably.
+  func move(_ path: String, to destination: String) throws(StartFailure) {
+    guard unsafe rename(path, destination) == 0 else { throw failure("move", path) }
+    for parent in [destination.parentDirectory, path.parentDirectory] {
+      let descriptor = unsafe open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+      defer { if descriptor >= 0 { close(descriptor) } }
+      guard descriptor >= 0, fsync(descriptor) == 0 else { throw failure("synchronize", parent) }
+    }
+  }
+
+  private func failure(_ operation: String, _ path: String) -> StartFailure {
+    StartFailure(
+      sentence: "cannot \(operation) \(path): \(unsafe String(cString: strerror(errno))); use sudo, or name other "
+        + "directories with --config and --data-dir")
+  }
+}
+
+extension String {
+  /// Of an absolute path.
+  var parentDirectory: String { "/" + split(separator: "/").dropLast().joined(separator: "/") }
+}

@@ -1,0 +1,112 @@
+import Base
+import Records
+
+/// What a grant says about the region, so that a machine that was set up before can decide what it may keep.
+public struct RegionDetails: Record, Hashable, Sendable {
+  /// Whether the answering server follows a leader and is up to date, so that the other fields are current.
+  public var hasLeader = false
+  /// The cluster ID that clients compare. A restore brings it back; it is empty before the first leader.
+  public var stateCluster = ""
+  /// For a server: the cluster ID that Raft compares; empty before the first quorum.
+  public var raftCluster = ""
+  /// For a server: the ID of the server that answers.
+  public var serverID = ""
+  /// For a server: the Raft configuration; empty before the first quorum.
+  public var members: [AgentIdentity] = []
+  /// For a server: how many servers the region is meant to have; 0 or 1 if nobody has said.
+  public var expectedServers = 0
+  /// For a server: `ServerConfiguration.clientsAwaitedUntil` in seconds since 1970; 0 for none.
+  public var clientsAwaitedUntil: Int64 = 0
+  /// For a server: the region that owns the ACLs; empty if that is this one.
+  public var authoritativeRegion = ""
+  /// For a server: the secret with which the region copies them.
+  public var replicationToken = ""
+  /// For a server: valid management tokens, the fittest first. The server will get them with the state anyway.
+  public var managementTokens: [ManagementToken] = []
+
+  /// A grant must fit into one message.
+  public static let tokensMax = 16
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("AuthoritativeRegion", &authoritativeRegion, .omitEmpty)
+    field("ClientsAwaitedUntil", &clientsAwaitedUntil, .omitEmpty)
+    field("ExpectedServers", &expectedServers, .omitEmpty)
+    field("HasLeader", &hasLeader)
+    field("ManagementTokens", &managementTokens, .omitEmpty)
+    field("Members", &members, .omitEmpty)
+    field("RaftCluster", &raftCluster, .omitEmpty)
+    field("ReplicationToken", &replicationToken, .omitEmpty)
+    field("ServerID", &serverID, .omitEmpty)
+    field("StateCluster", &stateCluster, .omitEmpty)
+  }
+
+  /// The part that a client may know.
+  var forClients: RegionDetails {
+    var details = RegionDetails()
+    details.hasLeader = hasLeader
+    details.stateCluster = stateCluster
+    return details
+  }
+}
+
+/// A server or a client, as the cluster knows it.
+public struct AgentIdentity: Record, Hashable, Sendable {
+  /// A server's ID, or a client's node ID.
+  public var id = ""
+  /// A server's Raft address as `ip:port`; empty for a client.
+  public var address = ""
+
+  public init() {}
+
+  public init(id: String, address: String = "") {
+    self.id = id
+    self.address = address
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Address", &address)
+    field("ID", &id)
+  }
+}
+
+/// An ACL token that may do everything and does not expire.
+public struct ManagementToken: Record, Hashable, Sendable {
+  /// Its `SecretID`.
+  public var secret = ""
+  /// Whether it is valid in all regions.
+  public var isGlobal = false
+
+  public init() {}
+
+  public init(secret: String, isGlobal: Bool) {
+    self.secret = secret
+    self.isGlobal = isGlobal
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Global", &isGlobal)
+    field("Secret", &secret)
+  }
+}
+
+/// A region that is being founded beside the authoritative one.
+public struct NewRegion: Record, Hashable, Sendable {
+  /// The name of the region.
+  public var name = ""
+  /// The secret that its replication token is to have, a UUID.
+  public var replicationToken = ""
+
+  public init() {}
+
+  public init(name: String, replicationToken: String) {
+    self.name = name
+    self.replicationToken = replicationToken
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Name", &name)
+    field("ReplicationToken", &replicationToken)
+  }
+}

@@ -1,0 +1,208 @@
+"""`init` and `join` on machines that were set up before, under wrong clocks, and killed at every write."""
+import itertools
+import shutil
+
+from harness import expect, expect_in, wait
+from harness.host import Host, form, printed_tokens, sleepers
+from harness.parts import run_parts
+
+
+def kill_at_every_write(host, prepare, verify):
+    """Kills a command before each of its calls of fsync in turn, repeats it, and verifies the outcome.
+
+    A file is synchronized before it gets its name and its directory afterwards, so this meets every state of the disk.
+    `prepare` returns the command; `verify` gets the output of both runs.
+    """
+    for number in itertools.count(1):
+        command = prepare()
+        tracer = f"strace -o /dev/null -e trace=fsync -e inject=fsync:signal=KILL:when={number}"
+        status, output = host.attempt(f"{tracer} {command} --no-start")
+        if status == 0:
+            # A loop that never killed anything would prove nothing.
+            return expect(number > 10, True)
+        expect((number, status), (number, 137))
+        verify(output + host.run(command))
+
+
+def joins_are_killed():
+    """`join` is killed at every write on a new client, and the token of one use still admits it"""
+    server, machine = form(1, 0).servers[0], Host("machine")
+
+    def as_client():
+        machine.wipe()
+        return f"nomadd join {server.token('client')}"
+
+    def is_newest_node(_):
+        node = max(server.api("/v1/nodes"), key=lambda node: node["CreateIndex"])
+        expect((node["Status"], node["ID"].encode() in (machine.data / "client/client-state").read_bytes()),
+               ("ready", True))
+
+    kill_at_every_write(machine, as_client, is_newest_node)
+
+
+def a_moving_server_is_killed():
+    """`join` is killed at every write on a server of another cluster, and loses none of that one's data"""
+    server, machine = form(1, 0).servers[0], Host("machine")
+    # The newcomer is ended again and again, so it must not get a vote.
+    server.run("nomad operator autopilot set-config -server-stabilization-time 1h")
+    machine.run("nomadd init --region other")
+    machine.ask("nomad var put foreign is=here")
+    machine.kill()
+    machine.run("cp -a /etc/nomadd.d config && cp -a /var/lib/nomadd data")
+    former = {name: (machine.data / "server" / name).read_bytes() for name in ("ca-key.pem", "node-id")}
+
+    def as_server():
+        machine.wipe()
+        machine.run("cp -a config/. /etc/nomadd.d && cp -a data /var/lib/nomadd")
+        return f"nomadd join {server.token('server')}"
+
+    def has_moved(output):
+        machine.await_state()
+        [aside] = (machine.data / "server/set-aside").iterdir()
+        expect_in(output, aside.name)
+        expect({name: (aside / name).read_bytes() for name in former}, former)
+        expect((aside / "raft/data.mdb").exists(), True)
+
+    kill_at_every_write(machine, as_server, has_moved)
+
+
+def inits_are_killed():
+    """`init` is killed at every write, with and without a backup, and every token that it then prints works"""
+    lost, machine, joiner = form(1, 0).servers[0], Host("machine"), Host("joiner")
+    lost.run("nomad operator snapshot save backup.snap")
+    lost.kill()
+    shutil.copy(lost.root / "backup.snap", machine.root)
+    for options, query in (("", "nomad var put new is=here"), ("--from-backup backup.snap", "nomad var get kept")):
+        def prepare():
+            machine.wipe()
+            return f"nomadd init {options}"
+
+        def works(output):
+            machine.ask(query)
+            for token in printed_tokens(output).values():
+                joiner.wipe()
+                joiner.join(token, "--no-start")
+
+        kill_at_every_write(machine, prepare, works)
+
+
+def servers_return():
+    """A server that was removed, renamed and moved, damaged or copied comes back by one `join`"""
+    cluster = form()
+    first, second, third = cluster.servers
+    before = third.journal.read_text().count("Log data will stream")
+    expect_in(third.join(first.token("server")), "is in the cluster")
+    expect(third.journal.read_text().count("Log data will stream"), before)
+
+    third.kill()
+    first.ask("nomad server remove server3")
+    expect_in(third.join(first.token("server")), "set aside", "removed from the cluster")
+    cluster.check()
+
+    # Meanwhile the gossip key changes, so the machine could not come back by itself.
+    identity = (third.data / "server/node-id").read_text()
+    third.kill()
+    third.move()
+    first.run("key=$(nomad operator gossip keyring generate)\n"
+              "nomad operator gossip keyring install $key || true\nnomad operator gossip keyring use $key || true")
+    expect("set aside" in third.join(first.token("server"), "--name renamed"), False)
+    expect((third.data / "server/node-id").read_text(), identity)
+    cluster.check()
+
+    third.kill()
+    third.run("cd /etc/nomadd.d && truncate -s 150 secure.hcl tls/agent.pem tls/agent-key.pem tls/ca.pem\n"
+              "truncate -s 20 management.token /var/lib/nomadd/server/ca-key.pem")
+    third.join(first.token("server"))
+    expect((third.data / "server/node-id").read_text(), identity)
+    cluster.check()
+
+    second.kill()
+    copy = Host("copy")
+    copy.run(f"cp -a {second.config}/. /etc/nomadd.d && cp -a {second.data} /var/lib")
+    second.start()
+    expect_in(copy.join(first.token("server")), "copy of a server")
+    cluster.servers.append(copy)
+    cluster.check()
+
+
+def clients_change():
+    """A running client becomes a server with its tasks, and leaves them for another cluster only when told to"""
+    cluster, other = form(1, 2), form(1, 0, "--region other")
+    server, (promoted, leaver) = cluster.servers[0], cluster.clients
+    promoted.join(server.token("server"))
+    cluster.servers.append(promoted)
+    cluster.check()
+
+    token = other.servers[0].token("client")
+    expect_in(leaver.run(f"nomadd join {token}", 1), "--abandon-tasks")
+    cluster.check()
+    expect_in(leaver.join(token, "--abandon-tasks"), "set aside")
+    other.servers[0].await_cluster(other.servers, [leaver])
+
+    # Nothing confirms it, so it does not end with 0.
+    other.servers[0].kill()
+    expect_in(leaver.run(f"nomadd join {token}", 1), "no server confirms")
+
+
+def a_blocked_server():
+    """`join` does not end with 0 while a firewall keeps the server out"""
+    server, machine = form(1, 0).servers[0], Host("machine")
+    server.run("nft add table ip wall\nnft add chain ip wall in '{ type filter hook input priority 0; }'\n"
+               "nft add rule ip wall in th dport 4648 drop")
+    token = server.token("server")
+    expect_in(machine.run(f"nomadd join {token}", 1), "is not in the cluster", "4648")
+    server.run("nft delete table ip wall")
+    machine.join(token)
+    server.await_cluster([server, machine])
+
+
+def the_data_is_lost():
+    """`init` with the CA's key alone begins with one server, whatever was configured; its region can be mended"""
+    cluster = form(options="--region eu")
+    first = cluster.servers[0]
+    first.run("nomad operator snapshot save backup.snap && cp /var/lib/nomadd/server/ca-key.pem .")
+    for server in cluster.servers:
+        server.kill()
+    first.run("rm -r /var/lib/nomadd/server/raft")
+    expect_in(first.run("nomadd init", 1), "has none of its state")
+    first.run("rm -r /var/lib/nomadd")
+    expect_in(first.run("nomadd init", 1), "--from-backup")
+    first.run("install -D ca-key.pem /var/lib/nomadd/server/ca-key.pem")
+    printed = printed_tokens(first.run("nomadd init"))
+    first.ask("nomad operator snapshot restore backup.snap")
+    expect_in(first.run("nomadd init --from-backup backup.snap", 1), "holds a server's state")
+    cluster.servers[1].join(printed["s"])
+    cluster.clients[0].join(printed["c"])
+    del cluster.servers[2]
+    cluster.check()
+
+    for server in cluster.servers:
+        server.kill()
+    new = Host("new")
+    new.run(f"install -D {first.root}/ca-key.pem /var/lib/nomadd/server/ca-key.pem && nomadd init")
+    new.ask(f"nomad operator snapshot restore {first.root}/backup.snap")
+    cluster.clients[0].join(printed_tokens(new.run("nomadd init --region eu"))["c"])
+    cluster.servers = [new]
+    cluster.check()
+
+
+def wrong_clocks():
+    """`init` refuses a clock that was never set, and does not report success with a CA that nobody can trust"""
+    server, client = Host("server"), Host("client")
+    expect_in(server.run("faketime 1970-01-02 nomadd init", 1), "set the clock")
+    expect((server.config / "tls").exists(), False)
+    server.run("faketime -f +400d nomadd init --no-start")
+    expect_in(server.run("nomadd init", 1), "--new-ca")
+    expect_in(server.run("nomadd join-token client", 1), "--new-ca")
+    client.join(printed_tokens(server.run("nomadd init --new-ca"))["c"])
+    server.await_cluster([server], [client])
+    tasks = server.run_job("steady", 200000, 1)
+    expect_in(server.run("nomadd init --new-ca"), "it is kept")
+    expect_in(server.run("faketime -f +4000d nomadd init", 1), "--new-ca")
+    wait("the task", lambda: sleepers(200000) == tasks)
+
+
+def main():
+    return run_parts(__doc__, [
+        servers_return, a_blocked_server, a_moving_server_is_killed, inits_are_killed, joins_are_killed,
+        the_data_is_lost, clients_change, wrong_clocks])

@@ -1,0 +1,184 @@
+"""docs/guide/secure.md"""
+import functools
+import re
+import shutil
+
+from harness import eventually, expect, expect_in
+from harness.host import Cluster, Host, form, printed_tokens
+
+from . import pages
+from .pages import recipe
+
+block = functools.partial(pages.block, "secure.md")
+
+
+def by_name(*hosts):
+    return {host.name: host for host in hosts}
+
+
+def secret(server):
+    return (server.config / "management.token").read_text().strip()
+
+
+def is_refused(server, token):
+    expect_in(server.run(f"NOMAD_TOKEN={token} nomad operator api /v1/acl/tokens?stale=true"), "Permission denied")
+
+
+@recipe(forming=block("server1# nomadd init --bootstrap-expect 3"), variables=block("export NOMAD_ADDR"),
+        tokens=block("nomadd join-token client --uses"), ban=block("nomad var put nomadd/banned"))
+def five_machines(forming, variables, tokens, ban):
+    """A cluster is formed and used from a laptop, and a stolen client is banned and brought back"""
+    cluster = Cluster([Host(f"server{number}") for number in (1, 2, 3)], [Host("client1"), Host("client2")])
+    first = cluster.servers[0]
+    forming.play(by_name(*cluster.servers, *cluster.clients))
+    cluster.begin_work()
+
+    laptop = Host("laptop")
+    shutil.copy(first.config / "tls/ca.pem", laptop.root)
+    expect_in(variables.run(laptop, {"10.0.0.1": first.address, "…": secret(first)}, "nomad node status"), "client2")
+
+    many, named = tokens.run(first, {"nomad.example.com": cluster.servers[2].address}).split()
+    stolen = Host("stolen")
+    expect_in(stolen.join(named), f"through {cluster.servers[2].address}")
+    key = re.search(r"admitted a client: name=stolen \S+ key=(\w+)", cluster.servers[2].journal.read_text())[1]
+    node = next(node["ID"] for node in first.api("/v1/nodes") if node["Name"] == "stolen")
+    ban.run(first, {"5f1c0e7a9b3d2c48": key, "NODE": node})
+    expect_in(stolen.run(f"nomadd join {named}", 1), "already been used")
+    former = (stolen.config / "tls/agent-key.pem").read_text()
+    stolen.join(many)
+    expect((stolen.config / "tls/agent-key.pem").read_text() != former, True)
+    first.run(f"nomad node eligibility -enable {node}")
+    first.await_cluster(cluster.servers, cluster.clients + [stolen])
+    stolen.kill()
+
+
+@recipe(replacing=block("server1# OLD="), joining=block("server1# nomadd join-token server…server3# nomadd join"))
+def a_server_was_lost(replacing, joining):
+    """A wiped and a replaced server come back, and the deleted first management token does not"""
+    cluster = form()
+    first, second, third = cluster.servers
+    deleted = secret(first)
+    replacing.play(by_name(first))
+    shutil.copy(first.config / "management.token", second.config)
+
+    third.kill()
+    shutil.rmtree(third.data)
+    expect_in(third.run("systemctl start nomadd", 1), "nomadd join")
+    joining.play(by_name(first, third))
+    cluster.check()
+    is_refused(third, deleted)
+
+    # The log is lost again, and no leader can send it.
+    for server in cluster.servers:
+        server.kill()
+    shutil.move(third.data / "server/raft", third.root)
+    third.start()
+    expect_in(third.run(f"NOMAD_TOKEN={deleted} nomad operator gossip keyring list", 1), "Permission denied")
+    third.kill()
+    first.start()
+    second.start()
+
+    cluster.servers[2] = Host("server3")
+    first.ask("nomad var put leader is=back")
+    joining.play(by_name(first, cluster.servers[2]))
+    cluster.check()
+
+
+@recipe(restoring=block("new1# nomadd init --from-backup /root/cluster.backup"))
+def all_servers_were_lost(restoring):
+    """One command brings the cluster back elsewhere, and the lost servers do not mix with it"""
+    cluster = form()
+    lost, new = cluster.servers, [Host(f"new{number}") for number in (1, 2, 3)]
+    lost[0].run("nomad acl token create -type management -name root -t '{{.SecretID}}' >new.token\n"
+                "old=$(nomad acl token self | awk '/^Accessor ID/ { print $4 }')\n"
+                "cp new.token /etc/nomadd.d/management.token\nnomad acl token delete $old")
+    shutil.copy(make_backup(lost[0]), new[0].root / "cluster.backup")
+    lost[0].run("nomad var put later than=backup")
+    for server in lost:
+        server.kill()
+
+    printed = printed_tokens(restoring.play(by_name(*new, *cluster.clients)))
+    cluster.servers = new
+    cluster.check()
+    expect((secret(new[2]), (new[0].config / "tls/ca.pem").read_text()),
+           (secret(lost[0]), (lost[0].config / "tls/ca.pem").read_text()))
+
+    new[0].run("nomad var put since the=restore")
+    expect_in(new[0].run("nomadd init --from-backup cluster.backup"), "restored from that backup before")
+    for server in lost[:2]:
+        server.start()
+    lost[0].ask("nomad var put written by=the-old-cluster")
+    expect_in(lost[0].run(f"nomad server join {new[0].address}", 1), "cannot be joined")
+    cluster.check()
+    expect([name["Path"] for name in new[0].api("/v1/vars") if "/" not in name["Path"]], ["kept", "since"])
+
+    lost[1].kill()
+    expect_in(lost[0].run(f"nomadd join {printed['s']}"), "set aside", "belongs to another cluster")
+    cluster.servers.append(lost[0])
+    cluster.check()
+
+
+def make_backup(server):
+    """Returns the path of a backup that holds all writes so far."""
+    server.ask("nomad operator snapshot save snapshot.snap")
+    index = 1
+    server.run(f"""cp /var/lib/nomadd/server/ca-key.pem /var/lib/nomadd/server/serf.keyring .
+        echo '{{"Version":1,"Region":"global","Cluster":"","Server":"s","Index":{index},"UnixSeconds":1}}' >backup.json
+        sha256sum backup.json ca-key.pem serf.keyring snapshot.snap >SHA256SUMS
+        tar --format=ustar -cf cluster.backup backup.json ca-key.pem serf.keyring snapshot.snap SHA256SUMS""")
+    return server.root / "cluster.backup"
+
+
+@recipe(restoring=block("new1# install -D"))
+def only_a_snapshot_is_left(restoring):
+    """A snapshot brings another region than `global` back, with the CA's key and without it"""
+    cluster = form(1, options="--region eu")
+    lost, client = cluster.servers[0], cluster.clients[0]
+    lost.run("nomad operator snapshot save backup.snap")
+    lost.kill()
+    new = Host("new1")
+    shutil.copy(lost.root / "backup.snap", new.root)
+    shutil.copy(lost.data / "server/ca-key.pem", new.root)
+    client.join(printed_tokens(restoring.play(by_name(new)))["c"])
+    cluster.servers = [new]
+    cluster.check()
+
+    new.run("rm backup.snap && nomad operator snapshot save backup.snap")
+    new.kill()
+    last = Host("last")
+    shutil.copy(new.root / "backup.snap", last.root)
+    printed = printed_tokens(last.run("nomadd init --from-backup backup.snap --region eu"))
+    expect_in(client.join(printed["c"]), "set aside")
+    cluster.servers = [last]
+    cluster.check()
+
+
+@recipe(founding=block("server1# nomadd join-token server…west1#"))
+def a_second_region(founding):
+    """A second region follows the tokens of the first, whichever of its servers leads"""
+    cluster = form(1)
+    home, west = cluster.servers[0], [Host(f"west{number}") for number in (1, 2, 3)]
+    founding.play(by_name(home, *west))
+    west[0].await_cluster(west)
+    expect(secret(west[0]), secret(home))
+    west[0].run("systemctl restart nomadd")
+    west[0].await_cluster(west)
+
+    for server in west[1:]:
+        if not any(each["Leader"] and server.address in each["Address"]
+                   for each in server.api("/v1/operator/raft/configuration")["Servers"]):
+            server.ask(f"nomad operator raft transfer-leadership -peer-address {server.address}:4647")
+        created = home.run("nomad acl token create -type management -global -t '{{.AccessorID}} {{.SecretID}}'").split()
+        server.ask(f"NOMAD_TOKEN={created[1]} nomad acl token list")
+        home.run(f"nomad acl token delete {created[0]}")
+        eventually(lambda: is_refused(server, created[1]))
+    expect(sorted(token["Name"] for token in west[2].api("/v1/acl/tokens")),
+           ["Bootstrap Token", "Replication to region west"])
+    expect_in(west[1].run("nomad job status -region global"), "steady")
+
+    # A client of the first region has the right CA, but must not lose its tasks to the second by mistake.
+    expect_in(cluster.clients[0].run(f"nomadd join {west[0].token('client')}", 1), "--abandon-tasks")
+    cluster.check()
+
+
+PARTS = [all_servers_were_lost, a_server_was_lost, five_machines, a_second_region, only_a_snapshot_is_left]
