@@ -120,11 +120,18 @@ extension JoinDialer {
     #expect(grant.authorityKey.isEmpty && grant.gossipKey.isEmpty)
   }
 
+  @Test func `a client that comes from a server's address gets no certificate for that address`() throws {
+    var bench = try Bench()
+    bench.cluster.isServerHost = { $0 == Bench.joiner.host }
+    let grant = try #require(try bench.ask(.token(bench.token(.client))).grant)
+    #expect(try !Certificate(der: grant.certificate).addresses.contains(Bench.joiner.host))
+  }
+
   @Test func `a server gets the keys, and is never told to found a cluster`() throws {
     var bench = try Bench()
     bench.cluster.bootstrapExpect = 1
     let grant = try #require(try bench.ask(.token(bench.token(.server))).grant)
-    #expect(grant.authorityKey == bench.authority.authority.key.pem && grant.gossipKey == bench.cluster.gossipKey)
+    #expect(grant.authorityKey == bench.authority.pem && grant.gossipKey == bench.cluster.gossipKey)
     #expect(grant.bootstrapExpect == 0)
   }
 
@@ -296,9 +303,9 @@ extension JoinDialer {
     let old = try authority.certificate(for: key.publicKey, as: .server, addresses: [], at: start.wall)
     var renewal = CertificateRenewal(old, key: key, signedBy: .own(authority, hosts: [], addresses: []), at: .start)
     var effects = Effects(seed: 0)
-    func look(after time: Interval) -> Certificate? {
+    func look(after time: Interval) -> CertificateUpdate? {
       renewal.handleTimeout(servers: [], at: later(time), effects: &effects)
-      return renewal.takeCertificate()
+      return renewal.takeUpdate()
     }
     #expect(look(after: .hours(6 * 24)) == nil)
     let week = Interval.hours(7 * 24)
@@ -306,6 +313,6 @@ extension JoinDialer {
     renewal.handleStored(first, failure: "read-only", at: .start + week, effects: &effects)
     let second = try #require(look(after: week + CertificateRenewal.retryMin))
     renewal.handleStored(second, failure: nil, at: .start + week, effects: &effects)
-    #expect(look(after: week + .hours(1)) == nil && second.publicKey == key.publicKey)
+    #expect(look(after: week + .hours(1)) == nil && second.certificate.publicKey == key.publicKey)
   }
 }

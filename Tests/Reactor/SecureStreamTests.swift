@@ -62,6 +62,31 @@ import Testing
     }
   }
 
+  @Test func `streams of a rejected peer end, also one whose handshake is under way`() throws {
+    try Station.with { station in
+      station.network.tls = try context()
+      let address = try serve(station)
+      let open = dial(station, address)
+      station.wait { station.peers.count == 2 }
+      let pin = authority.certificate.publicKey.fingerprint
+      let peer = try #require(station.peers[open])
+      #expect(peer.authorityFingerprint == pin)
+      #expect(try peer.keyFingerprint == Certificate(der: peer.certificate).publicKey.fingerprint)
+      station.network.endStreams { $0.authorityFingerprint != pin }
+      #expect(station.network.streams.values.allSatisfy { if case .open = $0.state { true } else { false } })
+
+      // The first bytes reach the listener when the dialer's session exists, and before it can be complete.
+      let begin = station.onReceived
+      station.onReceived = { id in
+        station.network.endStreams { $0.authorityFingerprint == pin }
+        begin(id)
+      }
+      let late = dial(station, address)
+      station.wait { station.ends[open] != nil && station.ends[late] != nil }
+      #expect(station.peers[late] == nil)
+    }
+  }
+
   /// Both ends' reasons.
   private func failures(
     _ context: TLSContext, _ dialing: TLSHandshake, _ accepting: TLSHandshake = .acceptAgent(region: "global")
@@ -105,20 +130,21 @@ import Testing
     try Station.with { station in
       station.network.tls = try context()
       let address = try serve(station, .acceptJoiner)
-      let clients = (0..<2).map { _ in dial(station, address, .dialToJoin(pin: pin)) }
+      let clients = (0..<2).map { _ in dial(station, address, .dialToJoin(pins: [pin])) }
       station.wait { station.peers.count == 4 }
       let secrets = Set(clients.map { station.peers[$0]?.sessionSecret })
       #expect(secrets.count == 2 && secrets == Set(station.accepted.map { station.peers[$0]?.sessionSecret }))
       #expect(station.accepted.allSatisfy { station.peers[$0]?.identity.names == [] })
     }
     let foreign = try CertificateAuthority.create(from: Loop.wallNow(), for: .hours(1))
-    let wrongPin = try failures(context(), .dialToJoin(pin: foreign.certificate.publicKey.fingerprint), .acceptJoiner)
+    let wrongPin = try failures(
+      context(), .dialToJoin(pins: [foreign.certificate.publicKey.fingerprint]), .acceptJoiner)
     #expect(wrongPin[0] == .untrusted("its CA is not the one that the join token names"))
     // The CA's certificate is public, so anybody can show it beside one of their own.
     #expect(
-      try failures(context(by: foreign), .dialToJoin(pin: pin), .acceptJoiner)[0]?.description.contains("unknown CA")
+      try failures(context(by: foreign), .dialToJoin(pins: [pin]), .acceptJoiner)[0]?.description.contains("unknown CA")
         == true)
-    let client = try failures(context("client.global.nomad"), .dialToJoin(pin: pin), .acceptJoiner)
+    let client = try failures(context("client.global.nomad"), .dialToJoin(pins: [pin]), .acceptJoiner)
     #expect(client[0]?.description.hasSuffix("not for server.<region>.nomad") == true)
   }
 

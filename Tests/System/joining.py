@@ -370,13 +370,15 @@ def as_a_service(stranger):
     stranger.run("nomadd", "init", environment=environment)
     expect(pathlib.Path(home, "systemctl.log").read_text().split()[::2], ["enable", "restart", "enable", "start"])
 
+    expect_in(stranger.run("nomadd", "rotate-ca", "--yes"), "The CA is replaced")
+    expect_in(stranger.run("nomad", "acl", "token", "self"), "management")
+
     certificate = pathlib.Path("/etc/nomadd.d/tls/agent.pem")
     old = certificate.read_text()
     clock.write_text("+8d")
-    wait("the renewal", lambda: "renewed the certificate" in pathlib.Path(home, "service.log").read_text(), 90)
+    wait("the renewal", lambda: certificate.read_text() != old, 90)
     stranger.clock = ["faketime", "-f", "+15d"]
     expect_in(stranger.run("nomad", "acl", "token", "self"), "management")
-    expect(certificate.read_text() != old, True)
 
 
 def report(text):
@@ -414,4 +416,4 @@ def main():
     closing_an_open_cluster()
     report("an open cluster is closed with its state")
     as_a_service(stranger)
-    report("the service's user can read its files and renew its certificate, and root needs no variables")
+    report("the service's user can replace the CA and renew its certificate, and root needs no variables")

@@ -20,8 +20,8 @@ public indirect enum AgentEvent: Sendable {
   case appendGossip([String])
   /// `keyringStored`
   case storeKeyring([[UInt8]])
-  /// This agent's renewed certificate, to be used from now on: `certificateStored`.
-  case storeCertificate(Certificate)
+  /// This agent's new certificate and the CAs to trust, to be used from now on: `certificateStored`.
+  case storeCertificate(CertificateUpdate)
   /// All uses of join tokens that the first server has counted: `tokenUsesStored`.
   case storeTokenUses([TokenUse], for: ConnectionID)
   case storeClient(ClientPersistedState)

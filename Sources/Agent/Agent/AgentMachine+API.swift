@@ -269,6 +269,7 @@ extension AgentMachine {
           : HealthAnswer.Check(isHealthy: false, message: "no leader")
       case .failure(let error): answer.server = HealthAnswer.Check(isHealthy: false, message: error.text)
       }
+      answer.server = answer.server.map { withExpiry($0) }
       respond(request.request, request.context, .health(answer))
     }
   }
@@ -316,7 +317,7 @@ extension AgentMachine {
         answer.client = .init(isHealthy: false, message: "client not enabled")
       } else {
         let knows = !(client?.status.servers.isEmpty ?? true)
-        answer.client = .init(isHealthy: knows, message: knows ? "ok" : "no known servers")
+        answer.client = withExpiry(.init(isHealthy: knows, message: knows ? "ok" : "no known servers"))
       }
     }
     guard query.server else { return respond(id, context, .health(answer)) }

@@ -27,6 +27,7 @@ extension AgentMachine {
     case .gaveUp(let text): fail(text)
     case .drained(let failure): drained(failure: failure)
     case .connectedTo: break
+    case .certificateCheckRequested(let server): membership.renewal?.check(with: server, at: now, effects: &effects)
     case .statisticsRequested(let request):
       events.append(.statisticsWanted(StatisticsQuery(asker: .server(request))))
     case .answered(let id, let answer):

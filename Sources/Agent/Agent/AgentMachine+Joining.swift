@@ -12,6 +12,7 @@ public struct ClusterMembership: Sendable {
   var renewal: CertificateRenewal?
   /// Calls that ask the leader to record the use of a token, with the connections that wait for them.
   var recordings: [LocalCallID: ConnectionID] = [:]
+  var expiries = ExpiryWatch()
 
   /// A server that has the CA's key has an acceptor, and an agent whose certificate is of that CA a renewal.
   public init(acceptor: JoinAcceptor? = nil, renewal: CertificateRenewal? = nil) {
@@ -19,7 +20,7 @@ public struct ClusterMembership: Sendable {
     self.renewal = renewal
   }
 
-  var deadline: Instant? { earliest(acceptor?.deadline, renewal?.deadline) }
+  var deadline: Instant? { earliest(earliest(acceptor?.deadline, renewal?.deadline), expiries.checksAt) }
 
   func owns(_ id: ConnectionID) -> Bool { acceptor?.owns(id) ?? false || renewal?.owns(id) ?? false }
 }
@@ -33,9 +34,11 @@ extension AgentMachine {
   }
 
   /// The answer to `.storeCertificate`. `failure`: why it is not on disk and in use.
-  public mutating func certificateStored(_ certificate: Certificate, failure: String?, at now: Moment) {
+  public mutating func certificateStored(_ update: CertificateUpdate, failure: String?, at now: Moment) {
     self.now = now
-    membership.renewal?.handleStored(certificate, failure: failure, at: now.instant, effects: &effects)
+    membership.renewal?.handleStored(update, failure: failure, at: now.instant, effects: &effects)
+    membership.acceptor?.handleStored(update, failure: failure, effects: &effects)
+    checkExpiries()
   }
 
   mutating func acceptJoiner(_ id: ConnectionID, from: SocketAddress, _ peer: TLSPeer) {
@@ -45,7 +48,7 @@ extension AgentMachine {
   }
 
   mutating func joiningSecured(_ id: ConnectionID, _ peer: TLSPeer) {
-    membership.renewal?.drive(at: now.instant, &effects) { [now] in
+    membership.renewal?.drive(at: now, &effects) { [now] in
       $0.handleSecured(id, peer, at: now.instant, effects: &$1)
     }
   }
@@ -53,14 +56,14 @@ extension AgentMachine {
   mutating func joiningReceived(_ id: ConnectionID, _ bytes: RawSpan) {
     let cluster = cluster
     membership.acceptor?.handleReceived(id, bytes, in: cluster, at: now, effects: &effects)
-    membership.renewal?.drive(at: now.instant, &effects) { [now] in
+    membership.renewal?.drive(at: now, &effects) { [now] in
       $0.handleReceived(id, bytes, at: now.instant, effects: &$1)
     }
   }
 
   mutating func joiningDisconnected(_ id: ConnectionID, _ end: StreamEnd) {
     membership.acceptor?.handleDisconnected(id)
-    membership.renewal?.drive(at: now.instant, &effects) { [now] in
+    membership.renewal?.drive(at: now, &effects) { [now] in
       $0.handleDisconnected(id, end, at: now.instant, effects: &$1)
     }
   }
@@ -68,15 +71,24 @@ extension AgentMachine {
   mutating func joiningTimedOut() {
     membership.acceptor?.handleTimeout(at: now.instant, effects: &effects)
     membership.renewal?.handleTimeout(servers: client?.status.servers ?? [], at: now, effects: &effects)
+    checkExpiries()
   }
 
   /// False if there was nothing to do.
   mutating func drainJoining() -> Bool {
-    if let certificate = membership.renewal?.takeCertificate() { events.append(.storeCertificate(certificate)) }
+    if let update = membership.renewal?.takeUpdate() { events.append(.storeCertificate(update)) }
     guard let raised = membership.acceptor?.takeEvents(), !raised.isEmpty else { return false }
     for event in raised {
       switch event {
       case .store(let id, let uses): events.append(.storeTokenUses(uses, for: id))
+      case .adopt(let authority, let keptKeys):
+        do throws(CryptoError) { try membership.renewal?.adopt(authority, keptKeys: keptKeys, at: now.wall) } catch {
+          membership.acceptor?.finishAdopting(failure: "it cannot sign a certificate: \(error)", effects: &effects)
+        }
+      case .report(let id, let query):
+        var report = server?.reportForRotation(query, at: now, effects: &effects) ?? ServerReport()
+        report.ownNode = client?.persisted.nodeID ?? ""
+        membership.acceptor?.handleReport(id, report, effects: &effects)
       case .record(let id, let use):
         let call = makeCallID()
         membership.recordings[call] = id

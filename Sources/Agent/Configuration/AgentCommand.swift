@@ -14,6 +14,8 @@ extension Command {
         nomadd init --bootstrap-expect 3    on the first server; prints the next line
         nomadd join <token>                 on every other machine
         nomadd join-token client|server     another token
+        nomadd rotate-ca                    replace the CA and all certificates
+        nomadd browser-ca                   the CA for a browser, limited to this server
         nomadd env                          variables for the nomad command
       Without them, one of three servers (same command on each machine):
         nomadd --server --bootstrap-expect 3 --retry-join 10.0.0.1

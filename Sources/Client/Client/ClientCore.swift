@@ -100,6 +100,12 @@ struct ClientCore: Sendable {
     }
   }
 
+  /// `Client.CheckCertificate`. The certificate is the agent's, so the client only passes the request on.
+  mutating func takeCertificateCheck(_ request: RequestID, from session: SessionID, _ effects: inout Effects) {
+    answer(request, .fields { _ in }, &effects)
+    if let server = rpc.peer(of: session) { emit(.certificateCheckRequested(server)) }
+  }
+
   mutating func makeForwardID() -> ForwardID {
     forwardCount += 1
     return ForwardID(number: forwardCount)

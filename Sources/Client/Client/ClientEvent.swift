@@ -22,6 +22,8 @@ public enum ClientEvent: Hashable, Sendable {
   case resolve([String])
   /// There is a session with this server.
   case connectedTo(SocketAddress)
+  /// The server with this RPC address asks this agent to renew its certificate there, because the CA is being replaced.
+  case certificateCheckRequested(SocketAddress)
   /// A server requests this machine's statistics: reply with `answer`. Only sent with `servesStatistics`.
   case statisticsRequested(RequestID)
   /// The result of a `forward`.

@@ -534,6 +534,8 @@ public struct ClientMachine: Sendable {
     case .response(let call, let outcome): finish(call, outcome, batch, &effects)
     case .request(let request, let session, .clientServersChanged, let body):
       heartbeats.takePush(request, session, batch.bytes(body), &core, &effects)
+    case .request(let request, let session, .clientCheckCertificate, _):
+      core.takeCertificateCheck(request, from: session, &effects)
     case .request(let request, _, let method, let body) where HostVolumes.methods.contains(method) && !core.isStopped:
       let refusal = volumes.serve(method, batch.bytes(body), as: request, &core)
       if let refusal { core.answer(request, .error(refusal), &effects) } else { settle(&effects) }

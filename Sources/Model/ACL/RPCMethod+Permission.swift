@@ -12,7 +12,8 @@ extension RPCMethod {
     // Between servers, and from servers to clients.
     case .evalDequeue, .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit,
       .deploymentReap, .keyringGet, .nomaddBootstrap, .nomaddCheckState, .nomaddUseJoinToken, .clientServersChanged,
-      .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete, .unrecognized:
+      .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete, .clientCheckCertificate,
+      .unrecognized:
       .server
 
     // From clients.

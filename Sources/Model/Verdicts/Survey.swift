@@ -15,6 +15,7 @@ public struct Survey {
   private var nodePositions: [RecordID<NodeProfile>: Int] = [:]
   private var totals = Overview.Totals()
   private var effort = 0
+  private var expiries: [(machine: String, expiry: Expiry)] = []
 
   public init(rights: Rights, at now: WallTime) { (self.rights, self.now) = (rights, now) }
 
@@ -24,6 +25,15 @@ public struct Survey {
     effort += Self.rowEffort
     nodePositions[id] = nodes.count
     nodes.append(NodeTally(node))
+    // A node that is down has a verdict of its own, and what it has said last may no longer be true.
+    guard node.node.status != Node.down, let text = node.node.attribute(Expiry.attribute) else { return }
+    add(expiries: text, of: node.node.name)
+  }
+
+  /// What a machine has announced, in the text form of `Expiry`. Ignored without `node:read` or `agent:read`.
+  public mutating func add(expiries text: String, of machine: String) {
+    guard rights.allows(.read, on: .node) || rights.allows(.read, on: .agent) else { return }
+    expiries += Expiry.all(in: text).map { (machine, $0) }
   }
 
   /// `list-jobs` shows its row, and `read-job` also its verdicts, services and activity.
@@ -90,6 +100,7 @@ public struct Survey {
     if withNodes, rights.allows(.read, on: .node), cluster.state == .ready || !nodes.isEmpty {
       verdicts = NodeTally.verdicts(on: nodes) + verdicts
     }
+    verdicts += Expiry.verdicts(on: expiries, at: now)
     verdicts.sort { ($0.severity.rank, $0.subject) < ($1.severity.rank, $1.subject) }
 
     var overview = Overview()

@@ -211,6 +211,8 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   /// A nomadd extension: a server tells a nomadd client, over the client's own session, that the server list has
   /// changed.
   case clientServersChanged = "Client.ServersChanged"
+  /// A nomadd extension: a server asks a client, the same way, to come and see whether the cluster's CA has changed.
+  case clientCheckCertificate = "Client.CheckCertificate"
 
   /// A nomadd extension: nomadd servers agree on the first Raft configuration.
   case nomaddBootstrap = "Nomadd.Bootstrap"

@@ -8,6 +8,8 @@ import Joining
 struct AgentCertificates {
   let context: TLSContext
   let certificate: Certificate
+  /// Of the intermediates and the CA that vouch for the certificate, the one that ends first; nil if none is known.
+  let authority: Certificate?
   /// Why other agents will refuse this one, as a sentence. It is no reason not to start: a clock may be set soon, and
   /// a client has tasks to look after.
   let flaw: String?
@@ -34,6 +36,9 @@ struct AgentCertificates {
       throw StartFailure(sentence: "tls: \(error); check tls_cipher_suites and \(tls.certFile)")
     }
     certificate = chain[0]
+    // A file may hold a CA twice, with the old dates and the new.
+    let root = authorities.filter { $0.subject == chain.last?.issuer }.max { $0.notAfter < $1.notAfter }
+    authority = (chain.dropFirst() + [root].compactMap { $0 }).min { $0.notAfter < $1.notAfter }
     flaw = Self.flaw(of: chain, authorities, configuration, at: now)
   }
 
@@ -63,6 +68,11 @@ struct AgentCertificates {
     } catch {
       if chain[0].isRenewable, now.unixSeconds > chain[0].notAfter {
         return "tls.cert_file \(tls.certFile) expired at \(chain[0].end); the agent renews it as soon as it can"
+      }
+      if chain[0].isRenewable, authorities.contains(where: chain[0].isSigned) {
+        return
+          "tls.cert_file \(tls.certFile) will not be trusted: \(error); if the clock is right, the agent renews it "
+          + "as soon as it can"
       }
       return "tls.cert_file \(tls.certFile) will not be trusted: \(error); make a new one with \(command), or check "
         + "tls.ca_file and the clock"

@@ -3,6 +3,7 @@ import Base
 import Configuration
 import Crypto
 import Glibc
+import Joining
 import RPC
 import Reactor
 import Runner
@@ -33,7 +34,7 @@ extension AgentShell {
     agent.setSecurity(rpc: configuration.server.rpc.tls, https: configuration.agent.https, at: loop.moment)
     agent.settings.description = configuration.agent.description
     if endsPlainRPC { network.endPlainStreams(acceptedOn: .rpc) }
-    if let certificates { announce(certificates) }
+    if let certificates { announce(certificates) } else { agent.watchExpiry(of: nil, authority: nil, at: loop.moment) }
     return nil
   }
 
@@ -45,7 +46,9 @@ extension AgentShell {
       [
         "name": certificate.identity.names.first ?? "", "serial": certificate.serialNumber,
         "expires": CalendarTime(clamping: certificate.notAfter).text + "Z", "rpc": "\(tls.rpc)", "http": "\(tls.http)",
+        "key": certificate.publicKey.name,
       ])
+    agent.watchExpiry(of: certificate, authority: certificates.authority, at: loop.moment)
     if let flaw = certificates.flaw { agent.effects.log.log(.error, "agent", flaw) }
     if tls.rpc, !tls.verifiesServerHostname {
       agent.effects.log.log(

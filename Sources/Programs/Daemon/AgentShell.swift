@@ -192,7 +192,7 @@ final class AgentShell: LoopDelegate {
       appendGossip(lines)
       gossipWrites.record(Stopwatch.real.stop(start))
     case .storeKeyring(let keys): store(keys)
-    case .storeCertificate(let certificate): store(certificate)
+    case .storeCertificate(let update): store(update)
     case .storeTokenUses(let uses, let id): store(uses, for: id)
     case .storeClient(let state): store(state)
     case .storeAllocation(let id, let record): runner?.records.store(id, record)

@@ -138,7 +138,11 @@ struct AgentStart {
     try shell.publishServices(at: resolved.bindHTTP.first?.host ?? .loopback)
     shell.agent.membership = membership.machines
     greet(resolved, &shell.agent.effects.log)
-    if let certificates { shell.announce(certificates) }
+    if let certificates {
+      shell.announce(certificates)
+    } else {
+      shell.agent.watchExpiry(of: nil, authority: nil, at: loop.moment)
+    }
     let operators = configuration.agent.api.operators(
       demandingCertificates: configuration.agent.https == .acceptHTTPS(verifiesClient: true))
     shell.agent.effects.log.log(.info, "http", "accepting changes from: " + operators)

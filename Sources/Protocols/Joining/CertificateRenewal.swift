@@ -2,17 +2,17 @@ import Base
 import Crypto
 
 /// Keeps an agent's certificate fresh. When half of its life has passed, a server signs itself a new one, and a client
-/// asks a server; both also do that after it has expired. The key stays, so only one file is ever replaced.
+/// asks a server; both also do that after it has expired. The key stays. A rotation of the CA takes the same way.
 ///
 /// Calling order: `handleTimeout` at `deadline`, `drive` with the events of connections that it `owns`, and
-/// after each of them `takeCertificate()`.
+/// after each of them and of the commands `takeUpdate()`.
 public struct CertificateRenewal: Sendable {
   /// Who signs.
   public enum Signer: Sendable {
     /// This agent is a server, and is reached by these names and addresses.
     case own(ClusterAuthority, hosts: [String], addresses: [IPAddress])
-    /// This agent is a client of the CA with this certificate.
-    case servers(Certificate, name: String, region: String)
+    /// This agent is a client, and trusts these CAs of the cluster, oldest first.
+    case servers([Certificate], name: String, region: String)
   }
 
   /// The wall clock may jump, so it is looked at regularly instead of computing the moment.
@@ -20,20 +20,28 @@ public struct CertificateRenewal: Sendable {
   /// The pause after a failure doubles between these.
   static let retryMin = Interval.seconds(2)
   static let retryMax = Interval.minutes(5)
+  /// A client that trusts several CAs asks this often whether it still should. It may have missed the last step.
+  static let rotationCheckInterval = Interval.minutes(15)
+  /// The attribute of a node whose agent renews its certificate, and answers `Client.CheckCertificate`.
+  public static let attribute = "nomadd.ca_rotation"
 
-  private let signer: Signer
+  private var signer: Signer
   private let key: PrivateKey
   private var certificate: Certificate
-  private var renewed: Certificate?
+  private var update: CertificateUpdate?
   private var dialer: JoinDialer?
   private var checksAt: Instant
+  private var checksRotationAt: Instant
   private var pause = retryMin
+  /// Why the last attempt has failed, and when; nil after a success.
+  private var failure: (reason: String, at: Instant)?
 
   public init(_ certificate: Certificate, key: PrivateKey, signedBy signer: Signer, at now: Instant) {
     self.certificate = certificate
     self.key = key
     self.signer = signer
     checksAt = now
+    checksRotationAt = now
   }
 
   /// Whether the connection belongs to a renewal that is under way.
@@ -42,60 +50,135 @@ public struct CertificateRenewal: Sendable {
   /// When `handleTimeout` must be called next.
   public var deadline: Instant { dialer?.deadline ?? checksAt }
 
-  /// A new certificate for the shell to store and to use. Answered by `handleStored`.
-  public mutating func takeCertificate() -> Certificate? { renewed.take() }
+  /// What the shell has to store and to use. Answered by `handleStored`, in the same turn.
+  public mutating func takeUpdate() -> CertificateUpdate? { update.take() }
+
+  /// Whether the certificate is due, and the last attempt to renew it has failed.
+  public func isFailing(at now: WallTime) -> Bool { failure != nil && isDue(at: now) }
+
+  /// Whether this agent trusts more than one CA of its cluster, because a rotation has not finished.
+  public var isRotating: Bool {
+    switch signer {
+    case .own(let authority, _, _): authority.isRotating
+    case .servers(let trusted, _, _): trusted.count > 1
+    }
+  }
+
+  // MARK: Inputs
 
   /// `servers` are the RPC addresses that a client knows.
   public mutating func handleTimeout(servers: [SocketAddress], at now: Moment, effects: inout Effects) {
     guard deadline <= now.instant else { return }
     guard dialer == nil else {
-      return drive(at: now.instant, &effects) { $0.handleTimeout(at: now.instant, effects: &$1) }
+      return drive(at: now, &effects) { $0.handleTimeout(at: now.instant, effects: &$1) }
     }
     checksAt = now.instant + Self.checkInterval
-    guard certificate.isDue(at: now.wall) else { return }
     switch signer {
     case .own(let authority, let hosts, let addresses):
+      guard isDue(at: now.wall) else { return }
       do throws(CryptoError) {
-        renewed = try authority.certificate(
-          for: key.publicKey, as: .server, hosts: hosts, addresses: addresses, at: now.wall)
+        update = try CertificateUpdate(
+          signedBy: authority, stored: authority, key: key.publicKey, hosts: hosts, addresses: addresses, at: now.wall)
       } catch {
         failed("\(error)", at: now.instant, &effects)
       }
-    case .servers(let authority, let name, let region):
-      dialer = JoinDialer(
-        with: .certificate(certificate, authority: authority), key: key, name: name, region: region, servers: servers,
-        at: now.instant, effects: &effects)
-      drive(at: now.instant, &effects) { _, _ in }
+    case .servers(let trusted, _, _):
+      guard isDue(at: now.wall) || (isRotating && checksRotationAt <= now.instant && !servers.isEmpty) else { return }
+      checksRotationAt = now.instant + Self.rotationCheckInterval
+      ask(servers, with: .certificate(certificate, trusting: trusted), now, &effects)
     }
   }
 
   /// Passes an event of a connection that this machine `owns` to its exchange.
   public mutating func drive(
-    at now: Instant, _ effects: inout Effects, _ step: (inout JoinDialer, inout Effects) -> Void
+    at now: Moment, _ effects: inout Effects, _ step: (inout JoinDialer, inout Effects) -> Void
   ) {
-    guard var current = dialer.take() else { return }
+    guard var current = dialer.take(), case .servers(let trusted, _, _) = signer else { return }
     step(&current, &effects)
     switch current.outcome {
     case nil: dialer = current
-    case .failure(let failure): failed(failure.description, at: now, &effects)
+    case .failure(let failure): failed(failure.description, at: now.instant, &effects)
     case .success(let grant):
-      do throws(CryptoError) { renewed = try Certificate(der: grant.certificate) } catch {
-        failed("\(error)", at: now, &effects)
+      do throws(CryptoError) {
+        let granted = try CertificateUpdate(grant, trusting: trusted, at: now.wall)
+        let isNews =
+          granted.trusted.map(\.pin) != trusted.map(\.pin) || granted.certificate.issuer != certificate.issuer
+        if isNews || isDue(at: now.wall) { update = granted } else { failure = nil }
+      } catch {
+        failed("\(error)", at: now.instant, &effects)
       }
     }
   }
 
-  /// `failure`: why the certificate is not on disk and in use.
-  public mutating func handleStored(_ new: Certificate, failure: String?, at now: Instant, effects: inout Effects) {
-    if let failure { return failed(failure, at: now, &effects) }
-    (certificate, pause) = (new, Self.retryMin)
-    effects.log.log(.info, "agent", "renewed the certificate", ["valid_until": new.end, "key": new.publicKey.name])
+  /// `failure`: why the update is not on disk and in use.
+  public mutating func handleStored(
+    _ stored: CertificateUpdate, failure reason: String?, at now: Instant, effects: inout Effects
+  ) {
+    if let reason { return failed(reason, at: now, &effects) }
+    certificate = stored.certificate
+    pause = Self.retryMin
+    failure = nil
+    switch signer {
+    case .own(let old, let hosts, let addresses):
+      signer = .own(stored.authority ?? old, hosts: hosts, addresses: addresses)
+    case .servers(_, let name, let region): signer = .servers(stored.trusted, name: name, region: region)
+    }
+    effects.log.log(
+      .info, "agent", "renewed the certificate",
+      [
+        "valid_until": certificate.end, "key": certificate.publicKey.name, "ca": certificate.issuer.commonName ?? "",
+        "trusted_cas": "\(stored.trusted.count)",
+      ])
+  }
+
+  // MARK: Commands
+
+  /// Makes a server sign itself a certificate with this authority, and keep that from then on. With `keptKeys` the
+  /// connections that other CAs have vouched for end, except those of these keys. Does nothing on a client.
+  public mutating func adopt(_ authority: ClusterAuthority, keptKeys: Set<[UInt8]>?, at now: WallTime)
+    throws(CryptoError)
+  {
+    guard case .own(let stored, let hosts, let addresses) = signer else { return }
+    update = try CertificateUpdate(
+      signedBy: authority, stored: stored, key: key.publicKey, hosts: hosts, addresses: addresses, keptKeys: keptKeys,
+      at: now)
+    update?.isOrdered = true
+  }
+
+  /// Makes a client ask this server now, which has sent `Client.CheckCertificate`. Servers repeat that until they have
+  /// seen the outcome, so it is ignored during an exchange and just after a failure. Does nothing on a server.
+  public mutating func check(with server: SocketAddress, at now: Moment, effects: inout Effects) {
+    guard case .servers(let trusted, _, _) = signer, dialer == nil, update == nil else { return }
+    if let failure, now.instant < failure.at + Self.retryMin { return }
+    ask([server], with: .prompted(certificate, trusting: trusted, failure: failure?.reason ?? ""), now, &effects)
+  }
+
+  // MARK: Steps
+
+  private func isDue(at now: WallTime) -> Bool {
+    if certificate.isDue(at: now) { return true }
+    switch signer {
+    case .own(let authority, _, _):
+      return authority.needsNewDates(at: now) || authority.authority.certificate.subject != certificate.issuer
+    case .servers(let trusted, _, _):
+      return trusted.contains { $0.subject == certificate.issuer && !$0.isCurrent(at: now) }
+    }
+  }
+
+  private mutating func ask(
+    _ servers: [SocketAddress], with credential: JoinDialer.Credential, _ now: Moment, _ effects: inout Effects
+  ) {
+    guard case .servers(_, let name, let region) = signer else { return }
+    dialer = JoinDialer(
+      with: credential, key: key, name: name, region: region, servers: servers, at: now.instant, effects: &effects)
+    drive(at: now, &effects) { _, _ in }
   }
 
   private mutating func failed(_ reason: String, at now: Instant, _ effects: inout Effects) {
     effects.log.logSparingly(
       .warn, "agent", "cannot renew the certificate; trying again", ["error": reason, "valid_until": certificate.end],
       at: now)
+    failure = (reason, now)
     checksAt = now + pause
     pause = min(pause * 2, Self.retryMax)
   }

@@ -3,9 +3,11 @@ import Crypto
 import Records
 
 /// The CA of a cluster that `nomadd init` made, and all that follows from its key. Every server has it.
-public struct ClusterAuthority: Sendable {
-  /// The CA's certificate and private key.
-  public let authority: CertificateAuthority
+public struct ClusterAuthority: Hashable, Sendable {
+  /// The certificate and private key of the CA that signs certificates and tokens.
+  public internal(set) var authority: CertificateAuthority
+  /// The CAs whose certificates are accepted, oldest first. Except during a rotation, that is the signing one alone.
+  public internal(set) var trusted: [Certificate]
   /// The region for which it acts here. Tokens of one region mean nothing in another, which counts its own uses.
   public let region: String
 
@@ -17,12 +19,16 @@ public struct ClusterAuthority: Sendable {
   public static let clockTolerance = Interval.hours(1)
   /// How long after its end a client's certificate can still be renewed.
   public static let latenessMax = Interval.hours(90 * 24)
+  /// A clock that shows an earlier time, in seconds since 1970, is wrong: this program did not exist before 2026.
+  static let earliestTime: Int64 = 1_767_225_600
   /// The name of such a CA begins with this. It tells a client that its servers renew certificates.
   static let namePrefix = "nomadd cluster CA "
 
+  /// An authority that signs with this CA, and trusts no other.
   public init(_ authority: CertificateAuthority, region: String) {
     self.authority = authority
     self.region = region
+    trusted = [authority.certificate]
   }
 
   /// A new cluster's.
@@ -87,7 +93,7 @@ public struct ClusterAuthority: Sendable {
     return key
   }
 
-  private static func start(at now: WallTime) -> WallTime {
+  static func start(at now: WallTime) -> WallTime {
     WallTime(unixNanoseconds: now.unixNanoseconds - clockTolerance.nanoseconds)
   }
 
@@ -106,19 +112,24 @@ extension Certificate {
   /// Whether a CA of `nomadd init` has signed it, by its own account.
   public var isRenewable: Bool { issuer.commonName?.hasPrefix(ClusterAuthority.namePrefix) ?? false }
 
-  /// Half of its life has passed, or it has not begun: the clock was set back.
+  /// Whether an agent's certificate must be renewed: half of its life has passed, or it has not begun, or it would
+  /// last much longer than one that is signed now.
   public func isDue(at now: WallTime) -> Bool {
     now.unixSeconds >= notBefore + (notAfter - notBefore) / 2 || now.unixSeconds < notBefore
+      || notAfter - now.unixSeconds > 2 * Int64(ClusterAuthority.certificateLife.seconds)
   }
+
+  /// Whether the time lies between its first and its last second.
+  public func isCurrent(at now: WallTime) -> Bool { notBefore <= now.unixSeconds && now.unixSeconds <= notAfter }
+
+  /// Whether it is itself a CA of `nomadd init` or `nomadd rotate-ca`, by its own account.
+  public var isClusterAuthority: Bool { isAuthority && isRenewable && subject == issuer }
+
+  /// The fingerprint of its key. A CA is known by this, because its dates may be written anew.
+  var pin: [UInt8] { publicKey.fingerprint }
 
   /// `2027-01-09T08:00:00Z`
   public var end: String { CalendarTime(clamping: notAfter).text + "Z" }
-
-  /// Verifies it at a time at which both it and the CA were valid, if there was one.
-  func verifyIgnoringDates(against authority: Certificate) throws(CryptoError) {
-    let time = Interval.seconds(max(notBefore, authority.notBefore))
-    try verify(against: [authority], at: WallTime(unixNanoseconds: time.nanoseconds))
-  }
 }
 
 extension PublicKey {

@@ -1,18 +1,24 @@
 import Base
 import Crypto
+import Records
 
-/// A server's side of joining: admits machines that hold a token, and renews the certificates of clients.
+/// A server's side of joining: admits machines that hold a token, renews the certificates of clients, and takes the
+/// orders of `nomadd rotate-ca`.
 ///
 /// Calling order: `handleAccepted` when a connection that began with byte 4a has finished its handshake, then the other
 /// `handle...` methods for connections that it `owns`. Afterwards answer each of `takeEvents()`, and call
 /// `handleTimeout` at `deadline`.
 public struct JoinAcceptor: Sendable {
-  /// What must be durable before a machine is admitted.
+  /// What must be done before a connection is answered.
   public enum Event: Hashable, Sendable {
     /// Have the leader record the use. Answered by `handleRecorded`.
     case record(ConnectionID, TokenUse)
     /// Replace the first server's file by these uses. Answered by `handleRecorded`.
     case store(ConnectionID, [TokenUse])
+    /// Store this authority and use it; see `CertificateRenewal.adopt`. Answered by `handleStored`.
+    case adopt(ClusterAuthority, keptKeys: Set<[UInt8]>?)
+    /// Describe the region, and prompt the clients that the query names. Answered by `handleReport`.
+    case report(ConnectionID, ServerReport.Query)
   }
 
   /// What became of a use.
@@ -43,15 +49,22 @@ public struct JoinAcceptor: Sendable {
     public var details: () -> RegionDetails? = { RegionDetails() }
     /// Whether this server sees the agent as a working part of the cluster.
     public var isPresent: (AgentIdentity) -> Bool = { _ in false }
+    /// Whether a server of any region has this address, whether or not that server is up.
+    public var isServerHost: (IPAddress) -> Bool = { _ in false }
 
     public init() {}
   }
 
-  private struct Connection {
+  struct Connection {
     enum State {
-      /// -> recording
+      /// -> recording, awaitingOrder
       case reading(JoinFrame)
       case recording(JoinToken.Terms, PublicKey, TokenUse)
+      /// The peer holds the key of the CA with this fingerprint. -> adopting, reporting
+      case awaitingOrder(JoinFrame, from: [UInt8])
+      /// -> reporting
+      case adopting(RotationOrder)
+      case reporting
     }
 
     var state = State.reading(JoinFrame())
@@ -68,15 +81,19 @@ public struct JoinAcceptor: Sendable {
   public static let requestTime = Interval.seconds(5)
   /// A server without a leader holds a call for five seconds.
   static let recordingTime = Interval.seconds(8)
+  private static let invalidToken =
+    "the token is not valid: it was changed, made in another region, or made before `nomadd rotate-ca`; copy it "
+    + "again, or get a new one"
   private static let serversMax = JoinToken.addressesMax
   private static let absent = "it does not see this machine's agent in the cluster"
 
-  private let authority: ClusterAuthority
+  var authority: ClusterAuthority
+  var rotation = Rotation()
   /// Nil unless this is the first server.
   private var founderUses: [TokenUse]?
-  private var connections: [ConnectionID: Connection] = [:]
+  var connections: [ConnectionID: Connection] = [:]
   private var tally = AddressTally()
-  private var events: [Event] = []
+  var events: [Event] = []
 
   /// `founderUses` is what the first server's file holds; nil on all other servers.
   public init(_ authority: ClusterAuthority, founderUses: [TokenUse]?) {
@@ -114,13 +131,16 @@ public struct JoinAcceptor: Sendable {
   public mutating func handleReceived(
     _ id: ConnectionID, _ bytes: RawSpan, in cluster: Cluster, at now: Moment, effects: inout Effects
   ) {
+    if case .awaitingOrder = connections[id]?.state { return receiveOrder(id, bytes, at: now, &effects) }
     guard let connection = connections[id], case .reading(var frame) = connection.state else { return }
     do throws(JoinFailure) {
       guard let request = try frame.add(bytes, of: JoinRequest.self) else {
         connections[id]?.state = .reading(frame)
         return
       }
-      if request.certificate.isEmpty {
+      if !request.authority.isEmpty {
+        authenticate(request, on: id, connection, at: now.instant, &effects)
+      } else if request.certificate.isEmpty {
         try admit(request, on: id, connection, in: cluster, at: now, &effects)
       } else {
         try renew(request, on: id, connection, in: cluster, at: now, &effects)
@@ -173,7 +193,7 @@ public struct JoinAcceptor: Sendable {
     guard let terms = JoinToken.Terms(bytes: request.terms),
       let proof = try? code(of: request.challenge(in: connection.sessionSecret), key: authority.secret(of: terms)),
       proof.isEqualInConstantTime(to: request.proof)
-    else { throw JoinFailure("the token is not valid: it was changed, or made in another region; copy it again") }
+    else { throw JoinFailure(Self.invalidToken) }
     guard now.wall.unixSeconds < terms.expiry else {
       throw JoinFailure(
         "the token expired at \(Self.text(Int64(terms.expiry))), and the server's clock says "
@@ -229,16 +249,18 @@ public struct JoinAcceptor: Sendable {
   ) throws(JoinFailure) {
     let remedy = "remove the directory of the certificate, and \(Self.remedy(.client))"
     let old: Certificate
-    do throws(CryptoError) {
-      old = try Certificate(der: request.certificate)
-      try old.verifyIgnoringDates(against: authority.authority.certificate)
-    } catch {
+    do throws(CryptoError) { old = try Certificate(der: request.certificate) } catch {
       throw JoinFailure("the certificate is not one of this cluster: \(error); \(remedy)")
+    }
+    guard let issuer = authority.trusted.first(where: old.isSigned) else {
+      throw JoinFailure("the certificate is not one of this cluster, or its CA has been replaced; \(remedy)")
     }
     guard old.identity.isNamed(.client, of: authority.region),
       old.publicKey.hasSigned(request.challenge(in: connection.sessionSecret), with: request.proof)
     else { throw JoinFailure("the certificate is not that of this client in this region; \(remedy)") }
-    guard now.wall.unixSeconds - old.notAfter <= Int64(ClusterAuthority.latenessMax.seconds) else {
+    // A certificate from a clock that was never set says nothing about how long its holder was away.
+    let isLate = now.wall.unixSeconds - old.notAfter > Int64(ClusterAuthority.latenessMax.seconds)
+    guard !isLate || old.notAfter < ClusterAuthority.earliestTime else {
       throw JoinFailure("the certificate expired at \(old.end), more than 90 days ago; \(remedy)")
     }
     guard let isBanned = cluster.isBanned(old.publicKey.name) else {
@@ -248,8 +270,24 @@ public struct JoinAcceptor: Sendable {
     if let agent = request.awaited, !cluster.isPresent(agent) {
       return postpone(id, Self.absent, in: cluster, &effects)
     }
+    rotation.record(request, of: old, issuer: issuer)
+    // Whoever has stolen the former CA's key can show any certificate of it, so such a certificate alone earns nothing.
+    guard issuer.pin == authority.pin || rotation.approves(old.publicKey, for: authority) else {
+      if !request.trusted.isEmpty {
+        // The client keeps its certificate, but must learn of a further CA if the last rotation was abandoned.
+        var grant = JoinGrant()
+        grant.authority = issuer.der
+        grant.certificate = old.der
+        grant.trusted = authority.trusted.map(\.der)
+        return finish(id, JoinReply(grant: grant), &effects)
+      }
+      return postpone(
+        id, "the CA is being replaced, and this client is not on the list of `nomadd rotate-ca`; run that again",
+        in: cluster, &effects)
+    }
     do throws(CryptoError) {
-      let grant = try grant(for: old.publicKey, as: .client, from: connection.from.host, in: cluster, at: now.wall)
+      var grant = try grant(for: old.publicKey, as: .client, from: connection.from.host, in: cluster, at: now.wall)
+      grant.serverKeys = rotation.serverKeys(for: authority)
       finish(id, JoinReply(grant: grant), &effects)
     } catch {
       return postpone(id, "cannot sign a certificate: \(error)", in: cluster, &effects)
@@ -259,7 +297,8 @@ public struct JoinAcceptor: Sendable {
       ["name": Self.printable(request.name), "from": "\(connection.from.host)", "key": old.publicKey.name])
   }
 
-  /// A client's certificate names its role and the address that it came from, and nothing that it has asked for.
+  /// A client's certificate names its role and the address that it came from, and nothing that it has asked for. That
+  /// address proves nothing, since a relay may run on any machine, so it is left out if it is a server's.
   private func grant(
     for key: PublicKey, as role: PeerIdentity.Role, from host: IPAddress, in cluster: Cluster, at now: WallTime
   ) throws(CryptoError) -> JoinGrant {
@@ -270,18 +309,21 @@ public struct JoinAcceptor: Sendable {
     grant.servers = servers.distinct.prefix(Self.serversMax).map(\.description)
     grant.details = role == .server ? cluster.details() : cluster.details()?.forClients
     if role == .server {
-      (grant.authorityKey, grant.gossipKey) = (authority.authority.key.pem, cluster.gossipKey)
+      grant.authorityKey = authority.pem
+      grant.gossipKey = cluster.gossipKey
       // A server with 1 would found a cluster of its own.
       grant.bootstrapExpect = cluster.bootstrapExpect > 1 ? cluster.bootstrapExpect : 0
     } else {
-      grant.certificate = try authority.certificate(for: key, as: .client, addresses: [host], at: now).der
+      let addresses = cluster.isServerHost(host) ? [] : [host]
+      grant.certificate = try authority.certificate(for: key, as: .client, addresses: addresses, at: now).der
+      if authority.isRotating { grant.trusted = authority.trusted.map(\.der) }
     }
     return grant
   }
 
   // MARK: Answers
 
-  private mutating func refuse(_ id: ConnectionID, _ sentence: String, at now: Instant, _ effects: inout Effects) {
+  mutating func refuse(_ id: ConnectionID, _ sentence: String, at now: Instant, _ effects: inout Effects) {
     let from = connections[id].map { "\($0.from)" } ?? ""
     effects.log.logSparingly(.warn, "join", "refused a machine", ["from": from, "reason": sentence], at: now)
     finish(id, JoinReply(refusal: sentence), &effects)
@@ -294,7 +336,7 @@ public struct JoinAcceptor: Sendable {
     finish(id, JoinReply(refusal: sentence, isTemporary: true, others: others), &effects)
   }
 
-  private mutating func finish(_ id: ConnectionID, _ reply: JoinReply, _ effects: inout Effects) {
+  mutating func finish(_ id: ConnectionID, _ reply: some Record, _ effects: inout Effects) {
     effects.outbox.send(id, bytes: JoinFrame.wrapping(reply))
     effects.outbox.close(id)
     forget(id)
@@ -314,7 +356,9 @@ public struct JoinAcceptor: Sendable {
 
   private static func text(_ seconds: Int64) -> String { CalendarTime(clamping: seconds).text + "Z" }
 
-  private static func printable(_ name: String) -> String {
-    String(String.UnicodeScalarView(name.unicodeScalars.filter { $0.value >= 32 && $0.value != 127 }.prefix(128)))
+  /// The start of another machine's text, without control characters.
+  static func printable(_ text: String, limit: Int = 128) -> String {
+    let plain = text.unicodeScalars.filter { $0.value >= 32 && !(127..<160).contains($0.value) }
+    return String(String.UnicodeScalarView(plain.prefix(limit)))
   }
 }

@@ -11,8 +11,16 @@ public struct JoinDialer: Sendable {
   /// What the machine proves itself with.
   public enum Credential: Sendable {
     case token(JoinToken)
-    /// A client's certificate, expired or not, and the CA that signed it.
-    case certificate(Certificate, authority: Certificate)
+    /// A client's certificate, expired or not, and the CAs that the client trusts.
+    case certificate(Certificate, trusting: [Certificate])
+    /// The same after a server has prompted the client, which then also says whom it trusts, and why its last renewal
+    /// has failed.
+    case prompted(Certificate, trusting: [Certificate], failure: String)
+
+    /// A client's certificate, and the one CA that is to answer.
+    public static func certificate(_ certificate: Certificate, authority: Certificate) -> Credential {
+      .certificate(certificate, trusting: [authority])
+    }
   }
 
   /// What the machine asks for. Each is answered by a grant.
@@ -144,9 +152,15 @@ public struct JoinDialer: Sendable {
     state = .pausing(until: now)
     switch end {
     case .tls(.untrusted(let reason), _):
-      moveOn(
-        "it is not a server of the cluster that the token names, or the token was changed: \(reason); nothing was sent "
-          + "to it", hasHope: false, at: now, &effects)
+      let sentence =
+        if case .token = credential {
+          "it is not a server of the cluster that the token names, or the token was changed or is from before "
+            + "`nomadd rotate-ca`: \(reason); nothing was sent to it"
+        } else {
+          "its certificate is not trusted: \(reason); compare the clocks, and if the CA was replaced while this "
+            + "machine was away, run `nomadd join` here with a new token"
+        }
+      moveOn(sentence, hasHope: false, at: now, &effects)
     case .finished, .reset, .tls(.hungUp, _), .tls(.notTLS, _):
       moveOn(
         "it hung up; only servers that `nomadd init` or `nomadd join` has set up admit machines, on their RPC port",
@@ -179,16 +193,16 @@ public struct JoinDialer: Sendable {
     }
   }
 
-  private var pin: [UInt8] {
+  private var pins: [[UInt8]] {
     switch credential {
-    case .token(let token): token.pin
-    case .certificate(_, let authority): authority.publicKey.fingerprint
+    case .token(let token): [token.pin]
+    case .certificate(_, let trusted), .prompted(_, let trusted, _): trusted.map(\.pin)
     }
   }
 
   private mutating func dial(at now: Instant, _ effects: inout Effects) {
     if let server {
-      let id = effects.outbox.connect(to: server, within: Self.dialTime, securing: .dialToJoin(pin: pin))
+      let id = effects.outbox.connect(to: server, within: Self.dialTime, securing: .dialToJoin(pins: pins))
       state = .dialing(id, until: now + Self.dialTime)
     } else if hasHope, now < givesUp {
       state = .pausing(until: now + Self.pause)
@@ -224,6 +238,11 @@ public struct JoinDialer: Sendable {
     case .certificate(let certificate, _):
       request.certificate = certificate.der
       request.proof = try key.sign(request.challenge(in: sessionSecret))
+    case .prompted(let certificate, _, let failure):
+      request.certificate = certificate.der
+      request.trusted = pins
+      request.failure = String(failure.unicodeScalars.prefix(400))
+      request.proof = try key.sign(request.challenge(in: sessionSecret))
     }
     return request
   }
@@ -232,14 +251,14 @@ public struct JoinDialer: Sendable {
   private func check(_ grant: JoinGrant) throws(JoinFailure) {
     do throws(CryptoError) {
       let authority = try Certificate(der: grant.authority)
-      guard authority.publicKey.fingerprint == pin else { throw CryptoError("it names another CA") }
+      guard pins.contains(authority.pin) else { throw CryptoError("it names another CA") }
       if case .token(let token) = credential, token.terms.role == .server {
         _ = try CertificateAuthority(certificate: authority, key: PrivateKey(pem: grant.authorityKey))
         return
       }
       let certificate = try Certificate(der: grant.certificate)
       guard certificate.publicKey == key.publicKey else { throw CryptoError("the certificate is for another key") }
-      try certificate.verifyIgnoringDates(against: authority)
+      guard certificate.isSigned(by: authority) else { throw CryptoError("the certificate is not signed by the CA") }
     } catch {
       throw JoinFailure("its answer cannot be used: \(error)")
     }

@@ -6,7 +6,7 @@ import Records
 // The exchange is one request and one reply inside TLS 1.3, each a length of four bytes and a MessagePack map.
 // docs/internals/protocol/joining.md has the reasons.
 
-/// Either `terms` or `certificate` is present.
+/// One of `terms`, `certificate` and `authority` is present.
 struct JoinRequest: Record {
   /// `JoinToken.Terms.bytes`
   var terms: [UInt8] = []
@@ -14,7 +14,14 @@ struct JoinRequest: Record {
   var request: [UInt8] = []
   /// The certificate to renew.
   var certificate: [UInt8] = []
-  /// Of `challenge`: with a token its HMAC under the secret, with a certificate a signature by its key.
+  /// From `nomadd rotate-ca`: the fingerprint of the CA whose key it holds. A `RotationOrder` follows the reply.
+  var authority: [UInt8] = []
+  /// From a client that a server has prompted: the fingerprints of the CAs that it trusts. Older servers leave fields
+  /// that they do not know out of the challenge, so an ordinary renewal must not have this one, or the next.
+  var trusted: [[UInt8]] = []
+  /// From such a client too: why its last renewal has failed.
+  var failure = ""
+  /// Of `challenge`: with a token its HMAC under the secret, otherwise a signature by the key that is named.
   var proof: [UInt8] = []
   /// The agent's name, for logs alone.
   var name = ""
@@ -25,13 +32,16 @@ struct JoinRequest: Record {
 
   mutating func declare(_ field: inout Fields) {
     // A server that does not know a field cannot check the proof, so later fields are left out unless they are needed.
+    field("Authority", &authority, .omitEmpty)
     field("Awaited", &awaited, .sparse)
     field("Certificate", &certificate, .omitEmpty)
+    field("Failure", &failure, .omitEmpty)
     field("Name", &name)
     field("NewRegion", &newRegion, .sparse)
     field("Proof", &proof)
     field("Request", &request, .omitEmpty)
     field("Terms", &terms, .omitEmpty)
+    field("Trusted", &trusted, .omitEmpty)
   }
 
   /// What the proof covers. `sessionSecret` is known to the two ends of one TLS session alone, so a proof is worthless
@@ -49,7 +59,7 @@ public struct JoinGrant: Record, Sendable {
   public var authority: [UInt8] = []
   /// For a client: its certificate in DER. A server signs its own.
   public var certificate: [UInt8] = []
-  /// For a server: the CA's key in PEM.
+  /// For a server: `ClusterAuthority.pem`, which begins with the CA's key in PEM.
   public var authorityKey = ""
   /// For a server: the key that gossip is encrypted with.
   public var gossipKey: [UInt8] = []
@@ -64,8 +74,17 @@ public struct JoinGrant: Record, Sendable {
   /// The state of the region. Nil from a server of an earlier version, which also knows no `JoinDialer.Purpose` but
   /// admission.
   public var details: RegionDetails?
+  /// For a client, during a rotation: all CAs that it must trust, in DER and oldest first. Empty means `authority`.
+  var trusted: [[UInt8]] = []
+  /// For a client, at the end of a rotation: the fingerprints of the keys of the servers that have taken part.
+  var serverKeys: [[UInt8]] = []
 
   public init() {}
+
+  /// The CAs that a client is to trust, oldest first. Throws if one cannot be read.
+  public func trustedAuthorities() throws(CryptoError) -> [Certificate] {
+    try (trusted.isEmpty ? [authority] : trusted).map(Certificate.init(der:))
+  }
 
   public mutating func declare(_ field: inout Fields) {
     field("Authority", &authority)
@@ -76,7 +95,9 @@ public struct JoinGrant: Record, Sendable {
     field("Details", &details, .sparse)
     field("GossipKey", &gossipKey, .omitEmpty)
     field("Region", &region)
+    field("ServerKeys", &serverKeys, .omitEmpty)
     field("Servers", &servers)
+    field("Trusted", &trusted, .omitEmpty)
   }
 }
 
@@ -102,7 +123,11 @@ struct JoinFrame {
   /// Of a message, its length included.
   static let bytesMax = 8 << 10
 
+  private let limit: Int
   private var bytes: [UInt8] = []
+
+  /// A larger `limit` is only for a peer that has proved itself.
+  init(limit: Int = bytesMax) { self.limit = limit }
 
   static func wrapping(_ message: some Record) -> [UInt8] {
     let body = message.packed
@@ -114,11 +139,11 @@ struct JoinFrame {
   /// Returns the message once it is complete.
   mutating func add<Message: Record>(_ more: RawSpan, of _: Message.Type) throws(JoinFailure) -> Message? {
     let malformed = JoinFailure("the message is not one of nomadd's")
-    guard bytes.count + more.byteCount <= Self.bytesMax else { throw malformed }
+    guard bytes.count + more.byteCount <= limit else { throw malformed }
     bytes.append(contentsOf: more)
     guard bytes.count >= 4 else { return nil }
     let end = 4 + Int(bytes.bytes.uint32(at: 0))
-    guard end <= Self.bytesMax, bytes.count <= end else { throw malformed }
+    guard end <= limit, bytes.count <= end else { throw malformed }
     guard bytes.count == end else { return nil }
     do throws(WireError) { return try Message(decoding: bytes.bytes(4..<end)) } catch { throw malformed }
   }

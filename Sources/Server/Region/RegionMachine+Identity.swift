@@ -23,7 +23,7 @@ extension RegionMachine {
     let build = configuration.deviations.isNomad ? self.build : directory.build(atLeast: configuration.build)
     let wanted = Announcement(
       cluster: cluster ?? announcement.cluster, build: build,
-      isFounder: announcement.isFounder || configuration.isFounder(of: raft.configuration))
+      isFounder: announcement.isFounder || configuration.isFounder(of: raft.configuration), expiries: expiries)
     guard wanted != announcement else { return }
     if build != self.build {
       effects.log.log(.info, "nomad", "announcing the build of the region's Nomad servers", ["build": build])
@@ -34,6 +34,13 @@ extension RegionMachine {
     } catch {
       effects.log.log(.warn, "nomad", "cannot update this server's gossip tags", ["reason": "\(error)"])
     }
+  }
+
+  /// Tells the other servers which credentials of this one are about to end, as `ServerEntry.expiries`. Gossip carries
+  /// it, so that it is known without a leader too.
+  public mutating func announce(expiries: String, effects: inout Effects) {
+    self.expiries = expiries
+    announce(&effects)
   }
 
   /// Decides again which servers are ours and where they are, and passes that on to Raft and the clients.

@@ -53,6 +53,8 @@ public struct RegionMachine {
   /// Address of the leader that was known last.
   var lastLeader: String?
   var announcement: Announcement
+  /// What `announce(expiries:)` was last given.
+  var expiries = ""
   var complaints = Complaints()
   var activity = RegionActivity()
 
@@ -69,6 +71,7 @@ public struct RegionMachine {
     var cluster: String?
     var build: String
     var isFounder: Bool
+    var expiries = ""
   }
 
   /// `facts` come from the restored state.

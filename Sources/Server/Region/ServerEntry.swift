@@ -43,6 +43,8 @@ public struct ServerEntry: Hashable, Sendable {
   public var nomaddVersion: Int
   /// ID of the cluster it belongs to; empty before there is one, and for Nomad servers.
   public var cluster: String
+  /// The tag `expires`: which of its credentials are about to end, in the text form of `Expiry`; mostly empty.
+  public var expiries: String
 
   /// Why a member is not a server; logged once, and the member is ignored everywhere else.
   public enum Refusal: Error, Hashable, Sendable {
@@ -76,6 +78,7 @@ public struct ServerEntry: Hashable, Sendable {
     expect = try integer("expect", absent: 0)
     nomaddVersion = try integer("nomadd", absent: 0)
     cluster = tags["cluster"] ?? ""
+    expiries = tags["expires"] ?? ""
     bootstrapsAlone = tags["bootstrap"] != nil
     isVoter = tags["nonvoter"] == nil
     isWitness = tags["witness"] != nil
@@ -112,6 +115,7 @@ public struct ServerEntry: Hashable, Sendable {
     if let cluster = said.cluster { tags["cluster"] = cluster }
     if !configuration.revision.isEmpty { tags["revision"] = configuration.revision }
     if configuration.bootstrapExpect != 0 { tags["expect"] = "\(configuration.bootstrapExpect)" }
+    if !said.expiries.isEmpty { tags["expires"] = said.expiries }
     if said.isFounder { tags["bootstrap"] = "1" }
     if !configuration.isVoter { tags["nonvoter"] = "1" }
     if configuration.isWitness { tags["witness"] = "1" }

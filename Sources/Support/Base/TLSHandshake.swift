@@ -6,8 +6,8 @@ public enum TLSHandshake: Hashable, Sendable {
   case dialServer(region: String?, orPlain: Bool)
   /// Both ends show a certificate. With a region, the peer must be one of its clients, or a server of any region.
   case acceptAgent(region: String?)
-  /// We have no certificate yet. The peer must be a server of the CA whose key has this fingerprint.
-  case dialToJoin(pin: [UInt8])
+  /// We show no certificate. The peer must be a server of a CA whose key has one of these fingerprints.
+  case dialToJoin(pins: [[UInt8]])
   /// Asks for no certificate, and shows the CA's along with ours.
   case acceptJoiner
   /// `name` is the DNS name or address that the certificate must have. `offering` is a protocol name for ALPN.
@@ -60,6 +60,10 @@ public struct TLSPeer: Hashable, Sendable {
   public var certificate: [UInt8]
   /// Only for joining: 32 bytes that both ends of this one session know (RFC 8446, 7.5).
   public var sessionSecret: [UInt8]
+  /// The SHA-256 of the public key that the peer has proved to hold; empty if `certificate` is.
+  public var keyFingerprint: [UInt8] = []
+  /// The SHA-256 of the public key of the CA by which its certificate was verified; empty if `certificate` is.
+  public var authorityFingerprint: [UInt8] = []
 
   public init(identity: PeerIdentity, certificate: [UInt8] = [], sessionSecret: [UInt8] = []) {
     (self.identity, self.certificate, self.sessionSecret) = (identity, certificate, sessionSecret)

@@ -48,6 +48,19 @@ extension NetworkShell {
     }
   }
 
+  /// Ends (`.local`) every stream whose peer has shown a certificate that is no longer accepted. A handshake that is
+  /// under way still trusts what the context trusted when it began, so it is judged when it completes.
+  public func endStreams(whosePeer isRejected: @escaping (TLSPeer) -> Bool) {
+    for stream in streams.values {
+      guard let tls = stream.tls, let session = tls.session else { continue }
+      if let peer = session.peer {
+        if !peer.certificate.isEmpty, isRejected(peer) { stream.endLater(.local) }
+      } else {
+        tls.rejections.append(isRejected)
+      }
+    }
+  }
+
   /// Carries out the directive.
   func secure(_ stream: StreamEndpoint, _ handshake: TLSHandshake, received: RawSpan, within limit: Interval) {
     precondition(stream.tls == nil, "a stream is secured once")

@@ -15,6 +15,8 @@ final class SecureLayer {
   var end: StreamEnd?
   var isQueued = false
   var hasHeardPeer = false
+  /// The rules of `NetworkShell.endStreams` that were given during the handshake.
+  var rejections: [(TLSPeer) -> Bool] = []
   /// Plain bytes that wait for the handshake, or behind a large payload. Records are numbered, so they must be
   /// encrypted in the order in which they are sent.
   var backlog: [(bytes: [UInt8], isLarge: Bool)] = []
@@ -63,6 +65,9 @@ extension StreamEndpoint {
     session.receive(ciphertext, into: &plain, replying: &shell.ciphertext)
     sendCiphertext()
     if !tls.isEstablished, let found = session.peer {
+      if !found.certificate.isEmpty, tls.rejections.contains(where: { $0(found) }) {
+        return fail(.untrusted("its CA was replaced during the handshake"))
+      }
       shell.forgetHandshake(of: self)
       tls.isEstablished = true
       shell.loop.delegate?.secured(id, found)

@@ -181,4 +181,21 @@ def a_second_region(founding):
     cluster.check()
 
 
-PARTS = [all_servers_were_lost, a_server_was_lost, five_machines, a_second_region, only_a_snapshot_is_left]
+@recipe(rotating=block("server1# nomadd rotate-ca"))
+def replacing_the_ca(rotating):
+    """The CA is replaced under the packaged services, and the client that was away returns with one join"""
+    cluster = form()
+    first, away = cluster.servers[0], Host("client2")
+    # In a pool of its own it gets no task that it would lose while it is away.
+    away.join(first.token("client"), "--node-pool spare")
+    away.kill()
+    former = (first.config / "tls/ca.pem").read_text()
+    expect_in(rotating.play(by_name(first)).partition("These machines are shut out")[2], "client2")
+    cluster.check()
+    away.join(first.token("client"))
+    first.await_cluster(cluster.servers, cluster.clients + [away])
+    expect({(host.config / "tls/ca.pem").read_text() == former for host in [*cluster.servers, away]}, {False})
+
+
+PARTS = [all_servers_were_lost, a_server_was_lost, five_machines, a_second_region, only_a_snapshot_is_left,
+         replacing_the_ca]

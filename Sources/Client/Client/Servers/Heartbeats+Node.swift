@@ -2,9 +2,9 @@ import Base
 import Wire
 import Workload
 
-/// A program beside the agent, whose fingerprint is among the node's attributes.
+/// A source of node attributes beside the host: another program, or the agent's certificates.
 public enum Neighbour: CaseIterable, Sendable {
-  case consul, vault
+  case consul, vault, certificates
 }
 
 /// Changes of what the node is, after which it is registered again.

@@ -16,7 +16,8 @@ struct StoredMembership {
   var origin: ServerOrigin?
   var acceptsJoiners: Bool { managementSecret != nil }
 
-  /// A server whose certificate is due, or lacks one of its addresses, signs a new one here, before it is first shown.
+  /// A server whose certificate is due, lacks one of its addresses or is not of the CA that signs now, signs a new one
+  /// here, before it is first shown.
   init(_ configuration: AgentConfiguration, _ resolved: ResolvedAddresses, at now: Moment) throws(StartFailure) {
     let tls = configuration.tls
     if configuration.serverDirectory != nil, configuration.isServer, !tls.rpc, !configuration.acl.isEnabled {
@@ -35,13 +36,16 @@ struct StoredMembership {
       let issuer = trusted.first(where: { $0.subject == certificate.issuer })
     else { return }
     guard configuration.isServer else {
-      let signer = CertificateRenewal.Signer.servers(issuer, name: configuration.name, region: configuration.region)
+      let signer = CertificateRenewal.Signer.servers(
+        trusted.filter(\.isClusterAuthority), name: configuration.name, region: configuration.region)
       machines = ClusterMembership(
         renewal: CertificateRenewal(certificate, key: key, signedBy: signer, at: now.instant))
       return
     }
     let secrets = try ServerSecrets(configuration)
-    guard let authority = try secrets.authority(), authority.authority.certificate.publicKey == issuer.publicKey else {
+    guard var authority = try secrets.authority(),
+      authority.trusted.contains(where: { $0.publicKey == issuer.publicKey })
+    else {
       throw StartFailure(
         sentence:
           "\(secrets.authorityFile.path) does not hold the key of the CA in \(tls.caFile), so this server could "
@@ -51,13 +55,15 @@ struct StoredMembership {
     let names = configuration.certificateNames(resolved)
     do throws(CryptoError) {
       (managementSecret, signInSecret) = (try authority.managementSecret(), try authority.signInSecret())
-      let fresh = try authority.certificate(
-        for: key.publicKey, as: .server, hosts: names.hosts, addresses: names.addresses, at: now.wall)
+      let update = try CertificateUpdate(
+        signedBy: authority, stored: authority, key: key.publicKey, hosts: names.hosts, addresses: names.addresses,
+        at: now.wall)
       // The renewal tries again if this fails, and says why.
-      if certificate.isDue(at: now.wall) || fresh.addresses != certificate.addresses
-        || fresh.dnsNames != certificate.dnsNames, configuration.store(fresh) == nil
+      if update.isNeeded(having: certificate, trusting: trusted, at: now.wall),
+        configuration.store(update, trusting: trusted) == nil
       {
-        certificate = fresh
+        certificate = update.certificate
+        authority = update.authority ?? authority
       }
     } catch {
       throw StartFailure(sentence: "\(secrets.authorityFile.path): \(error)")
@@ -82,20 +88,37 @@ extension AgentConfiguration {
     )
   }
 
-  /// Replaces `tls.cert_file`; returns why that has failed.
-  fileprivate func store(_ certificate: Certificate) -> String? {
-    do throws(DurableError) { try SmallFile(tls.certFile).replace(Array(certificate.pem.utf8), mode: 0o644) } catch {
-      return "\(error); the agent must be allowed to write to that directory"
+  /// Replaces the files that the update changes; returns why that has failed. `known` is what `tls.ca_file` holds.
+  fileprivate func store(_ update: CertificateUpdate, trusting known: [Certificate]) -> String? {
+    for (file, text) in update.files(trusting: known) {
+      do {
+        switch file {
+        case .trusted: try SmallFile(tls.caFile).replace(Array(text.utf8), mode: 0o644)
+        case .authority: try ServerSecrets(self).authorityFile.replace(Array(text.utf8), mode: 0o600)
+        case .certificate: try SmallFile(tls.certFile).replace(Array(text.utf8), mode: 0o644)
+        }
+      } catch {
+        return "\(error); the agent must be allowed to write to that directory"
+      }
     }
     return nil
   }
 }
 
-/// Both files are small and rarely written, so that is done on the loop.
+/// These files are small and rarely written, so that is done on the loop.
 extension AgentShell {
-  func store(_ certificate: Certificate) {
-    let failure = configuration.store(certificate) ?? reloadCertificates()
-    agent.certificateStored(certificate, failure: failure, at: loop.moment)
+  func store(_ update: CertificateUpdate) {
+    var failure: String?
+    do throws(StartFailure) {
+      let known = try SmallFile(configuration.tls.caFile).decoded(Certificate.all(inPEM:)) ?? []
+      failure = configuration.store(update, trusting: known) ?? reloadCertificates()
+      if failure == nil, let isEnded = update.endedConnections(trusting: known) {
+        network.endStreams(whosePeer: isEnded)
+      }
+    } catch {
+      failure = error.sentence
+    }
+    agent.certificateStored(update, failure: failure, at: loop.moment)
   }
 
   func store(_ uses: [TokenUse], for id: ConnectionID) {

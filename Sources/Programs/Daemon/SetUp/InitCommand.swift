@@ -280,6 +280,6 @@ struct InitCommand {
     } else {
       text += "    The web page is at \(page), and `nomad ui -authenticate` signs in.\n"
     }
-    return text + "    A browser has to trust the CA in \(setUp.directory.authority).\n"
+    return text + "    A browser has to trust the CA; `nomadd browser-ca` prints it, limited to this server.\n"
   }
 }

@@ -131,7 +131,7 @@ struct JoinCommand {
         try setUp.options.set("client.servers", ["\(admission.server)"] + grant.servers)
         try redirectClient(to: grant, servers: [admission.server] + grant.servers.compactMap { SocketAddress($0) })
       }
-      try setUp.installClient(Certificate(der: grant.certificate), key: admission.key, root: root)
+      try setUp.installClient(grant, key: admission.key, root: root)
     }
 
     var text =

@@ -38,12 +38,13 @@ extension SetUp {
     if directory.managementSecret != managementSecret {
       try writer().write(managementSecret + "\n", to: directory.managementToken, mode: 0o600, .operator)
     }
-    if let certificate { try install(key: key, certificate: certificate, root: root) }
+    if let certificate { try install(key: key, certificate: certificate, trusting: authority.trusted) }
     if lock != nil { try writer().handOver(secrets.directory) }
   }
 
   /// Writes a client's files. It keeps the certificate that it has if the granted one says nothing new.
-  mutating func installClient(_ granted: Certificate, key: PrivateKey, root: Certificate) throws {
+  mutating func installClient(_ grant: JoinGrant, key: PrivateKey, root: Certificate) throws {
+    let granted = try Certificate(der: grant.certificate)
     _ = try checkedConfiguration()
     var certificate = granted
     if let own = directory.credentials?.certificate, own.publicKey == granted.publicKey, own.issuer == granted.issuer,
@@ -54,15 +55,18 @@ extension SetUp {
     let isOtherCluster = try preserveFormerFiles(before: root, and: [])
     if isOtherCluster, SmallFile.exists(directory.managementToken) { try SmallFile(directory.managementToken).remove() }
     try makeConfigurationDirectories()
-    try install(key: key, certificate: certificate, root: root)
+    try install(key: key, certificate: certificate, trusting: grant.trustedAuthorities())
   }
 
-  private mutating func install(key: PrivateKey, certificate: Certificate, root: Certificate) throws {
+  private mutating func install(key: PrivateKey, certificate: Certificate, trusting roots: [Certificate]) throws {
     try update(directory.key, to: key.pem, mode: 0o600, .agent)
     try update(directory.certificate, to: certificate.pem, mode: 0o644, .agent)
     try saveOptions()
     // While the old CA is in this file, a repeated run knows that the other files may be another cluster's.
-    if !directory.trusted.contains(root) { try update(directory.authority, to: root.pem, mode: 0o644, .operator) }
+    // A machine that was left out in the middle of a rotation has the new CA already, and must lose the former one.
+    if directory.trusted.filter(\.isClusterAuthority) != roots {
+      try update(directory.authority, to: roots.map(\.pem).joined(), mode: 0o644, .operator)
+    }
     try saveCommandEnvironment()
     if (try? SettingsDraft(continuing: directory.secure))?.text != secure.text {
       let head = "# Written by `nomadd init` or `nomadd join`. The agent renews its certificate by itself.\n"
@@ -83,9 +87,7 @@ extension SetUp {
 
   func saveCommandEnvironment() throws {
     let given = try configuration()
-    var variables = try given.commandEnvironment().map { "\($0.name)=\($0.value)\n" }.joined()
-    // Every certificate is valid for loopback, and the management token must go to no holder of a client's.
-    if given.isServer { variables += "NOMAD_TLS_SERVER_NAME=\(PeerIdentity.Role.server.name(in: given.region))\n" }
+    let variables = try given.commandEnvironment().map { "\($0.name)=\($0.value)\n" }.joined()
     if try SmallFile(directory.commandEnvironment).text() != variables {
       try writer().write(variables, to: directory.commandEnvironment, mode: 0o644, .operator)
     }

@@ -8,10 +8,10 @@ import Joining
 import Verdicts
 
 extension Command {
-  private static let directory = Option(
+  static let directory = Option(
     "config", .string, "<directory>",
     "Directory of the configuration. Default: /etc/nomadd.d for root, otherwise ~/.config/nomadd")
-  private static let data = Option("data-dir", .string, "<directory>", "Replaces the configured data_dir.")
+  static let data = Option("data-dir", .string, "<directory>", "Replaces the configured data_dir.")
   private static let settingUp =
     [directory, Option("no-start", help: "Only write the files.")] + SettingsDraft.options
   private static let starting = """
@@ -85,8 +85,8 @@ extension Command {
       """, dashes: "--", options: [directory, data])
 }
 
-/// Runs `init`, `join`, `join-token` or `env`, whichever `words` begin with; returns the exit status, or nil for any
-/// other command.
+/// Runs `init`, `join`, `join-token`, `rotate-ca`, `browser-ca` or `env`, whichever `words` begin with; returns the
+/// exit status, or nil for any other command.
 public func runSetUp(arguments words: ArraySlice<String>) -> Int32? {
   do {
     switch words.first {
@@ -97,6 +97,8 @@ public func runSetUp(arguments words: ArraySlice<String>) -> Int32? {
       var command = try JoinCommand(Flags(words.dropFirst(), of: .join))
       return try command.run()
     case "join-token": try printToken(Flags(words.dropFirst(), of: .joinToken))
+    case "rotate-ca": try rotateAuthority(Flags(words.dropFirst(), of: .rotateAuthority))
+    case "browser-ca": try printBrowserAuthority(Flags(words.dropFirst(), of: .browserAuthority))
     case "env": try printEnvironment(Flags(words.dropFirst(), of: .environment))
     default: return nil
     }

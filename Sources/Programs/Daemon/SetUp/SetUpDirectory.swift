@@ -93,7 +93,7 @@ struct ServerSecrets {
     self.configuration = configuration
   }
 
-  /// The CA's key, followed by its certificate.
+  /// Holds `ClusterAuthority.pem`.
   var authorityFile: SmallFile { SmallFile(directory + "/ca-key.pem") }
   /// Exists on the first server alone: the uses of tokens from before the quorum.
   var usesFile: SmallFile { SmallFile(directory + "/join-uses") }
@@ -145,14 +145,6 @@ struct ServerSecrets {
 }
 
 extension ClusterAuthority {
-  /// Reads the text of `ca-key.pem`.
-  init(pem: String, region: String) throws(CryptoError) {
-    self.init(try CertificateAuthority(certificate: Certificate(pem: pem), key: PrivateKey(pem: pem)), region: region)
-  }
-
-  /// The text of `ca-key.pem`.
-  var pem: String { authority.key.pem + authority.certificate.pem }
-
   /// Whether anybody can trust the CA by this machine's clock.
   var isValidNow: Bool {
     (authority.certificate.notBefore..<max(authority.certificate.notBefore, authority.certificate.notAfter))
@@ -179,10 +171,12 @@ extension AgentConfiguration {
     if address.host.isUnspecified { address.host = .loopback }
     guard tls.http else { return [("NOMAD_ADDR", "http://\(address)")] }
     var variables = [("NOMAD_ADDR", "https://\(address)"), ("NOMAD_CACERT", tls.caFile)]
-    // Behind NAT, a client's certificate has the address that the server saw.
-    if let own = try SmallFile(tls.certFile).certificate(), !own.addresses.contains(address.host),
-      let name = own.dnsNames.first
-    {
+    guard let own = try SmallFile(tls.certFile).certificate() else { return variables }
+    if isServer, own.identity.isNamed(.server, of: region) {
+      // Every certificate is valid for loopback, and the management token must go to no holder of a client's.
+      variables.append(("NOMAD_TLS_SERVER_NAME", PeerIdentity.Role.server.name(in: region)))
+    } else if !own.addresses.contains(address.host), let name = own.dnsNames.first {
+      // Behind NAT, a client's certificate has the address that the server saw.
       variables.append(("NOMAD_TLS_SERVER_NAME", name))
     }
     return variables

@@ -228,7 +228,7 @@ extension RPCMethod {
       .unrecognized:
       .nomad
     case .clientServersChanged, .allocationsChecks, .allocationsStats, .allocationsRestart, .allocationsSignal,
-      .allocationsCollect, .allocationsCollectAll:
+      .allocationsCollect, .allocationsCollectAll, .clientCheckCertificate:
       .nobody
     }
   }

@@ -134,6 +134,9 @@ extension ServerMachine {
     let isCurrent = core.region.isEstablished || core.region.raft.leader != nil && core.region.raft.hasCaughtUp
     cluster.details = detailsForJoiners(isCurrent: isCurrent)
     cluster.isPresent = presenceForJoiners(isCurrent: isCurrent)
+    cluster.isServerHost = { [directory = core.region.directory, members = core.region.raft.configuration] host in
+      directory.hasServer(at: host) || members.servers.contains { SocketAddress($0.address)?.host == host }
+    }
     cluster.isBanned = { isCurrent ? state.variable(JoinService.ban(of: $0)) != nil : nil }
     return cluster
   }

@@ -19,10 +19,11 @@ enum OverviewReads {
     let lastContact = core.region.raft.lastContact(at: core.now.instant).flatMap { $0 > .zero ? query.now - $0 : nil }
     let counts = state.workCounts
     let size = state.nodeCount + counts.jobs + counts.evaluations + counts.allocations
+    let servers = core.region.directory.local.filter { !$0.expiries.isEmpty && $0.status != .left }
     // A survey decodes parts of many records, so less of it than of a list fits into a turn.
     var reading = Reading(lacksState ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {
       [cluster] in
-      var overview = survey(query, cluster)
+      var overview = survey(query, cluster, expiring: servers)
       if lacksState, query.caller.identity != .unchecked { overview.grants.identity = "unknown" }
       if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.activity.first?.at ?? 0 }
       return EncodedFields("Overview", overview)
@@ -31,7 +32,7 @@ enum OverviewReads {
     return reading
   }
 
-  private static func survey(_ query: StateQuery, _ cluster: Overview.Cluster) -> Overview {
+  private static func survey(_ query: StateQuery, _ cluster: Overview.Cluster, expiring: [ServerEntry]) -> Overview {
     let state = query.state
     var grants = Overview.Grants(of: query.caller, in: state.namespaces.map(\.name))
     if case .token(let accessor) = query.caller.identity, let token = state.access.tokens[accessor] {
@@ -39,6 +40,9 @@ enum OverviewReads {
     }
     let (rights, isForeign) = (query.caller.rights, state.foreignTables.contains(.allocations))
     var survey = Survey(rights: rights, at: query.now)
+    for server in expiring {
+      survey.add(expiries: server.expiries, of: Overview.Cluster.name(server.gossipName, in: server.region))
+    }
     // Whoever may see nothing costs nothing.
     if !isForeign, !grants.node.isEmpty || rights.allows(anyOf: [.listJobs, .readJob], in: "*") {
       let zones = query.configuration.timeZones

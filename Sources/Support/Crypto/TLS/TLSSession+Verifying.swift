@@ -37,12 +37,13 @@ extension TLSSession {
     guard let certificate = unsafe X509_STORE_CTX_get0_cert(check) else { return .noCertificate }
     let pinned = unsafe OPENSSL_sk_new_null()
     defer { unsafe OPENSSL_sk_free(pinned) }
-    if case .dialToJoin(let pin) = handshake {
-      let shown = unsafe OpenSSL.members(of: X509_STORE_CTX_get0_untrusted(check))
-      let authority = unsafe shown.first {
-        (try? unsafe PublicKey(X509_get0_pubkey(OpaquePointer($0))))?.fingerprint == pin
+    if case .dialToJoin(let pins) = handshake {
+      unsafe OpenSSL.members(of: X509_STORE_CTX_get0_untrusted(check)).forEach {
+        if unsafe pins.contains(Certificate.keyFingerprint(of: OpaquePointer($0))) {
+          unsafe OPENSSL_sk_push(pinned, $0)
+        }
       }
-      guard let authority = unsafe authority, unsafe OPENSSL_sk_push(pinned, authority) > 0 else {
+      guard unsafe OPENSSL_sk_num(pinned) > 0 else {
         unsafe X509_STORE_CTX_set_error(check, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT)
         return .untrusted("its CA is not the one that the join token names")
       }
@@ -65,6 +66,8 @@ extension TLSSession {
       return objection
     }
     identity = found
+    let chain = unsafe OpenSSL.members(of: X509_STORE_CTX_get0_chain(check))
+    authorityFingerprint = unsafe Certificate.keyFingerprint(of: OpaquePointer(chain.last))
     return nil
   }
 

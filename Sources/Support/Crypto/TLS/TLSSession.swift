@@ -31,6 +31,7 @@ import COpenSSL
   /// What `verify` has found.
   var objection: TLSFailure?
   var identity: PeerIdentity?
+  var authorityFingerprint: [UInt8] = []
   /// The alert that the peer has sent (RFC 8446, 6).
   var alert: Int32?
   /// Steps that OpenSSL may still take in this call for messages after the handshake. A key update is 27 bytes to
@@ -161,6 +162,8 @@ import COpenSSL
     var found = TLSPeer(identity: identity ?? PeerIdentity(names: []))
     if identity != nil {
       found.certificate = unsafe OpenSSL.encode { unsafe i2d_X509(SSL_get0_peer_certificate(raw), $0) } ?? []
+      found.keyFingerprint = unsafe Certificate.keyFingerprint(of: SSL_get0_peer_certificate(raw))
+      found.authorityFingerprint = authorityFingerprint
     }
     if isJoining {
       found.sessionSecret = [UInt8](repeating: 0, count: 32)

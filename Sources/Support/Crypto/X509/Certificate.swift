@@ -106,6 +106,18 @@ public struct Certificate: Hashable, Sendable {
     throw unsafe CryptoError(Self.fault(in: context, at: time.unixSeconds))
   }
 
+  /// Whether it names this CA as its issuer and bears the signature of that CA's key. No date is looked at.
+  public func isSigned(by authority: Certificate) -> Bool {
+    guard issuer == authority.subject, let certificate = try? unsafe Self.load(der) else { return false }
+    let key = unsafe authority.publicKey.load()
+    defer {
+      unsafe X509_free(certificate)
+      unsafe EVP_PKEY_free(key)
+      ERR_clear_error()
+    }
+    return unsafe key != nil && X509_verify(certificate, key) == 1
+  }
+
   /// Why a verification has failed. Both clocks are named when a date is wrong, because either may be.
   static func fault(in context: OpaquePointer?, at now: Int64) -> String {
     func date(_ seconds: Int64?) -> String { CalendarTime(clamping: seconds ?? 0).text + "Z" }
@@ -162,6 +174,14 @@ public struct Certificate: Hashable, Sendable {
   static func identity(of certificate: OpaquePointer) -> PeerIdentity {
     let commonName = unsafe DistinguishedName(X509_get_subject_name(certificate)).commonName
     return unsafe PeerIdentity(names: alternativeNames(of: certificate).dns + (commonName.map { [$0] } ?? []))
+  }
+
+  /// The SHA-256 of its public key, without the cost of decoding that; empty if there is no certificate.
+  static func keyFingerprint(of certificate: OpaquePointer?) -> [UInt8] {
+    guard unsafe certificate != nil,
+      let der = unsafe OpenSSL.encode({ unsafe i2d_X509_PUBKEY(X509_get_X509_PUBKEY(certificate), $0) })
+    else { return [] }
+    return SHA256.digest(der) ?? []
   }
 
   private static func alternativeNames(of certificate: OpaquePointer) -> (dns: [String], addresses: [IPAddress]) {

@@ -15,12 +15,13 @@ public struct CertificateAuthority: Hashable, Sendable {
     (self.certificate, self.key) = (certificate, key)
   }
 
-  /// A new root with a new P-256 key. Without a subject it is called `Nomad Agent CA <serial number>`. With
-  /// `permittedDomains` its certificates are valid only for names in those.
+  /// A new root, with a new P-256 key unless one is given. Without a subject it is called
+  /// `Nomad Agent CA <serial number>`. With `permittedDomains` its certificates are valid only for names in those.
   public static func create(
-    subject: DistinguishedName? = nil, permittedDomains: [String] = [], from start: WallTime, for life: Interval
+    subject: DistinguishedName? = nil, key given: PrivateKey? = nil, permittedDomains: [String] = [],
+    from start: WallTime, for life: Interval
   ) throws(CryptoError) -> CertificateAuthority {
-    let key = try PrivateKey.generate()
+    let key = if let given { given } else { try PrivateKey.generate() }
     let draft = try CertificateDraft(for: key.publicKey, from: start, for: life)
     try draft.name(subject ?? DistinguishedName([.init("CN", "Nomad Agent CA \(draft.serialNumber)")]), issuer: nil)
     try draft.add(NID_key_usage, "critical,digitalSignature,keyCertSign,cRLSign")
@@ -30,6 +31,31 @@ public struct CertificateAuthority: Hashable, Sendable {
       try draft.add(NID_name_constraints, "critical," + domains.map { "permitted;" + $0 }.joined(separator: ","))
     }
     return try CertificateAuthority(certificate: draft.sign(with: key), key: key)
+  }
+
+  /// Another certificate for this CA, with the same key, name and dates, under which its certificates are valid only
+  /// if all their names and addresses are among these (RFC 5280, 4.2.1.10). Throws if a name is no DNS name, or either
+  /// list is empty, since that kind of name would then be free.
+  public func certificate(limitedTo names: [String], addresses: [IPAddress]) throws(CryptoError) -> Certificate {
+    guard !names.isEmpty, !addresses.isEmpty else { throw CryptoError("a limit needs names and addresses") }
+    var rules = try names.map(CertificateDraft.dnsName).map { "permitted;" + $0 }
+    for address in addresses.compactMap({ IPAddress(networkBytes: $0.networkBytes) }) {
+      let mask = address.networkBytes.count == 4 ? "255.255.255.255" : "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff"
+      rules.append("permitted;IP:\(address)/\(mask)")
+    }
+    // A permitted name includes all names below it, and a host may be called `dev` or `app`.
+    for name in names where !names.contains(where: { $0.lowercased().hasSuffix("." + name.lowercased()) }) {
+      rules.append("excluded;DNS:." + name)
+    }
+    let start = WallTime(unixNanoseconds: Interval.seconds(certificate.notBefore).nanoseconds)
+    let draft = try CertificateDraft(
+      for: key.publicKey, from: start, for: .seconds(certificate.notAfter - certificate.notBefore))
+    try draft.name(certificate.subject, issuer: nil)
+    try draft.add(NID_key_usage, "critical,digitalSignature,keyCertSign,cRLSign")
+    try draft.add(NID_basic_constraints, "critical,CA:TRUE")
+    try draft.add(NID_ext_key_usage, "serverAuth")
+    try draft.add(NID_name_constraints, "critical," + rules.joined(separator: ","))
+    return try draft.sign(with: key)
   }
 
   /// Signs a certificate for both ends of a connection. The first name is also its common name; for an agent that is

@@ -1,0 +1,113 @@
+import API
+import Base
+import Client
+import Crypto
+import Joining
+import Region
+import Server
+import Verdicts
+import Wire
+
+/// The credentials whose end an agent watches, and what it has said about them.
+struct ExpiryWatch: Sendable {
+  /// The certificate in use, and the CA that ends first among those that vouch for it.
+  var certificate: Certificate?
+  var authority: Certificate?
+  /// Nil if there is nothing to watch. The wall clock may jump, so it is looked at regularly.
+  var checksAt: Instant?
+  var announced: [Expiry] = []
+  var attributes: [NodeAttribute] = []
+  var logsAt = Instant.start
+
+  static let checkInterval = Interval.seconds(15)
+  /// A warning that stays is repeated in the log this often.
+  static let logInterval = Interval.hours(6)
+}
+
+/// Says in the log, the overview, the metrics and the agent's health what will stop this agent at a known time.
+extension AgentMachine {
+  /// Starts to watch, or goes on with the certificates that the shell has loaded anew. Both are nil without TLS.
+  public mutating func watchExpiry(of certificate: Certificate?, authority: Certificate?, at now: Moment) {
+    self.now = now
+    membership.expiries.certificate = certificate
+    membership.expiries.authority = authority
+    checkExpiries()
+  }
+
+  /// Logs what is about to end, and tells the other agents: a server through gossip, and a client through its node.
+  mutating func checkExpiries() {
+    let hasToken = readServer { $0.hasReplicationToken } ?? false
+    let isWatching = membership.expiries.certificate != nil || hasToken
+    membership.expiries.checksAt = isWatching ? now.instant + ExpiryWatch.checkInterval : nil
+    let found = expiries
+    let text = Expiry.text(of: found)
+    let isNews = found != membership.expiries.announced
+    membership.expiries.announced = found
+    if isNews { server?.withRegion(at: now, effects: &effects) { $0.announce(expiries: text, effects: &$1) } }
+
+    var attributes = membership.renewal == nil ? [] : [NodeAttribute(CertificateRenewal.attribute, "1")]
+    if server == nil, !found.isEmpty { attributes.append(NodeAttribute(Expiry.attribute, text)) }
+    if attributes != membership.expiries.attributes {
+      membership.expiries.attributes = attributes
+      client?.setAttributes(attributes, of: .certificates, at: now.instant)
+    }
+
+    guard isNews || membership.expiries.logsAt <= now.instant else { return }
+    membership.expiries.logsAt = now.instant + ExpiryWatch.logInterval
+    // Every rotation passes through the state in which it is unfinished, so that is only worth a line when it lasts.
+    for expiry in found where !(isNews && expiry.kind == .unfinishedRotation) {
+      let wall = now.wall
+      effects.log.log(
+        expiry.hasEnded(at: wall) ? .error : .warn, "agent", expiry.summary(at: wall), ["remedy": expiry.remedy])
+    }
+  }
+
+  /// Adds to a check of `/v1/agent/health` what this agent's TLS is about to lose. The check fails only when that has
+  /// happened: all agents share the CA, and a load balancer would otherwise drop them together, weeks too early.
+  func withExpiry(_ check: HealthAnswer.Check) -> HealthAnswer.Check {
+    let ofTLS = expiries.filter { $0.kind != .replicationToken && $0.kind != .unfinishedRotation }
+    guard let first = ofTLS.min(by: { $0.end < $1.end }) else { return check }
+    let summary = first.summary(at: now.wall)
+    return first.hasEnded(at: now.wall)
+      ? HealthAnswer.Check(isHealthy: false, message: summary)
+      : HealthAnswer.Check(isHealthy: check.isHealthy, message: "\(check.message). \(summary)")
+  }
+
+  /// The seconds that each credential has left, which are negative after its end, and how many need a person.
+  var expiryGauges: [(name: String, value: Int)] {
+    let ends = [
+      ("agent.tls.cert", membership.expiries.certificate?.notAfter),
+      ("agent.tls.ca", membership.expiries.authority?.notAfter),
+      ("acl.replication_token", replicationTokenLife?.end.unixSeconds),
+    ]
+    let left = ends.compactMap { name, end in
+      end.map { (name: name + ".expiration_seconds", value: Int(clamping: $0 - now.wall.unixSeconds)) }
+    }
+    return left.isEmpty ? [] : left + [(name: "agent.expiry_warnings", value: expiries.count)]
+  }
+
+  private var replicationTokenLife: (start: WallTime, end: WallTime)? { readServer { $0.replicationTokenLife } ?? nil }
+
+  private var expiries: [Expiry] {
+    let wall = now.wall
+    var found: [Expiry?] = []
+    if let authority = membership.expiries.authority {
+      let kind: Expiry.Kind = membership.renewal == nil ? .providedAuthority : .clusterAuthority
+      found.append(Expiry.approaching(kind, from: authority.notBefore, until: authority.notAfter, at: wall))
+    }
+    if let certificate = membership.expiries.certificate {
+      if let renewal = membership.renewal {
+        if renewal.isFailing(at: wall) { found.append(Expiry(.failingRenewal, end: certificate.notAfter)) }
+        if renewal.isRotating { found.append(Expiry(.unfinishedRotation, end: 0)) }
+      } else {
+        found.append(
+          Expiry.approaching(.providedCertificate, from: certificate.notBefore, until: certificate.notAfter, at: wall))
+      }
+    }
+    if let life = replicationTokenLife {
+      found.append(
+        Expiry.approaching(.replicationToken, from: life.start.unixSeconds, until: life.end.unixSeconds, at: wall))
+    }
+    return found.compactMap { $0 }
+  }
+}

@@ -1,0 +1,224 @@
+import Base
+import Configuration
+import Crypto
+import Durable
+import Flags
+import Glibc
+import Joining
+import Reactor
+import Verdicts
+import Wire
+
+extension Command {
+  static let rotateAuthority = Command(
+    "nomadd rotate-ca", synopsis: "Replace the CA and all certificates of a running cluster",
+    help: """
+      Makes a new CA, has every machine trust it, gives them certificates of it, and ends the trust in the former one. \
+      The cluster works throughout. Run it on a server, as the user who set that up.
+
+      It first lists the machines that will get the new CA, and asks. After a theft, check that list: whoever has the \
+      former CA's key can pass for any machine, but cannot show that machine's key. Machines that are not on the list \
+      are shut out, and return with `nomadd join`. All join tokens end.
+
+      If it is interrupted, run it again on the same server.
+      """, dashes: "--",
+    options: [
+      directory, data,
+      Option(
+        "without", .strings, "<machine>",
+        "Shut this machine out: its name, address, key or node ID, or the name of a whole region. Repeatable."),
+      Option("yes", help: "Do not ask whether the list is right."),
+      Option("dry-run", help: "Only print the list."),
+      Option("prepare", help: "Stop when all machines trust both CAs, so that there is time to hand out ca.pem."),
+      Option(
+        "wait", .duration, "<duration>", default: "1m", "How long to wait for a machine that does not take a step."),
+      Option("show-key", help: "Only print the key of this machine, server or client, to compare it with the list."),
+    ])
+}
+
+/// `nomadd rotate-ca`
+func rotateAuthority(_ flags: Flags) throws {
+  guard flags.arguments.isEmpty else { throw FlagError.misuse("rotate-ca takes no arguments, only options") }
+  let configuration = try SetUpDirectory(flags).configuration(flags)
+  guard configuration.tls.rpc, let own = try SmallFile(configuration.tls.certFile).certificate(), own.isRenewable else {
+    throw StartFailure(
+      sentence: "this agent has no certificate from `nomadd init` or `nomadd join`; a CA of your own is replaced by "
+        + "reloading the agents with new files, as the guide to TLS describes")
+  }
+  if flags.bool("show-key") { return say(own.publicKey.name) }
+  try RotateCommand(flags, configuration, ownKey: own.publicKey).run()
+}
+
+private func say(_ text: String) { printText(text, to: STDOUT_FILENO) }
+
+/// The files and the words of `nomadd rotate-ca`. `RotationSurvey` and `RotationProgress` decide.
+private struct RotateCommand {
+  private let flags: Flags
+  private let configuration: AgentConfiguration
+  private let ownKey: PublicKey
+  private let current: ClusterAuthority
+  private let planFile: SmallFile
+  private let bound: SocketAddress
+
+  /// Between two rounds of orders.
+  private static let pause = Interval.milliseconds(200)
+
+  init(_ flags: Flags, _ configuration: AgentConfiguration, ownKey: PublicKey) throws(StartFailure) {
+    self.flags = flags
+    self.configuration = configuration
+    self.ownKey = ownKey
+    let secrets = try ServerSecrets(configuration)
+    guard let current = try secrets.authority() else {
+      throw StartFailure(
+        sentence: "\(secrets.directory) holds no CA; name the server's data_dir, or use another server")
+    }
+    self.current = current
+    planFile = SmallFile(secrets.directory + "/ca-rotation")
+    bound = try ResolvedAddresses(configuration).bindRPC
+  }
+
+  func run() throws {
+    let earlier = try storedPlan()
+    if earlier != nil { say("==> Going on with the rotation that was begun on this server.") }
+    let list = try survey(excludedBefore: earlier?.excluded ?? [])
+    say("==> These machines get the new CA: the servers its key, and the clients a certificate.")
+    say(table(of: list.included))
+    if !list.leftOut.isEmpty { say("==> These get nothing, and will be shut out.\n" + table(of: list.leftOut)) }
+    guard !flags.bool("dry-run") else { return }
+    try confirm()
+
+    var plan = try earlier ?? RotationPlan(after: current, at: Loop.wallNow())
+    let before = plan.excluded
+    // Until a key is handed out, a machine that is merely away loses nothing by returning.
+    let absent = flags.bool("prepare") ? [] : list.leftOut.map(\.identifier)
+    plan.excluded = Set(before + flags.strings("without") + absent).sorted()
+    try planFile.replace(plan.packed, mode: 0o600)
+    guard let outcome = try carryOut(list, to: plan.successor()) else {
+      return say(
+        "==> \(configuration.tls.caFile) now holds both CAs. Give it to the people and programs that have a copy, and "
+          + "then run `nomadd rotate-ca` here to finish.")
+    }
+    try planFile.remove()
+    let dropped = list.leftOut.filter { earlier != nil && !before.contains($0.identifier) }
+    report(outcome, leftOutLate: dropped)
+  }
+
+  // MARK: Steps
+
+  /// Nil if there is none, or another rotation has overtaken it.
+  private func storedPlan() throws -> RotationPlan? {
+    guard let bytes = try planFile.read() else { return nil }
+    do {
+      let plan = try RotationPlan(decoding: bytes.bytes)
+      return try plan.isCurrent(for: current) ? plan : nil
+    } catch {
+      throw StartFailure(sentence: "\(planFile.path) is damaged (\(error)); remove it to begin with another new CA")
+    }
+  }
+
+  private func survey(excludedBefore: [String]) throws -> RotationList {
+    let address = bound.host.isUnspecified ? SocketAddress(.loopback, port: bound.port) : bound
+    var survey = RotationSurvey(
+      current, ownAddress: address, ownKey: ownKey, excluded: flags.strings("without"), excludedBefore: excludedBefore,
+      at: Loop.monotonicNow())
+    while true {
+      let answers = try OrderShell.give(survey.requests, after: Self.pause, from: bound.host)
+      do throws(JoinFailure) {
+        if let list = try survey.handle(answers, at: Loop.monotonicNow()) { return list }
+      } catch {
+        throw StartFailure(sentence: "the CA cannot be replaced now, and nothing was changed:\n\(error)")
+      }
+    }
+  }
+
+  private func confirm() throws(StartFailure) {
+    guard !flags.bool("yes") else { return }
+    say(
+      "==> Is each of them yours, and in your hands? `nomadd rotate-ca --show-key` on a machine prints its key.\n"
+        + "    Type yes to go on:")
+    guard readLine()?.filter({ !$0.isWhitespace }) == "yes" else {
+      throw StartFailure(sentence: "nothing was changed; answer yes, or use --yes")
+    }
+  }
+
+  /// Returns the list as it is in the end; nil if `--prepare` has stopped the rotation.
+  private func carryOut(_ list: RotationList, to successor: CertificateAuthority) throws -> RotationList? {
+    var progress = RotationProgress(
+      list, from: current, to: successor, patience: flags.duration("wait"), at: Loop.monotonicNow())
+    while let step = progress.step {
+      if step != .trust, flags.bool("prepare") { return nil }
+      let answers = try OrderShell.give(progress.requests, after: Self.pause, from: bound.host)
+      do throws(RotationProgress.Failure) { try progress.handle(answers, at: Loop.monotonicNow()) } catch {
+        throw try failure(after: error)
+      }
+      if progress.step != step { say("==> All machines on the list \(step.outcome).") }
+    }
+    return progress.list
+  }
+
+  // MARK: Words
+
+  private func failure(after stop: RotationProgress.Failure) throws -> StartFailure {
+    switch stop {
+    case .superseded(let name):
+      try planFile.remove()
+      return StartFailure(
+        sentence:
+          "a later rotation has reached \(name), so this one has ended unfinished; finish that one, or if it is "
+          + "not yours, run this command again")
+    case .stalled(let step, let machines):
+      return StartFailure(
+        sentence: "the rotation is not finished: these machines were not seen to \(step.outcome).\n"
+          + table(of: machines) + "\nThe cluster keeps working, and the former CA may still be accepted. Mend them and "
+          + "run this command again here, or shut them out with --without.")
+    }
+  }
+
+  /// `leftOutLate` were on the list of an earlier, interrupted run.
+  private func report(_ list: RotationList, leftOutLate: [RotationList.Machine]) {
+    let servers = list.included.count { $0.role == .server }
+    say(
+      "==> The CA is replaced on \(servers) of the servers and \(list.included.count - servers) of the clients. All "
+        + "join tokens have ended.\n    Browsers and programs elsewhere need the new \(configuration.tls.caFile). "
+        + "Backups from before now hold the former CA.")
+    guard !list.leftOut.isEmpty else { return }
+    say("==> These machines are shut out.\n" + table(of: list.leftOut))
+    say(
+      "    To bring one back, run `nomadd join TOKEN` on it, with a token from `nomadd join-token server` or\n"
+        + "    `nomadd join-token client` here. Its tasks are not restarted by that.")
+    guard !leftOutLate.isEmpty else { return }
+    let names = leftOutLate.map(\.name).joined(separator: ", ")
+    say(
+      "==> The interrupted run may have given the new CA to \(names) already. "
+        + "If one of them was stolen, run `nomadd rotate-ca` once more.")
+  }
+
+  private func table(of machines: [RotationList.Machine]) -> String {
+    let hasReasons = machines.contains { !$0.reason.isEmpty }
+    let head = ["Role", "Name", "Region", "Address", "Key", hasReasons ? "Why" : ""]
+    let rows =
+      [head]
+      + machines.map {
+        [$0.role.rawValue, $0.name, $0.region, $0.address, $0.key.isEmpty ? "-" : $0.keyName, $0.reason]
+      }
+    let widths = head.indices.map { column in rows.map { $0[column].count }.max() ?? 0 }
+    return rows.map { row in
+      let cells = zip(row, widths).map { $0 + String(repeating: " ", count: $1 - $0.count) }
+      var line = "    " + cells.joined(separator: "  ")
+      while line.last == " " { line.removeLast() }
+      return line
+    }.joined(separator: "\n")
+  }
+}
+
+extension RotationStep {
+  /// What machines do once they have taken the step.
+  fileprivate var outcome: String {
+    switch self {
+    case .survey: "answer"
+    case .trust: "trust the new CA"
+    case .issue: "use a certificate of the new CA"
+    case .drop: "refuse the former CA"
+    }
+  }
+}

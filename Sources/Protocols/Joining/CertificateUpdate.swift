@@ -1,0 +1,100 @@
+import Base
+import Crypto
+
+/// An agent's next certificate and the CAs that it is to trust with it: what a renewal or a step of a rotation changes.
+public struct CertificateUpdate: Sendable {
+  /// The files that an update may replace.
+  public enum File: Hashable, Sendable {
+    /// `tls.ca_file`
+    case trusted
+    /// `server/ca-key.pem`
+    case authority
+    /// `tls.cert_file`
+    case certificate
+  }
+
+  /// The agent's new certificate, for the key that it has.
+  public let certificate: Certificate
+  /// The cluster's CAs, oldest first.
+  public let trusted: [Certificate]
+  /// What a server signs with once the update is stored; nil on a client.
+  public let authority: ClusterAuthority?
+  /// Whether `authority` differs from what the server has stored.
+  private let changesAuthority: Bool
+  /// Set when former CAs are dropped: the fingerprints of the keys of the machines that have taken part.
+  let keptKeys: Set<[UInt8]>?
+  /// Whether an order of `nomadd rotate-ca` waits for this update.
+  var isOrdered = false
+
+  /// A server's update, which it signs itself with `authority`, after giving that new dates if it needs them. `stored`
+  /// is what its file holds.
+  public init(
+    signedBy authority: ClusterAuthority, stored: ClusterAuthority, key: PublicKey, hosts: [String],
+    addresses: [IPAddress], keptKeys: Set<[UInt8]>? = nil, at now: WallTime
+  ) throws(CryptoError) {
+    var current = authority
+    if current.needsNewDates(at: now) { try current.renewDates(at: now) }
+    certificate = try current.certificate(for: key, as: .server, hosts: hosts, addresses: addresses, at: now)
+    trusted = current.trusted
+    self.authority = current
+    changesAuthority = current != stored
+    self.keptKeys = keptKeys
+  }
+
+  /// A client's update, from a grant that its dialer has checked. `known` are the CAs that it has trusted so far.
+  init(_ grant: JoinGrant, trusting known: [Certificate], at now: WallTime) throws(CryptoError) {
+    let signer = try Certificate(der: grant.authority)
+    let offered = try grant.trustedAuthorities()
+    guard offered.allSatisfy(\.isClusterAuthority), offered.contains(where: { $0.pin == signer.pin }) else {
+      throw CryptoError("the server has sent a list of CAs that is not a cluster's")
+    }
+    certificate = try Certificate(der: grant.certificate)
+    guard certificate.isCurrent(at: now) else {
+      throw CryptoError("the new certificate, which ends at \(certificate.end), is not valid now; compare the clocks")
+    }
+    // A server that was left out of a rotation knows nothing of the newer CA, and must not take it away again.
+    let newer = known.drop { $0.pin != signer.pin }.filter { own in !offered.contains { $0.pin == own.pin } }
+    let all = offered + newer
+    trusted = all
+    authority = nil
+    changesAuthority = false
+    keptKeys = known.allSatisfy { own in all.contains { $0.pin == own.pin } } ? nil : Set(grant.serverKeys)
+  }
+
+  /// Whether a server that starts with this certificate and these CAs in `tls.ca_file` must store the update first:
+  /// the certificate is due or lacks a name, or the last update was interrupted.
+  public func isNeeded(having old: Certificate, trusting known: [Certificate], at now: WallTime) -> Bool {
+    changesAuthority || old.isDue(at: now) || old.issuer != certificate.issuer
+      || old.addresses != certificate.addresses || old.dnsNames != certificate.dnsNames
+      || !trusted.allSatisfy(known.contains)
+  }
+
+  /// The files to replace and their texts. In this order an agent can start after any of them: the CA of its
+  /// certificate is always trusted, and a server always has a key that is. `known` is what `tls.ca_file` holds.
+  public func files(trusting known: [Certificate]) -> [(file: File, text: String)] {
+    var files: [(file: File, text: String)] = []
+    let all = trustFile(from: known)
+    if all != known { files.append((.trusted, all.map(\.pem).joined())) }
+    if changesAuthority, let authority { files.append((.authority, authority.pem)) }
+    return files + [(.certificate, certificate.pem)]
+  }
+
+  /// Says which open connections must end once the update is in use; nil if none must.
+  ///
+  /// These are the ones that a dropped CA has vouched for, except with machines that have taken part in the rotation.
+  /// Such a peer has proved the very key that the new CA now vouches for, so ending its connection would only fail the
+  /// requests that are under way.
+  public func endedConnections(trusting known: [Certificate]) -> ((TLSPeer) -> Bool)? {
+    guard let keptKeys else { return nil }
+    let pins = trustFile(from: known).map(\.pin)
+    return { !pins.contains($0.authorityFingerprint) && !keptKeys.contains($0.keyFingerprint) }
+  }
+
+  /// CAs that the operator has added to the file stay in it.
+  private func trustFile(from known: [Certificate]) -> [Certificate] {
+    trusted
+      + known.filter { own in
+        !trusted.contains { $0.pin == own.pin } && !(keptKeys != nil && own.isClusterAuthority)
+      }
+  }
+}

@@ -1,0 +1,75 @@
+import Base
+import Crypto
+
+/// The file in which a server keeps its authority, the three steps of a rotation, and new dates for the same CA.
+extension ClusterAuthority {
+  /// A rotation that is abandoned leaves its CA trusted until a later one finishes. All of them must fit into a grant.
+  static let trustedMax = 6
+  /// How long a server extends a CA that has ended.
+  static let gracePeriod = Interval.hours(30 * 24)
+
+  // MARK: The file
+
+  /// Reads what `pem` has written. Throws unless it holds a key, and that key's certificate before any other.
+  public init(pem text: String, region: String) throws(CryptoError) {
+    let certificates = try Certificate.all(inPEM: text)
+    self.init(try CertificateAuthority(certificate: certificates[0], key: PrivateKey(pem: text)), region: region)
+    if certificates.count > 1 { trusted = Array(certificates.dropFirst()).distinct }
+    guard trusted.contains(where: { $0.pin == pin }) else { throw CryptoError("its own CA is not among the trusted") }
+  }
+
+  /// The content of `server/ca-key.pem`, in PEM: the signing CA's key and certificate, and during a rotation all
+  /// trusted certificates, oldest first.
+  public var pem: String {
+    authority.key.pem + authority.certificate.pem + (isRotating ? trusted.map(\.pem).joined() : "")
+  }
+
+  // MARK: Rotation
+
+  /// Whether a rotation has begun and not finished.
+  public var isRotating: Bool { trusted.count > 1 }
+
+  /// The fingerprint of the signing CA's key.
+  var pin: [UInt8] { authority.certificate.pin }
+
+  /// The fingerprint of the key of the CA that was added last.
+  var newestPin: [UInt8] { trusted.last?.pin ?? pin }
+
+  /// The first step: certificates of this CA are accepted too.
+  mutating func trust(_ certificate: Certificate) {
+    if !trusted.contains(where: { $0.pin == certificate.pin }) { trusted.append(certificate) }
+  }
+
+  /// The second step: this CA, which is trusted already, signs from now on. The former key is forgotten, and with it
+  /// end all join tokens.
+  mutating func sign(with next: CertificateAuthority) {
+    if next.certificate.pin != pin { authority = next }
+  }
+
+  /// The third step: only the signing CA is trusted.
+  mutating func dropOthers() { trusted = [authority.certificate] }
+
+  // MARK: Dates
+
+  /// Whether the signing CA's certificate has ended, or was made under a clock that was far ahead. Never under a clock
+  /// that is certainly wrong itself.
+  func needsNewDates(at now: WallTime) -> Bool {
+    guard now.unixSeconds >= Self.earliestTime else { return false }
+    let latestEnd = now.unixSeconds + Int64((Self.life + Self.gracePeriod).seconds)
+    return !authority.certificate.isCurrent(at: now) || authority.certificate.notAfter > latestEnd
+  }
+
+  /// Signs the CA's certificate anew with the same key and name, so that it is valid now and for `gracePeriod` at
+  /// least. Agents know their CA by its key, so all certificates stay valid, and a cluster whose CA has ended comes
+  /// back by itself. The period is short enough for the warning about the CA's end to stay.
+  mutating func renewDates(at now: WallTime) throws(CryptoError) {
+    let old = authority.certificate
+    let first = max(0, min(old.notBefore, Self.start(at: now).unixSeconds))
+    let earliestEnd = now.unixSeconds + Int64(Self.gracePeriod.seconds)
+    let last = min(max(old.notAfter, earliestEnd), now.unixSeconds + Int64(Self.life.seconds))
+    authority = try .create(
+      subject: old.subject, key: authority.key, from: WallTime(unixNanoseconds: Interval.seconds(first).nanoseconds),
+      for: .seconds(last - first))
+    trusted = trusted.map { $0.pin == old.pin ? authority.certificate : $0 }
+  }
+}

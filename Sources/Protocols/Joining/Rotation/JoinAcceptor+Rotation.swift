@@ -1,0 +1,196 @@
+import Base
+import Crypto
+import Records
+
+/// A server's side of `nomadd rotate-ca`. All that lasts is in its `ClusterAuthority`; the rest comes with each order,
+/// so a server may restart at any moment.
+extension JoinAcceptor {
+  /// What a server remembers of the rotation that is under way.
+  struct Rotation: Sendable {
+    /// The last order that was carried out, without the new key and the prompts.
+    fileprivate var order = RotationOrder()
+    /// The fingerprint of that order's CA.
+    fileprivate var pin: [UInt8] = []
+    fileprivate var clientKeys: Set<[UInt8]> = []
+    fileprivate var checkIns: [[UInt8]: ServerReport.CheckIn] = [:]
+    /// The order whose `adopt` event has not been answered yet, with the fingerprint of its CA.
+    fileprivate var adopting: (order: RotationOrder, pin: [UInt8])?
+
+    /// Whether the holder of the signing CA's key has put this client on the list. Anybody whose CA is still trusted
+    /// can send an order to trust another, so the keys in such an order approve nobody.
+    func approves(_ key: PublicKey, for authority: ClusterAuthority) -> Bool {
+      order.step == .issue && pin == authority.pin && clientKeys.contains(key.fingerprint)
+    }
+
+    /// The servers whose connections a client keeps when it drops the former CA.
+    func serverKeys(for authority: ClusterAuthority) -> [[UInt8]] {
+      order.step == .drop && pin == authority.pin ? Array(order.serverKeys.prefix(64)) : []
+    }
+
+    /// Keeps what a prompted client has said. The former CA can make any number of clients, so they must be listed.
+    mutating func record(_ request: JoinRequest, of certificate: Certificate, issuer: Certificate) {
+      guard !request.trusted.isEmpty, issuer.pin == pin || clientKeys.contains(certificate.pin) else { return }
+      checkIns[certificate.pin] = ServerReport.CheckIn(
+        key: certificate.pin, issuer: issuer.pin, trusted: request.trusted,
+        failure: JoinAcceptor.printable(request.failure, limit: 400))
+    }
+  }
+
+  /// From the proof to the end of the order, and again from there to the reply.
+  private static let orderTime = Interval.seconds(20)
+
+  // MARK: Inputs
+
+  /// Every update that the shell was given to store, whether an order or a renewal has caused it. `failure`: why it is
+  /// not on disk and in use.
+  public mutating func handleStored(_ update: CertificateUpdate, failure: String?, effects: inout Effects) {
+    if failure == nil, let stored = update.authority { use(stored, &effects) }
+    guard update.isOrdered else { return }
+    finishAdopting(failure: failure, effects: &effects)
+  }
+
+  /// Ends the order that waits for its `adopt` event. `failure`: why that has failed; with one, the owner calls this
+  /// instead of `handleStored` if there is no update to store.
+  public mutating func finishAdopting(failure: String?, effects: inout Effects) {
+    guard let adopted = rotation.adopting.take() else { return }
+    if failure == nil {
+      if rotation.pin != adopted.pin { rotation.checkIns = [:] }
+      rotation.order = adopted.order
+      rotation.pin = adopted.pin
+      rotation.clientKeys = Set(adopted.order.clientKeys)
+      effects.log.log(
+        .info, "join", "carried out a step of `nomadd rotate-ca`",
+        ["step": adopted.order.step.rawValue, "new_ca_key": adopted.pin.prefix(8).hexadecimal])
+    }
+    for id in connections.keys.sorted() {
+      guard case .adopting(let order) = connections[id]?.state else { continue }
+      if let failure { decline(id, failure, &effects) } else { report(on: id, for: order) }
+    }
+  }
+
+  /// The answer to a `report` event.
+  public mutating func handleReport(_ id: ConnectionID, _ region: ServerReport, effects: inout Effects) {
+    guard case .reporting = connections[id]?.state else { return }
+    var report = region
+    report.trusted = authority.trusted.map(\.pin)
+    report.checkIns = rotation.checkIns.values.sorted { $0.key.lexicographicallyPrecedes($1.key) }
+    finish(id, OrderReply(knowsRotation: true, report: report), &effects)
+  }
+
+  // MARK: Decisions
+
+  /// Checks that the peer holds the key of a trusted CA, and then waits for its order.
+  mutating func authenticate(
+    _ request: JoinRequest, on id: ConnectionID, _ connection: Connection, at now: Instant, _ effects: inout Effects
+  ) {
+    guard let signer = authority.trusted.first(where: { $0.pin == request.authority }),
+      signer.publicKey.hasSigned(request.challenge(in: connection.sessionSecret), with: request.proof)
+    else {
+      effects.log.logSparingly(
+        .warn, "join", "refused an order to replace the CA from a peer without its key",
+        ["from": "\(connection.from)"], at: now)
+      return decline(id, Self.untrusted, &effects)
+    }
+    effects.outbox.send(id, bytes: JoinFrame.wrapping(OrderReply(knowsRotation: true)))
+    connections[id]?.state = .awaitingOrder(JoinFrame(limit: RotationOrder.bytesMax), from: signer.pin)
+    connections[id]?.deadline = now + Self.orderTime
+  }
+
+  mutating func receiveOrder(_ id: ConnectionID, _ bytes: RawSpan, at now: Moment, _ effects: inout Effects) {
+    guard case .awaitingOrder(var frame, let sender) = connections[id]?.state else { return }
+    // The frame must have one owner while it grows, or each chunk would copy all that came before.
+    connections[id]?.state = .reporting
+    do throws(JoinFailure) {
+      guard let order = try frame.add(bytes, of: RotationOrder.self) else {
+        connections[id]?.state = .awaitingOrder(frame, from: sender)
+        return
+      }
+      connections[id]?.deadline = now.instant + Self.orderTime
+      try carryOut(order, from: sender, on: id, at: now.wall, &effects)
+    } catch {
+      decline(id, error.description, &effects)
+    }
+  }
+
+  private mutating func carryOut(
+    _ order: RotationOrder, from sender: [UInt8], on id: ConnectionID, at now: WallTime, _ effects: inout Effects
+  ) throws(JoinFailure) {
+    // The sender's CA may have been dropped since the proof.
+    guard authority.trusted.contains(where: { $0.pin == sender }) else { throw JoinFailure(Self.untrusted) }
+    guard order.step != .survey else { return report(on: id, for: order) }
+    guard rotation.adopting == nil else { throw JoinFailure("it is carrying out another order") }
+    guard let next = try? Certificate(der: order.authority), next.isClusterAuthority else {
+      throw JoinFailure("the order names no CA of a cluster")
+    }
+    // Only the newest CA gets anywhere, so two rotations cannot leave the servers with different ones.
+    let isKnown = authority.trusted.contains { $0.pin == next.pin }
+    guard next.pin == authority.newestPin || (order.step == .trust && !isKnown) else {
+      return finish(id, OrderReply(knowsRotation: true, refusal: "another CA is newer", isSuperseded: true), &effects)
+    }
+    var essence = order
+    essence.authorityKey = ""
+    essence.prompted = []
+    guard order.step == .trust || sender == next.pin else { throw JoinFailure("the order is not from the new CA") }
+    guard essence != rotation.order else { return report(on: id, for: order) }
+    let changed = try nextAuthority(after: order, towards: next, at: now)
+    rotation.adopting = (essence, next.pin)
+    connections[id]?.state = .adopting(order)
+    events.append(.adopt(changed, keptKeys: order.step == .drop ? Set(order.serverKeys + order.clientKeys) : nil))
+  }
+
+  private func nextAuthority(after order: RotationOrder, towards next: Certificate, at now: WallTime)
+    throws(JoinFailure)
+    -> ClusterAuthority
+  {
+    var changed = authority
+    switch order.step {
+    case .survey: break
+    case .trust:
+      changed.trust(next)
+      guard changed == authority || next.isCurrent(at: now) else {
+        throw JoinFailure("by its clock the new CA is not valid now; compare the clocks")
+      }
+      guard changed.trusted.count <= ClusterAuthority.trustedMax else {
+        throw JoinFailure("too many rotations are unfinished; finish the last on the server where it was begun")
+      }
+    case .issue:
+      do throws(CryptoError) {
+        changed.sign(with: try CertificateAuthority(certificate: next, key: PrivateKey(pem: order.authorityKey)))
+      } catch {
+        throw JoinFailure("the new CA cannot be used: \(error)")
+      }
+    case .drop:
+      guard authority.pin == next.pin else { throw JoinFailure("it does not sign with the new CA yet") }
+      changed.dropOthers()
+    }
+    return changed
+  }
+
+  /// A machine whose token was accepted a moment ago, and whose use is still being recorded, must not get what the new
+  /// CA gives: the thief can make such tokens.
+  private mutating func use(_ stored: ClusterAuthority, _ effects: inout Effects) {
+    let isReplaced = stored.pin != authority.pin
+    authority = stored
+    guard isReplaced else { return }
+    for id in connections.keys.sorted() {
+      guard case .recording = connections[id]?.state else { continue }
+      finish(id, JoinReply(refusal: "the CA has just been replaced, which ends all tokens; get a new one"), &effects)
+    }
+  }
+
+  // MARK: Answers
+
+  private static let untrusted = "it does not trust this server's CA; it belongs to another cluster, or was away"
+
+  private mutating func report(on id: ConnectionID, for order: RotationOrder) {
+    connections[id]?.state = .reporting
+    let query = ServerReport.Query(
+      wantsNodes: order.step == .survey, listed: Set(order.serverKeys + order.clientKeys), prompted: Set(order.prompted)
+    )
+    events.append(.report(id, query))
+  }
+
+  private mutating func decline(_ id: ConnectionID, _ reason: String, _ effects: inout Effects) {
+    finish(id, OrderReply(knowsRotation: true, refusal: reason), &effects)
+  }
+}

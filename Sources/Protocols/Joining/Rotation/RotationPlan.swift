@@ -1,0 +1,102 @@
+import Base
+import Crypto
+import Records
+
+/// What `nomadd rotate-ca` keeps on the server where it runs, so that it goes on with the same CA when it is repeated.
+///
+/// How far it has come is not in it: the machines are asked. And a CA that the server merely trusts is never taken up,
+/// because the thief of the former one may have put it there.
+public struct RotationPlan: Record, Sendable {
+  /// The new CA, as `ClusterAuthority.pem`.
+  private var authority = ""
+  /// The fingerprint of the newest CA that this server trusted before.
+  private var predecessor: [UInt8] = []
+  /// Words for `--without`. A machine that was left out once stays out, also if it is there the next time.
+  public var excluded: [String] = []
+
+  public init() {}
+
+  /// Makes a new CA to follow `current`.
+  public init(after current: ClusterAuthority, at now: WallTime) throws(CryptoError) {
+    authority = try ClusterAuthority.create(region: current.region, at: now).pem
+    predecessor = current.newestPin
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Authority", &authority)
+    field("Excluded", &excluded)
+    field("Predecessor", &predecessor)
+  }
+
+  /// The new CA. Throws if the plan is damaged.
+  public func successor() throws(CryptoError) -> CertificateAuthority {
+    try ClusterAuthority(pem: authority, region: "").authority
+  }
+
+  /// Whether the plan can still be carried out: no other rotation has reached this server since it was made.
+  public func isCurrent(for current: ClusterAuthority) throws(CryptoError) -> Bool {
+    [predecessor, try successor().certificate.pin].contains(current.newestPin)
+  }
+}
+
+/// The machines of a cluster, as the operator is shown them before a rotation.
+public struct RotationList: Sendable {
+  /// A server or a client.
+  public struct Machine: Hashable, Sendable {
+    /// `server` or `client`.
+    public var role: PeerIdentity.Role
+    /// What it calls itself, its region, and its address: a server's RPC address, or the one that a client comes from.
+    public var name: String, region: String, address: String
+    /// The fingerprint of the key that it has proved; empty if it was not reached.
+    public var key: [UInt8] = []
+    /// The ID of a client's node.
+    var node = ""
+    /// Why it is left out, as a clause; empty if it is not.
+    public var reason = ""
+
+    /// `PublicKey.name` of its key; empty if it was not reached.
+    public var keyName: String { key.prefix(8).hexadecimal }
+
+    /// The word for `--without` that names it and, if possible, no other.
+    public var identifier: String { role == .server ? "\(name).\(region)" : key.isEmpty ? node : keyName }
+
+    /// Whether a word of `--without` means this machine.
+    func isNamed(by word: String) -> Bool {
+      !word.isEmpty
+        && ([name, "\(name).\(region)", region, address, keyName].contains(word)
+          || SocketAddress(address).map { "\($0.host)" } == word || (word.count >= 8 && node.hasPrefix(word)))
+    }
+
+    /// The texts come from machines that may be the thief's, and go to a terminal.
+    init(_ role: PeerIdentity.Role, name: String, region: String, address: String) {
+      self.role = role
+      self.name = JoinAcceptor.printable(name)
+      self.region = JoinAcceptor.printable(region)
+      self.address = JoinAcceptor.printable(address)
+    }
+
+    /// A server that was not reached yet.
+    init(_ server: ServerReport.Server) {
+      self.init(.server, name: server.name, region: server.region, address: server.address)
+    }
+
+    /// The client at the other end of a session.
+    init(_ session: ServerReport.Session, in region: String) {
+      self.init(.client, name: session.name, region: region, address: session.address)
+      key = session.key
+      node = session.node
+    }
+  }
+
+  /// Those that are given the new CA's key, if they are servers, or a certificate of it.
+  public var included: [Machine] = []
+  /// Those that get nothing, and are shut out by the last step.
+  public var leftOut: [Machine] = []
+
+  mutating func add(_ machine: Machine, leftOutBecause reason: String? = nil) {
+    guard let reason else { return included.append(machine) }
+    var out = machine
+    out.reason = reason
+    leftOut.append(out)
+  }
+}

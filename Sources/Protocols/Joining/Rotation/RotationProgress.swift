@@ -1,0 +1,210 @@
+import Base
+import Crypto
+
+/// Takes the machines on a list through the steps of a rotation. In each step the servers go first and the clients
+/// follow, and a step is over only when every machine has proved with its own key that it has taken it.
+///
+/// It always begins with the first step, since orders that were carried out before change nothing.
+///
+/// Calling order: carry out `requests` in an `OrderRound` and pass the answers to `handle`, until `step` is nil.
+public struct RotationProgress: Sendable {
+  /// Why a rotation has stopped. The cluster works in every state in which it can stop.
+  public enum Failure: Error, Sendable {
+    /// These machines have not taken the step in time; each has its `reason`.
+    case stalled(RotationStep, [RotationList.Machine])
+    /// A later rotation has reached the server with this name, so the plan is void.
+    case superseded(String)
+  }
+
+  private typealias Machine = RotationList.Machine
+
+  /// Each prompt costs a server a handshake and a signature.
+  static let promptsPerRound = 256
+
+  /// The step that is under way; nil when the last is over.
+  public private(set) var step: RotationStep? = .trust
+  /// The list, with the machines that have appeared since among the included or the left out.
+  public private(set) var list: RotationList
+
+  private let current: ClusterAuthority
+  private let successor: CertificateAuthority
+  private let servers: [(machine: Machine, address: SocketAddress)]
+  private let clients: [Machine]
+  /// The keys of the machines that the operator has left out.
+  private let shutOut: Set<[UInt8]>
+  private let patience: Interval
+  /// Whether all servers were seen to have taken the step in the last round.
+  private var haveServersMoved = false
+  /// The keys of the clients that have taken the step, and what others have said about their failures.
+  private var moved: Set<[UInt8]> = []
+  private var complaints: [[UInt8]: String] = [:]
+  /// Machines that are not on the list, and may have joined with a token of the new CA. They too trust the former one.
+  private var lateServers: [(machine: Machine, address: SocketAddress)] = []
+  private var lateClients: [Machine] = []
+  private var round = 0
+  /// The fewest machines that the step has been waiting for, and since when.
+  private var best: (count: Int, since: Instant)
+
+  /// `current` is the authority of this machine's server. The rotation stops when no further machine has taken a step
+  /// for the time of `patience`.
+  public init(
+    _ list: RotationList, from current: ClusterAuthority, to successor: CertificateAuthority, patience: Interval,
+    at now: Instant
+  ) {
+    self.list = list
+    self.current = current
+    self.successor = successor
+    self.patience = patience
+    servers = list.included.filter { $0.role == .server }.compactMap { machine in
+      SocketAddress(machine.address).map { (machine, $0) }
+    }
+    clients = list.included.filter { $0.role == .client }
+    shutOut = Set(list.leftOut.map(\.key))
+    best = (.max, now)
+  }
+
+  /// The orders of the next round.
+  public var requests: [OrderRequest] {
+    guard let step else { return [] }
+    var order = RotationOrder(step: step, authority: successor.certificate.der)
+    order.authorityKey = step == .issue ? successor.key.pem : ""
+    order.serverKeys = servers.map(\.machine.key)
+    order.clientKeys = clients.map(\.key)
+    if haveServersMoved {
+      // The window moves on, so that clients which are stuck do not keep the others waiting.
+      let waiting = waitingClients.map(\.key)
+      let first = waiting.isEmpty ? 0 : round * Self.promptsPerRound % waiting.count
+      order.prompted = Array((waiting[first...] + waiting[..<first]).prefix(Self.promptsPerRound))
+    }
+    let signer = step == .trust ? current.authority.key : successor.key
+    let pins = step == .drop ? [pin] : current.trusted.map(\.pin) + [pin]
+    let listed = servers.map {
+      OrderRequest(address: $0.address, serverKey: $0.machine.key, pins: pins, signer: signer, order: order)
+    }
+    guard step == .drop else { return listed }
+    // This order holds no secret, and only a server that has the new CA already can take it.
+    return listed
+      + lateServers.map { OrderRequest(address: $0.address, serverKey: nil, pins: pins, signer: signer, order: order) }
+  }
+
+  /// Takes the answers to `requests`, and moves on to the next step if this one is over.
+  public mutating func handle(_ answers: [OrderAnswer], at now: Instant) throws(Failure) {
+    guard let step else { return }
+    round += 1
+    var waiting: [Machine] = []
+    var reports: [ServerReport] = []
+    for (server, answer) in zip(servers, answers) {
+      var machine = server.machine
+      switch answer {
+      case .superseded: throw .superseded(machine.name)
+      case .unreachable(let clause), .refused(let clause): machine.reason = clause
+      case .done(let report, let peer):
+        reports.append(report)
+        // The certificate that a server shows is the proof of the second step, so that takes another round.
+        if !isTaken(step, issuer: peer.authorityFingerprint, trusted: report.trusted) {
+          machine.reason = "it has accepted the order, and does not act on it"
+        }
+      }
+      if !machine.reason.isEmpty { waiting.append(machine) }
+    }
+    haveServersMoved = waiting.isEmpty
+    let asked = step == .drop ? lateServers : []
+    for (server, answer) in zip(asked, answers.dropFirst(servers.count)) {
+      if case .done(let report, let peer) = answer, report.trusted == [pin], !shutOut.contains(peer.keyFingerprint) {
+        include(server.machine, key: peer.keyFingerprint)
+        reports.append(report)
+      }
+    }
+    read(reports, in: step)
+    waiting += waitingClients
+    if step == .drop {
+      for server in lateServers where !asked.contains(where: { $0.address == server.address }) {
+        waiting.append(server.machine)
+      }
+    }
+    if waiting.isEmpty { return advance(from: step, at: now) }
+    if waiting.count < best.count { best = (waiting.count, now) }
+    guard now - best.since >= patience else { return }
+    // Clients wait for the servers, so they are not to blame while a server is missing.
+    throw .stalled(step, haveServersMoved ? waiting : waiting.filter { $0.role == .server })
+  }
+
+  // MARK: Steps
+
+  private var pin: [UInt8] { successor.certificate.pin }
+
+  private var waitingClients: [Machine] {
+    (clients + (step == .drop ? lateClients : [])).filter { !moved.contains($0.key) }.map { client in
+      var machine = client
+      machine.reason = complaints[client.key] ?? "it has not answered"
+      return machine
+    }
+  }
+
+  private func isTaken(_ step: RotationStep, issuer: [UInt8], trusted: [[UInt8]]) -> Bool {
+    switch step {
+    case .survey: true
+    case .trust: trusted.contains(pin)
+    case .issue: issuer == pin
+    case .drop: issuer == pin && trusted == [pin]
+    }
+  }
+
+  /// Takes in what clients have said, and finds the machines that are not on the list.
+  private mutating func read(_ reports: [ServerReport], in step: RotationStep) {
+    for checkIn in reports.flatMap(\.checkIns) {
+      if isTaken(step, issuer: checkIn.issuer, trusted: checkIn.trusted) {
+        moved.insert(checkIn.key)
+      } else if !checkIn.failure.isEmpty {
+        complaints[checkIn.key] = checkIn.failure
+      }
+    }
+    for client in lateClients where step == .drop && moved.contains(client.key) { include(client, key: client.key) }
+    lateClients = []
+    for report in reports {
+      for session in report.sessions where !session.isServer && !session.isBanned && !shutOut.contains(session.key) {
+        let client = Machine(session, in: report.region)
+        if session.authority == pin { lateClients.append(client) }
+        mention(client)
+      }
+      for row in report.servers where row.isAlive {
+        let server = Machine(row)
+        guard let address = SocketAddress(row.address),
+          !(servers + lateServers).contains(where: { $0.machine.isSame(as: server) })
+        else { continue }
+        lateServers.append((server, address))
+        mention(server)
+      }
+    }
+  }
+
+  /// A machine that is not on the list counts as left out, until it is seen to trust the new CA alone.
+  private mutating func mention(_ machine: Machine) {
+    guard !(list.included + list.leftOut).contains(where: machine.isSame) else { return }
+    list.add(machine, leftOutBecause: "it has appeared after the list was made")
+  }
+
+  private mutating func include(_ late: Machine, key: [UInt8]) {
+    guard !list.included.contains(where: { $0.key == key }) else { return }
+    var machine = late
+    machine.key = key
+    list.leftOut.removeAll(where: machine.isSame)
+    list.add(machine)
+  }
+
+  private mutating func advance(from finished: RotationStep, at now: Instant) {
+    step = finished == .trust ? .issue : finished == .issue ? .drop : nil
+    haveServersMoved = false
+    moved = []
+    complaints = [:]
+    best = (.max, now)
+  }
+}
+
+extension RotationList.Machine {
+  /// Whether both are the same server, or the same node under a key that does not differ.
+  fileprivate func isSame(as other: Self) -> Bool {
+    guard role == other.role, region == other.region else { return false }
+    return role == .server ? name == other.name : node == other.node && (key == other.key || other.key.isEmpty)
+  }
+}

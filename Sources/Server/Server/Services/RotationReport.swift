@@ -1,0 +1,107 @@
+import ACLRecords
+import Base
+import Joining
+import RPC
+import Raft
+import Region
+import State
+import Verdicts
+import Wire
+import Workload
+
+/// What `nomadd rotate-ca` needs from a server, and what the agent needs to warn of expiring credentials.
+extension ServerMachine {
+  /// Describes the servers, and the clients that are connected here, and sends `Client.CheckCertificate` to those that
+  /// the query names. O(nodes).
+  public mutating func reportForRotation(_ query: ServerReport.Query, at now: Moment, effects: inout Effects)
+    -> ServerReport
+  {
+    core.advance(to: now)
+    let own = core.configuration.region
+    var report = ServerReport()
+    report.name = Overview.Cluster.name(own.gossipName, in: own.name)
+    report.region = own.name
+    report.hasLeader = core.region.isEstablished || core.region.raft.leader != nil && core.region.raft.hasCaughtUp
+    report.servers = serversForRotation
+    if query.wantsNodes { core.replica.state.forEachNode { report.nodes.append(ServerReport.Node($0)) } }
+    for (session, node) in core.clients.sessions {
+      guard let peer = core.rpc.certificate(of: session) else { continue }
+      if query.prompted.contains(peer.keyFingerprint) {
+        // The answer is not awaited: the client comes by itself, and the command asks again until it has.
+        _ = core.rpc.call(
+          .clientCheckCertificate, overSession: session, deadline: now.instant + ServerCore.pushTimeout,
+          at: now.instant, effects: &effects
+        ) { EncodedFields().pack(into: &$0) }
+      }
+      guard !query.listed.contains(peer.keyFingerprint) else { continue }
+      var row = ServerReport.Session()
+      row.node = "\(node)"
+      row.name = core.replica.state.node(node)?.name ?? row.node
+      row.address = core.rpc.peer(of: session).map { "\($0.host)" } ?? ""
+      row.key = peer.keyFingerprint
+      row.authority = peer.authorityFingerprint
+      row.isServer = peer.identity.region(as: .server) != nil
+      row.isBanned = core.replica.state.variable(JoinService.ban(of: row.key.prefix(8).hexadecimal)) != nil
+      report.sessions.append(row)
+    }
+    settle(&effects)
+    return report
+  }
+
+  /// The servers that gossip shows in any region, and the members of Raft that it does not show.
+  private var serversForRotation: [ServerReport.Server] {
+    let region = core.configuration.region.name
+    var members = core.region.raft.configuration.servers
+    var rows: [ServerReport.Server] = []
+    for entry in core.region.directory.all {
+      let position = entry.region == region ? members.firstIndex { $0.id == entry.raftID } : nil
+      let member = position.map { members.remove(at: $0) }
+      guard member != nil || entry.status != .left else { continue }
+      var row = ServerReport.Server()
+      row.name = Overview.Cluster.name(entry.gossipName, in: entry.region)
+      row.region = entry.region
+      row.address = member?.address ?? "\(entry.address)"
+      row.isMember = member != nil
+      row.isVoter = member?.isVoter ?? false
+      row.isAlive = entry.status == .alive
+      row.isNomad = entry.isNomad
+      rows.append(row)
+    }
+    for member in members {
+      var row = ServerReport.Server()
+      row.name = member.address
+      row.region = region
+      row.address = member.address
+      row.isMember = true
+      row.isVoter = member.isVoter
+      rows.append(row)
+    }
+    return rows
+  }
+
+  /// Whether this server copies the ACLs of another region when it leads.
+  public var hasReplicationToken: Bool {
+    !core.configuration.acl.replicationToken.isEmpty && !ACLAuthority.isHere(core)
+  }
+
+  /// When `acl.replication_token` was made and when it ends, by the copy of it that has been replicated; nil if it
+  /// does not end, or is not known.
+  public var replicationTokenLife: (start: WallTime, end: WallTime)? {
+    guard hasReplicationToken,
+      let token = core.replica.state.access.token(secret: core.configuration.acl.replicationToken),
+      let end = token.expiry
+    else { return nil }
+    return (token.createTime.wall, end)
+  }
+}
+
+extension ServerReport.Node {
+  fileprivate init(_ node: Workload.Node) {
+    self.init()
+    id = node.spelledID.lowercased()
+    name = node.name
+    address = node.address
+    isDown = node.status == Workload.Node.down || node.status == Workload.Node.disconnected
+    canRotate = node.attribute(CertificateRenewal.attribute) != nil
+  }
+}
