@@ -129,7 +129,7 @@ class Host:
         done = subprocess.run([*words, "sh", "-ec", f"cd /root\n{command}"], env=ENVIRONMENT, input=answer, text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=400)
         with open(f"{sandbox.HOME}/commands.log", "a") as log:
-            print(f"{self.name}# {command}\n{done.stdout}[{done.returncode}, {time.monotonic() - start:.1f} s]", file=log)
+            log.write(f"{self.name}# {command}\n{done.stdout}[{done.returncode}, {time.monotonic() - start:.1f} s]\n")
         return done.returncode, done.stdout
 
     def run(self, command, status=0, **options):
