@@ -1,3 +1,4 @@
+import ACL
 import Base
 import HTTP
 import Testing
@@ -10,7 +11,8 @@ import Testing
     _ line: String, _ headers: [(String, String)] = [], from host: IPAddress = .loopback, token: String = ""
   ) throws -> (status: Int, text: String)? {
     var settings = serverSettings
-    settings.hosts = ["server1", "nomad.example"]
+    settings.hosts = ["nomad.example"]
+    settings.ownNames = ["server1"]
     settings.operatorToken = token
     settings.trustedNetworks = [try #require(IPNetwork("10.1.0.0/16"))]
     var request = try request(line, headers: headers.map { HTTPHeader($0.0, $0.1) })
@@ -31,7 +33,7 @@ import Testing
     for headers in [
       [("Origin", "https://evil.example"), ("Sec-Fetch-Site", "cross-site")], [("Origin", "https://evil.example")],
       [("Sec-Fetch-Site", "cross-site")], [("Sec-Fetch-Site", "same-site")], [("Origin", "null")],
-      [("Origin", "http://127.0.0.1:8080")],
+      [("Origin", "http://127.0.0.1:8080")], [("Origin", "http://server1:8080")],
     ] {
       #expect(try ask(line, page + headers)?.status == 403, "\(headers)")
     }
@@ -45,6 +47,35 @@ import Testing
     #expect(try ask("GET " + path) == nil)
     #expect(try ask("GET " + path, from: .v4(0x0A02_0001))?.status == 403)
     #expect(try ask("GET " + path, [("Sec-Fetch-Site", "cross-site")])?.status == 403)
+  }
+
+  @Test(arguments: ["/v1/client/allocation/48f37e7b-474b-6b28-1f65-17cab3dfe365/restart", "/v1/client/gc?node_id=a"])
+  func `a browser's GET changes nothing`(path: String) throws {
+    for site in ["none", "same-origin"] {
+      let headers = [("Host", "server1:4646"), ("Sec-Fetch-Site", site)]
+      #expect(try ask("GET " + path, headers)?.status == 403)
+      #expect(try ask("POST " + path, headers) == nil)
+    }
+  }
+
+  @Test(arguments: ["PUT /v1/jobs", "PUT /v1/var/a", "POST /v1/acl/login"])
+  func `no large body is parsed before its sender is known`(line: String) throws {
+    var settings = serverSettings
+    settings.hasACLs = true
+    let api = APIMachine(settings: settings)
+    var request = try request(line)
+    // If it were read, it would be refused with 400.
+    request.body = Array(repeating: UInt8(ascii: "x"), count: 1 << 20)
+    var sender = Sender(request)
+    guard case .identify = api.handle(request, from: sender) else { throw APIFailure("the body was read") }
+    sender.caller = Caller(address: .loopback, identity: .anonymous, rights: .none)
+    #expect(status(of: api.handle(request, from: sender)) == 403)
+    sender.caller = Caller(address: .loopback, identity: .token(accessorID: "a"), rights: .management)
+    #expect(status(of: api.handle(request, from: sender)) == 400)
+  }
+
+  private func status(of outcome: APIOutcome) -> Int? {
+    if case .respond(let response) = outcome { response.status } else { nil }
   }
 
   @Test func `DNS rebinding cannot read anything`() throws {

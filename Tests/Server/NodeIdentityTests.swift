@@ -93,6 +93,21 @@ import Workload
     #expect(try server.denies(.nodeRegister, newNode(), as: identity))
   }
 
+  @Test func `the API takes only identities that are meant for it`() throws {
+    let server = try LoneServer.withACLs()
+    try server.addNode()
+    let identities: JSONValue = [
+      ["Name": "ours", "Audience": ["other", "nomadproject.io"]], ["Name": "theirs", "Audience": ["other"]],
+    ]
+    let allocation = try server.run(task: ["Identities": identities])
+    for (name, isTaken) in [("ours", true), ("theirs", false)] {
+      let wanted: JSONValue = [["AllocID": allocation, "WorkloadIdentifier": "t", "IdentityName": .string(name)]]
+      let reply = try server.call(.allocationSignIdentities, ["Identities": wanted, "AuthToken": LoneServer.secret])
+      let token = try #require(reply["SignedIdentities"]?.array?.first?["JWT"]?.string)
+      #expect(try server.denies(.variablesRead, ["Path": "nomad/jobs/web"], as: token) != isTaken)
+    }
+  }
+
   @Test func `one node gets nothing of another`() throws {
     let server = try LoneServer.withACLs()
     try server.addNode()

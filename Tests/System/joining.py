@@ -274,8 +274,16 @@ def after_a_month(servers, clients, stranger, used):
             return str(error)
 
     expect_in(registration(), "missing node")
+    nodes = json.loads(servers[0].nomad("node", "status", "-json"))
+    node = next(each["ID"] for each in nodes if each["Name"] == "client2")
+
+    def call_node():
+        return servers[0].nomad("operator", "api", f"/v1/client/stats?node_id={node}")
+
+    wait("an answer of the node", lambda: "Memory" in call_node())
     servers[0].nomad("var", "put", f"nomadd/banned/{key}", "reason=stolen")
     wait("the ban", lambda: "is banned" in registration())
+    wait("the servers to stop calling the banned node", lambda: "No path to node" in call_node(), 20)
 
     old = [machine.file("tls/agent.pem") for machine in servers + clients]
     for machine in servers + clients:

@@ -84,8 +84,10 @@ public struct APISettings: Hashable, Sendable {
   public var prometheus: Bool
   /// `http_api_response_headers`, added to every `/v1/...` answer.
   public var responseHeaders: [HTTPHeader]
-  /// Host names that browsers may use to reach this agent: its own, and those of `http_api_hosts`.
+  /// `http_api_hosts`: names by which browsers may reach this agent, and whose pages may change things, at any port.
   public var hosts: [String] = []
+  /// The agent's own names, by which browsers may reach it too. A page at another port of these may be a task's.
+  public var ownNames: [String] = []
   /// Addresses of this machine. Without a token, callers from them are operators.
   public var addresses: [IPAddress] = []
   /// Tokens decide what a caller may do, and `operatorToken` and `trustedNetworks` count for nothing.

@@ -63,7 +63,8 @@ extension APISettings {
 
   private func isOwnHost(_ host: String) -> Bool {
     let name = Self.hostName(host)
-    return name.isEmpty || IPAddress(name) != nil || name.equalsIgnoringCase("localhost") || isNamedHost(host)
+    return name.isEmpty || IPAddress(name) != nil || isNamedHost(host)
+      || (ownNames + ["localhost"]).contains { name.equalsIgnoringCase($0) }
   }
 
   private func isNamedHost(_ host: String) -> Bool {
@@ -110,6 +111,12 @@ extension APISettings {
   func admit(_ request: HTTPRequest, from sender: Sender, to route: Route) throws(APIFailure) {
     guard route.isForOperators else { return }
     try refuseForeignPages(request)
+    // These rows change something at any verb, as in Nomad. A link or a redirect must not be enough for that.
+    if case .rpc = route.answerer, route.verbs == .any, request.method == .get || request.method == .head,
+      isFromBrowser(request)
+    {
+      throw APIFailure("a browser's \(request.method.rawValue) cannot change anything; use POST", status: 403)
+    }
     guard !hasACLs, !isOperator(request, sender) else { return }
     if sender.isTask { throw APIFailure("without ACLs, tasks may only read what anyone may", status: 403) }
     throw APIFailure(

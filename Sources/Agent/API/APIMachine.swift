@@ -53,6 +53,7 @@ public struct APIMachine: Sendable {
       try settings.admit(request, from: sender, to: route)
       // What the agent answers is checked before anything is read, and an RPC once it is known who answers it.
       if route.answerer.method == nil, try !isAllowed(route, request, sender) { return .identify }
+      if case .rpc = route.answerer, try !mayBeRead(request, from: sender) { return .identify }
       let plan = try handler(
         APIRequest(
           http: request, route: route, captures: captures, token: sender.token, settings: settings,
@@ -83,6 +84,20 @@ public struct APIMachine: Sendable {
     guard caller.may(permission, on: Caller.Target(namespace: request.query.namespace)) else { throw .permissionDenied }
     return true
   }
+
+  /// Reading JSON takes twenty times its size in memory, so with ACLs a large body needs a token that this agent's
+  /// region knows, or an anonymous policy that allows jobs. Throws if it has neither; false if that is not known yet.
+  private func mayBeRead(_ request: HTTPRequest, from sender: Sender) throws(APIFailure) -> Bool {
+    guard settings.hasACLs, request.body.count > Self.strangerBodyBytesMax else { return true }
+    guard let caller = sender.caller else { return false }
+    let sendsJobs = Permission.namespace([.submitJob, .registerJob, .planJob, .dispatchJob])
+    guard caller.identity != .anonymous || caller.may(sendsJobs, on: Caller.Target(namespace: "*")) else {
+      throw .permissionDenied
+    }
+    return true
+  }
+
+  private static let strangerBodyBytesMax = 512 << 10
 
   /// Turns the agent's answer into HTTP.
   public func response(to answer: APIAnswer, for context: APIContext) -> HTTPResponse {

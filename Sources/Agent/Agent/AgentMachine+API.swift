@@ -209,7 +209,8 @@ extension AgentMachine {
     if server != nil {
       server?.call(call, method.name, body, at: now, effects: &effects)
     } else if let id = client?.forward(
-      method.name, body: body, deadline: now.instant + Self.apiCallTimeout + method.extraTime, at: now.instant,
+      method.name, body: body, from: call.host, deadline: now.instant + Self.apiCallTimeout + method.extraTime,
+      at: now.instant,
       effects: &effects)
     {
       forwards[id] = call

@@ -11,21 +11,35 @@ struct UnidentifiedRequests {
   typealias Waiting = (id: HTTPRequestID, request: HTTPRequest, sender: Sender)
 
   private var byToken: [String: [Waiting]] = [:]
-  private var bytes = 0
+  private var bytes = AddressTally()
+  /// The tokens, each counted for the address that has sent it first.
+  private var tokens = AddressTally()
 
   private static let maximumBytes = 64 << 20
+  /// An eighth of the tokens that a client looks up at once.
+  private static let maximumTokensPerAddress = 32
+
+  /// Whether `host` may have one more token looked up.
+  func hasRoom(for token: String, from host: IPAddress) -> Bool {
+    byToken[token] != nil || tokens[host] < Self.maximumTokensPerAddress
+  }
 
   /// False if there is no room.
   mutating func add(_ waiting: Waiting) -> Bool {
-    guard bytes + waiting.request.heldBytes <= Self.maximumBytes else { return false }
-    bytes += waiting.request.heldBytes
+    let host = waiting.request.remote.host
+    let size = waiting.request.heldBytes
+    guard bytes.total + size <= Self.maximumBytes, bytes[host] == 0 || bytes[host] + size <= Self.maximumBytes / 4
+    else { return false }
+    bytes.add(size, to: host)
+    if byToken[waiting.sender.token] == nil { tokens.add(1, to: host) }
     byToken[waiting.sender.token, default: []].append(waiting)
     return true
   }
 
   mutating func take(_ token: String) -> [Waiting] {
     let taken = byToken.removeValue(forKey: token) ?? []
-    for waiting in taken { bytes -= waiting.request.heldBytes }
+    for waiting in taken { bytes.add(-waiting.request.heldBytes, to: waiting.request.remote.host) }
+    if let first = taken.first { tokens.add(-1, to: first.request.remote.host) }
     return taken
   }
 }
@@ -51,13 +65,18 @@ extension AgentMachine {
       sender.caller = server?.caller(presenting: sender.token, from: request.remote.host, at: now)
       guard sender.caller != nil else { return refuse(id, sender, Permission.denied) }
     } else {
+      // All tasks count as one address, and each has a token of its own.
+      guard sender.isTask || unidentified.hasRoom(for: sender.token, from: request.remote.host) else {
+        return send(id, Self.tooManyUnidentified)
+      }
       sender.caller = client?.caller(presenting: sender.token, at: now.instant, effects: &effects)
     }
     guard sender.caller == nil else { return route(id, request, sender) }
-    if !unidentified.add((id, request, sender)) {
-      send(id, HTTPResponse(status: 429, text: "too many requests wait for their tokens to be checked; try again"))
-    }
+    if !unidentified.add((id, request, sender)) { send(id, Self.tooManyUnidentified) }
   }
+
+  private static let tooManyUnidentified = HTTPResponse(
+    status: 429, text: "too many requests wait for their tokens to be checked; try again")
 
   mutating func identified(_ token: String, error: String?) {
     for (id, request, sender) in unidentified.take(token) where http.isOpen(id.connection) {
@@ -72,15 +91,13 @@ extension AgentMachine {
 }
 
 extension SocketAddress {
-  /// Stands for the peers of the `number`th `secrets/api.sock`, so that the limits per address hold for each task. It
-  /// is in the block that RFC 6666 reserves for discarding, and no TCP peer has port 0.
+  /// Stands for the peers of the `number`th `secrets/api.sock`, so that the limits per address hold for each task. No
+  /// TCP peer has port 0.
   public static func taskSocket(_ number: UInt64) -> SocketAddress {
-    SocketAddress(IPAddress(high: discardPrefix, low: number, zone: 0), port: 0)
+    SocketAddress(IPAddress(high: IPAddress.taskSocketPrefix, low: number, zone: 0), port: 0)
   }
 
-  private static let discardPrefix: UInt64 = 0x0100 << 48
-
-  fileprivate var isTaskSocket: Bool { port == 0 && host.network == Self.taskSocket(0).host }
+  fileprivate var isTaskSocket: Bool { port == 0 && host.isTaskSocket }
 }
 
 extension HTTPRequest {

@@ -101,7 +101,7 @@ extension AgentConfiguration {
     (agent.api.name, agent.api.region) = (name, region)
     switch advertise.http {
     case .address(let address): agent.api.addresses = [address.host]
-    case .name(let name, _): agent.api.hosts.append(name)
+    case .name(let name, _): agent.api.ownNames.append(name)
     }
     agent.logLevel = log.level ?? .error
     if labelsMetricsWithHost { agent.metrics.labels = [("host", labelsMetricsWithName ? name : host.hostName)] }

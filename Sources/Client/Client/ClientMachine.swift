@@ -180,10 +180,10 @@ public struct ClientMachine: Sendable {
   /// Forwards a request to a server; `body` is its encoded argument. If the server cannot be reached, so that nothing
   /// was sent, the next one is tried; any other result is reported. The answer arrives as `.answered`.
   public mutating func forward(
-    _ method: String, body: [UInt8], deadline: Instant, at now: Instant, effects: inout Effects
+    _ method: String, body: [UInt8], from: IPAddress? = nil, deadline: Instant, at now: Instant, effects: inout Effects
   ) -> ForwardID {
     core.advance(to: now)
-    return forwards.start(method, body: body, deadline: deadline, &core, &effects)
+    return forwards.start(method, body: body, from: from, deadline: deadline, &core, &effects)
   }
 
   /// Cancels a forward; no event follows.

@@ -207,5 +207,7 @@ extension JobTally {
 }
 
 extension Verdict {
-  var edit: Action { Action(.edit, "Edit", "nomad job run " + (jobID + ".nomad.hcl").forShell) }
+  var edit: Action {
+    Action(.edit, "Edit", "nomad job run " + (jobID.hasPrefix("-") ? "-- " : "") + (jobID + ".nomad.hcl").forShell)
+  }
 }

@@ -194,7 +194,7 @@ struct AgentStart {
 
   private func agentSettings(isManaged: Bool) -> AgentSettings {
     var result = configuration.agent
-    result.api.hosts += [configuration.name, HostSystem.name]
+    result.api.ownNames += [configuration.name, HostSystem.name]
     (result.isManaged, result.hostReport, result.version) = (
       isManaged, configuration.hostReport, NomadVersion.compatible
     )

@@ -180,7 +180,7 @@ extension ServerMachine {
     guard version >= .firstWithClientRPC else {
       throw RequestError.refused("Node does not support RPC; requires 0.8 or later")
     }
-    if let session = core.clients.session(of: id) {
+    if let session = core.connection(of: id) {
       let body = try core.delegate(request.method, request.body, of: request.from, to: id, over: session.id).body
       let call = core.rpc.call(
         method, overSession: session.id,

@@ -24,6 +24,7 @@ class Tapped:
         self.server.token = eventually(lambda: self.server.ask("acl/bootstrap", method="PUT"))["SecretID"]
         words = options.client or f"{options.bin}/nomadd"
         settings = CLIENT.replace("127.0.0.1", RELAY) + ACL + 'log_level = "debug"\n'
+        settings += "limits { http_max_conns_per_client = 0 }\n"
         self.client = start(words, "first", "127.0.0.2", settings)
         self.server.ask("jobs", {"Job": {"ID": "j", "TaskGroups": [{"Name": "g", "Tasks": [TASK]}]}})
         self.allocation = running(self.server)
@@ -100,4 +101,19 @@ def what_a_node_gets_instead_is_good_for_nothing_else(cluster):
     raise Failure("a stranger is told what the token allows")
 
 
-ALL = [a_callers_token_never_reaches_a_node, what_a_node_gets_instead_is_good_for_nothing_else]
+def one_address_cannot_keep_a_client_from_serving(cluster):
+    query = "GET /v1/acl/auth-methods?index=999999&wait=5m HTTP/1.1\r\nHost: a\r\n\r\n"
+    with contextlib.ExitStack() as stack:
+        for _ in range(140):
+            connection = socket.create_connection((cluster.client.address, 4646), source_address=("127.0.0.7", 0))
+            stack.enter_context(connection).sendall(16 * query.encode())
+        # Only a refusal comes back, and it shows that the address has all that it can get.
+        connection.settimeout(60)
+        expect_in(connection.recv(100).decode(), "429")
+        expect(status(cluster.client, "jobs", cluster.server.token), 200)
+
+
+ALL = [
+    a_callers_token_never_reaches_a_node, what_a_node_gets_instead_is_good_for_nothing_else,
+    one_address_cannot_keep_a_client_from_serving,
+]

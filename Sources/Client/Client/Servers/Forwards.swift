@@ -8,27 +8,41 @@ struct Forwards: Sendable {
     let method: String
     let body: [UInt8]
     let deadline: Instant
+    let host: IPAddress?
     /// Servers not asked yet.
     var queue: [SocketAddress]
     var call: CallID?
   }
 
   private var forwards: [ForwardID: Forward] = [:]
+  private var tally = AddressTally()
 
   /// In flight; further ones get an error.
   static let maximumCount = 2048
+  private static let leastShare = 64
 
+  /// Once half of the places are taken, an address gets a further one only while it has less than its share. The last
+  /// sixteenth is kept for tasks, which no number of addresses can then keep from their sockets.
+  private func hasRoom(for host: IPAddress?) -> Bool {
+    guard let host, forwards.count >= Self.maximumCount / 2 else { return forwards.count < Self.maximumCount }
+    return forwards.count < (host.isTaskSocket ? Self.maximumCount : Self.maximumCount / 16 * 15)
+      && tally[host] < tally.share(of: Self.maximumCount / 2, atLeast: Self.leastShare)
+  }
+
+  /// `host` is the caller's address; nil if the call is not on behalf of one.
   mutating func start(
-    _ method: String, body: [UInt8], deadline: Instant, _ core: inout ClientCore, _ effects: inout Effects
+    _ method: String, body: [UInt8], from host: IPAddress?, deadline: Instant, _ core: inout ClientCore,
+    _ effects: inout Effects
   ) -> ForwardID {
     let id = core.makeForwardID()
     if core.isStopped || core.servers.isEmpty {
       end(id, .error(core.lastFailure.isEmpty ? "no servers" : "no servers: \(core.lastFailure)"), &core)
-    } else if forwards.count >= Self.maximumCount {
-      let text = "this client agent is passing on \(Self.maximumCount) requests, its limit; ask a server directly"
+    } else if !hasRoom(for: host) {
+      let text = "this client agent is passing on too many requests for this address; ask a server directly"
       end(id, .error(RPCErrorText.coded(429, text)), &core)
     } else {
-      forwards[id] = Forward(method: method, body: body, deadline: deadline, queue: core.servers.addresses)
+      forwards[id] = Forward(method: method, body: body, deadline: deadline, host: host, queue: core.servers.addresses)
+      if let host { tally.add(1, to: host) }
       _ = askNext(id, &core, &effects)
     }
     return id
@@ -52,7 +66,7 @@ struct Forwards: Sendable {
   }
 
   mutating func cancel(_ id: ForwardID, _ core: inout ClientCore, _ effects: inout Effects) {
-    core.cancel(forwards.removeValue(forKey: id)?.call, &effects)
+    core.cancel(remove(id)?.call, &effects)
   }
 
   mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
@@ -73,7 +87,22 @@ struct Forwards: Sendable {
   }
 
   private mutating func end(_ id: ForwardID, _ answer: ForwardAnswer, _ core: inout ClientCore) {
-    forwards[id] = nil
+    remove(id)
     core.emit(.answered(id, answer))
   }
+
+  @discardableResult private mutating func remove(_ id: ForwardID) -> Forward? {
+    let forward = forwards.removeValue(forKey: id)
+    if let host = forward?.host { tally.add(-1, to: host) }
+    return forward
+  }
+}
+
+extension IPAddress {
+  /// The upper half of the addresses that stand for the peers of tasks' `secrets/api.sock`. It is the block that
+  /// RFC 6666 reserves for discarding.
+  public static let taskSocketPrefix: UInt64 = 0x0100 << 48
+
+  /// Whether it stands for the peers of a task's socket.
+  public var isTaskSocket: Bool { network == IPAddress(high: Self.taskSocketPrefix, low: 0, zone: 0) }
 }

@@ -55,6 +55,12 @@ struct Authenticator {
       return (.node(id, isSigned: true), .none)
     case .workload(let id, var scope):
       guard let allocation = state.allocation(id), !allocation.clientStatus.hasEnded else { throw .expired }
+      let job = allocation.jobKey
+      guard claims.isMeantForAPI, scope.namespace == job.namespace,
+        scope.job == job.id || scope.job == allocation.job?.parentKey?.id
+      else {
+        throw .unknown
+      }
       scope.group = allocation.groupName
       return (.workload(scope), state.access.rights(of: scope))
     case .introduction(let pool, let name): return (.introduction(pool: pool, name: name), .none)

@@ -52,7 +52,8 @@ extension ServerCore {
       guard caller.may(permission) else { throw .denied }
     default: break
     }
-    if origin.certificate == .client, let session = origin.session, isBanned(session) {
+    if let session = origin.session, isBanned(session) {
+      clients.sessionEnded(session)
       throw .refused("the key of this client is banned, so join again with a new one: " + Permission.denied)
     }
     if body.byteCount > Self.strangerBytesMax, configuration.acl.isEnabled, method.isDecodedForStrangers {
@@ -69,7 +70,8 @@ extension ServerCore {
   private static let nodeBytesMax = 16 << 20
 
   /// Whether the operator has banned the key of this session's certificate, which may be open since before the ban.
-  private mutating func isBanned(_ session: SessionID) -> Bool {
+  mutating func isBanned(_ session: SessionID) -> Bool {
+    guard rpc.standing(of: session) == .client else { return false }
     if bans[session] == nil, let der = rpc.certificate(of: session)?.certificate, !der.isEmpty {
       bans[session] = (try? Certificate(der: der)).map { JoinService.ban(of: $0.publicKey.name) }
     }

@@ -65,6 +65,9 @@ struct IdentityClaims: Sendable {
   /// Unix seconds.
   let notBefore: Int64
   let expiry: Int64
+  /// Whoever was shown an identity for another audience, such as Vault or a cloud, must not act as the task here. The
+  /// default identity is the task's token for this API, whatever audience the job gives it.
+  let isMeantForAPI: Bool
 
   /// The kind is recognised by the claims that are present.
   fileprivate init?(_ claims: JSONValue, keyID: String) {
@@ -81,6 +84,8 @@ struct IdentityClaims: Sendable {
       return nil
     }
     self.keyID = keyID
+    let audiences = (claims["aud"]?.array ?? [claims["aud"] ?? .null]).compactMap(\.string)
+    isMeantForAPI = audiences.isEmpty || audiences.contains("nomadproject.io") || text("sub").hasSuffix(":default")
     notBefore = claims["nbf"]?.integer ?? 0
     expiry = claims["exp"]?.integer ?? .max
   }

@@ -99,6 +99,15 @@ struct ClientSessions: Sendable {
 extension ServerCore {
   static let pushTimeout = Interval.seconds(5)
 
+  /// The connection over which a node can be called, and which shows that it lives. One with a banned key is neither.
+  mutating func connection(of node: NodeID) -> (id: SessionID, since: WallTime)? {
+    while let session = clients.session(of: node) {
+      guard isBanned(session.id) else { return session }
+      clients.sessionEnded(session.id)
+    }
+    return nil
+  }
+
   /// Tells connected nomadd clients about a new server list at once. All others learn it with their next heartbeat, and
   /// so does a client that does not answer.
   mutating func pushServerList(_ effects: inout Effects) {

@@ -88,7 +88,7 @@ extension ServerCore {
   ) -> Bool {
     guard let relayed = RPCMethod(rawValue: "Client" + method.name) else { return false }
     let limit = .seconds(15) + relayed.extraTime
-    if let session = clients.session(of: node) {
+    if let session = connection(of: node) {
       let id = rpc.call(
         method, overSession: session.id, deadline: now.instant + limit, at: now.instant, effects: &effects
       ) { $0 += body }
@@ -151,7 +151,8 @@ extension ServerCore {
     let query: ConnectionQuery = try request.decoded()
     guard let node = try? NodeID(query.node) else { throw RequestError.refused("Must provide the NodeID") }
     guard query.wantsPing else {
-      return respondConnection(request.caller, since: clients.session(of: node)?.since, &effects)
+      let since = connection(of: node)?.since
+      return respondConnection(request.caller, since: since, &effects)
     }
     guard let session = clients.acceptedSession(of: node, except: nil) else {
       return respondConnection(request.caller, since: nil, &effects)

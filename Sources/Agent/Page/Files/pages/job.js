@@ -88,7 +88,7 @@ function summary(job) {
       deploymentView(deployment, verdicts.flatMap(each => each.Actions.map(action => action.Kind))),
     section('Groups', null, groupTable(job)),
     isParent(job) ? section('Latest runs', null, runTable(job)) : instances(job),
-    command(actions.nomad(job, 'job status', job.ID)),
+    command(actions.nomad(job, 'job status', actions.operand(job.ID))),
   ];
 }
 
@@ -111,7 +111,7 @@ const versions = job => loaded(read(job, '/versions', {diffs: true}), ({Versions
     quiet(when(each.SubmitTime)),
     h('.actions', each.Version !== job.Version && actionButton(actions.revertJob(job, each.Version)))),
   Diffs?.[index] ? diffView(Diffs[index]) : h('p.diff.quiet', 'The oldest version that is kept.'))),
-  command(actions.nomad(job, 'job history', '-p', job.ID)),
+  command(actions.nomad(job, 'job history', '-p', actions.operand(job.ID))),
 ]);
 
 /** Deployments and evaluations in one list, the newest first. */
@@ -144,7 +144,8 @@ function definition(job) {
         source?.Source ? toggle('As JSON', isJSON, () => setParameters({view: !isJSON && 'json'}))
           : quiet('This version was not made from a file.'),
         h('.actions', button(() => download(`${job.ID}.${isJSON ? 'json' : 'nomad.hcl'}`, text), 'Download'))),
-      code('Definition', text), command(actions.nomad(job, 'job inspect', !isJSON && '-hcl', job.ID)),
+      code('Definition', text),
+      command(actions.nomad(job, 'job inspect', !isJSON && '-hcl', actions.operand(job.ID))),
     ];
   });
 }

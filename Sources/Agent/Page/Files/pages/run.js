@@ -5,7 +5,7 @@ import {capital, number} from '../core/format.js';
 import {go, jobLink, link, parameter, path, qualified, withQuery} from '../core/router.js';
 import {capability, has, obstacle} from '../core/session.js';
 import {change, keep, redraw, toast} from '../core/store.js';
-import {nomad, submission, toPlan} from '../parts/actions.js';
+import {nomad, operand, submission, toPlan} from '../parts/actions.js';
 import {diffView} from '../parts/diff.js';
 import {editor} from '../parts/editor.js';
 import {button, choice, command, empty, field, guarded, heading, loaded, notice, section, tag}
@@ -131,8 +131,8 @@ function planView(key, draft) {
 }
 
 const fileWords = (draft, name, option) => [
-  option, draft.variables && `-var-file=${name}.vars.hcl`, ...isJSON(draft) ? ['-json', `${name}.json`]
-    : [`${name}.nomad.hcl`],
+  option, draft.variables && `-var-file=${name}.vars.hcl`, ...isJSON(draft) ? ['-json', ...operand(`${name}.json`)]
+    : operand(`${name}.nomad.hcl`),
 ];
 
 function form(key, draft) {

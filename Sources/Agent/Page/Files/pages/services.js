@@ -5,7 +5,7 @@ import {byName, plural, short} from '../core/format.js';
 import {nodeRow} from '../core/live.js';
 import {allocationLink, jobLink, link, nodeLink, path, qualified} from '../core/router.js';
 import {state} from '../core/store.js';
-import {nomad} from '../parts/actions.js';
+import {nomad, operand} from '../parts/actions.js';
 import {addressLink} from '../parts/rows.js';
 import {anchor, command, filterField, filtered, heading, loaded, table, tag} from '../parts/widgets.js';
 
@@ -47,6 +47,6 @@ export function service(name) {
       {title: 'Node', cell: each => anchor(nodeLink(each.NodeID), nodeRow(each.NodeID)?.Name ?? short(each.NodeID))},
       {title: 'Tags', class: 'text', cell: tags},
     ], {none: 'No instance is registered'})),
-    command(nomad(named, 'service info', named.ID)),
+    command(nomad(named, 'service info', operand(named.ID))),
   ];
 }

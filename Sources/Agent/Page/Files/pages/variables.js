@@ -5,7 +5,7 @@ import {plural} from '../core/format.js';
 import {go, joined, link, qualified} from '../core/router.js';
 import {capability} from '../core/session.js';
 import {change, keep, state} from '../core/store.js';
-import {nomad} from '../parts/actions.js';
+import {nomad, operand} from '../parts/actions.js';
 import {actionButton} from '../parts/dialog.js';
 import {anchor, button, command, copy, field, filterField, filtered, heading, iconButton, loaded, spoken, table, tag,
   toggle, when} from '../parts/widgets.js';
@@ -42,7 +42,7 @@ function save(old) {
       !old && field('Namespace', values, 'Namespace', {required: true}),
       itemFields(values),
     ],
-    command: values => nomad(values, 'var put', `-check-index=${index}`, values.Path || 'PATH',
+    command: values => nomad(values, 'var put', `-check-index=${index}`, operand(values.Path || 'PATH'),
       values.items.map(item => `${item.key || 'KEY'}=...`)),
     async run(values) {
       const Items = Object.fromEntries(values.items.map(item => [item.key, item.value]));
@@ -57,7 +57,7 @@ const purge = variable => ({
   label: 'Delete', title: `Delete ${variable.Path}`, done: 'The variable is deleted.', tone: 'danger',
   needs: capability(variable, 'variables-destroy'),
   effect: () => 'All its items are deleted. This cannot be undone.',
-  command: () => nomad(variable, 'var purge', `-check-index=${variable.ModifyIndex}`, variable.Path),
+  command: () => nomad(variable, 'var purge', `-check-index=${variable.ModifyIndex}`, operand(variable.Path)),
   run: () => remove(endpoint(variable, {cas: variable.ModifyIndex}))
     .then(() => go(link('variables')), explained(false)),
 });
@@ -98,6 +98,6 @@ export function variable(...names) {
         iconButton('copy', `Copy ${key}`, () => copy(value)),
       ]},
     ], {key: ([key]) => key, none: 'No items'})),
-    command(nomad({Namespace}, 'var get', Path)),
+    command(nomad({Namespace}, 'var get', operand(Path))),
   ];
 }

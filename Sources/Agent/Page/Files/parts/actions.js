@@ -8,9 +8,12 @@ import {NODE_WRITE, capability} from '../core/session.js';
 import {restartInTurn} from './restart.js';
 import {checkbox, field} from './widgets.js';
 
-/** A command about something in a namespace: `nomad(job, 'job stop', '-purge', job.ID)`. */
+/** A command about something in a namespace: `nomad(job, 'job stop', '-purge', operand(job.ID))`. */
 export const nomad = (thing, verb, ...words) => commandLine('nomad', verb.split(' '),
   thing.Namespace && thing.Namespace !== 'default' && `-namespace=${thing.Namespace}`, ...words);
+
+/** The first argument after the options, if somebody else has chosen it: a dash must not make it an option. */
+export const operand = name => name.startsWith('-') ? ['--', name] : [name];
 
 const jobPath = (job, rest = '', parameters) => within(job, path`job/${job.ID}` + rest, parameters);
 const submit = (thing, narrower) => capability(thing, 'submit-job', narrower);
@@ -25,21 +28,21 @@ export const stopJob = job => ({
   label: 'Stop', title: `Stop ${job.ID}`, done: `${job.ID} is stopping.`, tone: 'danger',
   needs: submit(job, 'deregister-job'),
   effect: () => 'All its instances are stopped. The job and its versions are kept, and it can be started again.',
-  command: () => nomad(job, 'job stop', job.ID),
+  command: () => nomad(job, 'job stop', operand(job.ID)),
   run: () => remove(jobPath(job)),
 });
 
 export const purgeJob = job => ({
   label: 'Purge', title: `Purge ${job.ID}`, done: `${job.ID} is gone.`, tone: 'danger', needs: submit(job, 'purge-job'),
   effect: () => 'The job is forgotten, with all its versions. This cannot be undone.',
-  command: () => nomad(job, 'job stop', '-purge', job.ID),
+  command: () => nomad(job, 'job stop', '-purge', operand(job.ID)),
   run: () => remove(jobPath(job, '', {purge: true})).then(() => go(link('jobs'))),
 });
 
 export const startJob = job => ({
   label: 'Start', title: `Start ${job.ID}`, done: `${job.ID} is starting.`, needs: submit(job, 'register-job'),
   effect: () => 'The job runs again exactly as it is stored.',
-  command: () => nomad(job, 'job start', job.ID),
+  command: () => nomad(job, 'job start', operand(job.ID)),
   async run() {
     const stored = await call(jobPath(job));
     await post(jobPath(job), {
@@ -54,7 +57,7 @@ export const restartJob = job => ({
   needs: capability(job, 'alloc-lifecycle'),
   effect: () => 'Its instances restart in place and in turn, each when the one before runs again. Keep this tab open.',
   fields: values => field('Instances at a time', values, 'batch', {type: 'number', min: 1, max: 100, required: true}),
-  command: ({batch}) => nomad(job, 'job restart', batch > 1 && `-batch-size=${batch}`, job.ID),
+  command: ({batch}) => nomad(job, 'job restart', batch > 1 && `-batch-size=${batch}`, operand(job.ID)),
   run: ({batch}) => restartInTurn(job, Number(batch)),
 });
 
@@ -64,7 +67,7 @@ export const scaleGroup = (job, group) => ({
   effect: () => `The group now has ${plural(group.Count, 'instance')}.`,
   fields: values => field('Instances', values, 'count',
     {type: 'number', min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max, required: true, autofocus: true}),
-  command: ({count}) => nomad(job, 'job scale', job.ID, group.Name, count),
+  command: ({count}) => nomad(job, 'job scale', operand(job.ID), group.Name, count),
   run: ({count}) => post(jobPath(job, '/scale'), {Count: Number(count), Target: {Group: group.Name}}),
 });
 
@@ -72,7 +75,7 @@ export const revertJob = (job, version) => ({
   label: 'Revert', title: `Revert ${job.ID} to v${version}`, done: `${job.ID} goes back to v${version}.`,
   needs: submit(job, 'revert-job'),
   effect: () => `A new version that equals v${version} is deployed.`,
-  command: () => nomad(job, 'job revert', job.ID, version),
+  command: () => nomad(job, 'job revert', operand(job.ID), version),
   run: () => post(jobPath(job, '/revert'), {JobID: job.ID, JobVersion: version}),
 });
 
@@ -80,7 +83,7 @@ export const rescheduleJob = job => ({
   label: 'Retry', title: `Retry ${job.ID}`, done: `${job.ID} is being placed again.`,
   needs: submit(job, 'evaluate-job'),
   effect: () => 'Its failed instances are replaced now, whatever delays and limits the job sets.',
-  command: () => nomad(job, 'job eval', '-force-reschedule', job.ID),
+  command: () => nomad(job, 'job eval', '-force-reschedule', operand(job.ID)),
   run: () => post(jobPath(job, '/evaluate'), {JobID: job.ID, EvalOptions: {ForceReschedule: true}}),
 });
 
@@ -88,7 +91,7 @@ export const runNow = job => ({
   label: 'Run now', title: `Run ${job.ID} now`, done: `A run of ${job.ID} has begun.`,
   needs: capability(job, 'submit-job', 'dispatch-job', 'force-periodic-job'),
   effect: () => 'One run begins now. The schedule stays as it is.',
-  command: () => nomad(job, 'job periodic force', job.ID),
+  command: () => nomad(job, 'job periodic force', operand(job.ID)),
   run: () => post(jobPath(job, '/periodic/force')),
 });
 
@@ -106,7 +109,7 @@ export function dispatchJob(job) {
         {tag: 'textarea', rows: 3, required: Payload === 'required'}),
     ],
     command: values => (values.payload ? `${commandLine('printf', '%s', values.payload)} | ` : '') + nomad(job,
-      'job dispatch', given(values).flatMap(pair => ['-meta', pair.join('=')]), job.ID, values.payload && '-'),
+      'job dispatch', given(values).flatMap(pair => ['-meta', pair.join('=')]), operand(job.ID), values.payload && '-'),
     async run(values) {
       const body = {Meta: Object.fromEntries(given(values)), Payload: values.payload ? toBase64(values.payload) : null};
       const {DispatchedJobID} = await post(jobPath(job, '/dispatch'), body);

@@ -4,7 +4,7 @@ import {number, plural, short} from '../core/format.js';
 import {follow} from '../core/live.js';
 import {parameter, path} from '../core/router.js';
 import {change, keep, redraw} from '../core/store.js';
-import {nomad} from './actions.js';
+import {nomad, operand} from './actions.js';
 import {plain, runs} from './colours.js';
 import {icon} from './icons.js';
 import {button, command, download, filterChoice, notice, quiet, toggle} from './widgets.js';
@@ -140,5 +140,5 @@ export function logView(job, {tasks, allocation, controls}) {
         view.frozen && `; paused, ${number(log.count - 1 - (view.frozen.at(-1)?.key ?? -1))} new`,
       ]),
       command(nomad(job, 'alloc logs', '-f', parameters.type && `-${parameters.type}`,
-        allocation ? short(allocation) : ['-job', job.ID], parameters.task))));
+        allocation ? short(allocation) : ['-job', ...operand(job.ID)], parameters.task))));
 }

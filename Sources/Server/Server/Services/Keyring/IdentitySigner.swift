@@ -105,7 +105,8 @@ struct IdentitySigner: Sendable {
       }
       result = claims(identity, of: workload, in: allocation, job, &random)
       let interpolated = request.interpolatedWorkload
-      result.claim("nomad_service", interpolated.isEmpty ? workload : interpolated)
+      // Only the node knows what a variable in the name stands for. It has no say in a name without one.
+      result.claim("nomad_service", interpolated.isEmpty || !workload.contains("${") ? workload : interpolated)
     }
     if name.hasPrefix("consul") { result.claim("consul_namespace", group.consul?.namespace ?? "") }
     return result

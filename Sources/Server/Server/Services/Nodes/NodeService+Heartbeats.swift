@@ -67,7 +67,7 @@ extension NodeService {
     guard let node = core.replica.state.node(id), node.status != Node.down else { return watch.settle(id) }
     let since = watch.doubts[id]?.since ?? now
     guard now - since < Self.connectedGrace else { return declareDown(id, &core, &effects) }
-    if core.clients.session(of: id) != nil { return keepConnected(id, since: since, at: now) }
+    if core.connection(of: id) != nil { return keepConnected(id, since: since, at: now) }
     guard core.surveys.count < NodeWatch.maximumDoubts else { return watch.timers.arm(id, at: now + .seconds(1)) }
     let isAsking = core.survey(id, for: .any, &effects) {
       $0.nodes.heartbeatSurveyed(id, isConnected: $1 != nil, &$0.core, &$2)

@@ -115,11 +115,12 @@ extension StreamService {
   ) {
     let id = request.id
     guard let method = tasks[id]?.method else { return }
-    if let session = core.clients.session(of: node)?.id {
+    if let session = core.connection(of: node)?.id {
       do {
         let delegated = try core.delegate(method, request.body.bytes, of: request.from, to: node, over: session)
         tasks[id]?.request = delegated.body
         tasks[id]?.delegation = delegated.token
+        tasks[id]?.nodeSession = session
       } catch {
         return failStream(id, RequestError(error), &core, &effects)
       }

@@ -236,12 +236,14 @@ extension StreamService {
     return caller.may(task.method.permission, on: task.grant?.target ?? Caller.Target()) ? caller : nil
   }
 
-  /// Ends the streams whose tokens no longer allow them.
+  /// Ends the streams whose tokens no longer allow them, and those of banned nodes.
   mutating func review(_ core: inout ServerCore, _ effects: inout Effects) {
     let granted = tasks.filter { $0.value.grant != nil && $0.value.stage != .ending }.keys.sorted()
     reviewAt = granted.isEmpty ? nil : core.now.instant + Self.reviewInterval
     let filters = subscribers.filters
-    for id in granted where reader(of: id, &core).map({ filters[id]?.isAllowed($0) ?? true }) != true {
+    for id in granted {
+      let isBanned = tasks[id]?.nodeSession.map { core.isBanned($0) } ?? false
+      guard isBanned || reader(of: id, &core).map({ filters[id]?.isAllowed($0) ?? true }) != true else { continue }
       if tasks[id]?.stage == .relaying {
         breakOff(id, Permission.denied, &core, &effects)
       } else {

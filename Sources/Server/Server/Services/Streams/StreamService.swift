@@ -122,6 +122,8 @@ struct StreamTask: Sendable {
   var grant: (token: String, target: Caller.Target)?
   /// The token that a node has got in place of the caller's; empty for none.
   var delegation = ""
+  /// The connection of the node that serves it. The stream ends when that node's key is banned.
+  var nodeSession: SessionID?
   var stage = Stage.request
   /// Received but not yet consumed.
   var input: [UInt8] = []
