@@ -7,6 +7,8 @@ import Workload
 final class TaskLedger {
   /// No node is ever silent for long enough to lose its allocations, so nothing may stop a bystander.
   var protectsBystanders = false
+  /// How often each task was started, on any machine.
+  private(set) var startCounts: [TaskID: Int] = [:]
   private unowned let simulation: Simulation
   private var homes: [AllocationID: Int] = [:]
   /// Tasks that have done their work.
@@ -23,6 +25,7 @@ final class TaskLedger {
   func starts(_ id: TaskID, on agent: VirtualAgent, isUnderWay: Bool) {
     let name = agent.plan.name
     simulation.note("\(name) starts \(id)")
+    startCounts[id, default: 0] += 1
     if isUnderWay { simulation.checker.violation("\(name) starts \(id) twice") }
     if homes.updateValue(agent.number, forKey: id.allocation) ?? agent.number != agent.number {
       simulation.checker.violation("\(id.allocation) runs on two machines")

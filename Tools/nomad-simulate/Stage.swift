@@ -27,6 +27,10 @@ struct Stage: Sendable {
     Stage("clients") { seed, _ in ClientScenario(seed: seed) },
     Stage("outage") { seed, _ in OutageScenario(seed: seed) },
     Stage("regions") { seed, _ in RegionScenario(seed: seed) },
+    Stage("members") { seed, _ in MembershipScenario(seed: seed) },
+    Stage("restores") { seed, _ in RestoreScenario(seed: seed) },
+    Stage("copies") { seed, _ in CopyScenario(seed: seed) },
+    Stage("clocks") { seed, _ in ClockScenario(seed: seed) },
     Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, setup, reach, raft,
   ]
 

@@ -1,8 +1,17 @@
 """The faults. Each one is a generator that does something and yields how many seconds to wait before it continues. Its
 choices come from its own random source and do not depend on the cluster's reactions.
 """
+import contextlib
 import signal
+import threading
 import time
+
+from harness import Failure, eventually
+
+from . import checks
+
+# Seconds until a cluster with all its machines answers again.
+ANSWER_LIMIT = 90
 
 
 def kill(cluster, draw):
@@ -163,7 +172,83 @@ def replace(cluster, draw):
     victim.start()
 
 
+def remove(cluster, draw):
+    """The operator removes a lost server. It returns with its data or without, perhaps under another name."""
+    yield draw.uniform(0, 2)
+    victim = draw.choice(cluster.servers)
+    other = draw.choice([one for one in cluster.servers if one is not victim])
+    cluster.say(f"kill {victim.name}")
+    victim.kill()
+    yield draw.choice([0, 3, 10])
+    cluster.say(f"remove {victim.name} at {other.name}")
+    eventually(lambda: other.ask(f"agent/force-leave?node={victim.name}.global&prune=1", method="PUT"), ANSWER_LIMIT)
+    yield draw.choice([0, 3, 10, 30])
+    if draw.random() < 0.5:
+        cluster.say(f"the disk of {victim.name} is replaced")
+        victim.wipe()
+    if draw.random() < 0.3:
+        victim.name = f"{victim.machine}-new"
+    cluster.say(f"{victim.name} returns")
+    victim.start()
+
+
+def restore(cluster, draw):
+    """A backup is restored after further changes. The leader may be killed meanwhile, and a client may be off."""
+    yield draw.uniform(0, 3)
+    operator, witness = cluster.operator, "var/after-the-backup"
+    with operator.lock:
+        cluster.say("save a backup")
+        backup, remembered = cluster.leader().get("/v1/operator/snapshot", timeout=60), operator.remember()
+        if backup is None:
+            return cluster.find("a healthy cluster does not give a backup")
+    eventually(lambda: cluster.leader().ask(witness, {"Items": {"is": "set"}}, "PUT"), ANSWER_LIMIT)
+    yield draw.uniform(0, 4)
+    if draw.random() < 0.3:
+        absent = draw.choice(cluster.clients)
+        cluster.say(f"kill {absent.name}")
+        absent.kill()
+    with operator.lock:
+        is_acknowledged = send_backup(cluster, backup, draw.choice([None, None, 0.01, 0.03, 0.1, 0.3]))
+        for host in cluster.hosts:
+            host.start()
+        if defect := checks.lasting(ANSWER_LIMIT, lambda: checks.incomplete(cluster)):
+            return cluster.find(f"not recovered {ANSWER_LIMIT} s after a restore: {defect}")
+        is_restored = not any(one["Path"] in witness for one in cluster.leader().ask("vars", timeout=30))
+        cluster.say(f"the backup is {'' if is_restored else 'not '}restored")
+        if is_acknowledged and not is_restored:
+            cluster.find("the restore was acknowledged, but the cluster has a later write")
+        if is_restored:
+            operator.go_back(remembered)
+            # What the writers were told since the backup no longer holds, so they begin again.
+            cluster.end_writers()
+            cluster.start_writers()
+    yield 2
+
+
+def send_backup(cluster, backup, seconds_to_kill):
+    """Restores a backup, and kills the leader that long after, unless it is None. Returns whether it succeeded."""
+    leader, statuses = cluster.leader(), []
+
+    def send():
+        with contextlib.suppress(Failure):
+            statuses.append(leader.request("/v1/operator/snapshot", backup, "PUT", timeout=60)[0])
+
+    cluster.say(f"restore the backup at {leader.name}")
+    sender = threading.Thread(target=send)
+    sender.start()
+    if seconds_to_kill is not None:
+        time.sleep(seconds_to_kill)
+        cluster.say(f"kill {leader.name}")
+        leader.kill()
+    sender.join()
+    cluster.say(f"the restore is answered with {statuses[0] if statuses else 'nothing'}")
+    if seconds_to_kill is None and statuses != [200]:
+        cluster.find("a healthy cluster does not restore a backup")
+    return statuses == [200]
+
+
 # Several of these may happen at once.
 COMMON = [kill, kill, kill, restart, freeze, cut, one_way, loss, full_disk, clock, client]
-# These only happen alone to a healthy cluster, because nothing is guaranteed without a majority of the disks.
-ALONE = [leave, replace]
+# These only happen alone to a healthy cluster: nothing is guaranteed without a majority of the disks, and an operator
+# needs a leader for a restore.
+ALONE = [leave, replace, remove, restore, restore]

@@ -36,7 +36,7 @@ def play(seed, number, directory, programs, wanted, is_secure):
 def torture(cluster, draw, wanted):
     if wanted:
         chosen = [getattr(faults, name) for name in wanted]
-    elif draw.random() < 0.2:
+    elif draw.random() < 0.3:
         chosen = [draw.choice(faults.ALONE)]
     else:
         chosen = draw.sample(faults.COMMON, draw.choice([1, 1, 2, 3]))

@@ -1,5 +1,6 @@
 """An operator who changes jobs and variables during the faults, and remembers what was acknowledged."""
 import collections
+import copy
 import threading
 
 from harness import Failure, Refusal
@@ -60,6 +61,8 @@ class Operator:
         self.cluster, self.draw = cluster, draw
         self.jobs = [Job(f"job-{letter}", draw) for letter in "abcdefgh"]
         self.attempts, self.changes = 0, 0
+        # Whoever holds this keeps the operator from changing anything.
+        self.lock = threading.Lock()
         self.is_over = threading.Event()
         self.thread = threading.Thread(target=self.work, daemon=True)
 
@@ -68,11 +71,24 @@ class Operator:
         for job in self.jobs[:JOBS_AT_ONCE] * 2:
             self.change(job)
 
+    def records(self):
+        return self.jobs + [job.variable for job in self.jobs]
+
+    def remember(self):
+        """Returns what has been acknowledged so far, for `go_back`."""
+        return [copy.copy(record.acknowledged) for record in self.records()]
+
+    def go_back(self, remembered):
+        """A backup has been restored, which was saved when `remember` returned this."""
+        for record, acknowledged in zip(self.records(), remembered):
+            record.acknowledged = acknowledged
+
     def work(self):
         try:
             while self.changes < CHANGES_MAX and not self.is_over.wait(self.draw.uniform(0, 0.5)):
-                if jobs := [job for job in self.jobs if not job.unanswered and not job.variable.unanswered]:
-                    self.change(self.draw.choice(jobs[:JOBS_AT_ONCE]))
+                with self.lock:
+                    if jobs := [job for job in self.jobs if not job.unanswered and not job.variable.unanswered]:
+                        self.change(self.draw.choice(jobs[:JOBS_AT_ONCE]))
         except Exception as error:  # Nothing else would notice if this thread died.
             self.cluster.find(f"the operator failed: {error!r}")
 
