@@ -209,6 +209,11 @@ import Testing
           + "instead"
       ),
       (
+        "advertise { rpc = \"{{ GetInterfaceIP \\\"wg0\\\" }}\" }",
+        "19: advertise.rpc = \"{{ GetInterfaceIP \\\"wg0\\\" }}\" matches no address on this machine; start the "
+          + "agent again when that interface has its address, or write an address instead"
+      ),
+      (
         "advertise { rpc = \"0.0.0.0\" }",
         "19: advertise.rpc is 0.0.0.0, which other agents cannot reach; use an address they can reach this "
           + "machine at"
@@ -230,17 +235,6 @@ import Testing
     let configuration = try accepted(
       minimal + "ports { http = 4000 rpc = 4000 }\naddresses { http = \"10.0.0.1\" rpc = \"10.0.0.2\" }")
     #expect(configuration.bind.rpc == endpoint("10.0.0.2:4000"))
-  }
-
-  @Test func `an advertise template that matches nothing is ignored with a warning`() {
-    let outcome = resolve([], hcl: minimal + "advertise { rpc = \"{{ GetInterfaceIP \\\"wg0\\\" }}\" }")
-    #expect(outcome.configuration?.advertise.rpc == endpoint("10.0.0.5:4647"))
-    #expect(
-      outcome.warnings
-        == [
-          "advertise.rpc = \"{{ GetInterfaceIP \\\"wg0\\\" }}\" matches no address on this machine and is "
-            + "ignored"
-        ])
   }
 
   @Test func `every kind of join entry is accepted`() throws {

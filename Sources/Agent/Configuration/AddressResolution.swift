@@ -110,8 +110,11 @@ struct AddressResolution {
     guard let source = settings.text(path) else { return nil }
     let text = try evaluate(source, path, settings)
     guard !text.isEmpty else {
-      settings.warn("\(path) = \(source.quoted) matches no address on this machine and is ignored")
-      return nil
+      guard source.contains("{{") else { return nil }
+      // Any other address would lead the agent's peers into a network that the operator has not chosen.
+      throw settings.refused(
+        "\(path) = \(source.quoted) matches no address on this machine; start the agent again when that interface "
+          + "has its address, or write an address instead", path)
     }
     guard !text.contains(where: \.isWhitespace) else {
       throw settings.refused("\(path): Multiple addresses found (\(text.quoted)), please configure one.", path)

@@ -47,6 +47,8 @@ public struct JoinOutcome: Hashable, Sendable {
 public enum MembershipEvent: Hashable, Sendable {
   case joined(Member)
   case updated(Member)
+  /// An intent has moved the member from `alive` to `leaving`, or back.
+  case statusChanged(Member)
   case failed(Member)
   /// Left gracefully, or was forced to leave.
   case left(Member)

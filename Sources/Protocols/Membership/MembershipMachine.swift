@@ -211,6 +211,7 @@ public struct MembershipMachine {
         }
       }
     }
+    if !serf.returning.isEmpty { readmitPrunedMembers(at: now, effects: &effects) }
     if !serf.exchanges.isEmpty { startExchanges(at: now, effects: &effects) }
     if serf.hasMoved {
       serf.hasMoved = false
@@ -218,6 +219,18 @@ public struct MembershipMachine {
     }
     advanceDeparture(at: now, effects: &effects)
     gossip.noteFreshBroadcasts(at: now, above: serf)
+  }
+
+  /// A member that was pruned before gossip took it for dead is no newcomer to gossip when it returns, so only its join
+  /// intent announces it.
+  private mutating func readmitPrunedMembers(at now: Instant, effects: inout Effects) {
+    let names = serf.returning
+    serf.returning = []
+    for name in names where serf.members.find(name.bytes) == nil {
+      guard let id = gossip.nodes.find(name.bytes) else { continue }
+      let node = gossip.nodes[id]
+      if node.state == .alive || node.state == .suspect { serf.handleJoined(node, at: now, effects: &effects) }
+    }
   }
 
   private mutating func startExchanges(at now: Instant, effects: inout Effects) {

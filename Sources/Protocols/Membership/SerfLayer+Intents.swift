@@ -8,7 +8,9 @@ extension SerfLayer {
     guard LamportClock.isPlausible(time), isUsable(name) else { return false }
     clock.witness(time)
     guard let id = members.find(name) else {
-      return intents.store(name, lamportTime: time, isLeave: false, at: now)
+      let isNews = intents.store(name, lamportTime: time, isLeave: false, at: now)
+      if isNews { returning.append(name.copy()) }
+      return isNews
     }
     guard time > members[id].member.statusTime else { return false }
     if members[id].name == localName, lifecycle == .alive {
@@ -19,7 +21,7 @@ extension SerfLayer {
       return false
     }
     members[id].member.statusTime = time
-    if members[id].member.status == .leaving { members[id].member.status = .alive }
+    if members[id].member.status == .leaving { changeStatus(of: id, to: .alive) }
     return true
   }
 
@@ -39,7 +41,7 @@ extension SerfLayer {
     }
     members[id].member.statusTime = time
     switch members[id].member.status {
-    case .alive: members[id].member.status = .leaving
+    case .alive: changeStatus(of: id, to: .leaving)
     case .failed: becomeLeft(id, isForced: true, effects: &effects)
     case .none, .leaving, .left: break
     }
@@ -54,7 +56,7 @@ extension SerfLayer {
     clock.witness(time)
     if let id = members.find(name.bytes), time > members[id].member.statusTime {
       members[id].member.statusTime = time
-      if members[id].member.status == .leaving { members[id].member.status = .alive }
+      if members[id].member.status == .leaving { changeStatus(of: id, to: .alive) }
     }
     var message: [UInt8] = []
     SerfIntent.encodeJoin(lamportTime: time, node: name, into: &message)
@@ -72,6 +74,14 @@ extension SerfLayer {
     SerfIntent.encodeLeave(lamportTime: time, node: name, prune: prune, into: &message)
     _ = applyLeave(name.bytes, at: time, prune: prune, now: now, effects: &effects)
     return message
+  }
+
+  /// Moves a member between `alive` and `leaving`. Serf has no event for that, but an owner that keeps its own list of
+  /// the members would otherwise take one that has returned for leaving, for good.
+  private mutating func changeStatus(of id: Int, to status: MemberStatus) {
+    members[id].member.status = status
+    if status == .alive { members[id].pruneTime = nil }
+    events.append(.statusChanged(members[id].member))
   }
 
   mutating func becomeLeft(_ id: Int, isForced: Bool, effects: inout Effects) {

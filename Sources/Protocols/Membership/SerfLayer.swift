@@ -10,6 +10,8 @@ struct SerfLayer {
 
   var members = NameTable<MemberRecord>()
   var intents = IntentBuffer()
+  /// Names that are no members and whose join intent has just arrived. The machine looks them up after the call.
+  var returning: [[UInt8]] = []
   var clock = LamportClock()
   var eventClock = LamportClock()
   var queryClock = LamportClock()

@@ -12,7 +12,8 @@ extension RegionMachine {
     for event in raised {
       activity.note(event, at: now.instant)
       switch event {
-      case .joined(let member), .updated(let member), .failed(let member), .left(let member):
+      case .joined(let member), .updated(let member), .statusChanged(let member), .failed(let member),
+        .left(let member):
         changed = note(member, &effects) || changed
       case .reaped(let member):
         if let entry = directory[member.name] { departed[entry.gossipName] = entry }
@@ -73,6 +74,7 @@ extension RegionMachine {
     case .left: departed[entry.gossipName] = entry
     case .failed: joins.loop.retrySoon(at: now.instant)
     case .alive:
+      departed[entry.gossipName] = departed[entry.gossipName].flatMap { $0.raftID == entry.raftID ? nil : $0 }
       if previous == nil, entry.gossipName != configuration.gossipName { joins.loop.noteNewcomer(at: now.instant) }
     case .leaving: break
     }

@@ -28,9 +28,17 @@ enum RemoveCommand {
       let members = try client.get("/v1/agent/members").rows("Members")
       let peers = try client.get("/v1/operator/raft/configuration", [("stale", "")]).rows("Servers")
       let member = ServerCommands.member(name, of: members)
-      let peer = peer(name, member, peers)
+      // A server that lives is never taken out of Raft, even if a lost one had its name or address before.
+      let living = members.filter { $0.text("Status") == "alive" }.map { ServerCommands.tag($0, "id") }
+      let peer = peer(name, member, peers.filter { !living.contains($0.text("ID")) })
       guard member != nil || peer != nil else {
         return call.fail("No server has the name, ID or address \"\(name)\"")
+      }
+      if let member, let current = successor(of: member, in: members) {
+        call.console.print(
+          "\(member.text("Name")) is a former name of \(current.text("Name")): both have the ID "
+            + "\(ServerCommands.tag(member, "id")). Nothing is to be done; the server retires its former name itself.")
+        return 0
       }
       if let member, member.text("Status") == "alive" {
         return call.fail(
@@ -45,6 +53,13 @@ enum RemoveCommand {
     } catch {
       return call.fail("Error removing server \(name): \(error.text)")
     }
+  }
+
+  /// The living member that is the same server as `member` under another name.
+  private static func successor(of member: JSONValue, in members: [JSONValue]) -> JSONValue? {
+    let id = ServerCommands.tag(member, "id")
+    guard !id.isEmpty, member.text("Status") != "alive" else { return nil }
+    return members.first { $0.text("Status") == "alive" && ServerCommands.tag($0, "id") == id }
   }
 
   private static func peer(_ name: String, _ member: JSONValue?, _ peers: [JSONValue]) -> JSONValue? {
