@@ -32,10 +32,14 @@ import Workload
     #expect(lines.count == 2, "\(lines)")
     #expect(lines.allSatisfy { $0.contains("original (10.0.0.101:4646") && $0.contains("clone (10.0.0.102:4646)") })
 
-    // It gets the ID when the other is gone.
+    #expect(!story.logs("this machine is a copy of node \(original.nodeID)").isEmpty)
+    let health = try story.request(clone, "GET", "/v1/agent/health")
+    #expect(health.status == 500 && health.text.contains("is a copy"))
+
+    // It does not take the node over when the original stops.
     story.simulation.crash(original)
-    try story.wait("the clone has the id") { clone.client?.status.isRegistered == true }
-    #expect(try node(original, story).name == "clone")
+    story.run(.seconds(60))
+    #expect(try node(original, story).name == "original")
   }
 
   /// A disk copied to another machine: the clone takes a new identity, and its source is unaffected.

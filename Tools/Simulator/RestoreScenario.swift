@@ -115,7 +115,9 @@ public final class RestoreScenario: Scenario {
     simulation.checker.ignoresViolations = true
     if rollback == .oldDisks || rollback == .restoreOnEmptyServers { replaceDisks() }
     if rollback != .oldDisks { simulation.demandSuccess("PUT", "/v1/operator/snapshot", archive) }
-    if simulation.random.chance(0.4) { simulation.restart(simulation.draw(from: simulation.agents), within: .seconds(2)) }
+    if simulation.random.chance(0.4) {
+      simulation.restart(simulation.draw(from: simulation.agents), within: .seconds(2))
+    }
     simulation.run(until: simulation.now + .seconds(2))
     simulation.checker.ignoresViolations = false
     simulation.checker.forgetHistory()

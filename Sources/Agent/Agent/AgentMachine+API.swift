@@ -316,6 +316,8 @@ extension AgentMachine {
     if query.client {
       if client == nil {
         answer.client = .init(isHealthy: false, message: "client not enabled")
+      } else if let refusal = client?.status.refusal, !refusal.isEmpty {
+        answer.client = .init(isHealthy: false, message: refusal)
       } else {
         let knows = !(client?.status.servers.isEmpty ?? true)
         answer.client = withExpiry(.init(isHealthy: knows, message: knows ? "ok" : "no known servers"))

@@ -53,6 +53,9 @@ struct ClientCore: Sendable {
       servers: servers.listed, nodeCount: 0, leaderAddress: "")
     allocations.host = taskHost
     allocations.lastContact = now
+    allocations.finished = persisted.finished
+    allocations.isIdentityInDoubt = hasChangedMachine
+    if persisted.isRefused { suspend() }
   }
 
   var now: Instant { clock.instant }
@@ -62,6 +65,11 @@ struct ClientCore: Sendable {
   mutating func emit(_ event: ClientEvent) { events.append(event) }
 
   mutating func emit(_ outputs: [AllocationTable.Output]) {
+    // An end is on the disk before the record that has it is removed.
+    if persisted.finished != allocations.finished {
+      persisted.finished = allocations.finished
+      emit(.identityChanged)
+    }
     for output in outputs {
       switch output {
       case .store(let id, let bytes): emit(.storeAllocation(id, bytes))
@@ -164,6 +172,25 @@ struct ClientCore: Sendable {
   /// Whether the identity was created on another machine. That alone proves nothing, since disks are moved.
   var isCopy: Bool { !configuration.machineID.isEmpty && persisted.machineID != configuration.machineID }
 
+  /// The value of `ClientPersistedState.acceptedAs` for this machine.
+  var machineDescription: String {
+    "\(configuration.node.name) \(configuration.node.httpAddress) \(configuration.machineID)"
+  }
+
+  /// Whether the servers last accepted this disk on another machine, from which it was either moved or copied.
+  var hasChangedMachine: Bool { persisted.acceptedAs.isEmpty ? isCopy : persisted.acceptedAs != machineDescription }
+
+  /// Another agent is this node. A copy has started no task, and what it has recovered may be the original's process or
+  /// container, if the two share a kernel or an engine. So only the agent that was replaced stops its tasks.
+  mutating func suspend() {
+    let startedAsCopy = hasChangedMachine && allocations.isIdentityInDoubt
+    allocations.suspend(stoppingTasks: !startedAsCopy)
+    status.isRegistered = false
+    status.refusal =
+      (hasChangedMachine ? "this machine is a copy of node " : "another machine has registered as this node, ")
+      + "\(persisted.nodeID), so it runs none of that node's allocations"
+  }
+
   var hasTasks: Bool { allocations.machines.values.contains { !$0.hasEnded } }
 
   var configuredMeta: NameMap<String> {
@@ -219,6 +246,9 @@ enum Answer: Hashable, Sendable {
     case .failure: false
     }
   }
+
+  /// Whether a server has refused the caller's token.
+  var isDenial: Bool { errorText.contains(ServerFailure.permissionDenied) }
 
   /// The error as shown in the log; empty for a reply.
   var errorText: String {

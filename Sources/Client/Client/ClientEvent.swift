@@ -12,7 +12,8 @@ public enum ClientEvent: Hashable, Sendable {
   /// Another agent uses our node ID, which was created on another machine, so this disk is a copy. Call `adopt` with a
   /// new identity.
   case newIdentityNeeded
-  /// The identity, the node's metadata or its volumes changed: write `ClientMachine.persisted` to disk.
+  /// The identity, the node's metadata, its volumes or its finished allocations changed: write
+  /// `ClientMachine.persisted` to disk.
   case identityChanged
   /// No server has answered within `joinTimeMax`: exit with this message.
   case gaveUp(String)
@@ -88,4 +89,6 @@ public struct ClientStatistics: Hashable, Sendable {
   public var nodeCount: Int
   /// The leader's Raft address as last reported; may be empty.
   public var leaderAddress: String
+  /// A sentence while the agent is refused because another one is its node; otherwise empty.
+  public var refusal = ""
 }

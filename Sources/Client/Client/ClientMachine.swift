@@ -206,9 +206,11 @@ public struct ClientMachine: Sendable {
   /// Between `beginDrain` and `.drained`.
   public var isDraining: Bool { drain != nil }
 
-  /// Drains the node if that is configured; then `.drained` follows. Returns false otherwise.
+  /// Drains the node if that is configured and this agent is the node; then `.drained` follows. Returns false otherwise.
   public mutating func beginDrain(at now: Instant, effects: inout Effects) -> Bool {
-    guard let settings = configuration.shutdownDrain, drain == nil, !core.isStopped else { return false }
+    guard let settings = configuration.shutdownDrain, drain == nil, !core.isStopped, status.refusal.isEmpty else {
+      return false
+    }
     effects.log.log(
       .info, ClientCore.logModule, "draining this node before shutting down; a second signal exits at once",
       ["deadline": "\(settings.deadline.seconds)s"])
@@ -469,6 +471,7 @@ public struct ClientMachine: Sendable {
       case .mayHaveBeenDown: catalogue.registerAgain(core)
       case .answered(let server, let hasMoved):
         poll.follow(to: server, &core, &effects)
+        watches.reviewIdentities(core)
         guard hasMoved else { break }
         // What waited for a server, or waits at the last one, goes to this one.
         if !poll.asksLeader { pull.resume(&core, &effects) }
@@ -477,6 +480,11 @@ public struct ClientMachine: Sendable {
       case .failed:
         poll.failure.excuse()
         pull.failure.excuse()
+      case .refused:
+        poll.stop(&core, &effects)
+        pull.cancel(&core, &effects)
+        reports.stop(&core, &effects)
+        settle(&effects)
       }
     }
     let cannotFetch = (poll.failure.isLasting || pull.failure.isLasting) && !core.configuration.forgetsDetours
@@ -499,13 +507,21 @@ public struct ClientMachine: Sendable {
     case .peerQuery(let id):
       peerQueries.finish(id, answer, migrateToken: poll.migrateTokens["\(id)"] ?? "", &core, &effects)
     case .service(let id): catalogue.finish(id, answer, &core, &effects)
-    case .watch(let key): watches.finish(key, answer, &core, &effects)
+    case .watch(let key):
+      watches.finish(key, answer, &core, &effects)
+      if answer.isDenial { pull.follow(&core, &effects) }
     case .token(let token): access.tokens.finish(token, answer, &core, &effects)
     case .forward(let id): forwards.finish(id, answer, from: server, &core, &effects)
     }
   }
 
   private mutating func follow(_ outcome: AllocationPoll.Outcome, _ effects: inout Effects) {
+    if let (digest, isFirst) = poll.digest.take() {
+      catalogue.compare(with: digest, core)
+      // The first list follows the registration so closely that a follower may not have applied that yet.
+      if !isFirst { heartbeats.compareRegistration(with: digest, &core, &effects) }
+      if !isFirst { watches.askAgain(&core, &effects) }
+    }
     switch outcome {
     case .nothing: break
     case .disowned: if status.isRegistered { heartbeats.registerAgain(&core, &effects) }
@@ -539,7 +555,7 @@ public struct ClientMachine: Sendable {
     case .request(let request, _, let method, let body) where HostVolumes.methods.contains(method) && !core.isStopped:
       let refusal = volumes.serve(method, batch.bytes(body), as: request, &core)
       if let refusal { core.answer(request, .error(refusal), &effects) } else { settle(&effects) }
-    case .request(let request, _, let method, let body) where isServed(method):
+    case .request(let request, _, let method, let body) where core.serves(method):
       do throws(WireError) {
         let fields = try AllocationRequest(decoding: batch.bytes(body))
         serve(AccessCheck.Call(id: request, method: method, request: fields, body: batch.bytes(body).copy()), &effects)
@@ -573,28 +589,11 @@ public struct ClientMachine: Sendable {
   private mutating func serve(_ call: AccessCheck.Call, _ effects: inout Effects) {
     guard access.admit(call, &core, &effects) else { return }
     guard call.method != .clientStatsStats else { return core.emit(.statisticsRequested(call.id)) }
-    var (answer, directives): (ForwardAnswer?, [TaskDirective]) = (nil, [])
-    if call.method.isAboutNode {
-      do throws(WireError) {
-        answer = try HostRequest(decoding: call.body.bytes).serve(call.method, &heartbeats, &core)
-      } catch {
-        answer = .error("msgpack decode error: \(error)")
-      }
-    } else {
-      do throws(FileFailure) {
-        answer = try call.request.serve(call.method, as: call.id, &restarts, &core, into: &directives)
-      } catch {
-        answer = .failure(error)
-      }
-    }
+    var directives: [TaskDirective] = []
+    let answer = call.serve(&heartbeats, &restarts, &core, into: &directives)
     // The record is written first.
     if call.method == .allocationsRestart || call.method == .allocationsSignal { settle(&effects) }
     core.emit(directives.map { .task($0) })
     if let answer { core.answer(call.id, answer, &effects) }
-  }
-
-  private func isServed(_ method: RPCMethod) -> Bool {
-    guard !core.isStopped else { return false }
-    return method == .clientStatsStats ? configuration.servesStatistics : method.isAboutAllocation || method.isAboutNode
   }
 }

@@ -22,6 +22,11 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
   var appliedMeta: NameMap<String?> = [:]
   /// Its dynamic host volumes, in the order of their IDs.
   var volumes: [VolumeSite] = []
+  /// Name, HTTP address and machine ID with which the servers last accepted the node; empty if they never have.
+  var acceptedAs = ""
+  /// The servers have refused this agent because another one is its node, and have not accepted it since.
+  var isRefused = false
+  var finished = FinishedAllocations()
 
   /// Without an identity; for reading.
   public init() {}
@@ -51,6 +56,9 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
     field("JoinedThrough", &joinedThrough)
     field("Meta", &appliedMeta)
     field("Volumes", &volumes, .sparse)
+    field("AcceptedAs", &acceptedAs, .sparse)
+    field("IsRefused", &isRefused, .sparse)
+    field("Finished", &finished)
   }
 
   /// Throws `.malformed` unless there is an identity.

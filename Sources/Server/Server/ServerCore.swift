@@ -51,6 +51,8 @@ struct ServerCore: ~Copyable {
     self.region = region
     self.now = now
     replica = Replica(state)
+    // Only its being different from every earlier value matters, not whether the clock is right.
+    replica.epoch = UInt64(truncatingIfNeeded: now.wall.unixNanoseconds)
     rpc = RPCMachine(configuration: configuration.rpc)
     self.region.raft.handshake = configuration.rpc.tls?.dial()
     replica.watches.journal.capacity = configuration.eventBufferSize

@@ -117,18 +117,33 @@ extension StateStore {
   public var deploymentsIndex: UInt64 { max(1, indexes[TableIndexes.deployments]) }
 
   /// Appends the reply of `Node.GetClientAllocs`: every allocation on the node, including terminal ones, with the index
-  /// of the last change its client must see. The client deletes any allocation not listed.
+  /// of the last change its client must see. The client deletes any allocation not listed. With a `digestEpoch`, the
+  /// reply also has the node's `NodeDigest`.
   public func packClientAllocations(
-    of id: NodeID, _ meta: QueryMeta, migrateToken: (Allocation) -> String? = { _ in nil }, into out: inout [UInt8]
+    of id: NodeID, _ meta: QueryMeta, digestEpoch: UInt64? = nil,
+    migrateToken: (Allocation) -> String? = { _ in nil }, into out: inout [UInt8]
   ) {
     var meta = meta
     meta.index = index(ofAllocationsOf: id)
     let allocations = work.allocations(on: id)
     let tokens = allocations.compactMap { one in migrateToken(one).map { (one.id, $0) } }
+    let digest = digestEpoch.map { nodeDigest(of: id, allocations, epoch: $0) }
     Fields.write(into: &out, .neverNil) { field in
       field.derived("Allocs", Pairs(allocations.map { ($0.id, $0.allocModifyIndex) }))
+      if let digest { field.derived("Digest", digest) }
       field.embed(&meta)
       field.derived("MigrateTokens", Pairs(tokens))
     }
+  }
+
+  private func nodeDigest(of id: NodeID, _ allocations: [Allocation], epoch: UInt64) -> NodeDigest {
+    var digest = NodeDigest()
+    digest.epoch = epoch
+    digest.agent = nodes[id]?.agentChecksum ?? 0
+    digest.registration = nodes[id]?.registrationChecksum ?? 0
+    digest.allocations = allocations.filter { !$0.clientStatus.hasEnded }.map {
+      NodeDigest.Entry($0, services: services(of: $0.id).map(\.key.name))
+    }
+    return digest
   }
 }

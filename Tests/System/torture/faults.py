@@ -195,13 +195,13 @@ def remove(cluster, draw):
 def restore(cluster, draw):
     """A backup is restored after further changes. The leader may be killed meanwhile, and a client may be off."""
     yield draw.uniform(0, 3)
-    operator, witness = cluster.operator, "var/after-the-backup"
+    operator, witness = cluster.operator, "after-the-backup"
     with operator.lock:
         cluster.say("save a backup")
         backup, remembered = cluster.leader().get("/v1/operator/snapshot", timeout=60), operator.remember()
         if backup is None:
             return cluster.find("a healthy cluster does not give a backup")
-    eventually(lambda: cluster.leader().ask(witness, {"Items": {"is": "set"}}, "PUT"), ANSWER_LIMIT)
+    eventually(lambda: cluster.leader().ask(f"var/{witness}", {"Items": {"is": "set"}}, "PUT"), ANSWER_LIMIT)
     yield draw.uniform(0, 4)
     if draw.random() < 0.3:
         absent = draw.choice(cluster.clients)
@@ -213,7 +213,7 @@ def restore(cluster, draw):
             host.start()
         if defect := checks.lasting(ANSWER_LIMIT, lambda: checks.incomplete(cluster)):
             return cluster.find(f"not recovered {ANSWER_LIMIT} s after a restore: {defect}")
-        is_restored = not any(one["Path"] in witness for one in cluster.leader().ask("vars", timeout=30))
+        is_restored = not any(one["Path"] == witness for one in cluster.leader().ask("vars", timeout=30))
         cluster.say(f"the backup is {'' if is_restored else 'not '}restored")
         if is_acknowledged and not is_restored:
             cluster.find("the restore was acknowledged, but the cluster has a later write")

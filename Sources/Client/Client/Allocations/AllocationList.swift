@@ -8,6 +8,8 @@ struct AllocationList: Record, Sendable {
   var meta = QueryMeta()
   /// Nil when the answer lacks the field, which is not the same as an empty list.
   var allocations: [AllocationID: UInt64]?
+  /// Only from nomadd's servers, and only if their epoch is news to the client.
+  var digest: NodeDigest?
   /// By allocation ID.
   var migrateTokens: NameMap<String> = [:]
 
@@ -15,6 +17,7 @@ struct AllocationList: Record, Sendable {
     field.converted("Allocs", allocations.map { Pairs($0.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }) }) {
       allocations = Dictionary($0?.list ?? []) { _, last in last }
     }
+    field("Digest", &digest)
     field.embed(&meta)
     field("MigrateTokens", &migrateTokens)
   }

@@ -24,6 +24,7 @@ extension AllocationMachine {
   /// dead may be running, so `recover` must follow.
   mutating func adopt(_ states: NameMap<TaskState>, at now: Moment) {
     (isAdopted, ending) = (true, nil)
+    isInterrupted = false
     for index in tasks.indices {
       tasks[index].state =
         states[tasks[index].task.name] ?? (tasks[index].isDead ? TaskState(.pending) : tasks[index].state)
@@ -66,6 +67,14 @@ extension AllocationMachine {
   /// The tasks of system jobs belong on every node, so they need not wait.
   func mayResume(_ context: Context) -> Bool {
     context.hasServerAnswered || (!needsServers && (job.type.runsEverywhere || resumesAt == nil))
+  }
+
+  /// Another agent runs this allocation now. Its tasks stop as for a restart, which waits until the servers accept this
+  /// agent again.
+  mutating func giveWay(at now: Moment, into out: inout [TaskDirective]) {
+    for run in tasks {
+      _ = restart(run.task.name, reason: "Another machine has registered as this node", at: now, into: &out)
+    }
   }
 
   /// `alloc restart -all-tasks`

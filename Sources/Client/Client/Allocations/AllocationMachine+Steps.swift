@@ -11,7 +11,8 @@ extension AllocationMachine {
       logEvents(to: &effects.log)
     }
     isPostponed = false
-    isAwaitingServers = hasRebooted && job.type.ends && !context.hasServerAnswered
+    let needsAnswer = context.isIdentityInDoubt || (hasRebooted && job.type.ends)
+    isAwaitingServers = isForeign || (needsAnswer && !context.hasServerAnswered)
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
     defineServices(context.host)
     abandonedAt = group.disconnect?.stopOnClientAfter.map { max(context.lastContact + $0, context.nextContact) }
@@ -30,6 +31,7 @@ extension AllocationMachine {
       followVault(at: now.instant, &effects, into: &out)
       startTasks(context, at: now, &effects, into: &out)
     } while before != tasks.map(\.phase)
+    if context.isDisplaced { giveWay(at: now, into: &out) }
     restartUnhealthy(at: now, into: &out)
     continueRestarts(at: now.instant, into: &out)
     if !tasks.contains(where: \.isRestartWanted) { isRestartingAll = false }
@@ -58,6 +60,7 @@ extension AllocationMachine {
     }
     if mustStop || abandonedAt.map({ now.instant >= $0 }) ?? false {
       ending = Ending(cause: .stopped, startsAt: now.instant + (group.shutdownDelay ?? .zero))
+      if tasks.contains(where: { $0.kind == .main && !$0.isDead }) { isInterrupted = true }
       // Nomad counts an allocation as unhealthy if it is stopped before it was healthy.
       if health != nil, allocation.desiredStatus != .run {
         allocation.setHealth(false, timestamp: GoTime(now.wall), at: 0)
@@ -148,6 +151,11 @@ extension AllocationMachine {
   private mutating func startTasks(
     _ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
   ) {
+    if isForeign, ending != nil {
+      for index in tasks.indices where tasks[index].kind == .poststop && !tasks[index].isHeld {
+        tasks[index].end(at: now)
+      }
+    }
     guard !isAwaitingServers, context.isUnblocked || tasks.contains(where: { $0.phase != .waiting }) else { return }
     guard !isStartingOver, ending != nil || prepareDisk(context, at: now, into: &out) else { return }
     var turns: [TaskRun.Kind: Bool] = [:]

@@ -22,6 +22,9 @@ struct AllocationMachine: Sendable {
     var isInCatalogue = false
     /// Until then, silence is only the pause between two heartbeats.
     var nextContact = Instant.start
+    /// As in `AllocationTable`.
+    var isIdentityInDoubt = false
+    var isDisplaced = false
   }
 
   /// Why all tasks must stop.
@@ -58,6 +61,10 @@ struct AllocationMachine: Sendable {
   var haveQueriesChanged = false
   /// The servers no longer list it: its directory and record are removed once its tasks have stopped.
   var isForgotten = false
+  /// It belongs to another node, from whose disk this one was made. None of its tasks may start here.
+  var isForeign = false
+  /// It was stopped before its main tasks had ended, so it runs again if a restored backup undoes the stop.
+  var isInterrupted = false
   /// There are changes to report and to store.
   var isChanged = true
   var disk = DiskMove.undecided
@@ -65,7 +72,8 @@ struct AllocationMachine: Sendable {
   /// The boot during which its tasks were started or recovered.
   var bootID = ""
   var hasRebooted = false
-  /// Batch work after a reboot: a power cut may have taken a whole run out of its record, so nothing starts yet.
+  /// Nothing starts yet. Either this agent may be a copy, or this is batch work after a reboot, and a power cut may
+  /// have taken a whole run out of its record.
   var isAwaitingServers = false
   /// Its record was gone, and the drivers have not been asked for its tasks yet.
   var isAdopted = false
@@ -108,6 +116,7 @@ struct AllocationMachine: Sendable {
       // It became terminal in an earlier run of the agent.
       for index in tasks.indices { tasks[index].end(at: now) }
       ending = Ending(cause: .stopped, startsAt: now.instant)
+      isInterrupted = true
       return
     }
     for index in tasks.indices { tasks[index].artifacts = tasks[index].task.artifacts[...] }
@@ -118,8 +127,11 @@ struct AllocationMachine: Sendable {
 
   /// Counted from the allocation's creation, so that an agent restart does not affect it.
   private mutating func setExpiry(at now: Moment) {
-    expiresAt = group.maxRunDuration.flatMap {
-      $0 > .zero && job.type.ends ? now.instant + (allocation.createTime + $0 - now.wall) : nil
+    guard let limit = group.maxRunDuration, limit > .zero, job.type.ends else { return expiresAt = nil }
+    if allocation.createTime.isAhead(of: now.wall) {
+      expiresAt = earliest(expiresAt, now.instant + limit)
+    } else {
+      expiresAt = now.instant + (allocation.createTime + limit - now.wall)
     }
   }
 
@@ -137,6 +149,9 @@ struct AllocationMachine: Sendable {
   }
   /// No task is running or will run.
   var hasEnded: Bool { tasks.allSatisfy(\.isDead) }
+
+  /// It has done its work or has failed, and never runs again.
+  var isFinished: Bool { hasEnded && !isInterrupted && !isForeign && (job.type.ends || status.0 == .failed) }
 
   var deadline: Instant? {
     guard !hasEnded else { return nil }
@@ -202,6 +217,13 @@ struct AllocationMachine: Sendable {
       health = HealthWatch.isNeeded(job.type, fresh) ? HealthWatch(fresh, group, at: now.instant) : nil
     }
     setExpiry(at: now)
+    isChanged = true
+  }
+
+  /// The servers may have signed the identities of its tasks with another root key.
+  mutating func takeIdentities(of fresh: Allocation) {
+    guard fresh.hasIdentities, fresh.identities != allocation.identities else { return }
+    allocation.identities = fresh.identities
     isChanged = true
   }
 

@@ -25,6 +25,10 @@ struct AllocationPoll: Sendable {
   private(set) var asksLeader = false
   /// By allocation: the token for fetching the previous allocation's disk.
   private(set) var migrateTokens: NameMap<String> = [:]
+  /// That of the last digest.
+  private var epoch = NodeDigest.noEpoch
+  /// A digest that has arrived; the owner takes it. The table has compared its reports with it already.
+  var digest: (content: NodeDigest, isFirst: Bool)?
   var failure = FetchFailure()
   /// The last query failed for want of a server or a leader, which the next answered heartbeat ends.
   private var awaitsHeartbeat = false
@@ -45,11 +49,13 @@ struct AllocationPoll: Sendable {
   mutating func start(_ core: inout ClientCore, _ effects: inout Effects) {
     guard let address = core.servers.first else { return query.nextAt = nil }
     (server, startedAt) = (address, core.now)
-    let node = core.persisted
+    var request = EncodedFields(of: NodeRequest(core.persisted.nodeID, secretID: core.persisted.secretID))
+    // The leader has another epoch than the server that is asked before and after it.
+    if !asksLeader { request.append(NodeDigest.epochField, epoch) }
     query.ask(
       RPCMethod.nodeGetClientAllocations.name, core.queryOptions(allowStale: !asksLeader), wait: ClientTiming.pollWait,
       for: .poll, &core, &effects
-    ) { NodeRequest(node.nodeID, secretID: node.secretID).pack(with: $0, into: &$1) }
+    ) { request.pack(with: $0, into: &$1) }
   }
 
   mutating func finish(
@@ -82,6 +88,11 @@ struct AllocationPoll: Sendable {
     query.answered(index: index, nextAt: max(now, startedAt + spacing))
     (failure, awaitsHeartbeat) = (FetchFailure(), false)
     guard let allocations = list.allocations else { return .nothing }
+    if let content = list.digest {
+      digest = (content, epoch == NodeDigest.noEpoch)
+      epoch = content.epoch
+      core.allocations.compareReports(with: content, list: allocations)
+    }
     if !asksLeader, core.allocations.isContradicted(by: allocations, index: index) {
       asksLeader = true
       query.reset(nextAt: now, &core, &effects)

@@ -52,6 +52,7 @@ extension AllocationTable {
   mutating func collect(_ id: AllocationID) -> [Output] {
     guard let machine = machines.removeValue(forKey: id) else { return [] }
     collected[id] = (machine.allocation.allocModifyIndex, machine.allocation.jobKey.namespace)
+    finished.add(machine)
     return Self.removal(of: machine)
   }
 
@@ -64,7 +65,8 @@ extension AllocationTable {
     let rules = host.rules
     if collectsAt == nil, machines.values.contains(where: \.hasEnded) { collectsAt = now.instant + rules.gcInterval }
     guard isDiskFull || now.instant >= collectsAt ?? .distantFuture else { return [] }
-    let old = garbage.filter { $0.end + min(Self.minimumRetention, rules.gcInterval) <= now.wall }.map(\.id)
+    let retention = min(Self.minimumRetention, rules.gcInterval)
+    let old = garbage.filter { $0.end + retention <= now.wall || $0.end.isAhead(of: now.wall) }.map(\.id)
     let excess = max(isDiskFull ? 1 : 0, machines.count - rules.gcCount)
     var outputs: [Output] = []
     for id in old.prefix(excess) { outputs += collect(id) }

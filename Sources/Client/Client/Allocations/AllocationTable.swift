@@ -19,7 +19,7 @@ struct AllocationTable: Sendable {
   private var restoreExpectedBy: Instant?
   /// Stopped allocations that should run according to a restored backup. They restart once their tasks have exited.
   private var revived: [AllocationID: Allocation] = [:]
-  /// Allocations that cannot run here, with the index at which they were refused.
+  /// Allocations that cannot run here or must not run again, with the index at which they were refused.
   private(set) var refused: [AllocationID: (index: UInt64, report: AllocationReport)] = [:]
   private(set) var hasServerAnswered = false
   var lastContact = Instant.start
@@ -36,6 +36,14 @@ struct AllocationTable: Sendable {
 
   /// Garbage-collected allocations, with their index at the time. Their logs can still be read.
   var collected: [AllocationID: (index: UInt64, namespace: String)] = [:]
+  /// Outlives `collected`, and the agent.
+  var finished = FinishedAllocations()
+  /// Allocations that are fetched again although their index has not changed.
+  private var outdated: Set<AllocationID> = []
+  /// Another agent may be this node, so no task starts until the servers have accepted this one.
+  var isIdentityInDoubt = false
+  /// Another agent has become this node, so the tasks here are stopped.
+  var isDisplaced = false
   /// The next garbage collection; nil while no allocation is terminal.
   var collectsAt: Instant?
   var isDiskFull = false
@@ -64,7 +72,9 @@ struct AllocationTable: Sendable {
   /// Whether the leader's list shows that the servers have lost their data, and the operator still has time to restore
   /// a backup before the tasks are stopped.
   mutating func awaitsRestore(_ list: [AllocationID: UInt64], index: UInt64, at now: Instant) -> Bool {
-    guard index < highestIndex, list.isEmpty, machines.values.contains(where: { !$0.hasEnded }) else { return false }
+    guard index < highestIndex, list.isEmpty,
+      machines.values.contains(where: { $0.isForeign ? $0.tasks.contains(where: \.isHeld) : !$0.hasEnded })
+    else { return false }
     let end = restoreExpectedBy ?? now + Self.restoreTime
     restoreExpectedBy = end
     return now < end
@@ -78,6 +88,9 @@ struct AllocationTable: Sendable {
       (refused[id], collected[id], revived[id]) = (nil, nil, nil)
       isRolledBack = true
     }
+    // Nomad's servers send no digest, so nothing else says whether they still know these ends.
+    if isRolledBack { outdated.formUnion(collected.keys) }
+    outdated = outdated.filter { list[$0] != nil }
     restoreExpectedBy = nil
     highestIndex = index
     hasServerAnswered = true
@@ -94,7 +107,8 @@ struct AllocationTable: Sendable {
   var missing: (ids: [AllocationID], index: UInt64) {
     var ids: [AllocationID] = []
     var highest: UInt64 = 0
-    for (id, index) in listed where index > knownIndex(of: id) || restored.unconfirmed.contains(id) {
+    for (id, index) in listed
+    where index > knownIndex(of: id) || restored.unconfirmed.contains(id) || outdated.contains(id) {
       ids.append(id)
       highest = max(highest, index)
     }
@@ -107,7 +121,11 @@ struct AllocationTable: Sendable {
 
   mutating func take(_ fresh: Allocation, at now: Moment, _ effects: inout Effects) {
     confirm(fresh, at: now)
-    guard let index = listed[fresh.id], fresh.allocModifyIndex > knownIndex(of: fresh.id) else { return }
+    let wasOutdated = outdated.remove(fresh.id) != nil
+    if wasOutdated { machines[fresh.id]?.takeIdentities(of: fresh) }
+    guard let index = listed[fresh.id],
+      fresh.allocModifyIndex > knownIndex(of: fresh.id) || (wasOutdated && collected[fresh.id] != nil)
+    else { return }
     defer { claim(fresh, at: now) }
     if let isStopping = machines[fresh.id]?.mustStop {
       revived[fresh.id] = isStopping && !fresh.isTerminal ? fresh : nil
@@ -118,9 +136,16 @@ struct AllocationTable: Sendable {
       if fresh.clientStatus == .unknown { unreported.insert(fresh.id) }
       return
     }
-    // It was collected in an earlier run of the agent, and a report would overwrite its final status.
-    if fresh.clientStatus.hasEnded || collected[fresh.id] != nil {
-      collected[fresh.id] = (max(index, fresh.allocModifyIndex), fresh.jobKey.namespace)
+    let finalStatus = finished.status(of: fresh.id)
+    if fresh.clientStatus.hasEnded || collected[fresh.id] != nil || finalStatus != nil {
+      let version = max(index, fresh.allocModifyIndex)
+      collected[fresh.id] = (version, fresh.jobKey.namespace)
+      refused[fresh.id] = nil
+      // A report would overwrite the final states of its tasks, so it is only sent if the servers have lost those.
+      guard !fresh.clientStatus.hasEnded else { return }
+      let report = AllocationReport(ending: fresh, as: finalStatus ?? .complete, nodeID: host.nodeID, at: now.wall)
+      refused[fresh.id] = (version, report)
+      unreported.insert(fresh.id)
       return
     }
     guard machines.count < Self.maximumCount else { return }
@@ -131,6 +156,7 @@ struct AllocationTable: Sendable {
 
   /// Reports a listed allocation as failed without running it. One that runs, or has run, is left alone.
   mutating func refuse(_ id: AllocationID, _ reason: String, version: UInt64 = 0, _ effects: inout Effects) {
+    outdated.remove(id)
     // Without the servers' copy, a record has to do, and what has no record cannot be recovered.
     if restored.unconfirmed.remove(id) != nil { unreported.insert(id) }
     if restored.unclaimed.remove(id) != nil { restored.abandoned.append(id) }
@@ -187,11 +213,14 @@ struct AllocationTable: Sendable {
       var directives: [TaskDirective] = []
       if machine.isAdopted { machine.recover(context(of: machine), at: now, into: &directives) }
       if !restored.holdsBack(machine) { advance(&machine, &checks, at: now, &effects, into: &directives) }
-      if machine.hasEnded, let fresh = revived.removeValue(forKey: id),
-        let next = try? AllocationMachine(fresh, at: now)
-      {
-        machine = next
-        advance(&machine, &checks, at: now, &effects, into: &directives)
+      if machine.hasEnded, let fresh = revived.removeValue(forKey: id) {
+        if machine.isFinished {
+          machine.isForgotten = false
+          machine.handleUpdate(fresh, at: now)
+        } else if let next = try? AllocationMachine(fresh, at: now) {
+          machine = next
+          advance(&machine, &checks, at: now, &effects, into: &directives)
+        }
       }
       // Others may wait for its end.
       if only != nil && machine.hasEnded || machine.isPostponed && !restored.holdsBack(machine) {
@@ -199,6 +228,7 @@ struct AllocationTable: Sendable {
       }
       if machine.isForgotten, machine.hasEnded {
         unreported.remove(id)
+        finished.add(machine)
         // The removal takes the tasks' exits with it, and the agent may die before the record is gone.
         if machine.isChanged { outputs.append(.store(id, machine.encoded())) }
         outputs += directives.map { .task($0) } + Self.removal(of: machine)
@@ -255,7 +285,8 @@ struct AllocationTable: Sendable {
       host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
       isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine),
       isPreviousHere: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
-      isInCatalogue: inCatalogue.contains(machine.id), nextContact: nextContact)
+      isInCatalogue: inCatalogue.contains(machine.id), nextContact: nextContact,
+      isIdentityInDoubt: isIdentityInDoubt, isDisplaced: isDisplaced)
   }
 
   /// After a job is stopped or purged, the servers reassign its ports while its tasks are still shutting down. The
@@ -284,10 +315,28 @@ struct AllocationTable: Sendable {
   /// Reports all allocations again: after a registration, servers may have marked them as lost.
   mutating func reportAll() { unreported = Set(machines.keys).subtracting(restored.unconfirmed) }
 
+  /// Reports again whatever the server holds differently. An allocation whose index in `list` is not the known one is
+  /// fetched first, and reported then.
+  mutating func compareReports(with digest: NodeDigest, list: [AllocationID: UInt64]) {
+    for entry in digest.allocations
+    where list[entry.id] == knownIndex(of: entry.id) && !restored.unconfirmed.contains(entry.id) {
+      if let report = machines[entry.id]?.report(nodeID: host.nodeID) ?? refused[entry.id]?.report {
+        if report.checksum != entry.report { unreported.insert(entry.id) }
+      } else {
+        outdated.insert(entry.id)
+      }
+    }
+  }
+
+  /// Whether a restored backup has undone the allocation's stop. Its end would be news to the servers, and final.
+  private func isStopUndone(_ id: AllocationID) -> Bool {
+    revived[id] != nil || machines[id].map { $0.mustStop && $0.allocation.allocModifyIndex == 0 } == true
+  }
+
   mutating func applyReports(maximum: Int) -> [AllocationReport] {
     let ids = unreported.sorted().prefix(maximum)
     unreported.subtract(ids)
-    return ids.filter { !isSynchronising($0) }.compactMap {
+    return ids.filter { !isSynchronising($0) && !isStopUndone($0) }.compactMap {
       machines[$0]?.report(nodeID: host.nodeID) ?? refused[$0]?.report
     }
   }
@@ -295,6 +344,29 @@ struct AllocationTable: Sendable {
   /// The reports were not delivered. They are resent with any later changes.
   mutating func returnReports(_ ids: [AllocationID]) {
     unreported.formUnion(ids.filter { machines[$0] != nil || refused[$0] != nil })
+  }
+
+  // MARK: Identities
+
+  /// The servers have refused a task's identity. If its root key was removed, they sign another when asked.
+  mutating func renewIdentities(of id: AllocationID) {
+    if listed[id] != nil { outdated.insert(id) }
+  }
+
+  /// The servers have refused this agent, because another one is its node. If it is accepted later, the other one may
+  /// have finished any allocation by then.
+  mutating func suspend(stoppingTasks: Bool) {
+    hasServerAnswered = false
+    isIdentityInDoubt = true
+    isDisplaced = stoppingTasks
+    restored.unconfirmed.formUnion(machines.filter { !$0.value.hasEnded }.keys)
+    unreported = []
+  }
+
+  /// The agent has become another node, to which none of these allocations belongs.
+  mutating func disownAll() {
+    for id in machines.keys { machines[id]?.isForeign = true }
+    highestIndex = 0
   }
 
   // MARK: Restoring
@@ -319,6 +391,9 @@ struct AllocationTable: Sendable {
 
   mutating func restore(_ record: [UInt8], at now: Moment) throws(WireError) -> [Output] {
     var machine = try AllocationMachine(decoding: record, rules: host.rules, at: now)
+    if let owner = machine.allocation.nodeID, !host.nodeID.isEmpty {
+      machine.isForeign = "\(owner)" != host.nodeID.lowercased()
+    }
     highestIndex = max(highestIndex, machine.allocation.allocModifyIndex)
     var directives: [TaskDirective] = []
     machine.recover(context(of: machine), at: now, into: &directives)

@@ -12,6 +12,7 @@ private struct StoredAllocation: Record {
   var held: [String] = []
   var signalledAt: NameMap<WallTime> = [:]
   var isDataMoved = false
+  var isInterrupted = false
   var bootID = ""
   /// The output of templates, by their position, for the tasks that hold no secrets.
   var rendered: NameMap<[String: String]> = [:]
@@ -24,6 +25,7 @@ private struct StoredAllocation: Record {
     field("Held", &held)
     field("SignalledAt", &signalledAt)
     field("IsDataMoved", &isDataMoved)
+    field("IsInterrupted", &isInterrupted)
     field("BootID", &bootID)
     field("Rendered", &rendered)
     field("Sealed", &sealed)
@@ -62,6 +64,7 @@ extension AllocationMachine {
   func encoded() -> [UInt8] {
     var stored = StoredAllocation(network: network, allocation: allocation, isDataMoved: disk == .done, bootID: bootID)
     stored.allocation?.encodedTaskStates = Encoded(NameMap(tasks.map { (name: $0.task.name, value: $0.state) }))
+    stored.isInterrupted = isInterrupted
     var secrets: NameMap<StoredSecrets> = [:]
     for run in tasks {
       if run.isHeld { stored.held.append(run.task.name) }
@@ -86,6 +89,7 @@ extension AllocationMachine {
     if stored.isDataMoved { disk = .done }
     // The stored client status came from this client, so it does not reflect what the servers want.
     (ending, bootID, network) = (nil, stored.bootID, stored.network)
+    isInterrupted = stored.isInterrupted
     self.rules = rules
     let (states, secrets) = (allocation.taskStates(), try stored.secrets(with: rules.secretsKey))
     for index in tasks.indices {

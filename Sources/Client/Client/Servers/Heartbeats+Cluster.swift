@@ -23,11 +23,13 @@ extension Heartbeats {
 
   /// A server has accepted the node. `cluster` is empty if it does not say which it belongs to, as Nomad's do not.
   mutating func noteCluster(_ cluster: String, _ core: inout ClientCore) {
-    let known = (core.persisted.cluster, core.persisted.joinedThrough)
+    let known = core.persisted
     core.persisted.cluster = cluster.isEmpty ? wantedCluster(core) : cluster
     core.persisted.joinedThrough = core.configuredEntries
     isRedirected = false
-    if known != (core.persisted.cluster, core.persisted.joinedThrough) { core.emit(.identityChanged) }
+    core.persisted.acceptedAs = core.machineDescription
+    core.persisted.isRefused = false
+    if known != core.persisted { core.emit(.identityChanged) }
   }
 
   /// After a round in which no server accepted the node: true if the client gives up its cluster for one that answered.

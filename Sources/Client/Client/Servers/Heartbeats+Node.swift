@@ -36,6 +36,48 @@ extension Heartbeats {
     revise(core)
   }
 
+  /// Registers again if the server holds an earlier registration, or that of another agent.
+  mutating func compareRegistration(with digest: NodeDigest, _ core: inout ClientCore, _ effects: inout Effects) {
+    var bytes: [UInt8] = []
+    node(status: nodeStatus, core).encodeRegister(core.writeRequest, into: &bytes)
+    // Our own encoding is always readable.
+    guard nodeRevision == registeredRevision, let own = try? NodeRegistration(decoding: bytes.bytes).node.decoded(),
+      own.agentChecksum != digest.agent || own.registrationChecksum != digest.registration
+    else { return }
+    revise(core)
+    guard digest.agent != 0, own.agentChecksum != digest.agent else { return }
+    startOver(&core, &effects)
+    endAcceptedSessions(&core, &effects)
+  }
+
+  /// After this, whoever answers the servers in the node's name is another agent.
+  mutating func endAcceptedSessions(_ core: inout ClientCore, _ effects: inout Effects) {
+    hasAcceptedSessions = false
+    core.endSessions(&effects)
+  }
+
+  /// How often a copy repeats what it is.
+  static let refusalReminder = Interval.minutes(10)
+
+  /// The servers have refused the registration, because another agent is this node and is alive.
+  mutating func takeRefusal(_ core: inout ClientCore, _ effects: inout Effects) {
+    core.suspend()
+    news.append(.refused)
+    if core.isCopy { return core.emit(.newIdentityNeeded) }
+    core.persisted.isRefused = true
+    core.emit(.identityChanged)
+    logRefusal(core, &effects)
+  }
+
+  func logRefusal(_ core: ClientCore, _ effects: inout Effects) {
+    let remedy =
+      "to make this machine a node of its own, stop its agent, remove client/client-state from its data directory and "
+      + "start the agent again"
+    effects.log.logSparingly(
+      .error, ClientCore.logModule, "this agent is not the node that its data directory names",
+      ["reason": core.status.refusal, "remedy": remedy], at: core.now)
+  }
+
   /// The node is another one from now on.
   mutating func adopt(nodeID: String, secretID: String, _ core: inout ClientCore, _ effects: inout Effects) {
     effects.log.log(
@@ -48,6 +90,8 @@ extension Heartbeats {
     core.persisted.cluster = cluster
     core.emit(.identityChanged)
     core.allocations.host = core.taskHost
+    core.allocations.disownAll()
+    core.status.refusal = ""
     (core.status.isRegistered, core.status.lastHeartbeat) = (false, nil)
     startOver(&core, &effects)
   }

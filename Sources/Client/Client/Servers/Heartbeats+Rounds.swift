@@ -41,6 +41,13 @@ extension Heartbeats {
   mutating func startRound(_ core: inout ClientCore, _ effects: inout Effects) {
     precondition(round == nil)
     nextRound = nil
+    // A copy that went on asking would take the node over whenever the original's agent restarts.
+    if core.persisted.isRefused, core.hasChangedMachine {
+      logRefusal(core, &effects)
+      givesUpAt = nil
+      nextRound = core.now + Self.refusalReminder
+      return
+    }
     let kind: Round.Kind = core.status.isRegistered && nodeRevision == registeredRevision ? .heartbeat : .registration
     round = Round(
       kind: kind, startedAt: core.now, nodeRevision: nodeRevision, nodeStatus: nodeStatus,
@@ -92,7 +99,7 @@ extension Heartbeats {
     return patched ?? plain
   }
 
-  private func node(status: String, _ core: ClientCore) -> NodeDescription {
+  func node(status: String, _ core: ClientCore) -> NodeDescription {
     var node = core.configuration.node
     let found = Neighbour.allCases.flatMap { fingerprints[$0] ?? [] }
     node.attributes.removeAll { own in found.contains { $0.name == own.name } }
@@ -186,6 +193,7 @@ extension Heartbeats {
     // A registration does not count as success while the region keeps forgetting it.
     if kind == .heartbeat || losses == 0 { backoff.reset() }
     givesUpAt = nil
+    hasAcceptedSessions = true
     core.status.nodeCount = max(0, Int(response.numNodes))
     // The answer may be older than a push that overtook it.
     if lastPushAt.map({ $0 < core.now - latency }) ?? true {
@@ -211,6 +219,8 @@ extension Heartbeats {
       effects.log.log(.info, ClientCore.logModule, "node registration complete")
       hasLoggedIDConflict = false
       core.status.isRegistered = true
+      core.status.refusal = ""
+      core.allocations.isDisplaced = false
       news.append(.registered)
       core.emit(.registered)
       // The first heartbeat sets the status on servers that do not take it from a registration.
@@ -265,6 +275,9 @@ extension Heartbeats {
     case .registration where text.contains(ServerFailure.permissionDenied) && !core.persisted.signedIdentity.isEmpty:
       keep(identity: "", &core)
       nextRound = core.now
+    case .registration where text.contains(NodeIDTaken.prefix) && hasAcceptedSessions:
+      endAcceptedSessions(&core, &effects)
+      nextRound = core.now
     case .registration, .heartbeat:
       if text.contains(ServerFailure.permissionDenied) {
         skipsIntroduction.toggle()
@@ -273,7 +286,7 @@ extension Heartbeats {
           "the servers refuse this node: it needs a client certificate of their region, or a valid introduction token",
           ["remedy": "run `nomad node intro create`, and pass the token as NOMAD_CLIENT_INTRO_TOKEN"], at: core.now)
       }
-      if text.contains(NodeIDTaken.prefix), core.isCopy { core.emit(.newIdentityNeeded) }
+      if text.contains(NodeIDTaken.prefix), core.status.refusal.isEmpty { takeRefusal(&core, &effects) }
       let wait = backoff.next(using: &effects.random)
       nextRound = core.now + wait
       logFailure(kind, [failure], wait, &core, &effects)

@@ -18,6 +18,8 @@ struct Heartbeats: Sendable {
     case answered(SocketAddress, hasMoved: Bool)
     /// No server has answered in a round.
     case failed
+    /// Another agent is this node.
+    case refused
   }
 
   /// The owner empties it.
@@ -64,6 +66,8 @@ struct Heartbeats: Sendable {
   /// Addresses that the operator has been warned about.
   var warned: Set<SocketAddress> = []
   var hasLoggedIDConflict = false
+  /// A server may know one of this agent's own connections as the node's, and would take it for a rival's.
+  var hasAcceptedSessions = false
 
   init(_ core: inout ClientCore, _ effects: inout Effects) {
     drivers = core.configuration.node.drivers

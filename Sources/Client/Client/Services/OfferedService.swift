@@ -18,6 +18,18 @@ struct OfferedService: Hashable, Sendable {
   /// Nil for the provider "nomad".
   private(set) var consul: ConsulService?
 
+  /// A registration of which nothing but its ID is known, for removing it.
+  init(stray id: String, of allocation: Allocation) {
+    self.id = id
+    owner = TaskID(allocation: allocation.id, task: "")
+    name = id
+    namespace = allocation.jobKey.namespace
+    jobID = allocation.jobKey.id
+    tags = []
+    address = ""
+    port = 0
+  }
+
   /// `variables` are those of the prepared task, where script checks run even for a group service.
   init(
     _ block: ServiceBlock, of task: String, _ preparation: TaskPreparation, variables: TaskPreparation.Variables

@@ -24,6 +24,9 @@ struct ServiceCatalogue: Sendable {
   /// What the shell was last told to register with Consul.
   private var consulServices: [ConsulService] = []
 
+  /// The registrations in the last digest, until their allocations know which services they offer.
+  private var uncompared: [AllocationID: [String]] = [:]
+
   var deadline: Instant? { entries.reduce(nil) { earliest($0, $1.value.retryAt) } }
 
   mutating func updateConsul(_ core: inout ClientCore) {
@@ -44,6 +47,7 @@ struct ServiceCatalogue: Sendable {
       offered[service.id] = service
       if entries[service.id] == nil { entries[service.id] = CatalogueEntry(service: service) }
     }
+    withdrawStrays(core)
     var calls = entries.count { $0.value.call != nil }
     for var entry in entries.values {
       let wanted = offered[entry.service.id]
@@ -64,6 +68,30 @@ struct ServiceCatalogue: Sendable {
       entries[entry.service.id] = entry
     }
     core.allocations.inCatalogue = Set(entries.map(\.value.service.owner.allocation))
+  }
+
+  /// Sends again what the server lacks. `update` withdraws what it has in excess.
+  mutating func compare(with digest: NodeDigest, _ core: ClientCore) {
+    uncompared = [:]
+    for entry in digest.allocations where !entry.services.isEmpty { uncompared[entry.id] = entry.services }
+    let held = Set(uncompared.values.joined())
+    for id in entries.names where !held.contains(id) {
+      entries[id]?.isSent = false
+      entries[id]?.retryAt = core.now
+    }
+  }
+
+  private mutating func withdrawStrays(_ core: ClientCore) {
+    for (id, services) in uncompared {
+      let machine = core.allocations.machines[id]
+      if machine?.services.isStale == true || core.allocations.restored.unconfirmed.contains(id) { continue }
+      uncompared[id] = nil
+      guard let machine else { continue }
+      for stray in services where entries[stray] == nil && !machine.services.offered.contains(where: { $0.id == stray })
+      {
+        entries[stray] = CatalogueEntry(service: OfferedService(stray: stray, of: machine.allocation), isWanted: false)
+      }
+    }
   }
 
   /// Allocations with a service that the servers have yet to confirm, unless an attempt has failed.

@@ -20,6 +20,13 @@ enum NamedIdentity {
     return token
   }
 
+  /// Whether `now` lies between the token's issue and its expiry. A token without times is always valid.
+  static func isValid(_ token: String, at now: WallTime) -> Bool {
+    let claims = JSONValue(claimsOf: token)
+    return claims?["nbf"]?.integer ?? .min <= (now + WallTime.skewTolerance).unixSeconds
+      && claims?["exp"]?.integer ?? .max >= now.unixSeconds
+  }
+
   /// Nil if it never expires. Without `now` the token counts as new, so the servers' clocks need not agree with ours.
   static func timeToRenewal(of token: String, at now: WallTime? = nil) -> Interval? {
     guard let claims = JSONValue(claimsOf: token),

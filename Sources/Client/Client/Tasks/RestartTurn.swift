@@ -125,7 +125,7 @@ extension AllocationMachine {
     if other.clientStatus == .failed { return other.nextAllocation == nil && other.followUpEvaluation != nil }
     guard other.clientStatus == .running else { return other.clientStatus == .pending }
     let settled = now + (.zero - max(.zero, min(pace.minHealthyTime, .hours(1))))
-    return sibling.startedAt.map { $0 > settled } ?? false
+    return sibling.startedAt.map { $0 > settled && !$0.isAhead(of: now) } ?? false
   }
 
   mutating func followTurn(at now: Moment) {

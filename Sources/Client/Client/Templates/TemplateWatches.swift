@@ -26,6 +26,8 @@ struct TemplateWatch: Sendable {
   /// The time between an answer and the next call.
   var pause = Self.spacing
   var failures = 0
+  /// The regular renewal of an identity that is being asked for earlier, because its times look wrong.
+  var regularRenewal: Instant?
 
   var deadline: Instant? { isHeld ? nil : query.nextAt }
 
@@ -64,6 +66,7 @@ struct TemplateWatches: Sendable {
   private(set) var watches: [TemplateWatch.Key: TemplateWatch] = [:]
   /// How many there have been.
   private var watchCount: UInt64 = 0
+  private var nextIdentityReview = Instant.start
 
   var deadline: Instant? { watches.values.reduce(nil) { earliest($0, $1.deadline) } }
 
@@ -72,6 +75,27 @@ struct TemplateWatches: Sendable {
     for key in watches.keys where key.query.kind == .service || key.query.kind == .services {
       core.allocations.change(key.task.allocation) { _ = $0.templates[key.task.task]?.changed?.insert(key.query) }
       core.allocations.settlesAt = core.now
+    }
+  }
+
+  /// The servers' state may have gone back, and a blocking query would wait for an index that it has already passed.
+  mutating func askAgain(_ core: inout ClientCore, _ effects: inout Effects) {
+    for key in watches.keys.sorted() where !key.query.isLocal && key.query.kind != .identity {
+      watches[key]?.query.reset(nextAt: core.now, &core, &effects)
+    }
+  }
+
+  /// Asks for the identities that are not valid yet, or no longer, by this machine's clock: they may have been signed
+  /// under a wrong one. Does so at most once a minute.
+  mutating func reviewIdentities(_ core: ClientCore) {
+    guard core.now >= nextIdentityReview else { return }
+    nextIdentityReview = core.now + .minutes(1)
+    for (key, watch) in watches where key.query.kind == .identity && watch.query.call == nil && watch.failures == 0 {
+      guard let token = core.allocations.machines[key.task.allocation]?.token(for: key.query, of: key.task.task),
+        !NamedIdentity.isValid(token, at: core.clock.wall)
+      else { continue }
+      watches[key]?.regularRenewal = watch.regularRenewal ?? watch.query.nextAt ?? .distantFuture
+      watches[key]?.query.nextAt = core.now
     }
   }
 
@@ -202,6 +226,13 @@ struct TemplateWatches: Sendable {
       let reply = try Self.decode(answer)
       if key.query.kind == .identity {
         let token = try NamedIdentity.token(in: reply)
+        // If the new token looks wrong too, the clocks still differ, and taking it could restart the task for nothing.
+        if let due = watch.regularRenewal.take(), core.now < due, !NamedIdentity.isValid(token, at: core.clock.wall) {
+          watch.query.answered(index: 0, nextAt: due == .distantFuture ? nil : due)
+          watch.failures = 0
+          watches[key] = watch
+          return
+        }
         result = .success(.string(token))
         watch.query.answered(index: 0, nextAt: NamedIdentity.timeToRenewal(of: token).map { core.now + $0 })
       } else {
@@ -212,6 +243,7 @@ struct TemplateWatches: Sendable {
     } catch {
       result = .failure(error)
       watch.failures += 1
+      if answer.isDenial, key.query.kind != .identity { core.allocations.renewIdentities(of: key.task.allocation) }
       if watch.failures > core.allocations.host.rules.templates.attempts ?? .max {
         failTemplates(of: key.task, "\(key.query): \(error.text)", &core)
       }

@@ -7,11 +7,14 @@ import Workload
 public struct EvaluationQueue: Sendable {
   private struct Item: Sendable {
     let evaluation: Evaluation
-    let notBefore: WallTime
+    var notBefore: WallTime
     let number: UInt64
     let round: UInt64
     /// Whether a heap refers to it.
     var isListed = true
+    /// It is due before its stored time, which the scheduler takes for proof that it is still to come. So no pass for
+    /// another evaluation covers it.
+    var isEarly: Bool { notBefore < evaluation.notBefore }
   }
 
   /// A heap entry. It is stale once its evaluation is gone.
@@ -58,11 +61,25 @@ public struct EvaluationQueue: Sendable {
 
   /// Adds a pending evaluation. Its delay counts from its creation, so a leader change does not extend it.
   public mutating func add(_ evaluation: Evaluation) {
-    let notBefore = max(evaluation.waitUntil.isZero ? .distantPast : evaluation.waitUntil.wall, evaluation.delayedUntil)
-    let item = Item(evaluation: evaluation, notBefore: notBefore, number: nextNumber, round: round)
+    let item = Item(evaluation: evaluation, notBefore: evaluation.notBefore, number: nextNumber, round: round)
     nextNumber += 1
     items[evaluation.jobKey, default: []].append(item)
     list(item)
+  }
+
+  /// The clock has been set, or this server has begun to lead. The delay of an evaluation that a wrong clock has dated
+  /// in the future begins at `now`. O(n).
+  public mutating func followClock(at now: WallTime) {
+    delayed = Heap()
+    for (job, waiting) in items {
+      for (position, var item) in waiting.enumerated() where item.notBefore != .distantPast {
+        let (created, due) = (item.evaluation.createTime, item.evaluation.notBefore)
+        item.notBefore = created.isAhead(of: now) ? now + (due - created) : due
+        item.isListed = true
+        items[job]?[position] = item
+        list(item)
+      }
+    }
   }
 
   /// Whatever is added from now on goes behind all that is waiting. So a job whose plans are slow takes turns with
@@ -109,7 +126,7 @@ public struct EvaluationQueue: Sendable {
     guard let chosen = all.filter({ $0.notBefore <= now }).max(by: Self.isLessRelevant) else { return nil }
     // An evaluation for a single node does not cover the others.
     let done = all.filter {
-      $0.number != chosen.number && $0.notBefore <= now && !chosen.evaluation.isForSingleNode
+      $0.number != chosen.number && $0.notBefore <= now && !chosen.evaluation.isForSingleNode && !$0.isEarly
     }
     let finished = Set(done.map(\.number)).union([chosen.number])
     let left = all.filter { !finished.contains($0.number) }
@@ -145,7 +162,9 @@ extension Evaluation {
   /// A system job's evaluation that waits for capacity on one node.
   var isForSingleNode: Bool { triggeredBy == Trigger.queuedAllocations && nodeID != nil }
 
-  fileprivate var delayedUntil: WallTime { wait > .zero ? createTime + wait : .distantPast }
+  fileprivate var notBefore: WallTime {
+    max(waitUntil.isZero ? .distantPast : waitUntil.wall, wait > .zero ? createTime + wait : .distantPast)
+  }
 }
 
 extension WallTime {

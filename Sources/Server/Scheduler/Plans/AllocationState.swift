@@ -64,7 +64,9 @@ struct AllocationClassifier {
     let snapshot = draft.snapshot
     let fleet = draft.fleet.fleet
     status = { allocation in allocation.nodeID.flatMap(fleet.slot(of:)).map { fleet.statuses[$0] } }
-    isAhead = { [now] id in snapshot.evaluation(id).map { $0.status == .pending && $0.waitUntil.wall > now } ?? false }
+    isAhead = { [now, current = evaluation.id] id in
+      id != current && snapshot.evaluation(id).map { $0.status == .pending && $0.waitUntil.wall > now } ?? false
+    }
     replacedIDs = Set(allocations.filter { !$0.isTerminal }.compactMap(\.previousAllocation))
     changes = VersionChanges(to: job, from: allocations)
   }
@@ -144,7 +146,10 @@ struct AllocationClassifier {
     guard let strategy = allocation.group?.disconnect, let since = allocation.statusChanges.last?.time.wall else {
       return .lost
     }
-    return strategy.replaces && now >= since + strategy.lostAfter ? .lost : .disconnected(since: since)
+    // If a wrong clock has dated the disconnection, only its follow-up evaluation says that the time is over.
+    let isOver =
+      since.isAhead(of: now) ? evaluation.triggeredBy == Trigger.disconnectTimeout : now >= since + strategy.lostAfter
+    return strategy.replaces && isOver ? .lost : .disconnected(since: since)
   }
 
   /// Whether a failed allocation's deployment has yet to decide about it. A deployment only marks unhealthy ones, and
@@ -166,7 +171,13 @@ struct AllocationClassifier {
     {
       return .failed
     }
-    guard let attempt = RescheduleRules(policy: policy).next(after: allocation) else { return .failed }
+    // If a wrong clock has dated the failure, the delay counts from the first pass that sees it.
+    let isMisdated = allocation.endedAt.isAhead(of: now)
+    let rules = RescheduleRules(policy: policy)
+    guard let attempt = rules.next(after: allocation, at: isMisdated ? now : nil, now: now) else { return .failed }
+    if isMisdated, let followUp = allocation.followUpEvaluation {
+      return isAhead(followUp) ? .failed : .rescheduleNow(delay: attempt.delay)
+    }
     return attempt.due <= now + Self.rescheduleWindow
       ? .rescheduleNow(delay: attempt.delay) : .rescheduleLater(attempt.due)
   }

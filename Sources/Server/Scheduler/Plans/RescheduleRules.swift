@@ -14,13 +14,14 @@ struct RescheduleRules {
   }
 
   /// The next attempt after a failure; nil if none is allowed. `ended` defaults to when the last task finished.
-  func next(after allocation: Allocation, at ended: WallTime? = nil) -> Attempt? {
+  /// Attempts that lie ahead of `now` do not count, or they would until a wrong clock's time has come.
+  func next(after allocation: Allocation, at ended: WallTime? = nil, now: WallTime? = nil) -> Attempt? {
     guard policy.isEnabled else { return nil }
     let ended = ended ?? allocation.endedAt
     let events = allocation.rescheduleTracker?.events ?? []
     let delay = delay(events, ended: ended)
     if !policy.isUnlimited {
-      let recent = events.filter { $0.time > ended - policy.interval }
+      let recent = events.filter { $0.time > ended - policy.interval && !$0.time.isAhead(of: now ?? ended) }
       guard recent.count < policy.attempts, delay < policy.interval else { return nil }
     }
     return Attempt(due: ended + delay, delay: delay)
@@ -46,7 +47,7 @@ struct RescheduleRules {
     if policy.isUnlimited {
       tracker.events = tracker.events.suffix(Self.keptEvents)
     } else {
-      tracker.events.removeAll { $0.time <= now - policy.interval }
+      tracker.events.removeAll { $0.time <= now - policy.interval || $0.time.isAhead(of: now) }
     }
     tracker.events.append(
       RescheduleTracker.Event(

@@ -45,9 +45,9 @@ struct Authenticator {
       guard let node = state.nodeID(withSecret: token) else { throw .unknown }
       return (.node(node, isSigned: false), .none)
     }
-    guard let claims = claims(of: token, in: state), claims.notBefore <= now.unixSeconds + Self.leeway else {
-      throw .unknown
-    }
+    guard let claims = claims(of: token, in: state) else { throw .unknown }
+    // An identity that never expires is not renewed either, and a wrong clock may have given it a start in the future.
+    guard claims.expiry == .max || claims.notBefore <= now.unixSeconds + Self.leeway else { throw .unknown }
     guard claims.expiry >= now.unixSeconds - Self.leeway else { throw .expired }
     switch claims.subject {
     case .node(let id):

@@ -8,6 +8,8 @@ import Wire
 /// This server's copy of the replicated state, the queries that wait for it to change, and its snapshots.
 struct Replica: Sendable {
   var state: StateStore
+  /// Stays the same for as long as `state` changes only by log entries, and so cannot go back. See `NodeDigest`.
+  var epoch: UInt64 = 0
   var watches = WatchTable()
   /// The state is wrong: this server answers no reads, leads only if nobody else can, and asks for another.
   var isDoubted = false

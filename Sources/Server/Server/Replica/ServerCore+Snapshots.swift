@@ -120,6 +120,7 @@ extension ServerCore {
     // What is being encoded belongs to the old state.
     replica.snapshots.isNoOp = replica.snapshots.isEncoding
     pending.release(through: replica.appliedIndex)
+    replica.epoch &+= 1
     replica.watches.wakeAll()
     replica.watches.journal.restart()
     return true

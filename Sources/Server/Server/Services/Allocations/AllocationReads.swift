@@ -68,7 +68,7 @@ enum AllocationReads {
     // Each duplicate ID would add another copy of the job to the reply.
     var seen: Set<AllocationID> = []
     let found = request.ids.compactMap { AllocationID($0) }.filter { seen.insert($0).inserted }
-      .compactMap(query.state.allocation)
+      .compactMap(query.state.allocation).map { withoutVoidIdentities($0, query.state) }
     var room = request.maximumBytes > 0 ? Int(request.maximumBytes) : .max
     // A client can do nothing with an allocation that lacks its job.
     let sent = found.filter { allocation in
@@ -81,6 +81,15 @@ enum AllocationReads {
     }
     if sent.contains(where: \.awaitsSignatures) { reading.unsigned = sent }
     return reading
+  }
+
+  /// Stored identities whose root key was removed by force prove nothing, so the active key signs others.
+  private static func withoutVoidIdentities(_ allocation: Allocation, _ state: StateStore) -> Allocation {
+    guard !allocation.signingKeyID.isEmpty, state.rootKey(allocation.signingKeyID) == nil, state.activeRootKey != nil
+    else { return allocation }
+    var allocation = allocation
+    allocation.identities = Encoded()
+    return allocation
   }
 
   /// `Node.GetAllocs`.

@@ -38,9 +38,12 @@ public struct Garbage: Sendable {
   /// There may be more.
   private(set) var isPartial = false
 
+  /// A record with a time in the future was written before the clock was last set, so it is at least `steadyTime` old.
   /// O(all records).
-  init(in state: StateStore, keeping retention: Retention, purgeLimit: Int, at now: WallTime) {
-    func isOld(_ time: WallTime, _ age: Interval) -> Bool { age == .zero || time + age <= now }
+  init(in state: StateStore, keeping retention: Retention, purgeLimit: Int, steadyTime: Interval, at now: WallTime) {
+    func isOld(_ time: WallTime, _ age: Interval) -> Bool {
+      age == .zero || time + age <= now || (time.isAhead(of: now) && steadyTime >= age)
+    }
     func age(_ type: JobType?) -> Interval { type?.ends == true ? retention.batchEvaluations : retention.evaluations }
 
     var busyJobs: Set<JobKey> = []

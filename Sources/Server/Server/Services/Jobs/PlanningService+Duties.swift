@@ -68,7 +68,7 @@ extension PlanningService {
     guard isDrainDue else { return false }
     isDrainDue = false
     drainedAt = core.now.wall
-    let nodes = draining.sorted().compactMap { profiles[$0] }
+    let nodes = drainingNodes(at: core.now.wall)
     guard !nodes.isEmpty else { return false }
     begin(.drain(nodes), &core, &effects)
     return true
@@ -76,7 +76,8 @@ extension PlanningService {
 
   mutating func write(_ step: DrainStep, _ core: inout ServerCore, _ effects: inout Effects) {
     // If a drain has changed in the meantime, run the step again.
-    guard step.nodes.allSatisfy({ profiles[NodeID($0.id)]?.drain == $0.drain }) else { return isDrainDue = true }
+    let drains = Dictionary(drainingNodes(at: core.now.wall).map { ($0.id, $0.drain) }) { first, _ in first }
+    guard step.nodes.allSatisfy({ drains[$0.id] == $0.drain }) else { return isDrainDue = true }
     // A new drain that is in the log already would be ended by the completion of the old one.
     guard step.done.isEmpty || core.requests.changingNodes.isDisjoint(with: step.done) else {
       isDrainDue = true
@@ -141,12 +142,17 @@ extension PlanningService {
     else { return }
     // A launch that was missed while there was no leader is run late, once.
     let recorded = core.replica.state.lastLaunch(of: job.key)?.wall
-    launches[job.key] = NextLaunch(schedule, after: max(recorded ?? job.submitTime, job.submitTime))
+    // A time in the future comes from a wrong clock, and must not keep the job waiting until then.
+    let now = core.now.wall
+    let last = [recorded ?? job.submitTime, job.submitTime].filter { !$0.isAhead(of: now) }.max()
+    launches[job.key] = NextLaunch(schedule, after: recorded?.isAhead(of: now) == true ? now : last ?? now)
   }
 
   /// A forced launch stands for the scheduled one of the same second, and for any that is overdue.
-  mutating func noteLaunch(of parent: JobKey, _ state: StateStore) {
-    guard let next = launches[parent], let last = state.lastLaunch(of: parent)?.wall, next.time <= last else { return }
+  mutating func noteLaunch(of parent: JobKey, _ core: borrowing ServerCore) {
+    guard let next = launches[parent], let last = core.replica.state.lastLaunch(of: parent)?.wall, next.time <= last,
+      !last.isAhead(of: core.now.wall)
+    else { return }
     launches[parent] = NextLaunch(next.schedule, after: last)
   }
 
@@ -209,7 +215,9 @@ extension PlanningService {
     guard let due = collectAt, due <= core.now.instant else { return false }
     collectAt = core.now.instant + core.configuration.retention.interval
     let retention = isCollectionForced ? .nothing : core.configuration.retention
-    begin(.collect(retention, purgeLimit: core.configuration.allocationsPerWrite), &core, &effects)
+    let steadyTime = clock.steadyTime(at: core.now.instant)
+    begin(
+      .collect(retention, purgeLimit: core.configuration.allocationsPerWrite, steadyTime: steadyTime), &core, &effects)
     return true
   }
 
@@ -251,11 +259,14 @@ extension PlanningService {
 struct NextLaunch {
   let schedule: PeriodicSchedule
   let time: WallTime
+  /// The time after which it is the first launch.
+  let last: WallTime
 
   /// Nil if there is none.
   init?(_ schedule: PeriodicSchedule, after last: WallTime) {
     guard let launch = schedule.next(after: last) else { return nil }
     self.schedule = schedule
+    self.last = last
     time = WallTime(unixNanoseconds: launch.unixSeconds &* 1_000_000_000)
   }
 }

@@ -42,7 +42,10 @@ struct PlanningService: Service {
   var nodeChanges: [AppliedNodeChange] = []
   var rollouts = Rollouts()
   var draining: Set<NodeID> = []
+  /// The deadlines of drains as they are stored, and as this leader goes by them.
+  private var drainDeadlines: [NodeID: (stored: GoTime, due: WallTime)] = [:]
   var isDrainDue = false
+  var clock = ClockWatch()
   var launches: [JobKey: NextLaunch] = [:]
   /// Other duties go first then, so that launches that are always due do not starve them.
   var hasJustLaunched = false
@@ -59,7 +62,8 @@ struct PlanningService: Service {
   private var deadline: Instant?
 
   func deadline(_ core: borrowing ServerCore) -> Instant? {
-    core.region.isEstablished ? earliest(deadline, refreshAt) : nil
+    guard core.region.isEstablished else { return nil }
+    return clock.step(at: core.now) == nil ? earliest(deadline, refreshAt) : core.now.instant
   }
 
   /// Queue size, for leak checks.
@@ -96,6 +100,7 @@ struct PlanningService: Service {
 
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     self = PlanningService()
+    followClock(core)
     core.replica.watches.trackChanges(true)
     let state = core.replica.state
     state.forEachNode { node in
@@ -109,7 +114,8 @@ struct PlanningService: Service {
       case .complete, .failed, .canceled: break
       }
     }
-    rollouts = Rollouts(state)
+    queue.followClock(at: core.now.wall)
+    rollouts = Rollouts(state, at: core.now.wall)
     state.forEachJob { job in
       scheduleLaunch(of: job, core)
       if job.type == .system, !job.isStopped { systemJobs.insert(job.key) }
@@ -126,7 +132,7 @@ struct PlanningService: Service {
   /// died between them.
   private mutating func inherit(_ inheritance: Inheritance, _ core: inout ServerCore, _ effects: inout Effects) {
     for id in inheritance.watched {
-      if let allocation = core.replica.state.allocation(id) { rollouts.note(allocation) }
+      if let allocation = core.replica.state.allocation(id) { rollouts.note(allocation, at: core.now.wall) }
     }
     write(evaluations(of: systemJobs.union(inheritance.strandedJobs), core, &effects.random), &core, &effects)
   }
@@ -151,6 +157,7 @@ struct PlanningService: Service {
   /// Call after entries are applied: processes their changes and takes the next step.
   mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.isEstablished else { return }
+    followClock(core)
     var toWrite: [Evaluation] = []
     var stranded: Set<JobKey> = []
     var nodes: [NodeID] = []
@@ -163,14 +170,14 @@ struct PlanningService: Service {
         let job = core.replica.state.job(key)
         if job?.type == .system, job?.isStopped == false { systemJobs.insert(key) } else { systemJobs.remove(key) }
         if let job { scheduleLaunch(of: job, core) }
-        if let parent = job?.parentKey { noteLaunch(of: parent, core.replica.state) }
+        if let parent = job?.parentKey { noteLaunch(of: parent, core) }
       case .evaluation(let evaluation): toWrite += note(evaluation)
       case .evaluationDeleted(let evaluation): queue.remove(evaluation.id, of: evaluation.jobKey)
       case .allocation(let old, let new):
-        note(new, replacing: old)
+        note(new, replacing: old, at: core.now.wall)
         // Its node went down during planning.
         if old == nil, let new, core.replica.state.isStranded(new) { stranded.insert(new.jobKey) }
-      case .deployment(let id): rollouts.note(id, core.replica.state.deployment(id))
+      case .deployment(let id): rollouts.note(id, core.replica.state.deployment(id), at: core.now.wall)
       }
     }
     // Last, because a node that is new to the fleet is added with all its allocations.
@@ -220,9 +227,9 @@ struct PlanningService: Service {
     return []
   }
 
-  private mutating func note(_ new: Allocation?, replacing old: Allocation?) {
+  private mutating func note(_ new: Allocation?, replacing old: Allocation?, at now: WallTime) {
     fleet.note(new, replacing: old)
-    if let allocation = new ?? old { rollouts.note(allocation) }
+    if let allocation = new ?? old { rollouts.note(allocation, at: now) }
     if !draining.isEmpty { isDrainDue = true }
     let hasEnded = new?.clientStatus.hasEnded ?? true
     if hasEnded, old?.clientStatus.hasEnded == false { wake() }
@@ -272,10 +279,41 @@ struct PlanningService: Service {
     core.writeOwn(.evaluationUpdate, EvaluationUpdate(evaluations), &effects)
   }
 
+  // MARK: The clock
+
+  /// If the wall clock has been set, every wait keeps the length that it had, and schedules continue from the new time.
+  private mutating func followClock(_ core: borrowing ServerCore) {
+    guard let step = clock.follow(core.now) else { return }
+    let now = core.now.wall
+    queue.followClock(at: now)
+    rollouts.followClock(step: step)
+    drainDeadlines = drainDeadlines.mapValues { ($0.stored, $0.due + step) }
+    drainedAt = drainedAt + step
+    for (key, next) in launches where next.last.isAhead(of: now) {
+      launches[key] = NextLaunch(next.schedule, after: now)
+    }
+  }
+
+  /// The draining nodes in the order of their IDs. No drain lasts longer than its deadline from the first time that this
+  /// leader sees it, whatever time a wrong clock has stored.
+  mutating func drainingNodes(at now: WallTime) -> [NodeProfile] {
+    drainDeadlines = drainDeadlines.filter { draining.contains($0.key) }
+    return draining.sorted().compactMap { id in
+      guard var node = profiles[id] else { return nil }
+      guard let drain = node.drain, drain.deadline > .zero, !drain.forceDeadline.isZero else { return node }
+      let known = drainDeadlines[id].flatMap { $0.stored == drain.forceDeadline ? $0.due : nil }
+      let due = known ?? min(drain.forceDeadline.wall, now + drain.deadline)
+      drainDeadlines[id] = (drain.forceDeadline, due)
+      node.drain?.forceDeadline = GoTime(due)
+      return node
+    }
+  }
+
   // MARK: Steps
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
     refreshAt = nil
+    followClock(core)
     rollouts.expire(at: core.now.wall)
     if !draining.isEmpty { isDrainDue = true }
     step(&core, &effects)
@@ -284,6 +322,7 @@ struct PlanningService: Service {
   /// Runs the next step that is due, if nothing is in progress.
   mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.isEstablished, core.region.raft.role == .leader else { return }
+    followClock(core)
     guard !core.leavesSchedulingToNomad, !core.keyOrders.awaitsKey else {
       return deadline = core.now.instant + .seconds(1)
     }
@@ -315,7 +354,7 @@ struct PlanningService: Service {
     }
     consider(rollouts.deadline)
     for id in draining {
-      if let force = profiles[id]?.drain?.forceDeadline, force.wall > drainedAt { consider(force.wall) }
+      if let due = drainDeadlines[id]?.due, due > drainedAt { consider(due) }
     }
     consider(launches.values.lazy.map(\.time).min())
     let now = core.now

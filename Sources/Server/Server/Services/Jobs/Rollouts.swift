@@ -12,6 +12,15 @@ struct Rollouts {
     var withHealth: Set<AllocationID> = []
     var unreported = UnreportedHealth()
     var isDue = false
+    /// By group.
+    var progress: [String: ProgressDeadline] = [:]
+
+    /// The deployment with the progress deadlines that this leader goes by.
+    func corrected(_ deployment: Deployment) -> Deployment {
+      var deployment = deployment
+      for (name, deadline) in progress { deployment.groups[name]?.requireProgressBy = GoTime(deadline.due) }
+      return deployment
+    }
   }
 
   private var rollouts: [DeploymentID: Rollout] = [:]
@@ -25,25 +34,41 @@ struct Rollouts {
   init() {}
 
   /// Knows the deployments only: `note` their allocations before the first review.
-  init(_ state: StateStore) {
-    state.forEachDeployment { note($0.id, $0) }
+  init(_ state: StateStore, at now: WallTime) {
+    state.forEachDeployment { note($0.id, $0, at: now, isInherited: true) }
+  }
+
+  /// The clock has been set by this much, which must neither shorten nor lengthen any wait.
+  mutating func followClock(step: Interval) {
+    for (id, var rollout) in rollouts {
+      for name in rollout.progress.keys { rollout.progress[name]?.shift(by: step) }
+      rollout.unreported.shift(by: step)
+      rollouts[id] = rollout
+    }
+    progressDeadlines = progressDeadlines.mapValues { $0 + step }
+    collecting = collecting.mapValues { $0 + step }
+    healthDeadlines = healthDeadlines.mapValues { $0 + step }
   }
 
   var deadline: WallTime? { [progressDeadlines, healthDeadlines, collecting].compactMap { $0.values.min() }.min() }
 
-  mutating func note(_ id: DeploymentID, _ deployment: Deployment?) {
+  mutating func note(_ id: DeploymentID, _ deployment: Deployment?, at now: WallTime, isInherited: Bool = false) {
     guard let deployment, !deployment.status.isFinal else {
       return (rollouts[id], progressDeadlines[id], collecting[id]) = (nil, nil, nil)
     }
     if rollouts[id] == nil { rollouts[id] = Rollout() }
-    progressDeadlines[id] = rollouts[id]?.watch.deadline(deployment)
+    for (name, group) in deployment.groups where !group.requireProgressBy.isZero {
+      guard rollouts[id]?.progress[name]?.isCurrent(for: group) != true else { continue }
+      rollouts[id]?.progress[name] = ProgressDeadline(group, at: now, isInherited: isInherited)
+    }
+    progressDeadlines[id] = rollouts[id].flatMap { $0.watch.deadline($0.corrected(deployment)) }
     markDue(id)
   }
 
-  mutating func note(_ allocation: Allocation) {
+  mutating func note(_ allocation: Allocation, at now: WallTime) {
     guard let id = allocation.deploymentID else { return }
     if allocation.job?.type == .system {
-      rollouts[id]?.unreported.note(allocation)
+      rollouts[id]?.unreported.note(allocation, at: now)
       healthDeadlines[id] = rollouts[id]?.unreported.deadline
     }
     guard allocation.health?.isHealthy != nil else { return }
@@ -88,8 +113,9 @@ struct Rollouts {
       }
       let withHealth = rollout.withHealth.sorted().compactMap { state.allocation($0) }.filter { $0.deploymentID == id }
       let before = rollout.watch
+      let corrected = rollout.corrected(deployment)
       var actions = rollout.watch.review(
-        deployment, allocations: withHealth, versions: state.revertibleVersions(of: deployment), at: now)
+        corrected, allocations: withHealth, versions: state.revertibleVersions(of: deployment), at: now)
       let end = collecting.removeValue(forKey: id) ?? now + Self.collectingTime
       if actions == [.evaluate], now < end, deployment.onlyAwaitsHealth {
         (rollout.watch, actions, collecting[id]) = (before, [], end)
@@ -113,4 +139,31 @@ extension Deployment {
     !isComplete
       && groups.values.allSatisfy { $0.placed == $0.desiredTotal && $0.desiredCanaries == 0 && $0.unhealthy == 0 }
   }
+}
+
+/// When a group of a deployment must have made progress. The stored time comes from the clock of a client or of an
+/// earlier leader, or from a backup, so it counts only as far as it agrees with what this leader has seen.
+private struct ProgressDeadline {
+  private let stored: GoTime
+  private let healthy: Int64
+  private(set) var due: WallTime
+
+  /// Clients have this long to report to a new leader what has become healthy meanwhile.
+  private static let reportingTime = Interval.seconds(30)
+
+  /// `isInherited`: the last progress was made before this server led. Otherwise it is being made now.
+  init(_ group: DeploymentGroup, at now: WallTime, isInherited: Bool) {
+    stored = group.requireProgressBy
+    healthy = Int64(group.healthy)
+    let latest = now + group.progressDeadline
+    if isInherited {
+      due = min(max(stored.wall, now + Self.reportingTime), latest)
+    } else {
+      due = stored.wall.isAhead(of: latest) || latest.isAhead(of: stored.wall) ? latest : stored.wall
+    }
+  }
+
+  func isCurrent(for group: DeploymentGroup) -> Bool { group.requireProgressBy == stored && group.healthy <= healthy }
+
+  mutating func shift(by step: Interval) { due = due + step }
 }

@@ -7,7 +7,8 @@ import Workload
 /// Leader work that may have to read every allocation. If the state is large, it runs off the loop.
 enum Sweep: Sendable {
   case drain([NodeProfile])
-  case collect(Retention, purgeLimit: Int)
+  /// `steadyTime`: how long the leader has watched its clock run without being set.
+  case collect(Retention, purgeLimit: Int, steadyTime: Interval)
   case takeOver
   /// Signs the identities that a server of the region could not sign itself.
   case identities(issuer: String)
@@ -18,8 +19,8 @@ enum Sweep: Sendable {
   func carryOut(on state: StateStore, at now: WallTime) -> SweepResult {
     switch self {
     case .drain(let nodes): .drain(DrainStep(nodes, in: state, at: now))
-    case .collect(let retention, let limit):
-      .garbage(Garbage(in: state, keeping: retention, purgeLimit: limit, at: now))
+    case .collect(let retention, let limit, let steadyTime):
+      .garbage(Garbage(in: state, keeping: retention, purgeLimit: limit, steadyTime: steadyTime, at: now))
     case .takeOver: .inheritance(Inheritance(in: state))
     case .identities(let issuer): .signed(Self.signSome(IdentitySigner(state: state, issuer: issuer, now: now)))
     }

@@ -12,14 +12,19 @@ struct UnreportedHealth {
   private var healthyAt: [AllocationID: WallTime] = [:]
   private(set) var deadline: WallTime?
 
-  mutating func note(_ allocation: Allocation) {
+  mutating func note(_ allocation: Allocation, at now: WallTime) {
     healthyAt[allocation.id] = nil
     guard allocation.health?.isHealthy == nil, allocation.clientStatus == .running, allocation.desiredStatus == .run,
       let update = allocation.group?.update, update.healthCheck != "manual"
     else { return }
-    let time = allocation.modifyTime + update.minHealthyTime
+    let time = min(allocation.modifyTime, now) + update.minHealthyTime
     healthyAt[allocation.id] = time
     deadline = min(deadline ?? time, time)
+  }
+
+  mutating func shift(by step: Interval) {
+    healthyAt = healthyAt.mapValues { $0 + step }
+    deadline = deadline.map { $0 + step }
   }
 
   mutating func takeHealthy(_ state: StateStore, at now: WallTime) -> [AllocationID] {

@@ -6,15 +6,17 @@ import Workload
 /// Completes key rotations, including those started by a Nomad leader.
 extension KeyringDuties {
   private static let variablesPerStep = 128
+  /// The clock may be set while a prepublished key waits.
+  private static let clockCheckInterval = Interval.minutes(1)
 
   mutating func continueRotation(_ core: inout ServerCore, _ effects: inout Effects) {
     deadline = nil
     guard !core.replica.state.foreignTables.contains(.variables) else { return }
     do {
       for key in core.replica.state.rootKeys where key.state == "prepublished" {
-        let wait = key.metadata.publishTime - core.now.wall
+        let wait = timeToPublication(of: key, at: core.now)
         if wait <= .zero { return try change(key, to: "active", &core, &effects) }
-        deadline = earliest(deadline, core.now.instant + min(wait, .hours(1)))
+        deadline = earliest(deadline, core.now.instant + min(wait, Self.clockCheckInterval))
       }
       if let key = core.replica.state.rootKeys.first(where: { $0.state == "rekeying" }) {
         try retire(key, &core, &effects)
@@ -23,6 +25,15 @@ extension KeyringDuties {
       effects.log.log(.error, "nomad.keyring", "cannot finish a rotation", ["error": RequestError(error).text])
       deadline = core.now.instant + .minutes(10)
     }
+  }
+
+  /// A key that was made under a clock that ran ahead waits for as long as was meant, counted from when that is seen.
+  private mutating func timeToPublication(of key: WrappedRootKey, at now: Moment) -> Interval {
+    let (created, published) = (key.metadata.createTime, key.metadata.publishTime)
+    guard created.isAhead(of: now.wall) || misdatedKeys[key.key] != nil else { return published - now.wall }
+    let due = misdatedKeys[key.key] ?? now.instant + (published - created)
+    misdatedKeys[key.key] = due > now.instant ? due : nil
+    return min(due - now.instant, published - now.wall)
   }
 
   /// Re-encrypts some of the key's variables with the active key. A concurrent write fails the check-and-set.

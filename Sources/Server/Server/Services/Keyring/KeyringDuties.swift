@@ -50,6 +50,8 @@ struct KeyringDuties: Service {
   private var seenIndex: UInt64 = 0
   /// When to continue with a rotation.
   var deadline: Instant?
+  /// When the prepublished keys that a wrong clock has dated in the future become active, by their IDs.
+  var misdatedKeys: [String: Instant] = [:]
   var copies = KeyCopies()
 
   /// Holds a request until the first key is in the state.

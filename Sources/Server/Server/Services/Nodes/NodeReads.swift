@@ -38,9 +38,15 @@ enum NodeReads {
   static func allocationIndexes(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
     let state = core.replica.state
     let id = try state.checkAllocationQuery(request.body)
-    return Reading(topic: .allocations(id), index: state.index(ofAllocationsOf: id)) { meta in
+    let address = state.node(id)?.httpAddress ?? ""
+    let epoch = core.replica.epoch ^ UInt64(CRC32.checksum(Array(address.utf8).bytes))
+    let seen = try request.body.field(NodeDigest.epochField, or: UInt64(0))
+    // After a restore no index says that anything has changed, so a client of another epoch is answered at once.
+    let isNews = seen != 0 && seen != epoch
+    return Reading(topic: isNews ? nil : .allocations(id), index: state.index(ofAllocationsOf: id)) { meta in
       var out: [UInt8] = []
-      state.packClientAllocations(of: id, meta, migrateToken: state.migrateToken, into: &out)
+      state.packClientAllocations(
+        of: id, meta, digestEpoch: isNews ? epoch : nil, migrateToken: state.migrateToken, into: &out)
       return out
     }
   }

@@ -123,12 +123,18 @@ extension NodeService {
     var found: Set<NodeID> = []
     var due: [NodeID] = []
     let before = core.now.wall.unixSeconds - limit.nanoseconds / 1_000_000_000
+    let now = core.now
+    var misdated: [NodeID: Instant] = [:]
     core.replica.state.forEachNode { node in
-      guard node.status == Node.down, node.statusUpdatedAt <= before, due.count < Self.collectedAtOnce else { return }
+      guard node.status == Node.down else { return }
+      if node.statusUpdatedAt > now.wall.unixSeconds { misdated[node.id] = watch.misdatedSince[node.id] ?? now.instant }
+      let isOld = node.statusUpdatedAt <= before || misdated[node.id].map { now.instant - $0 >= limit } == true
+      guard isOld, due.count < Self.collectedAtOnce else { return }
       found.insert(node.id)
       if atOnce || watch.collectable.contains(node.id) { due.append(node.id) }
     }
     watch.collectable = found
+    watch.misdatedSince = misdated
     guard !due.isEmpty else { return }
     effects.log.log(.info, "core.sched", "node GC found eligible nodes", ["nodes": "\(due.count)"])
     for id in due { watch.timers.disarm(id) }

@@ -34,6 +34,8 @@ struct NodeWatch: Sendable {
   }
 
   var timers: HeartbeatTimers
+  /// When a node was first found down with a time in the future, which a wrong clock has stored.
+  var misdatedSince: [NodeID: Instant] = [:]
   var arming: Arming?
   var doubts: [NodeID: Doubt] = [:]
   /// No more heartbeats are declared missed until then.

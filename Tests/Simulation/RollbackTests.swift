@@ -1,0 +1,85 @@
+import Base
+import State
+import Testing
+import Wire
+import Workload
+
+@testable import Simulator
+
+/// What a client has written besides its reports, and a restored backup lacks.
+@Suite struct RollbackTests {
+  private let story = Story(servers: 1)
+  private let client: VirtualAgent
+
+  init() throws {
+    client = story.addClient()
+    // With a runner the node has a boot ID.
+    client.runner = VirtualRunner(client, TaskLedger(story.simulation), in: story.simulation)
+    try story.form()
+  }
+
+  private var state: StateStore? { story.simulation.leaderState }
+  private var node: Node? { (try? NodeID(client.nodeID)).flatMap { state?.node($0) } }
+
+  private func backUp() -> [UInt8] { story.simulation.demandSuccess("GET", "/v1/operator/snapshot") }
+
+  private func restore(_ backup: [UInt8]) {
+    story.simulation.checker.forgetHistory()
+    story.simulation.demandSuccess("PUT", "/v1/operator/snapshot", backup)
+  }
+
+  @Test func `a volume that was deleted after the backup does not stay ready`() throws {
+    let volume = #"{"Volume": {"Name": "data", "PluginID": "mkdir", "NodeID": "\#(client.nodeID)"}}"#
+    client.process?.machine.setVolumePlugins(
+      [NodeAttribute("plugins.host_volume.mkdir.version", "1")], at: story.simulation.moment(client))
+    story.run(.seconds(30))
+    story.simulation.demandSuccess("PUT", "/v1/volume/host/create", Array(volume.utf8))
+    try story.wait("it is ready") { state?.hostVolumes.first?.state == HostVolume.ready }
+    let backup = backUp()
+    let id = try #require(state?.hostVolumes.first?.site.id)
+    story.simulation.demandSuccess("DELETE", "/v1/volume/host/\(id)")
+    story.run(.seconds(5))
+    restore(backup)
+    try story.wait("it is unavailable", within: .seconds(5)) {
+      state?.hostVolumes.first?.state == HostVolume.unavailable
+    }
+  }
+
+  @Test func `a node that has rebooted since the backup is not taken for its own copy`() throws {
+    story.simulation.runJob("web", type: "service", tasks: [.main])
+    story.run(.seconds(20))
+    let backup = backUp()
+    story.simulation.crash(client, .power)
+    story.simulation.start(client)
+    story.run(.seconds(20))
+    let (boot, starts) = (node?.attribute(NodeIDTaken.bootAttribute), story.simulation.statistics.taskStarts)
+    restore(backup)
+    story.run(.seconds(30))
+    #expect(node?.attribute(NodeIDTaken.bootAttribute) == boot)
+    #expect(client.taskCount == 1 && story.simulation.statistics.taskStarts == starts)
+    #expect(story.logs(NodeIDTaken.prefix).isEmpty)
+  }
+
+  @Test func `a deployment of an old backup does not fail before its clients have reported`() throws {
+    let update = #""Update": {"MinHealthyTime": \#(JobShape.seconds(10))},"#
+    story.simulation.runJob("web", type: "service", tasks: [.main], group: update)
+    story.run(.seconds(3))
+    let backup = backUp()
+    story.run(.minutes(15))
+    restore(backup)
+    try story.wait("it succeeds") { state?.latestDeployment(of: JobKey(id: "web"))?.status == .successful }
+  }
+
+  @Test func `a server that restarts with all its data makes the client repeat nothing`() throws {
+    let services = #""Services": [{"Name": "web", "Provider": "nomad"}],"#
+    story.simulation.runJob("web", type: "service", tasks: [.main], group: services)
+    story.run(.seconds(30))
+    let indexes = { [state = { self.state }] in
+      ["allocs", "nodes", "service_registrations"].map { state()?.index(ofTable: $0) }
+    }
+    let before = indexes()
+    story.simulation.restart(story.servers[0], within: .zero)
+    story.run(.seconds(60))
+    #expect(indexes() == before)
+  }
+}
