@@ -52,6 +52,15 @@ import Wire
     #expect(next(rest + [try server("c"), dead], settings) == nil)
   }
 
+  @Test func `a silent server that gossip has forgotten is removed, once the leader would know of it`() throws {
+    let forgotten = try server("d", nil, stableFor: nil, lastContact: .hours(1))
+    let servers = [try server("a"), try server("b"), try server("c"), forgotten]
+    var plan = AutopilotPlan(health: servers, settings: .init(), expected: 3, now: now)
+    #expect(plan.next == nil)
+    plan.leadingFor = AutopilotPlan.discoveryTime
+    #expect(plan.next == .remove("d"))
+  }
+
   @Test func `a server that Raft still hears from is not removed`() throws {
     let silent = try server("d", .failed, stableFor: nil, lastContact: .seconds(1))
     #expect(next([try server("a"), try server("b"), try server("c"), silent]) == nil)

@@ -7,6 +7,11 @@ import Testing
     Seeds.play(MembershipScenario.self, runs: 6, test: "a server that was removed becomes a voter again")
   }
 
+  /// The leader restarts while the server is pruned, and never hears of it again.
+  @Test func `a server that gossip has forgotten does not keep its vote`() {
+    #expect(ScenarioResult.run(MembershipScenario.self, seed: 11).violations == [])
+  }
+
   @Test func `work that ended before a restore neither runs again nor stays running`() {
     Seeds.play(RestoreScenario.self, runs: 8, test: "work that ended before a restore")
   }

@@ -39,6 +39,12 @@ struct AutopilotPlan {
   /// The configured minimum number of servers.
   var expected: Int
   var now: Instant
+  /// How long this server has been the leader.
+  var leadingFor = Interval.zero
+
+  /// After this time gossip has shown a leader every server that runs. One that is still missing was lost, or was
+  /// pruned, while the leader itself was down, and gossip will never report it as failed.
+  static let discoveryTime = Interval.minutes(1)
 
   var next: Step? {
     let zones = settings.enableRedundancyZones ? self.zones : nil
@@ -55,8 +61,8 @@ struct AutopilotPlan {
     let floor = max(Int(clamping: settings.minQuorum), min(expected, zones?.size ?? .max), 2)
     let voters = health.count { $0.server.isVoter }
     let dead = health.first { one in
-      one.entry?.status == .failed && one.lastContact > ServerHealth.lostAfter
-        && (!one.server.isVoter || voters > floor)
+      let isGone = one.entry.map { $0.status == .failed } ?? (leadingFor >= Self.discoveryTime)
+      return isGone && one.lastContact > ServerHealth.lostAfter && (!one.server.isVoter || voters > floor)
     }
     return dead.map { .remove($0.server.id) }
   }
@@ -144,7 +150,9 @@ extension RegionMachine {
     // Where nobody has named a size, three voters stay three: two would tolerate no failure, and could not get the
     // third one back while one of them is away.
     let expected = expectedServers > 1 ? expectedServers : 3
-    let plan = AutopilotPlan(health: health, settings: autopilotSettings, expected: expected, now: now.instant)
+    let plan = AutopilotPlan(
+      health: health, settings: autopilotSettings, expected: expected, now: now.instant,
+      leadingFor: now.instant - (duties?.since ?? now.instant))
     switch plan.next {
     case .promote(let id): change(id, in: health, "Promoting server to voter", &effects) { .addVoter($0) }
     case .demote(let id):

@@ -14,6 +14,8 @@ struct LeaderDuties: Sendable {
   /// less often.
   static let stepAsideMax = Interval.minutes(1)
 
+  /// When this server became the leader.
+  let since: Instant
   var reconcileAt: Instant
   var healthAt: Instant
   /// When a server that should not lead next tries to hand over.
@@ -29,7 +31,11 @@ struct LeaderDuties: Sendable {
   var configurationQuery: ConfigurationQuery?
   private var refusals: [ConfigurationPlan.Step: Instant] = [:]
 
-  init(at now: Instant) { (reconcileAt, healthAt) = (now, now) }
+  init(at now: Instant) {
+    since = now
+    reconcileAt = now
+    healthAt = now
+  }
 
   var deadline: Instant? { earliest(min(reconcileAt, healthAt), stepAsideAt) }
 

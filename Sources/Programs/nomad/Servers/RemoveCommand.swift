@@ -37,7 +37,7 @@ enum RemoveCommand {
       if let member, let current = successor(of: member, in: members) {
         call.console.print(
           "\(member.text("Name")) is a former name of \(current.text("Name")): both have the ID "
-            + "\(ServerCommands.tag(member, "id")). Nothing is to be done; the server retires its former name itself.")
+            + "\(ServerCommands.tag(member, "id")). It is the same server, and nothing is to be done.")
         return 0
       }
       if let member, member.text("Status") == "alive" {
