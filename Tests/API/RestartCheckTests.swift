@@ -104,6 +104,14 @@ import Testing
         """)
   }
 
+  @Test func `a former name of a living server is not removed`() {
+    let members = Self.members([("s1", "alive"), ("s2", "alive"), ("s4", "failed"), ("s3", "alive")])
+    var bench = bench(members.replacing("id-s4", with: "id-s3"))
+    #expect(bench.run("server remove s4") == 0)
+    #expect(bench.output.hasPrefix("s4.global is a former name of s3.global: both have the ID id-s3."))
+    #expect(bench.sent.allSatisfy { $0.hasPrefix("GET ") })
+  }
+
   @Test func `a dry run changes nothing`() {
     var bench = bench(Self.failed)
     #expect(bench.run("server remove -dry-run s3") == 0)

@@ -136,7 +136,7 @@ extension EndToEnd {
         try await eventually("the copy is refused") { copy.log.contains("another client has the node id") }
         #expect(copy.log.contains("original (\(original.settings.httpAddress)"))
         #expect(copy.log.contains("copy (\(copy.settings.httpAddress)) tried to register with the same ID"))
-        // Both agents keep running and trying, and the node record does not alternate.
+        // Both agents keep running, and the node record does not alternate.
         try await Task.sleep(for: .seconds(3))
         let nodes = try await servers[0].get("/v1/nodes").elements
         #expect(nodes.map { $0["Name"].text } == ["original"])
