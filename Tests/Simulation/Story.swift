@@ -115,8 +115,8 @@ final class Story {
   private var registered = 0
 
   /// Registers this many fake nodes at once, and waits until the leader has acknowledged them all.
-  func register(_ count: Int, at place: SourceLocation = #_sourceLocation) throws {
-    let leader = try #require(leader, sourceLocation: place)
+  func register(_ count: Int, through server: VirtualAgent? = nil, at place: SourceLocation = #_sourceLocation) throws {
+    let leader = try #require(server ?? leader, sourceLocation: place)
     let calls = (0..<count).map { _ in
       registered += 1
       let digits = String(registered)

@@ -35,7 +35,7 @@ def for_servers(place):
         ("Eval.Dequeue", {"Schedulers": ["service"], "SchedulerVersion": 1, "Timeout": 1000000}),
         ("Eval.Reap", {"Allocs": [allocation]}), ("Plan.Submit", {"Plan": {}}),
         ("ClientHostVolume.Delete", {"NodeID": node, "ID": "v"}), ("ClientCSI.NodeDetachVolume", {"NodeID": node}),
-        ("Nomadd.Bootstrap", {}), ("Nomadd.CheckState", {}),
+        ("Nomadd.Bootstrap", {}), ("Nomadd.CheckState", {}), ("Nomadd.BackupStatus", {}),
     ]
 
 

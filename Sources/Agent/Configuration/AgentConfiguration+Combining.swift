@@ -92,7 +92,11 @@ extension AgentConfiguration {
       }
       dataDirectory = directory
     }
-    guard let parent = dataDirectory.map({ $0 == "/" ? "" : $0 }) else { return }
+    let parent = dataDirectory.map { $0 == "/" ? "" : $0 }
+    if isServer, server.backup.directory == nil {
+      server.backup.directory = (parent ?? serverDirectory).map { $0 + "/backups" }
+    }
+    guard let parent else { return }
     if isServer { serverDirectory = serverDirectory ?? parent + "/server" }
     if isClient { clientDirectory = clientDirectory ?? parent + "/client" }
   }

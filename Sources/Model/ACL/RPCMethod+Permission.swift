@@ -55,6 +55,9 @@ extension RPCMethod {
       .management
     case .namespaceListNamespaces, .searchPrefixSearch, .searchFuzzySearch, .eventStream, .hostVolumeList: .filtered
     case .nomaddOverview: .filtered
+    // A new backup rotates an old one away.
+    case .nomaddBackup: .management
+    case .nomaddBackupStatus: .server
     case .namespaceGetNamespace: .namespace(.all, of: .namespace)
 
     // Jobs.

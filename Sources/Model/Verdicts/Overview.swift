@@ -33,6 +33,8 @@ public struct Overview: Record, Hashable, Sendable {
   public var limits = ""
   /// The region's servers and their condition.
   public var cluster = Cluster()
+  /// By server; empty for a caller without `agent:read`.
+  public var backups: [Backup] = []
   /// What the caller's token allows.
   public var grants = Grants()
   /// The full counts, for lists that were cut.
@@ -64,6 +66,7 @@ public struct Overview: Record, Hashable, Sendable {
     field("AsOf", &asOf)
     field("Limits", &limits)
     field("Cluster", &cluster)
+    field("Backups", &backups)
     field("Rights", &grants)
     field("Totals", &totals)
     field("Verdicts", &verdicts)

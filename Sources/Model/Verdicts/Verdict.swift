@@ -19,6 +19,8 @@ public struct Verdict: Record, Hashable, Sendable {
     case nodeDown = "node-down"
     case nodeDraining = "node-draining"
     case nodeIneligible = "node-ineligible"
+    case backupFailing = "backup-failing"
+    case backupOld = "backup-old"
     case runsFailed = "runs-failed"
     case deploymentFailed = "deployment-failed"
     case deploymentStuck = "deployment-stuck"

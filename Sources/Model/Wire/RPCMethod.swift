@@ -220,6 +220,9 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case nomaddUseJoinToken = "Nomadd.UseJoinToken"
   /// A nomadd extension: what needs attention in the region.
   case nomaddOverview = "Nomadd.Overview"
+  /// A nomadd extension: an operator has a server take a backup, and servers tell each other how theirs are doing.
+  case nomaddBackup = "Nomadd.Backup"
+  case nomaddBackupStatus = "Nomadd.BackupStatus"
 
   /// The `Service.Method` text.
   public var name: String { rawValue }

@@ -107,6 +107,8 @@ struct AgentStart {
     configuration.server.initialSignInSecret = membership.signInSecret
     membership.origin?.apply(to: &configuration.server)
     configuration.server.rpc.tls?.acceptsJoiners = membership.acceptsJoiners
+    let backups = BackupDirectory(configuration, hasAuthority: membership.acceptsJoiners)
+    configuration.server.backupStore = backups
     let certificates = try AgentCertificates(configuration, at: loop.wall)
     network.tls = certificates?.context
     try listen(network, resolved)
@@ -157,6 +159,7 @@ struct AgentStart {
     // Work on other threads may still report to the shell while the loop winds down.
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
+    backups?.close()
     watch?.cancel()
     waiting.cancel()
     _ = loop.run(shell, within: Self.lastAnswersWithin) { network.closingCount == 0 && !shell.hasUnsentBytes }

@@ -3,7 +3,8 @@ import HTTP
 
 /// The verdicts of `/v1/overview`, as `nomad status` prints them.
 enum VerdictReport {
-  /// Prints nothing if all is well, or if the agent has no overview, as Nomad's have not. False if there is no leader.
+  /// Prints the verdicts and the age of the last backup. Prints nothing if the agent has no overview, as Nomad's have
+  /// not. False if there is no leader.
   static func print(_ client: APIClient, _ call: Invocation) -> Bool {
     // Whatever else has gone wrong will also go wrong for the list of jobs, which says so.
     guard let overview = try? client.get("/v1/overview"), let verdicts = overview["Verdicts"]?.array else {
@@ -13,6 +14,7 @@ enum VerdictReport {
     for verdict in verdicts { call.console.print(text(of: verdict, at: now, call.console) + "\n") }
     let omitted = (overview["Totals"]?["Verdicts"]?.integer ?? 0) - Int64(verdicts.count)
     if omitted > 0 { call.console.print("... and \(omitted) more\n") }
+    printLastBackup(of: overview["Backups"]?.array ?? [], at: now, call.console)
     if overview["Cluster"]?.text("State") == "ready" { return true }
     let jobs = (overview["Jobs"]?.array ?? []).map { job in
       ["Key", "Type", "State"].map { job.text($0).withoutControls() } + ["\(job["Running"]?.integer ?? 0)"]
@@ -22,6 +24,13 @@ enum VerdictReport {
       call.console.print(table([["Job", "Type", "State", "Running"]] + jobs))
     }
     return false
+  }
+
+  private static func printLastBackup(of backups: [JSONValue], at now: Int64, _ console: Console) {
+    func time(_ backup: JSONValue) -> Int64 { backup["At"]?.integer ?? 0 }
+    guard let last = backups.max(by: { time($0) < time($1) }), time(last) > 0 else { return }
+    let age = GoDuration.text(.seconds(max(0, max(0, now) - time(last)) / 1000))
+    console.print("Last backup: \(age) ago, on \(last.text("Server").withoutControls())\n")
   }
 
   private static func text(of verdict: JSONValue, at now: Int64, _ console: Console) -> String {

@@ -22,6 +22,10 @@ public struct ServerConfiguration: Sendable {
   public var introduction = IntroductionSettings()
   /// Minimum time between two snapshots of this server, unless the log grows to four times the threshold.
   public var snapshotInterval = Interval.zero
+  /// When this server takes backups, and how many it keeps.
+  public var backup = BackupSettings()
+  /// Where they are kept. Nil: it takes none.
+  public var backupStore: (any BackupStore)?
   /// How often servers compare their states, if anything has changed.
   public var stateCheckInterval = Interval.minutes(5)
 

@@ -34,6 +34,7 @@ struct ServerCore: ~Copyable {
   /// Saves parsing the leader's address for every forwarded request.
   var parsedLeader: (text: String, address: SocketAddress?)?
   var keyOrders = KeyOrders()
+  var backupReports = BackupReports()
   var clients = ClientSessions()
   var surveys = ConnectionSurveys()
   var forwardedReads = ForwardedReads()

@@ -29,6 +29,7 @@ public struct ServerMachine: ~Copyable {
   var locks = VariableLocks()
   var acl = ACLService()
   var volumes = VolumeService()
+  var backups = BackupService()
   var backlog = Backlog()
   /// Reused for the events of each turn.
   private var batch = RPCEventBatch()

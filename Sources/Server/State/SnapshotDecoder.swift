@@ -151,15 +151,28 @@ extension StateStore {
   /// backup. Needs no memory for a second state. Throws `SnapshotError`, or what `emit` throws. Precondition:
   /// `canSnapshot`.
   public func writeSnapshot(to emit: (RawSpan) throws -> Void) throws {
-    var (encoder, decoder) = (SnapshotEncoder(self), SnapshotDecoder(index: lastIndex))
+    try checkSnapshot { feed in
+      var encoder = SnapshotEncoder(self)
+      var piece: [UInt8] = []
+      var hasMore = true
+      while hasMore {
+        piece.removeAll(keepingCapacity: true)
+        hasMore = encoder.next(into: &piece, about: 512 << 10)
+        try feed(piece.bytes)
+        try emit(piece.bytes)
+      }
+    }
+  }
+
+  /// Decodes a snapshot of this state, whose pieces `source` hands to its argument, and keeps none of its records.
+  /// Throws `SnapshotError`, or what `source` throws.
+  public func checkSnapshot(from source: ((RawSpan) throws -> Void) throws -> Void) throws {
+    var decoder = SnapshotDecoder(index: lastIndex)
     decoder.isChecking = true
-    var (piece, hasMore, unreadable) = ([UInt8](), true, 0)
-    while hasMore {
-      piece.removeAll(keepingCapacity: true)
-      hasMore = encoder.next(into: &piece, about: 512 << 10)
-      try decoder.feed(piece.bytes)
+    var unreadable = 0
+    try source { piece in
+      try decoder.feed(piece)
       unreadable += decoder.discardRecords()
-      try emit(piece.bytes)
     }
     _ = try decoder.finish()
     guard unreadable <= unreadableCount else { throw SnapshotError.unreadableRecords(unreadable - unreadableCount) }

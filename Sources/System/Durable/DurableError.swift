@@ -14,25 +14,30 @@ public enum DurableError: Error, Hashable, Sendable, CustomStringConvertible {
   /// After a failed write it is unknown what is on disk; only a restart helps.
   case poisoned(path: String)
 
-  /// A server's directory may be the last copy of the cluster's state, so giving it up comes with a condition.
-  public static let remedyForDamage =
-    "restore it from a backup; or, only if the other servers have a leader, move the directory away and let this "
-    + "server join them again"
+  /// A server looks for damage when it starts, and then knows what is left and whether others have the rest.
+  public static let remedyForDamage = "start the server again, which repairs the damage or says what does"
+
+  /// The path and what happened, without what helps.
+  public var cause: String {
+    switch self {
+    case .inUse(let path): "\(path) is in use by another agent"
+    case .failed(let operation, let path, let reason): "cannot \(operation) \(path): \(reason)"
+    case .full(let path, let reason): "no space to write to \(path): \(reason)"
+    case .damaged(let path, let what), .unusable(let path, let what, _): "\(path) is damaged: \(what)"
+    case .poisoned(let path): "an earlier write to \(path) failed"
+    }
+  }
 
   public var description: String {
-    switch self {
-    case .inUse(let path):
-      "\(path) is in use by another agent; give each agent its own data_dir"
-    case .failed(let operation, let path, let reason):
-      "cannot \(operation) \(path): \(reason); check that the directory exists, and its owner, permissions and disk"
-    case .full(let path, let reason):
-      "no space to write to \(path): \(reason); free disk space and restart"
-    case .damaged(let path, let what):
-      "\(path) is damaged: \(what); \(Self.remedyForDamage)"
-    case .unusable(let path, let what, let remedy):
-      "\(path) is damaged: \(what); \(remedy)"
-    case .poisoned(let path):
-      "an earlier write to \(path) failed; restart after checking the disk"
-    }
+    let remedy =
+      switch self {
+      case .inUse: "give each agent its own data_dir"
+      case .failed: "check that the directory exists, and its owner, permissions and disk"
+      case .full: "free disk space and restart"
+      case .damaged: Self.remedyForDamage
+      case .unusable(_, _, let remedy): remedy
+      case .poisoned: "restart after checking the disk"
+      }
+    return "\(cause); \(remedy)"
   }
 }

@@ -21,11 +21,15 @@ enum Files {
   }
 
   /// True if the file system of this path is almost full. False if that cannot be determined.
-  static func isFull(_ path: String) -> Bool {
+  static func isFull(_ path: String) -> Bool { freeBytes(path) ?? .max < 64 << 10 }
+
+  static func freeBytes(_ path: String) -> Int? {
     var room = statvfs()
-    guard unsafe statvfs(path, &room) == 0 else { return false }
-    return UInt64(room.f_bavail).multipliedReportingOverflow(by: UInt64(room.f_frsize)).partialValue < 64 << 10
+    guard unsafe statvfs(path, &room) == 0, room.f_blocks > 0 else { return nil }
+    return Int(clamping: UInt128(room.f_bavail) * UInt128(room.f_frsize))
   }
+
+  static func parent(of path: String) -> String { String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]) }
 
   /// Creates the directory and its parents, readable only by the owner.
   static func makeDirectory(_ path: String) throws(DurableError) {

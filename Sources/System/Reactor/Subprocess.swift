@@ -49,6 +49,12 @@ public struct Subprocess: Sendable {
     while waitpid(id, nil, 0) < 0, errno == EINTR {}
   }
 
+  /// Like `kill` for a detached child, together with the processes that it has started.
+  fileprivate func killGroup() {
+    Glibc.kill(-id, SIGKILL)
+    kill()
+  }
+
   /// Lets it run; nobody needs its exit code.
   func reap(on loop: Loop) {
     var watch: ProcessWatch?
@@ -66,6 +72,8 @@ public struct Subprocess: Sendable {
 public struct ProgramCall: Sendable {
   /// It has exited with 0.
   public private(set) var isSuccess = false
+  /// Its exit code, or 128 plus the signal; nil unless it has ended by itself.
+  public private(set) var exitCode: Int32?
   /// Its standard output; 64 KiB at most.
   public private(set) var output: [UInt8] = []
   /// Its standard error, or why it did not run to its end.
@@ -91,16 +99,45 @@ public struct ProgramCall: Sendable {
       if code == nil { child.kill() }
       if isNoisy { throw LoopError(-EFBIG, "it has printed too much") }
       if code == nil { throw LoopError(-ETIMEDOUT, "it has not ended within \(Int(limit.seconds)) seconds") }
-      (isSuccess, output) = (code == 0, Self.content(files[1]))
+      exitCode = code
+      isSuccess = code == 0
+      output = Self.content(files[1])
       errors = String(decoding: Self.content(files[2]), as: UTF8.self)
     } catch {
       errors = "\(error)"
     }
   }
 
-  private static func content(_ file: Int32) -> [UInt8] {
+  /// A longer run of a program that may print any amount. `output` stays empty, and `errors` has the end of both its
+  /// streams. It is killed with all that it has started after `limit`, or as soon as `isCancelled` returns true.
+  public init(unattended command: [String], within limit: Interval, isCancelled: () -> Bool) {
+    let file = unsafe csystem_memory_file([UInt8](), 0)
+    defer { if file >= 0 { close(file) } }
+    do throws(LoopError) {
+      if file < 0 { throw LoopError(file, "cannot create a file in memory") }
+      let child = try Subprocess(command, output: file, errors: file, isDetached: true)
+      let end = Loop.monotonicNow() + limit
+      while exitCode == nil, Loop.monotonicNow() < end, !isCancelled() {
+        // The child shares the file's position.
+        if lseek(file, 0, SEEK_CUR) > 1 << 20, ftruncate(file, 0) == 0 { lseek(file, 0, SEEK_SET) }
+        exitCode = child.wait(within: Self.pause)
+      }
+      guard exitCode != nil else {
+        child.killGroup()
+        errors = isCancelled() ? "it was cancelled" : "it has not ended within \(Int(limit.seconds)) seconds"
+        return
+      }
+      isSuccess = exitCode == 0
+      let start = max(0, lseek(file, 0, SEEK_END) - Self.maximumBytes)
+      errors = String(decoding: Self.content(file, from: start), as: UTF8.self)
+    } catch {
+      errors = "\(error)"
+    }
+  }
+
+  private static func content(_ file: Int32, from offset: Int = 0) -> [UInt8] {
     var bytes = [UInt8](repeating: 0, count: maximumBytes)
-    let count = unsafe pread(file, &bytes, maximumBytes, 0)
+    let count = unsafe pread(file, &bytes, maximumBytes, offset)
     return Array(bytes.prefix(max(0, count)))
   }
 }

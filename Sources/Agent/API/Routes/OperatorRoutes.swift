@@ -38,6 +38,9 @@ extension APIRequest {
     Route(
       .write, "/v1/operator/scheduler/configuration", .rpc(.operatorSchedulerSetConfiguration, setScheduler),
       "Changes them."),
+    Route(
+      .write, "/v1/operator/backup", .rpc(.nomaddBackup, takeBackup),
+      "Makes a server take one of its backups now, and says where it is (nomadd only)."),
     Route(.get, "/v1/operator/snapshot", .stream(.operatorSnapshotSave, saveSnapshot), "Sends the whole state."),
     Route(.write, "/v1/operator/snapshot", .stream(.operatorSnapshotRestore, restoreSnapshot), "Replaces it."),
     Route(
@@ -125,6 +128,8 @@ extension APIRequest {
   }
 
   // MARK: Snapshot
+
+  private func takeBackup() throws(APIFailure) -> RouteAction { try write(.whole(.any, .none)) }
 
   private func saveSnapshot() throws(APIFailure) -> RouteAction { try stream(.snapshot) }
 

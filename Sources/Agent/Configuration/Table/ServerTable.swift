@@ -121,6 +121,7 @@ extension SettingBlock {
 
   private static let serverBlocks: [Setting] = [
     Setting("server_join", join(\.serverJoin), "Other servers, at their gossip ports."),
+    Setting("backup", backup, "The backups that this server keeps."),
     Setting("client_introduction", introduction, "Which new clients may register."),
     Setting("default_scheduler_config", scheduler, "Initial values, which the first leader of a region writes."),
     Setting("search", search, "Fuzzy search."),
@@ -147,6 +148,26 @@ extension SettingBlock {
       row("retry_interval", .duration, "Time between attempts.") { $0.retryInterval },
     ])
   }
+
+  private static let backup = SettingBlock([
+    Setting("enabled", .choice, \.server.backup.isEnabled, "Take backups."),
+    Setting(
+      "interval", .durationText.atLeastOneSecond, \.server.backup.interval, "The time from one backup to the next."),
+    Setting(
+      "retain",
+      SettingType<Int>.explicitInteger.checked {
+        $0 >= 1 ? nil : "{key} must be at least 1; to keep no backups, set enabled = false"
+      }, \.server.backup.retained, "How many backups of the current cluster are kept."),
+    Setting(
+      "directory", .directory, optional: \.server.backup.directory, "Default: `backups` in the agent's `data_dir`."),
+    Setting(
+      "command", .list(of: .text), \.server.backup.command,
+      "A program and its arguments that copy each backup elsewhere. Its path replaces `{file}`, or is appended."
+    ).secret,
+    Setting(
+      "command_timeout", .durationText.atLeastOneSecond, \.server.backup.commandTimeout,
+      "The command is killed after this time, and has failed."),
+  ])
 
   private static let scheduler = SettingBlock(
     [
@@ -177,6 +198,12 @@ extension SettingBlock {
       Setting("min_term_length", .integer, \.server.search.lengthMin, "Shorter terms are refused."),
     ],
     ignored: ["limit_query"])
+}
+
+extension SettingType where Value == Interval {
+  fileprivate var atLeastOneSecond: Self {
+    checked { $0 >= .seconds(1) ? nil : "{key} must be at least 1s; raise it, or remove it" }.atMost(.hours(8760))
+  }
 }
 
 extension SettingType where Value == [UInt8] {

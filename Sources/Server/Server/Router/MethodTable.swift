@@ -39,6 +39,8 @@ extension RPCMethod {
     case .operatorSchedulerSetConfiguration: .leader(OperatorService.setScheduler)
     case .operatorServerHealth: .leader(OperatorService.health)
     case .operatorUpgradeCheckVault: .read(of: .allocations, OperatorService.checkVaultUpgrade)
+    case .nomaddBackup: .agent { server, request, _ in try server.backups.takeNow(request, &server.core) }
+    case .nomaddBackupStatus: .everyServer { try $0.backups.exchange($1, &$0.core, &$2) }
     case .operatorSnapshotSave: .stream(.snapshot) { $0.save($1, &$2, &$3) }
     case .operatorSnapshotRestore: .stream(.snapshot) { $0.restore($1, &$2, &$3) }
     case .systemGarbageCollect: .leader { $0.collectGarbage($1, &$2) }

@@ -4,10 +4,10 @@ import Wire
 extension RPCMethod {
   /// How much longer than usual every hop waits for the answer. A client answers a restart when the tasks have exited,
   /// after a `shutdown_delay` of the job's choosing; if its connection is lost, the call fails at once. A volume's
-  /// plugin has a minute.
+  /// plugin has a minute, and the command that copies a backup as long as the operator has given it.
   public var extraTime: Interval {
     switch self {
-    case .clientAllocationsRestart: .hours(24)
+    case .clientAllocationsRestart, .nomaddBackup: .hours(24)
     case .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete: .seconds(80)
     case .hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete: .seconds(100)
     default: .zero

@@ -20,12 +20,14 @@ enum OverviewReads {
     let counts = state.workCounts
     let size = state.nodeCount + counts.jobs + counts.evaluations + counts.allocations
     let servers = core.region.directory.local.filter { !$0.expiries.isEmpty && $0.status != .left }
+    let backups = core.backupReports.overview(alive: core.region.directory.localAlive, at: core.now)
     // A survey decodes parts of many records, so less of it than of a list fits into a turn.
     var reading = Reading(lacksState ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {
       [cluster] in
       var overview = survey(query, cluster, expiring: servers)
       if lacksState, query.caller.identity != .unchecked { overview.grants.identity = "unknown" }
       if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.activity.first?.at ?? 0 }
+      overview.add(backups)
       return EncodedFields("Overview", overview)
     }
     reading.leaderMayKnowMore = !core.replica.hasCaughtUp && !core.region.raft.hasCaughtUp

@@ -53,6 +53,7 @@ extension ServerMachine {
     volumes.handle(event, &core, &effects)
     operators.handle(event, &core, &effects)
     evaluations.handle(event, &core, &effects)
+    backups.handle(event, &core, &effects)
   }
 
   var deadlineOfServices: Instant? {
@@ -65,6 +66,7 @@ extension ServerMachine {
     first = earliest(first, planning.deadline(core))
     first = earliest(first, operators.deadline(core))
     first = earliest(first, evaluations.deadline(core))
+    first = earliest(first, backups.deadline(core))
     return first
   }
 }

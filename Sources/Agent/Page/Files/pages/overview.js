@@ -25,8 +25,9 @@ function activity({At, Severity, Subject, Text, Namespace, JobID, AllocationID, 
 }
 
 export function overview() {
-  const {Cluster, Totals, Verdicts, Jobs, Nodes, Activity, Limits, Index} = state.overview;
+  const {Cluster, Backups, Totals, Verdicts, Jobs, Nodes, Activity, Limits, Index} = state.overview;
   const isReady = Cluster.State === 'ready', readsNodes = has({node: 'read'});
+  const backedUpAt = Math.max(0, ...Backups.map(backup => backup.At));
   return [
     heading({title: 'Overview', actions: runButton(), details: [
       isReady ? Cluster.Leader && `Leader ${Cluster.Leader}` : 'No leader',
@@ -34,6 +35,7 @@ export function overview() {
         `${Cluster.Present} of ${plural(Math.max(Cluster.Present, Cluster.Voters || Cluster.Expected), 'server')}`,
       readsNodes && `${number(Totals.ReadyNodes)} of ${plural(Totals.Nodes, 'node')} ready`,
       plural(Totals.Allocations, 'allocation'),
+      backedUpAt > 0 && ['Backed up ', when(backedUpAt)],
     ]}),
     Limits && notice('warn', Limits),
     Verdicts.length

@@ -13,6 +13,7 @@ const STATES = {
 };
 
 function seat(server, cluster, health) {
+  const backup = state.overview.Backups.find(each => each.Server === server.Name);
   const isWell = server.IsReachable;
   const role = server.IsLeader ? 'Leader' : server.IsVoter ? 'Voter' : cluster.Voters ? 'Not voting' : 'Waiting';
   return h('li.card.seat', {key: `${server.Name} ${server.Address}`},
@@ -23,6 +24,7 @@ function seat(server, cluster, health) {
       ['Log index', number(health.LastIndex)], ['Term', health.LastTerm],
       [health.Healthy ? 'Healthy since' : 'Unhealthy since', when(health.StableSince)],
     ]),
+    backup && facts([['Last backup', backup.At ? when(backup.At) : 'None yet']]),
     server.Note && h('p', quiet(capital(server.Note))));
 }
 

@@ -1,0 +1,72 @@
+import Base
+import Configuration
+import Durable
+import Reactor
+import Server
+import Synchronization
+
+/// A server's backups on its disk, and the command that copies them elsewhere.
+final class BackupDirectory: BackupStore {
+  private let files: FileDirectory
+  private let settings: BackupSettings
+  private let readAuthority: @Sendable () throws -> String?
+  private let isClosed = Atomic(false)
+
+  /// What a backup must leave free, because the log may be on the same disk, and a full disk stops the server.
+  private static let reservedBytes = 32 << 20
+
+  /// Nil if the agent keeps no backups. Does nothing on the disk yet. `hasAuthority`: the server has the CA's key.
+  init?(_ configuration: AgentConfiguration, hasAuthority: Bool) {
+    settings = configuration.server.backup
+    guard configuration.isServer, settings.isEnabled, let directory = settings.directory else { return nil }
+    files = FileDirectory(directory)
+    readAuthority = { hasAuthority ? try ServerSecrets(configuration).checkedAuthorityText() : nil }
+  }
+
+  /// The agent is stopping, and does not wait for a backup or its command. The next start repeats them.
+  func close() { isClosed.store(true, ordering: .relaxed) }
+
+  func path(of name: String) -> String { files.path + "/" + name }
+
+  func names() throws -> [String] { try explained { try files.names() } }
+
+  func read(_ name: String) throws -> Spool { try explained { try files.read(name) } }
+
+  func write(_ name: String, about bytes: Int, content: ((RawSpan) throws -> Void) throws -> Void) throws {
+    try explained {
+      try SmallFile.makeDirectory(files.path)
+      if bytes > 0, let free = files.freeBytes, free < bytes + Self.reservedBytes {
+        let needed = (bytes + Self.reservedBytes) >> 20
+        throw SpoolError("\(files.path) has \(free >> 20) MiB free, and \(needed) are needed; free disk space")
+      }
+      try files.write(name) { output in
+        try withoutActuallyEscaping(output) { output in
+          try content { piece in
+            guard !isClosed.load(ordering: .relaxed) else { throw SpoolError("the agent is stopping") }
+            try output(piece)
+          }
+        }
+      }
+    }
+  }
+
+  func rename(_ name: String, to other: String) throws { try explained { try files.rename(name, to: other) } }
+
+  func remove(_ name: String) throws { try explained { try SmallFile(path(of: name)).remove() } }
+
+  func authority() throws -> String? { try readAuthority() }
+
+  func copyElsewhere(_ name: String) throws {
+    let command = settings.command(for: path(of: name))
+    let call = ProgramCall(unattended: command, within: settings.commandTimeout) { isClosed.load(ordering: .relaxed) }
+    if call.isSuccess { return }
+    let lastLines = call.errors.split(whereSeparator: \.isNewline).suffix(2).joined(separator: " ").suffix(200)
+    let reasons = [call.exitCode.map { "exit status \($0)" } ?? "", String(lastLines)].filter { !$0.isEmpty }
+    throw SpoolError("the command \(command[0]) has failed: \(reasons.joined(separator: ": "))")
+  }
+
+  /// The store's own remedies are those for Raft's files, such as a restart, which a backup does not need.
+  private func explained<Value>(_ body: () throws -> Value) throws -> Value {
+    do { return try body() } catch let error as DurableError { throw SpoolError(error.cause) }
+  }
+}

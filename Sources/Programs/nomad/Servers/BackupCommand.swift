@@ -1,0 +1,29 @@
+import Flags
+import HTTP
+
+/// `nomad operator backup`.
+enum BackupCommand {
+  static func make() -> Subcommand {
+    Subcommand(
+      words: ["operator", "backup"], synopsis: "Make a server take one of its backups now", usage: "[options]",
+      help: """
+        Makes the server that is asked write a backup into its backup directory, read it
+        back, and run its backup command. The backup holds every change that was
+        acknowledged before. Fails if one of these steps does.
+        Not in HashiCorp's nomad command.
+        """, options: [.init("json", help: "Print the result as JSON.")], run: run)
+  }
+
+  private static func run(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard let client = call.client() else { return 1 }
+    do throws(ClientError) {
+      let reply = try client.json(client.put("/v1/operator/backup"))
+      if call.wantsData { return call.printData(reply) }
+      call.console.print("Backup written to \(reply.text("Path")) on \(reply.text("Server"))".withoutControls())
+      return 0
+    } catch {
+      return call.fail("Error taking a backup: \(error.text)")
+    }
+  }
+}

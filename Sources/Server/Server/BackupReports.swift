@@ -1,0 +1,55 @@
+import Base
+import Region
+import Verdicts
+import Wire
+import Workload
+
+/// How one server's backups are doing: the request and the reply of `Nomadd.BackupStatus`, and the reply of
+/// `Nomadd.Backup`. Times are relative to the moment of sending, so the clocks of two servers need not agree.
+struct BackupReport: Record, Hashable, Sendable {
+  /// Without the region. Empty if the sender keeps no backups, or has not looked at its directory yet.
+  var server = ""
+  /// Of the newest good backup; empty if there is none.
+  var path = ""
+  var ageMilliseconds: Int64 = 0
+  /// Negative if the backup is old already.
+  var oldInMilliseconds: Int64 = 0
+  var failure = ""
+  var obstacle = ""
+
+  mutating func declare(_ field: inout Fields) {
+    field("AgeMilliseconds", &ageMilliseconds)
+    field("Failure", &failure)
+    field("Obstacle", &obstacle)
+    field("OldInMilliseconds", &oldInMilliseconds)
+    field("Path", &path)
+    field("Server", &server)
+  }
+}
+
+/// What each server, this one included, has last said about its backups. The overview is made from it.
+struct BackupReports {
+  /// By the name in gossip.
+  private var reports: [String: (report: BackupReport, at: Instant)] = [:]
+
+  mutating func note(_ report: BackupReport, of server: String, at now: Instant) { reports[server] = (report, now) }
+
+  mutating func keep(only servers: Set<String>) { reports = reports.filter { servers.contains($0.key) } }
+
+  /// One row for each of these servers that keeps backups, by name.
+  func overview(alive: [ServerEntry], at now: Moment) -> [Overview.Backup] {
+    alive.compactMap { reports[$0.gossipName] }.filter { !$0.report.server.isEmpty }.map { report, receivedAt in
+      let elapsed = now.instant - receivedAt
+      var row = Overview.Backup()
+      row.server = report.server
+      row.path = report.path
+      row.failure = report.failure
+      row.obstacle = report.obstacle
+      row.isOld = elapsed > .milliseconds(report.oldInMilliseconds)
+      // Whole seconds, or the page would be sent a change with every overview.
+      let takenAt = now.wall - (elapsed + .milliseconds(report.ageMilliseconds))
+      if !report.path.isEmpty { row.at = takenAt.unixSeconds * 1000 }
+      return row
+    }.sorted { $0.server < $1.server }
+  }
+}

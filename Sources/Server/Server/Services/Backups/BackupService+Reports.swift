@@ -1,0 +1,84 @@
+import Base
+import Metrics
+import RPC
+import Raft
+import Region
+import State
+import Wire
+
+/// Which servers have this one's report. Any server may be asked for the overview, so each tells all.
+struct BackupPeers {
+  /// When `exchange` is to be called; nil before there is anything to tell.
+  private(set) var due: Instant?
+  private var told: Set<String> = []
+  private var refreshDue = Instant.start
+
+  /// How soon a server that has appeared is told.
+  private static let newcomerInterval = Interval.seconds(5)
+  /// How soon a report that was lost is repeated.
+  private static let refreshInterval = Interval.minutes(1)
+
+  mutating func announceChange(at now: Instant) {
+    told = []
+    due = now
+  }
+
+  /// Sends the report to the servers that lack it; their replies are theirs. True once in each `refreshInterval`.
+  mutating func exchange(_ own: BackupReport, _ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+    let isRefresh = core.isDue(refreshDue)
+    if isRefresh { refreshDue = core.now.instant + Self.refreshInterval }
+    due = core.now.instant + Self.newcomerInterval
+    let name = core.configuration.region.gossipName
+    let others = core.region.directory.localAlive.filter { !$0.isNomad && $0.gossipName != name }
+    for other in others where isRefresh || !told.contains(other.gossipName) {
+      core.call(.nomaddBackupStatus, to: other.address, within: .seconds(10), own.packed, &effects) {
+        server, answer, _ in
+        // A server of an earlier version refuses the method, and keeps no backups.
+        guard case .reply(let bytes) = answer, let report = try? BackupReport(decoding: bytes.bytes) else { return }
+        server.core.backupReports.note(report, of: other.gossipName, at: server.core.now.instant)
+      }
+    }
+    told = Set(others.map(\.gossipName))
+    core.backupReports.keep(only: told)
+    core.backupReports.note(own, of: name, at: core.now.instant)
+    return isRefresh
+  }
+}
+
+/// What a server says about backups: to the other servers, in the overview and in its metrics.
+extension BackupService {
+  func report(_ core: borrowing ServerCore) -> BackupReport {
+    var report = BackupReport()
+    guard let store = core.configuration.backupStore, oldAt != .distantFuture else { return report }
+    let now = core.now.instant
+    report.server = core.configuration.region.serverName
+    report.oldInMilliseconds = (oldAt - now).nanoseconds / 1_000_000
+    report.failure = writeFailure ?? copyFailure ?? ""
+    report.obstacle = obstacle ?? ""
+    if let newest {
+      report.path = store.path(of: newest.member.name)
+      report.ageMilliseconds = (now - newest.takenAt).nanoseconds / 1_000_000
+    }
+    return report
+  }
+
+  /// `Nomadd.BackupStatus`
+  func exchange(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    // Without TLS anybody can call, and could hide a failure or put words into the overview.
+    guard case .remote(_, let session) = request.caller, let peer = core.rpc.peer(of: session),
+      core.region.raft.admits(peer.host)
+    else { throw RequestError.refused("only servers of the region may ask this") }
+    let theirs: BackupReport = try request.decoded()
+    if let sender = core.server(named: theirs.server) {
+      core.backupReports.note(theirs, of: sender.gossipName, at: core.now.instant)
+    }
+    core.respond(request.caller, &effects, with: report(core))
+  }
+
+  func measure(_ core: borrowing ServerCore, into metrics: inout Metrics) {
+    guard core.configuration.backupStore != nil else { return }
+    let isWell = writeFailure == nil && copyFailure == nil && metrics.now < oldAt
+    metrics.gauge("nomad.backup.healthy", isWell ? 1 : 0)
+    if let newest { metrics.gauge("nomad.backup.age_seconds", Int((metrics.now - newest.takenAt).seconds)) }
+  }
+}

@@ -1,0 +1,47 @@
+import Base
+
+/// The block `server.backup`: when a server backs the cluster up, and where the files go.
+public struct BackupSettings: Hashable, Sendable {
+  /// False: this server keeps no backups, and nothing complains about that.
+  public var isEnabled = true
+  /// The time from one backup to the next.
+  public var interval = Interval.hours(12)
+  /// How many backups of the current cluster this server keeps; at least 1.
+  public var retained = 5
+  /// Nil if the agent keeps nothing on a disk.
+  public var directory: String?
+  /// The program that copies each backup elsewhere, with its arguments; empty for none.
+  public var command: [String] = []
+  /// The command is killed after this time, which counts as a failure.
+  public var commandTimeout = Interval.minutes(10)
+
+  public init() {}
+
+  /// The command for the backup at `path`, which replaces `{file}` or else becomes the last argument.
+  public func command(for path: String) -> [String] {
+    let filled = command.map { $0.replacing("{file}", with: path) }
+    return filled == command ? command + [path] : filled
+  }
+}
+
+/// The directory that holds a server's backups. Names have no slashes. Every method blocks, so the server calls them
+/// only off the loop, one at a time. What they throw describes the cause to an operator.
+public protocol BackupStore: Sendable {
+  /// The path by which an operator finds the file.
+  func path(of name: String) -> String
+  /// The names of all files; empty if the directory does not exist yet.
+  func names() throws -> [String]
+  /// The content of a file, as the disk has it.
+  func read(_ name: String) throws -> Spool
+  /// Makes a durable file, which only its owner can read, of the pieces that `content` hands to its argument. `bytes`
+  /// is about their sum. Replaces a file of that name.
+  func write(_ name: String, about bytes: Int, content: ((RawSpan) throws -> Void) throws -> Void) throws
+  /// Durable when this returns.
+  func rename(_ name: String, to other: String) throws
+  /// Not an error if there is no such file.
+  func remove(_ name: String) throws
+  /// The text of the file with the CA's key, which was checked; nil if the cluster has no CA of its own.
+  func authority() throws -> String?
+  /// Runs the operator's command for a file, and throws unless it succeeds in time.
+  func copyElsewhere(_ name: String) throws
+}

@@ -1,0 +1,140 @@
+"""The backups that servers keep: their files, their command, what the overview says, and that Nomad restores them."""
+import argparse
+import json
+import os
+import pathlib
+import re
+import signal
+import time
+
+from harness import Agent, eventually, expect, expect_in, processes, sandbox, wait
+from harness.secure import SecureServer
+
+
+def put(server, path):
+    eventually(lambda: server.ask(f"var/{path}", {"Items": {"secret": path}}, "PUT"))
+
+
+def backups(server):
+    return sorted((server.data / "backups").glob("*.tar"))
+
+
+def gauge(server, name):
+    return next((each["Value"] for each in server.ask("metrics")["Gauges"] if each["Name"].endswith(name)), None)
+
+
+def says(options, server, *parts):
+    eventually(lambda: expect_in(server.run(options.nomad, ["status"]), *parts))
+
+
+def by_default(options):
+    """A server without any setting, and with only the writable paths of its systemd unit, keeps a complete backup"""
+    data = f"{sandbox.HOME}/plain"
+    confine = (f"mount --bind {sandbox.HOME} {sandbox.HOME} && mount --bind {data} {data} && "
+               f'mount -o remount,bind,ro {sandbox.HOME} && exec "$@"')
+    server = SecureServer(options.nomadd, "plain", "127.0.0.1", wrapper=["unshare", "-m", "sh", "-c", confine, "sh"])
+    put(server.start(), "early")
+    first, = wait("a backup", lambda: backups(server))
+    expect([oct(path.stat().st_mode)[-3:] for path in (first, first.parent)], ["600", "700"])
+    says(options, server, "Last backup: ", "ago, on plain")
+    expect((gauge(server, "backup.healthy"), gauge(server, "backup.age_seconds") < 300), (1, True))
+    expect(json.loads(server.request("/v1/overview", headers={"X-Nomad-Token": ""})[2])["Backups"], [])
+    expect(server.request("/v1/operator/backup", b"", "PUT", {"X-Nomad-Token": ""})[0], 403)
+
+    put(server, "late")
+    path = re.search(r"written to (\S+) on plain", server.run(options.nomad, ["operator", "backup"]))[1]
+    unpacked = pathlib.Path(sandbox.HOME, "unpacked")
+    sandbox.shell(f"mkdir {unpacked} && cd {unpacked} && tar -xf {path} && sha256sum -c SHA256SUMS")
+    expect((unpacked / "ca-key.pem").read_text(), (server.data / "server/ca-key.pem").read_text())
+    expect(*(json.loads((folder / "serf.keyring").read_text()) for folder in (unpacked, server.data / "server")))
+    expect_in(server.run(options.nomad, ["operator", "snapshot", "inspect", path]), "Index")
+    server.run(options.nomad, ["operator", "snapshot", "restore", str(first)])
+    expect([each["Path"] for each in server.ask("vars")], ["early"])
+
+    (server.data / "server/ca-key.pem").write_text("no key")
+    expect_in(server.run(options.nomad, ["operator", "backup"], status=1), "ca-key.pem")
+    says(options, server, "Backing up fails on plain", "ca-key.pem")
+    server.kill()
+    if options.peer:
+        settings = "server {\nenabled = true\nbootstrap_expect = 1\n}\nacl { enabled = true }\n"
+        settings += 'advertise {\nhttp = "127.0.0.2"\nrpc = "127.0.0.2"\nserf = "127.0.0.2"\n}'
+        theirs = Agent([options.peer, "agent"], "theirs", "127.0.0.2", settings).start()
+        theirs.token = eventually(lambda: theirs.ask("acl/bootstrap", {}))["SecretID"]
+        theirs.run(options.peer, ["operator", "snapshot", "restore", str(unpacked / "snapshot.snap")])
+        theirs.token = server.token
+        expect(eventually(lambda: theirs.ask("var/late"))["Items"], {"secret": "late"})
+        theirs.kill()
+        print("Nomad has restored its snapshot, with the token and the variable")
+
+
+def command(options):
+    """The command gets each file; when it fails or hangs on one server, the others say so"""
+    home = pathlib.Path(sandbox.HOME)
+    script, remote = home / "carry", home / "remote"
+    remote.mkdir()
+    script.write_text(f'cp "$1" {remote}')
+    plain = 'server {\nenabled = true\nbootstrap_expect = 3\nretry_join = ["127.0.1.1"]\n%s\n}'
+    block = f'backup {{\nretain = 2\ncommand = ["sh", "{script}", "{{file}}", "more"]\ncommand_timeout = "%s"\n}}'
+    servers = [Agent([options.nomadd], f"s{n}", f"127.0.1.{n}", plain % (block % "5s" if n == 3 else "")).start()
+               for n in (1, 2, 3)]
+    first, third = servers[0], servers[2]
+    for count in range(3):
+        put(first, f"v{count}")
+        path = pathlib.Path(third.ask("operator/backup", {}, "PUT")["Path"])
+        expect((remote / path.name).read_bytes(), path.read_bytes())
+        expect_in(third.run(options.nomad, ["operator", "snapshot", "state", str(path)]), f'"v{count}"')
+    expect(len(backups(third)), 2)
+
+    script.write_text("seq 500000; echo the bucket is gone >&2; exit 3")
+    expect_in(third.run(options.nomad, ["operator", "backup"], status=1), "was written, but", "exit status 3")
+    says(options, first, "Backing up fails on s3", "the bucket is gone")
+    expect(gauge(third, "backup.healthy"), 0)
+
+    def hangs():
+        return any("sleep 4321" in line for line in processes().values())
+
+    script.write_text("sleep 4321; true")
+    expect_in(third.run(options.nomad, ["operator", "backup"], status=1), "has not ended within 5 seconds")
+    wait("the end of all that it has started", lambda: not hangs())
+    third.kill()
+    third.settings = plain % (block % "1h")
+    kept = backups(third.start())
+    wait("the command, for the backup that it has not copied", hangs)
+    third.process.send_signal(signal.SIGTERM)
+    third.process.wait(60)
+    wait("its end with the agent", lambda: not hangs())
+    script.write_text(f'cp "$1" {remote}')
+    third.start()
+    wait("the copy", (remote / kept[-1].name).exists)
+    eventually(lambda: expect("Backing up" in first.run(options.nomad, ["status"]), False))
+    expect(backups(third), kept)
+    for server in servers:
+        server.kill()
+
+
+def full_disk(options):
+    """A backup does not take the last room of a disk"""
+    folder = pathlib.Path(sandbox.HOME, "small")
+    sandbox.shell(f"mkdir {folder} && mount -t tmpfs -o size=8m small {folder}")
+    backup = {"directory": str(folder), "interval": "1s"}
+    settings = {"server": {"enabled": True, "bootstrap_expect": 1, "backup": backup}}
+    server = Agent([options.nomadd], "full", "127.0.2.1", settings).start()
+    says(options, server, "Backing up fails on full", f"{folder} has 8 MiB free")
+    sandbox.shell(f"mount -o remount,size=64m {folder}")
+    wait("five backups and a sixth", lambda: any("-000006-" in path.name for path in folder.glob("*.tar")))
+    eventually(lambda: expect(len(list(folder.glob("*.tar"))), 5))
+    expect("Backing up" in server.run(options.nomad, ["status"]), False)
+    server.kill()
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="backups", description=__doc__)
+    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd and nomad")
+    parser.add_argument("--nomad", dest="peer", metavar="PATH", help="HashiCorp's program, which restores a backup")
+    options = parser.parse_args()
+    options.nomadd, options.nomad = (os.path.abspath(f"{options.bin}/{name}") for name in ("nomadd", "nomad"))
+    sandbox.enter()
+    for part in (by_default, command, full_disk):
+        start = time.monotonic()
+        part(options)
+        print(f"{time.monotonic() - start:4.0f} s  {part.__doc__}")
