@@ -165,7 +165,8 @@ import Testing
     while let range = bytes.range(of: Data("find me".utf8)) { bytes[range.lowerBound] = 0 }
     try bytes.write(to: url)
     let store = try LogStore(directory: directory.path)
-    #expect(try store.load().bounds == 1...5)
+    #expect(store.lastUnreadableIndex == 4)
+    #expect(try store.load().bounds == 5...5)
     #expect(try store.term(at: 3) == 1)
     #expect {
       try store.term(at: 4)

@@ -62,10 +62,11 @@ extension Simulation {
       checker.violation("\(agent.plan.name) cannot read its own disk: \(error)")
       return nil
     }
+    var configuration = agent.plan.serverConfiguration(plan, id: agent.serverID, restored)
+    if agent.disk.hasSetStoreAside { configuration.region.hasFormed = true }
     do throws(RaftError) {
       return try ServerMachine(
-        configuration: agent.plan.serverConfiguration(plan, id: agent.serverID, restored),
-        restoring: restored, reader: agent.disk, at: moment(agent), effects: &effects)
+        configuration: configuration, restoring: restored, reader: agent.disk, at: moment(agent), effects: &effects)
     } catch {
       checker.violation("\(agent.plan.name) cannot restart from its own disk: \(error.text)")
       return nil
@@ -166,6 +167,15 @@ extension Simulation {
     note("\(agent.plan.name) loses its disk")
     agent.serverID = random.uuid()
     agent.disk.wipe()
+  }
+
+  /// The server's next start finds its store damaged, and makes it return under a new ID. Precondition: it is not
+  /// running.
+  public func damageStore(of agent: VirtualAgent) {
+    precondition(!agent.isRunning)
+    note("the store of \(agent.plan.name) is damaged")
+    agent.serverID = random.uuid()
+    agent.disk.setStoreAside()
   }
 
   /// The agent gets the identity of another, as when its data directory was copied.

@@ -50,6 +50,20 @@ final class VirtualDisk: LogReader {
     gossipLines = []
     gossipBytes = 0
     gossipLinesSafe = 0
+    hasSetStoreAside = false
+  }
+
+  /// The server has given up a damaged store, as its high-water mark would say.
+  private(set) var hasSetStoreAside = false
+
+  /// Drops what a server's repair moves away; the members of the gossip pool stay.
+  func setStoreAside() {
+    hardState = HardState()
+    entries = []
+    snapshot = nil
+    commitMark = nil
+    bootstrap = nil
+    hasSetStoreAside = true
   }
 
   /// Takes over what the other disk has completed.

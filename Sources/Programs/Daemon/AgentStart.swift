@@ -102,6 +102,10 @@ struct AgentStart {
     // Before the ports: the same command typed twice has both in use, and other ports would not help.
     let directory = try DataDirectory(configuration)
     defer { withExtendedLifetime(directory) {} }
+    let cleared = try StartFailure.reporting { () throws(DurableError) in
+      try DamagedFiles.clearPlaces(of: configuration)
+    }
+    try ServerSecrets.checkAuthority(of: configuration)
     let membership = try StoredMembership(configuration, resolved, at: loop.moment)
     configuration.server.initialManagementSecret = membership.managementSecret
     configuration.server.initialSignInSecret = membership.signInSecret
@@ -113,15 +117,16 @@ struct AgentStart {
     network.tls = certificates?.context
     try listen(network, resolved)
     var effects = Effects(seed: seed, minimumLogLevel: configuration.log.level ?? .error)
-    let (storage, clientStorage) = try StartFailure.reporting { () throws(DurableError) in
-      (
-        configuration.isServer ? try ServerStorage(directory: configuration.serverDirectory) : nil,
-        configuration.isClient ? try ClientStorage(directory: configuration.clientDirectory) : nil
-      )
+    for warning in cleared { effects.log.log(.warn, "agent", warning) }
+    var opened = configuration.isServer ? try ServerRepair.open(configuration, resolved) : nil
+    let storage = opened?.storage
+    let clientStorage = try StartFailure.reporting { () throws(DurableError) in
+      configuration.isClient ? try ClientStorage(directory: configuration.clientDirectory) : nil
     }
     if let snapshots = storage?.snapshots { effects.makeSpool = { snapshots.makeSpool() } }
     var server: ServerMachine?
-    if let storage { server = try makeServer(storage, resolved, at: loop.moment, &effects) }
+    // Taken, because this function runs as long as the agent, and must not keep the restored state alive.
+    if let opened = opened.take() { server = try makeServer(opened, resolved, at: loop.moment, &effects) }
     let client = try clientStorage.map { storage throws(StartFailure) in
       try makeClient(storage, resolved, at: loop.moment, &effects)
     }
@@ -228,16 +233,16 @@ struct AgentStart {
   }
 
   private func makeServer(
-    _ storage: ServerStorage, _ resolved: ResolvedAddresses, at now: Moment, _ effects: inout Effects
+    _ opened: ServerRepair.Opened, _ resolved: ResolvedAddresses, at now: Moment, _ effects: inout Effects
   ) throws(StartFailure) -> ServerMachine {
-    let (id, stored, skipped, keys) = try StartFailure.reporting { () throws(DurableError) in
-      let id = try storage.identity()
-      let (state, warnings) = try storage.load()
-      return (id, state, warnings, try storage.keyring(configured: configuration.gossipKey))
+    let storage = opened.storage
+    let id = opened.id
+    let keys = try StartFailure.reporting { () throws(DurableError) in
+      try storage.keyring(configured: configuration.gossipKey)
     }
-    for warning in skipped { effects.log.log(.warn, "nomad.raft", warning) }
+    for warning in opened.warnings { effects.log.log(.warn, "nomad.raft", warning) }
     if let warning = keys.warning { effects.log.log(.warn, "nomad.serf", warning) }
-    var restored = stored
+    var restored = opened.restored
     let identity = ServerStorage.RecoveryIdentity(configuration.server.region.raftProtocol, id: id, resolved)
     if let recovery = try storage.recover(&restored, as: identity) {
       effects.log.log(
@@ -249,6 +254,7 @@ struct AgentStart {
     }
     var settings = serverConfiguration(id: id, resolved, restored)
     settings.region.keyring = keys.keyring
+    if opened.isRejoining { settings.region.hasFormed = true }
     guard settings.region.tagsFit else {
       throw StartFailure(
         sentence: "name, region, datacenter and zone of this server do not fit into 512 bytes of gossip tags; "
@@ -259,7 +265,8 @@ struct AgentStart {
         configuration: settings, restoring: restored, reader: StoredLogReader(storage.log), at: now, effects: &effects)
     } catch {
       throw StartFailure(
-        sentence: "\(storage.directory)/raft: \(error.text); \(DurableError.remedyForDamage)")
+        sentence: "\(storage.directory)/raft: \(error.text); start the nomadd that wrote it, or move raft, node-id and "
+          + "bootstrap out of \(storage.directory) if the other servers have a leader")
     }
   }
 
@@ -298,6 +305,7 @@ struct AgentStart {
     _ storage: ClientStorage, _ resolved: ResolvedAddresses, at now: Moment, _ effects: inout Effects
   ) throws(StartFailure) -> ClientMachine {
     let machine = HostSystem.machineID ?? ""
+    if let warning = storage.lostIdentity { effects.log.log(.warn, "client", warning) }
     let persisted = try StartFailure.reporting { () throws(DurableError) in
       try storage.load(machineID: machine)
     }
@@ -384,7 +392,7 @@ struct AgentStart {
 
 extension ServerStorage.RecoveryIdentity {
   /// As `RegionConfiguration` makes them of the same values.
-  fileprivate init(_ raftProtocol: Int, id: String, _ resolved: ResolvedAddresses) {
+  init(_ raftProtocol: Int, id: String, _ resolved: ResolvedAddresses) {
     let address = "\(SocketAddress(resolved.advertiseSerf.host, port: resolved.advertiseRPC.port))"
     self.init(id: id, raftID: raftProtocol >= 3 ? id : address, address: address)
   }

@@ -41,6 +41,15 @@ final class ClientStorage {
     return state
   }
 
+  /// A sentence for the log if an earlier run has left files here, but not its identity. Ask before `load`.
+  var lostIdentity: String? {
+    guard let file, !SmallFile.exists(file.path),
+      ["addresses", "allocations", "tasks"].contains(where: { SmallFile.exists(taskDirectory + "/" + $0) })
+    else { return nil }
+    return
+      "\(file.path) is missing, so this client joins as a new node, and the servers replace the work of the old one"
+  }
+
   private func stored() throws(DurableError) -> ClientPersistedState? {
     guard let file, let bytes = try file.readChecked() else { return nil }
     do throws(WireError) { return try ClientPersistedState(decoding: bytes.bytes) } catch {

@@ -19,6 +19,9 @@ extension Command {
       what may be lost, asks, and writes raft/peers.json, which the server carries out
       at its next start.
 
+      If the server's Raft files are damaged, it goes on with the newest state that can
+      be put together from what is left of them and from its backups.
+
       If enough of the other servers can still be started, do that instead: then
       nothing is lost. To take single servers out of a cluster that has a leader, use
       'nomad operator raft remove-peer'.
@@ -31,8 +34,9 @@ extension Command {
           + "same peers.json."),
       Option(
         "self", .string, "<id or address>",
-        "Which server of the old configuration this one is. Needed only under Raft protocol 2, where IDs are addresses."
-      ),
+        "Which server of the old configuration this one is, if its files do not say; or its new Raft address."),
+      Option(
+        "backup-dir", .string, "<dir>", "The server's backup directory, if its configuration names one, for the plan."),
       Option("dry-run", help: "Show the plan without writing anything."),
       Option("yes", help: "Skip the confirmation prompt."),
     ])
@@ -53,50 +57,60 @@ public func runRecover(arguments: some Sequence<String>) -> Int32 {
 /// The current and the proposed configuration.
 struct RecoverPlan {
   let directory: String
+  /// Under the ID that the server will start with.
   let own: RaftServer
   let summary: RaftSummary
-  let snapshot: SnapshotMetadata?
-  let hardState: HardState
   let after: RaftConfiguration
   let isLegacy: Bool
+  private let store: Store
   private let lock: DirectoryLock
 
-  init(_ flags: Flags) throws(StartFailure) {
+  private enum Store {
+    case intact(RaftRestoredState, RaftSummary)
+    /// With the sentence that says how.
+    case damaged(String, Salvage)
+  }
+
+  init(_ flags: Flags) throws {
     directory = try Self.serverDirectory(flags.string("data-dir"))
-    let log: LogStore
-    let restored: RaftRestoredState
-    do throws(DurableError) {
-      lock = try DirectoryLock(directory)
-      log = try LogStore(directory: directory + "/raft")
-      restored = try ServerStorage.readRaft(
-        log, try SnapshotStore(directory: directory + "/raft/snapshots"), directory
-      ).0
-    } catch {
-      if case .inUse = error {
-        throw StartFailure(
-          sentence: "the server of \(directory) is running; stop it first. While it has a leader, use "
-            + "'nomad operator raft remove-peer' instead")
-      }
-      throw StartFailure(sentence: "\(error)")
+    do throws(DurableError) { lock = try DirectoryLock(directory) } catch {
+      guard case .inUse = error else { throw error }
+      throw StartFailure(
+        sentence: "the server of \(directory) is running; stop it first. While it has a leader, use "
+          + "'nomad operator raft remove-peer' instead")
     }
-    summary = try RaftSummary(restored, StoredLogReader(log), directory + "/raft")
-    snapshot = restored.snapshot
-    hardState = restored.hardState
-    guard summary.lastIndex > 0, !summary.configuration.isEmpty else {
+    // A start does without a mark that is unreadable, too.
+    let mark = try? ServerStorage.mark(in: directory)
+    let stored = try ServerStorage.storedID(in: directory)
+    var ids = [stored, mark?.owner].compactMap { $0 }
+    store = try Self.read(directory, id: ids.last, mark: mark, flags)
+    switch store {
+    case .intact(_, let found): summary = found
+    case .damaged(let damage, let salvage):
+      guard flags.strings("keep").isEmpty else {
+        throw StartFailure(sentence: "\(damage). Recover an intact server instead, or this one alone, without -keep")
+      }
+      summary = salvage.summary
+      ids += salvage.ids.sorted()
+    }
+    let before = summary.configuration
+    guard summary.lastIndex > 0, !before.isEmpty else {
       throw StartFailure(sentence: "\(directory)/raft holds no configuration: this server was never in a cluster")
     }
-    let own = try Self.ownServer(in: summary.configuration, flags.string("self"), directory)
+    let (listed, address) = try Self.ownServer(in: before, named: flags.string("self"), ids: ids)
+    let isStoredListed = stored.flatMap(before.server(id:)) != nil
+    let id = listed.id == listed.address ? address : (isStoredListed ? stored : mark?.owner) ?? listed.id
+    let own = RaftServer(id: id, address: address, suffrage: listed.suffrage)
     self.own = own
-    var servers: [RaftServer] = []
+    var others: [RaftServer] = []
     for name in flags.strings("keep") {
-      guard let server = summary.configuration.servers.first(where: { $0.id == name || $0.address == name }) else {
+      guard let server = before.servers.first(where: { $0.id == name || $0.address == name }) else {
         throw StartFailure(
-          sentence: "-keep=\(name): no server of the configuration has this ID or address; it has "
-            + summary.configuration.summary)
+          sentence: "-keep=\(name): no server of the configuration has this ID or address; it has " + before.summary)
       }
-      if server.id != own.id, !servers.contains(server) { servers.append(server) }
+      if server.id != own.id { others.append(server) }
     }
-    let kept = summary.configuration.servers.filter { $0.id == own.id || servers.contains($0) }
+    let kept = before.servers.filter { $0 == listed || others.contains($0) }.map { $0 == listed ? own : $0 }
     // The last one left must be able to lead.
     let voters = kept.contains { $0.isVoter } ? kept : kept.map { RaftServer(id: $0.id, address: $0.address) }
     after = RaftConfiguration(voters)
@@ -109,19 +123,40 @@ struct RecoverPlan {
     throw StartFailure(sentence: "\(path) holds no server data (\(path)/server/raft); check -data-dir")
   }
 
-  private static func ownServer(
-    in configuration: RaftConfiguration, _ named: String, _ directory: String
-  ) throws(StartFailure) -> RaftServer {
-    var name = named
-    if name.isEmpty {
-      do throws(DurableError) {
-        name = String(decoding: try SmallFile(directory + "/node-id").read() ?? [], as: UTF8.self)
-          .filter { !$0.isWhitespace }.lowercased()
-      } catch {
-        throw StartFailure(sentence: "\(error)")
-      }
+  /// Judges the store as the start will.
+  private static func read(_ directory: String, id: String?, mark: HighWaterMark.Content?, _ flags: Flags) throws
+    -> Store
+  {
+    let raft = directory + "/raft"
+    let damage: String
+    do {
+      let log = try LogStore(directory: raft, reaching: mark?.log ?? LogPosition())
+      let snapshots = try SnapshotStore(directory: raft + "/snapshots")
+      let restored = try ServerStorage.readRaft(log, snapshots, directory, reaching: mark?.snapshotIndex ?? 0).0
+      let summary = try RaftSummary(restored, StoredLogReader(log), raft)
+      guard summary.lastIndex == 0, mark?.stage == .rejoining else { return .intact(restored, summary) }
+      damage = "\(raft) was set aside because it was damaged"
+    } catch let error as DurableError {
+      guard case .damaged = error else { throw error }
+      damage = error.cause
     }
-    if let server = configuration.servers.first(where: { $0.id == name || $0.address == name }) { return server }
+    let usual = [directory + "/../backups", directory + "/backups"].first(where: SmallFile.directoryExists)
+    let backups = flags.ifGiven("backup-dir", flags.string) ?? usual
+    return .damaged(damage, try Salvage(directory: directory, id: id, mark: mark, backups: backups))
+  }
+
+  /// This server's entry in the old configuration, and the address that it has now.
+  private static func ownServer(
+    in configuration: RaftConfiguration, named name: String, ids: [String]
+  ) throws(StartFailure) -> (listed: RaftServer, address: String) {
+    if let server = configuration.servers.first(where: { $0.id == name || $0.address == name }) {
+      return (server, server.address)
+    }
+    let only = configuration.servers.count == 1 ? configuration.servers.first : nil
+    if let server = ids.compactMap(configuration.server(id:)).first ?? only, name.isEmpty || SocketAddress(name) != nil
+    {
+      return (server, name.isEmpty ? server.address : name)
+    }
     throw StartFailure(
       sentence: "which server of the configuration is this one? Its ID is not among \(configuration.summary); "
         + "specify it with -self=<id or address>")
@@ -130,15 +165,24 @@ struct RecoverPlan {
   // MARK: Output
 
   var explanation: String {
-    let removed = summary.configuration.servers.filter { server in !after.servers.contains { $0.id == server.id } }
+    let removed = summary.configuration.servers.filter { server in
+      !after.servers.contains { $0.id == server.id || $0.address == server.address }
+    }
     var lines = [
       "==> Recovery of a Raft configuration", "",
       "Data directory  = \(directory)", "This server     = \(own.id) (\(own.address))",
       "Last entry      = index \(summary.lastIndex), term \(summary.lastTerm)",
-      "Newest snapshot = " + (snapshot.map { "index \($0.index), term \($0.term)" } ?? "none"),
-      "Current term    = \(hardState.term)", "",
-      "Configuration now (index \(summary.configurationIndex)):",
     ]
+    switch store {
+    case .intact(let restored, _):
+      lines += [
+        "Newest snapshot = " + (restored.snapshot.map { "index \($0.index), term \($0.term)" } ?? "none"),
+        "Current term    = \(restored.hardState.term)",
+      ]
+    case .damaged(let damage, let salvage):
+      lines += ["", damage + ".", "The state up to that entry comes from \(salvage.origin).", salvage.loss]
+    }
+    lines += ["", "Configuration now (index \(summary.configurationIndex)):"]
     lines += Self.table(summary.configuration)
     lines += ["", "Configuration after the recovery:"] + Self.table(after)
     lines += [
@@ -188,7 +232,12 @@ struct RecoverPlan {
       }
     }
     let file = ServerStorage.recoveryFile(in: directory)
-    do throws(DurableError) { try file.replaceForOwner(after.recoveryText(legacy: isLegacy)) } catch {
+    do throws(DurableError) {
+      if own.id != own.address, try ServerStorage.storedID(in: directory) != own.id {
+        try SmallFile(directory + "/node-id").replaceForOwner(Array(own.id.utf8))
+      }
+      try file.replaceForOwner(after.recoveryText(legacy: isLegacy))
+    } catch {
       throw StartFailure(sentence: "\(error)")
     }
     printText(

@@ -57,7 +57,7 @@ extension ServerStorage {
       cluster: summary.cluster)
     let hasLog = restored.region.raft.bounds != nil
     try StartFailure.reporting { () throws(DurableError) in
-      try snapshots.save(metadata, state.bytes)
+      try snapshots.save(metadata, state.bytes, beside: log)
       if hasLog { try log.perform([.compact(through: metadata.index.value)]) }
       try file.remove()
     }
@@ -68,7 +68,8 @@ extension ServerStorage {
     return Recovery(index: metadata.index, term: metadata.term, before: summary.configuration, after: after)
   }
 
-  private static func configuration(
+  /// The servers of a `peers.json`. Throws unless it is valid and lists this server at its address.
+  static func configuration(
     _ bytes: [UInt8], _ path: String, _ identity: RecoveryIdentity
   ) throws(StartFailure) -> RaftConfiguration {
     let peers: [RecoveryPeer]

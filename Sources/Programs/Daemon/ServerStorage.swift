@@ -26,9 +26,12 @@ final class ServerStorage {
   private var gossipBytes = 0
   private let ephemeral: EphemeralDirectory?
   private let lock: DirectoryLock
+  private let markedSnapshot: UInt64
 
-  /// Creates what is missing. `directory` nil: state that ends with the process.
-  init(directory: String?) throws(DurableError) {
+  /// Creates what is missing. `directory` nil: state that ends with the process. `lock` is the directory's, if the
+  /// caller holds it. Throws `.damaged`, here or in `load`, if the store falls short of `mark`; see `ServerRepair`.
+  init(directory: String?, lock: DirectoryLock? = nil, reaching mark: HighWaterMark.Content? = nil) throws(DurableError)
+  {
     if let directory {
       ephemeral = nil
       self.directory = directory
@@ -37,8 +40,9 @@ final class ServerStorage {
       ephemeral = temporary
       self.directory = temporary.path
     }
-    lock = try DirectoryLock(self.directory)
-    log = try LogStore(directory: self.directory + "/raft")
+    self.lock = if let lock { lock } else { try DirectoryLock(self.directory) }
+    markedSnapshot = mark?.snapshotIndex ?? 0
+    log = try LogStore(directory: self.directory + "/raft", reaching: mark?.log ?? LogPosition())
     snapshots = try SnapshotStore(directory: self.directory + "/raft/snapshots")
     commitMarkFile = try CommitMarkFile(path: self.directory + "/raft/commit-mark")
     try SmallFile.makeDirectory(self.directory + "/serf")
@@ -58,25 +62,28 @@ final class ServerStorage {
     }
   }
 
-  /// The server's ID: made at the first start, kept forever. Text that is not a UUID stops the start.
-  func identity() throws(DurableError) -> String {
-    let file = SmallFile(directory + "/node-id")
-    if let bytes = try file.read() {
-      let text = String(decoding: bytes, as: UTF8.self).filter { !$0.isWhitespace }.lowercased()
-      do throws(NodeIDError) {
-        _ = try NodeID(text)
-        return text
-      } catch {
-        throw .unusable(
-          path: file.path, what: "it holds \"\(text)\", which is not a UUID",
-          remedy: "write this server's ID into it, as 'nomad operator raft list-peers' or raft/peers.info shows it")
-      }
-    }
+  /// The content of `node-id`, which is made at the first start; nil if it is missing or holds no UUID.
+  static func storedID(in directory: String) throws(DurableError) -> String? {
+    let bytes = try SmallFile(directory + "/node-id").read() ?? []
+    let text = String(decoding: bytes, as: UTF8.self).filter { !$0.isWhitespace }.lowercased()
+    return (try? NodeID(text)) == nil ? nil : text
+  }
+
+  static func newID() throws(DurableError) -> String {
     guard let id = SecureRandom.uuid() else {
-      throw .failed(operation: "generate an ID for", path: file.path, reason: "cannot read random bytes")
+      throw .failed(operation: "generate", path: "a server's ID", reason: "cannot read random bytes")
     }
-    try file.replace(Array(id.utf8))
     return id
+  }
+
+  static func markPath(in directory: String) -> String { directory + "/high-water" }
+
+  /// The high-water mark; nil if there is none. It does not count once both the ID and the store are gone, which is how
+  /// an operator makes a new server.
+  static func mark(in directory: String) throws(DurableError) -> HighWaterMark.Content? {
+    let mark = try HighWaterMark.read(markPath(in: directory))
+    let isInUse = ["node-id", "raft/data.mdb", "raft/journal"].contains { SmallFile.exists(directory + "/" + $0) }
+    return isInUse || mark?.stage == .discarding ? mark : nil
   }
 
   /// The gossip keys: those of the file, else the configured one, which is stored. A file wins over the configuration;
@@ -89,7 +96,10 @@ final class ServerStorage {
           remedy: "copy it from another server, or remove this one file and set encrypt")
       }
       let differs = configured.map { $0 != keys.first } ?? false
-      return (keyring, differs ? "encrypt is ignored: \(keyringFile.path) has a different primary key" : nil)
+      let warning =
+        "encrypt is ignored: \(keyringFile.path) has a different primary key. That is right after a change of keys; if "
+        + "this server cannot reach the others, copy the file from one of them"
+      return (keyring, differs ? warning : nil)
     }
     guard let configured else { return (nil, nil) }
     try keyringFile.replace(KeyringFile.encode([configured]))
@@ -100,7 +110,7 @@ final class ServerStorage {
   func load() throws(DurableError) -> (state: ServerRestoredState, warnings: [String]) {
     var restored = ServerRestoredState()
     var state = StateStore()
-    let (raft, skipped) = try Self.readRaft(log, snapshots, directory) { snapshot in
+    let (raft, skipped) = try Self.readRaft(log, snapshots, directory, reaching: markedSnapshot) { snapshot in
       do {
         state = try StateStore(snapshot: snapshot.state, index: snapshot.index)
         return nil
@@ -113,13 +123,17 @@ final class ServerStorage {
     if let mark = try commitMarkFile.read(), raft != RaftRestoredState() {
       restored.region.raft.commitMark = CommitMark(index: LogIndex(mark.index), term: Term(mark.term))
     }
-    if let bytes = try bootstrapFile.readChecked() {
-      do throws(WireError) {
-        var reader = MessagePackReader(bytes.bytes)
-        restored.region.bootstrap = try BootstrapRecord(&reader)
-      } catch {
-        throw .damaged(path: bootstrapFile.path, what: "it cannot be decoded (\(error))")
+    var warnings = skipped.map { "skipping an unreadable snapshot: \($0.cause)" }
+    if let index = log.lastUnreadableIndex {
+      warnings.append("\(directory)/raft/data.mdb is damaged: entry \(index) is unreadable, but the snapshot covers it")
+    }
+    do throws(DurableError) { restored.region.bootstrap = try promise() } catch {
+      guard case .damaged(let path, let what) = error else { throw error }
+      guard raft.bounds != nil || raft.snapshot != nil else {
+        throw .unusable(path: path, what: what, remedy: "remove it and node-id, which makes this a new server")
       }
+      try bootstrapFile.remove()
+      warnings.append("\(error.cause); it was removed, because the cluster has formed")
     }
     if let bytes = try gossipFile.read() {
       gossipBytes = bytes.count
@@ -127,13 +141,24 @@ final class ServerStorage {
         String(decoding: $0, as: UTF8.self)
       }
     }
-    return (restored, skipped.map { "skipping an unreadable snapshot: \($0)" })
+    return (restored, warnings)
+  }
+
+  private func promise() throws(DurableError) -> BootstrapRecord {
+    guard let bytes = try bootstrapFile.readChecked() else { return BootstrapRecord() }
+    do throws(WireError) {
+      var reader = MessagePackReader(bytes.bytes)
+      return try BootstrapRecord(&reader)
+    } catch {
+      throw .damaged(path: bootstrapFile.path, what: "it cannot be decoded (\(error))")
+    }
   }
 
   /// Raft's part of the directory, and newer snapshots that cannot be used. An older one stands in for them when the
   /// log continues from there and reaches as far: what this server has confirmed to a leader must still be there.
+  /// `marked` is the index of the last snapshot that is known to have been saved.
   static func readRaft(
-    _ log: LogStore, _ snapshots: SnapshotStore, _ directory: String,
+    _ log: LogStore, _ snapshots: SnapshotStore, _ directory: String, reaching marked: UInt64 = 0,
     defect: (StoredSnapshot) -> String? = { _ in nil }
   ) throws(DurableError) -> (RaftRestoredState, skipped: [DurableError]) {
     var raft = RaftRestoredState()
@@ -147,6 +172,13 @@ final class ServerStorage {
     if let lost = newest.lost, let error = newest.skipped.first {
       let next = (newest.snapshot?.index ?? 0) + 1
       guard let bounds = stored.bounds, bounds.lowerBound <= next, bounds.upperBound >= lost else { throw error }
+    }
+    let covered = newest.snapshot?.index ?? 0
+    if let index = log.lastUnreadableIndex, index > covered {
+      throw .damaged(path: directory + "/raft/data.mdb", what: "entry \(index) is unreadable")
+    }
+    guard stored.bounds?.lowerBound ?? 0 <= covered + 1, max(covered, stored.bounds?.upperBound ?? 0) >= marked else {
+      throw .damaged(path: snapshots.directory, what: "the newest snapshot is missing, and the log does not replace it")
     }
     if let snapshot = newest.snapshot {
       do throws(WireError) { raft.snapshot = try SnapshotMetadata(decoding: snapshot.metadata.bytes) } catch {
@@ -179,7 +211,7 @@ final class ServerStorage {
         if case .saveSnapshot(_, let metadata, let state) = directive {
           try finishSteps(before: position)
           lostSnapshot = nil
-          do throws(DurableError) { try snapshots.save(metadata, state) } catch { lostSnapshot = error }
+          do throws(DurableError) { try snapshots.save(metadata, state, beside: log) } catch { lostSnapshot = error }
           results.append(lostSnapshot.map { .failed("\($0)") } ?? .done)
           continue
         }
@@ -212,6 +244,11 @@ final class ServerStorage {
 }
 
 extension SnapshotStore {
+  /// The same for a server that runs, whose log keeps the high-water mark.
+  func save(_ metadata: SnapshotMetadata, _ state: Spool, beside log: LogStore) throws(DurableError) {
+    try log.saveSnapshot(metadata.index.value) { () throws(DurableError) in try save(metadata, state) }
+  }
+
   /// Makes one of Raft's snapshots durable. Blocks.
   func save(_ metadata: SnapshotMetadata, _ state: Spool) throws(DurableError) {
     let encoded = metadata.encoded(paddedTo: Self.metadataRoom)

@@ -67,6 +67,12 @@ import Synchronization
     return unsafe info.me_mapsize
   }
 
+  /// The number of the last transaction that was committed.
+  var transaction: UInt64 {
+    var info = unsafe MDB_envinfo()
+    return unsafe mdb_env_info(environment, &info) == 0 ? UInt64(info.me_last_txnid) : 0
+  }
+
   var usedBytes: Int {
     var info = unsafe MDB_envinfo()
     var status = MDB_stat()
@@ -141,7 +147,7 @@ import Synchronization
     let reason = unsafe String(cString: mdb_strerror(code))
     switch code {
     case MDB_CORRUPTED, MDB_PAGE_NOTFOUND, MDB_INVALID, MDB_VERSION_MISMATCH, MDB_PANIC:
-      return .damaged(path: path, what: reason)
+      return .damaged(path: path + "/" + DatabaseFile.name, what: reason)
     default: return .failed(operation: operation, path: path, reason: reason)
     }
   }

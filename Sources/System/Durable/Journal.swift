@@ -60,22 +60,56 @@ struct Journal: Sendable {
 
   /// Opens the file of an earlier process; nil if there is none. Calls `body` with the payload of every record after
   /// `sequence`, in order. A record that was only partly written ends the journal, because it was never reported as
-  /// durable. A bad record followed by a good one means that the file is damaged.
+  /// durable. A bad record followed by a good one means that the file is damaged. So does a file of less than
+  /// `fileBytes`, unless it was cut behind its last record; then it gets its size back.
   static func open(
-    in directory: String, after sequence: UInt64, _ body: (RawSpan) throws(DurableError) -> Void
+    in directory: String, fileBytes: Int, after sequence: UInt64, _ body: (RawSpan) throws(DurableError) -> Void
   ) throws(DurableError) -> Journal? {
     let path = directory + "/" + name
     guard let bytes = try Files.read(path) else { return nil }
-    guard bytes.count >= headerBytes, bytes.bytes(0..<signature.count).equals(signature.bytes),
-      bytes.bytes.uint64(at: signature.count + 8) == CRC64.of(bytes.bytes(0..<(signature.count + 8)))
-    else { throw .damaged(path: path, what: "it is not a journal of this version") }
-    let salt = bytes.bytes.uint64(at: signature.count)
-    var journal = try Journal(path: path, fileBytes: bytes.count, salt: salt, lastSequence: sequence)
-    do throws(DurableError) { try journal.replay(bytes.bytes, body) } catch {
+    guard let salt = salt(of: bytes) else { throw .damaged(path: path, what: "its header is unreadable") }
+    var journal = try Journal(path: path, fileBytes: max(bytes.count, fileBytes), salt: salt, lastSequence: sequence)
+    do throws(DurableError) {
+      try journal.replay(bytes.bytes, body)
+      if bytes.count < fileBytes {
+        guard journal.end + recordHeaderBytes <= bytes.count,
+          bytes.bytes.uint64(at: journal.end + 8) != journal.lastSequence + 1
+        else { throw .damaged(path: path, what: "it has been cut to \(bytes.count) of \(fileBytes) bytes") }
+        try Files.reserve(fileBytes, of: path)
+      }
+    } catch {
       journal.close()
       throw error
     }
     return journal
+  }
+
+  /// Nil if the header is not intact.
+  private static func salt(of file: [UInt8]) -> UInt64? {
+    guard file.count >= headerBytes, file.starts(with: signature),
+      file.bytes.uint64(at: signature.count + 8) == CRC64.of(file.bytes(0..<(signature.count + 8)))
+    else { return nil }
+    return file.bytes.uint64(at: signature.count)
+  }
+
+  /// Every record of a damaged file whose checksum is right, of this pass or an earlier one, the oldest first.
+  static func intactRecords(in directory: String) throws(DurableError) -> [(sequence: UInt64, payload: [UInt8])] {
+    guard let file = try Files.read(directory + "/" + name), let salt = salt(of: file) else { return [] }
+    var records: [(sequence: UInt64, payload: [UInt8])] = []
+    var offset = headerBytes
+    var budget = 64 * file.count
+    while offset < file.count, budget > 0 {
+      let frame = frame(at: offset, in: file.bytes)
+      budget -= frame?.payload.count ?? 0
+      if let frame, checksum(file.bytes((offset + 8)..<frame.payload.upperBound), salt) == file.bytes.uint64(at: offset)
+      {
+        records.append((frame.sequence, Array(file[frame.payload])))
+        offset = frame.end
+      } else {
+        offset += 8
+      }
+    }
+    return records.sorted { $0.sequence < $1.sequence }
   }
 
   private mutating func replay(
@@ -167,7 +201,9 @@ struct Journal: Sendable {
   /// Starts again at the beginning, after everything has been written to the database.
   mutating func rewind() { end = Self.headerBytes }
 
-  private func checksum(_ bytes: RawSpan) -> UInt64 {
+  private func checksum(_ bytes: RawSpan) -> UInt64 { Self.checksum(bytes, salt) }
+
+  private static func checksum(_ bytes: RawSpan, _ salt: UInt64) -> UInt64 {
     var checksum = CRC64()
     checksum.add(salt)
     checksum.add(bytes)

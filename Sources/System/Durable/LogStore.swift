@@ -22,6 +22,8 @@ public final class LogStore: Sendable {
 
   /// The directory that holds the store's files.
   public let directory: String
+  /// The last entry whose checksum was wrong when the store was opened. `load` lets the log begin behind it.
+  public let lastUnreadableIndex: UInt64?
   private let limits: Limits
   private let database: Database
   private let lock: Int32
@@ -41,33 +43,59 @@ public final class LogStore: Sendable {
     var lastIndex: UInt64?
     /// The stored term and vote.
     var hardState: StoredHardState?
+    var transaction: UInt64 = 0
+    var mark: HighWaterMark?
+
+    var position: LogPosition {
+      var position = LogPosition()
+      position.sequence = journal?.lastSequence ?? sequence ?? 0
+      position.transaction = transaction
+      position.term = hardState?.term ?? 0
+      position.index = lastIndex ?? 0
+      return position
+    }
   }
 
   /// Opens or creates the log in `directory`, which is created if needed. Only one process at a time may do this.
-  public init(directory: String, limits: Limits = Limits()) throws(DurableError) {
+  /// Reads all of it, and throws `.damaged` if it is, or if it falls short of a position that it has had.
+  public init(directory: String, limits: Limits = Limits(), reaching known: LogPosition = LogPosition())
+    throws(DurableError)
+  {
     self.directory = directory
     self.limits = limits
     try Files.makeDirectory(directory)
     lock = try Files.lock(directory)
     do throws(DurableError) {
+      lastUnreadableIndex = try Self.checkDatabase(in: directory, reaching: known)
       database = try Database(path: directory, mapBytes: limits.initialMapBytes)
       let isSigned = try Self.checkSignature(database, directory)
       let size = database.mapBytes
       let sequence = try database.lastSequence(directory)
       var batches = RecentBatches()
-      let journal = try Journal.open(in: directory, after: sequence ?? 0) { (payload) throws(DurableError) in
+      let stored = try database.read { (reader) throws(DurableError) in try reader.entryBounds() }
+      let journal = try Journal.open(
+        in: directory, fileBytes: Journal.headerBytes + limits.journalBytes, after: sequence ?? 0
+      ) { (payload) throws(DurableError) in
         try batches.add(JournalBatch(decoding: payload, path: directory))
       }
-      if journal == nil, sequence ?? 0 > 0 {
-        throw .damaged(path: directory + "/" + Journal.name, what: "the file is missing")
+      var defect: String?
+      let reached = journal?.lastSequence ?? sequence ?? 0
+      if journal == nil, max(reached, known.sequence) > 0 {
+        defect = "the file is missing"
+      } else if reached < known.sequence {
+        defect = "it ends with batch \(reached), but \(known.sequence) were written"
+      } else if let first = batches.entries.first, let last = stored?.upperBound, first.index != last &+ 1 {
+        defect = "its entry \(first.index) does not follow entry \(last) of \(DatabaseFile.name)"
       }
-      let stored = try database.read { (reader) throws(DurableError) in try reader.entryBounds() }
-      if let first = batches.entries.first, let last = stored?.upperBound, first.index != last &+ 1 {
-        throw .damaged(path: directory, what: "entries \(last) and \(first.index) are not consecutive")
+      if let defect {
+        journal?.close()
+        throw .damaged(path: directory + "/" + Journal.name, what: defect)
       }
+      let transaction = database.transaction
       recent.withLock { $0 = batches }
       writer.withLock { state in
         state.mapBytes = size
+        state.transaction = transaction
         state.isSigned = isSigned
         state.journal = journal
         state.sequence = sequence
@@ -84,6 +112,33 @@ public final class LogStore: Sendable {
     Files.unlock(lock)
   }
 
+  /// Makes sure that LMDB can trust the file. Returns the last entry that does not match its checksum.
+  private static func checkDatabase(in directory: String, reaching known: LogPosition) throws(DurableError) -> UInt64? {
+    var defect: String?
+    var previous: UInt64?
+    var unreadable: UInt64?
+    let file = try DatabaseFile(in: directory) { key, record in
+      let isIntact = (try? RecordFormat.payload(key, record).byteCount) != nil
+      guard let index = RecordFormat.index(ofKey: key.bytes) else {
+        if !isIntact { defect = defect ?? "the term and vote, or another record beside the entries, is unreadable" }
+        return
+      }
+      if let previous, index != previous &+ 1 { defect = defect ?? "the entry after \(previous) is missing" }
+      if !isIntact { unreadable = index }
+      previous = index
+    }
+    defect = file.defect ?? defect
+    if let unreadable, unreadable == previous { defect = defect ?? "its last entry, \(unreadable), is unreadable" }
+    // A journal is made only after the first transaction.
+    if file.transaction == 0, known.transaction > 0 || Files.exists(directory + "/" + Journal.name) {
+      defect = defect ?? "it is missing or empty"
+    } else if file.transaction < known.transaction {
+      defect = defect ?? "it ends with transaction \(file.transaction), but \(known.transaction) were written"
+    }
+    if let defect { throw .damaged(path: directory + "/" + DatabaseFile.name, what: defect) }
+    return unreadable
+  }
+
   private static func checkSignature(_ database: Database, _ path: String) throws(DurableError) -> Bool {
     let found = try database.read { (reader) throws(DurableError) -> Bool?? in
       try reader.with(key: RecordFormat.versionKey) { (record) throws(DurableError) -> Bool? in
@@ -97,17 +152,34 @@ public final class LogStore: Sendable {
       }
     }
     // A log from an older version gets the signature of this version with its next batch.
-    if found == .some(.some(false)) { throw .damaged(path: path, what: "not a log of this version") }
+    if found == .some(.some(false)) {
+      throw .unusable(path: path, what: "not a log of this version", remedy: "start the nomadd that wrote it")
+    }
     return found == .some(.some(true))
   }
 
   // MARK: Writing
+
+  /// From now on the mark follows every write. Call it after `load`.
+  public func keep(_ mark: HighWaterMark) {
+    writer.withLock { state in
+      state.mark = mark
+      mark.note(state.position)
+    }
+  }
+
+  /// Runs `save`, which makes the snapshot with this index durable, and has the mark follow that too.
+  public func saveSnapshot(_ index: UInt64, by save: () throws(DurableError) -> Void) throws(DurableError) {
+    guard let mark = writer.withLock({ $0.mark }) else { return try save() }
+    try mark.saveSnapshot(index, by: save)
+  }
 
   /// Makes a batch durable: all of it when this returns, none of it when this throws.
   public func perform(_ operations: [StoreOperation]) throws(DurableError) {
     let failure = writer.withLock { state -> DurableError? in
       do throws(DurableError) {
         try perform(operations, &state)
+        state.mark?.note(state.position)
         return nil
       } catch {
         return error
@@ -171,6 +243,7 @@ public final class LogStore: Sendable {
       switch database.transact({ apply(recent, operations, $0, isSigned: state.isSigned, sequence: sequence) }) {
       case .done:
         state.isSigned = true
+        state.transaction = database.transaction
         state.sequence = sequence
         state.journal?.rewind()
         self.recent.withLock { $0 = RecentBatches() }
@@ -257,10 +330,11 @@ public final class LogStore: Sendable {
         throw .damaged(
           path: directory, what: "entries between \(bounds.lowerBound) and \(bounds.upperBound) are missing")
       }
-      for index in [bounds.lowerBound, bounds.upperBound] {
+      let first = lastUnreadableIndex.flatMap { bounds.contains($0 + 1) ? $0 + 1 : nil } ?? bounds.lowerBound
+      for index in [first, bounds.upperBound] {
         guard try entry(index, reader) != nil else { throw damaged("entry \(index)", .missing) }
       }
-      state.bounds = bounds.lowerBound...(recentBounds?.upperBound ?? bounds.upperBound)
+      state.bounds = first...(recentBounds?.upperBound ?? bounds.upperBound)
       return state
     }
   }
@@ -320,7 +394,7 @@ public final class LogStore: Sendable {
   }
 
   private func damaged(_ what: String, _ defect: RecordDefect) -> DurableError {
-    .damaged(path: directory, what: "\(what) is unreadable (\(defect))")
+    .damaged(path: directory + "/" + DatabaseFile.name, what: "\(what) is unreadable (\(defect))")
   }
 
   /// Bytes of the database that are in use.

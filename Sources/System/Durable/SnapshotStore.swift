@@ -93,12 +93,13 @@ public struct SnapshotStore: Sendable {
     var lost: UInt64?
     for name in try names() {
       let path = directory + "/" + name
-      var what = "length or checksum is wrong"
+      var error = DurableError.damaged(path: path, what: "length or checksum is wrong")
       if let snapshot = try Self.open(path) {
         guard let found = defect(snapshot) else { return (snapshot, skipped, lost) }
-        what = found
+        // The disk has kept what was written, so this is no damage that a repair should act on.
+        error = .unusable(path: path, what: found, remedy: "start the nomadd that wrote it, and report this")
       }
-      skipped.append(.damaged(path: path, what: what))
+      skipped.append(error)
       lost = max(lost ?? 0, Self.index(of: name))
     }
     return (nil, skipped, lost)

@@ -112,7 +112,8 @@ struct BackupService: Service {
 
   // MARK: What the directory holds
 
-  /// Raft's ID of the cluster is new in one that was rebuilt, even from a backup. Nomad's clusters have only the state's.
+  /// Raft's ID of the cluster is new in one that was rebuilt, even from a backup. Nomad's clusters have only the
+  /// one in their state.
   private static func cluster(_ core: borrowing ServerCore) -> String? {
     core.region.raft.cluster ?? core.replica.state.cluster?.clusterID
   }

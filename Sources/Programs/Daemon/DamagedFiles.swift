@@ -1,0 +1,85 @@
+import Configuration
+import Durable
+import Glibc
+import Synchronization
+
+/// The folder `damaged` in the directory of a server or a client. Nothing that is damaged is ever deleted: each repair
+/// moves its files into a new numbered folder there, under the names that they had.
+struct DamagedFiles {
+  /// The directory of the server or the client.
+  let directory: String
+
+  /// The folders of earlier repairs, the newest first.
+  func folders() throws(DurableError) -> [String] { try numbers().reversed().map { "\(directory)/damaged/\($0)" } }
+
+  private func numbers() throws(DurableError) -> [UInt32] {
+    try FileDirectory(directory + "/damaged").names().compactMap { UInt32($0) }.sorted()
+  }
+
+  /// Moves those of the names that exist, in this order, and returns the path of their new folder.
+  func setAside(_ names: [String]) throws(DurableError) -> String {
+    let folder = "damaged/\(UInt64(try numbers().last ?? 0) + 1)"
+    for name in names where SmallFile.exists(directory + "/" + name) {
+      try FileDirectory(directory).rename(name, to: folder + "/" + name)
+    }
+    return directory + "/" + folder
+  }
+
+  /// Sets aside every directory that is in the place of one of an agent's files, and every file in the place of one of
+  /// its directories. From then on they count as missing. Returns a sentence for each.
+  static func clearPlaces(of configuration: AgentConfiguration) throws(DurableError) -> [String] {
+    var warnings: [String] = []
+    if configuration.isServer, let path = configuration.serverDirectory {
+      let files = [
+        "in-use", "node-id", "high-water", "bootstrap", "ca-key.pem", "join-uses", "serf.keyring", "serf/snapshot",
+        "raft/in-use", "raft/data.mdb", "raft/lock.mdb", "raft/journal", "raft/commit-mark", "raft/peers.info",
+        "raft/peers.json",
+      ]
+      warnings += try DamagedFiles(directory: path).clear(files: files, in: ["raft", "serf"], flat: ["raft/snapshots"])
+    }
+    if configuration.isClient, let path = configuration.clientDirectory {
+      let files = ["in-use", "client-state", "addresses"]
+      warnings += try DamagedFiles(directory: path).clear(files: files, in: ["tasks"], flat: ["allocations"])
+    }
+    return warnings
+  }
+
+  /// The directories in `flat` hold nothing but files, of any name.
+  private func clear(files: [String], in directories: [String], flat: [String]) throws(DurableError) -> [String] {
+    func isDirectory(_ name: String) -> Bool { SmallFile.directoryExists(directory + "/" + name) }
+    var candidates = files + files.map { $0 + ".tmp" }
+    for name in flat where isDirectory(name) {
+      // A file system of its own may be mounted there.
+      candidates += try FileDirectory(directory + "/" + name).names().filter { $0 != "lost+found" }.map {
+        name + "/" + $0
+      }
+    }
+    let misplaced = (directories + flat).filter { SmallFile.exists(directory + "/" + $0) && !isDirectory($0) }
+    let names = misplaced + candidates.filter(isDirectory)
+    guard !names.isEmpty else { return [] }
+    let folder = try setAside(names)
+    return names.map { name in
+      let kind = misplaced.contains(name) ? "not a directory" : "a directory"
+      return "\(directory)/\(name) was \(kind), and is now in \(folder)"
+    }
+  }
+}
+
+/// LMDB reads the log through a memory map. If the file is cut while the server runs, or the disk cannot deliver a page
+/// of it, the kernel reports that by SIGBUS, which would end the process without a word.
+enum MappedFileFault {
+  /// The address of a C string that is never freed, because a signal handler must not allocate.
+  private static let message = Atomic<Int>(0)
+
+  /// From now on that signal prints the path and the remedy, and ends the process with status 1.
+  static func report(for path: String) {
+    let text = "nomadd: a mapped file cannot be read; \(path) was probably cut, or its disk fails; "
+    message.store(unsafe Int(bitPattern: strdup(text + DurableError.remedyForDamage + "\n")), ordering: .releasing)
+    signal(SIGBUS) { _ in
+      if let text = unsafe UnsafePointer<CChar>(bitPattern: MappedFileFault.message.load(ordering: .acquiring)) {
+        _ = unsafe write(STDERR_FILENO, text, strlen(text))
+      }
+      _exit(1)
+    }
+  }
+}

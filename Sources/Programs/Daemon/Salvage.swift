@@ -1,0 +1,131 @@
+import Archive
+import Base
+import Durable
+import Raft
+import State
+import Wire
+
+/// The newest state that can be put together from what is left of a damaged store: an intact snapshot or one of the
+/// cluster's backups, and the entries that follow it without a gap. Changes nothing on the disk.
+struct Salvage {
+  /// The state with all those entries applied.
+  private(set) var state = StateStore()
+  /// The last entry in it, and the configuration at that entry.
+  let summary: RaftSummary
+  /// What the entries were applied to, for people.
+  private(set) var origin = "the log"
+  /// The highest index that the store is known to have held.
+  let formerIndex: LogIndex
+  /// The highest term that the store is known to have held.
+  let formerTerm: Term
+  /// The IDs that this server has had.
+  let ids: Set<String>
+  /// Without a mark that has followed the store, nobody knows where its log ended.
+  private let hasMark: Bool
+
+  /// `directory` is that of the server, and `mark` its high-water mark. A backup counts if it lists this server.
+  init(directory: String, id: String?, mark: HighWaterMark.Content?, backups: String?) throws(StartFailure) {
+    hasMark = mark?.log.index ?? 0 > 0
+    do {
+      var raft = directory + "/raft"
+      var ids = Set([id].compactMap { $0 })
+      if mark?.stage == .rejoining {
+        let folders = try DamagedFiles(directory: directory).folders()
+        raft = folders.map { $0 + "/raft" }.first { SmallFile.exists($0 + "/in-use") } ?? raft
+        if let former = try folders.compactMap(ServerStorage.storedID).first { ids.insert(former) }
+      }
+      self.ids = ids
+      var state = StateStore()
+      var base = try Self.newestSnapshot(in: raft + "/snapshots", into: &state)
+      if let base { origin = "the snapshot at index \(base.index) and the log" }
+      let remains = try LogRemains(directory: raft, after: base?.index.value ?? 0)
+      var entries = remains.entries(after: base?.index.value ?? 0, term: base?.term.value ?? 0)
+      let reach = entries.last?.index ?? base?.index.value ?? 0
+      if let backups, let found = try Self.newestBackup(in: backups, beyond: reach, listing: ids, into: &state) {
+        base = found.metadata
+        origin = "the backup \(found.path) and the log"
+        entries = remains.entries(after: found.metadata.index.value, term: found.metadata.term.value)
+      }
+      let log = EntryList(entries: entries.map { LogEntry($0) })
+      var watches = WatchTable()
+      for entry in log.entries { state.apply(entry, waking: &watches) }
+      self.state = state
+      formerTerm = Term(max(remains.term, base?.term.value ?? 0, mark?.log.term ?? 0))
+      formerIndex = LogIndex(max(state.lastIndex, mark?.log.index ?? 0, mark?.snapshotIndex ?? 0))
+      let restored = RaftRestoredState(hardState: HardState(term: formerTerm), bounds: log.bounds, snapshot: base)
+      summary = try RaftSummary(restored, log, raft)
+    } catch {
+      throw StartFailure(sentence: "\(error)")
+    }
+    guard summary.lastIndex > 0 else {
+      throw StartFailure(
+        sentence: "nothing of the state can be read in \(directory)/raft, and \(backups ?? "this server") has no "
+          + "backup of its cluster. Copy one there and try again; or, to start empty, move raft, node-id and "
+          + "bootstrap out of \(directory), which keeps the CA's key")
+    }
+  }
+
+  /// What is lost, as a sentence.
+  var loss: String {
+    guard hasMark else { return "All changes after index \(summary.lastIndex) are lost; how many is not known." }
+    return summary.lastIndex < formerIndex
+      ? "The changes after index \(summary.lastIndex), up to index \(formerIndex), are lost."
+      : "No change is known to be lost."
+  }
+
+  private static func newestSnapshot(in directory: String, into state: inout StateStore) throws -> SnapshotMetadata? {
+    guard SmallFile.directoryExists(directory) else { return nil }
+    var metadata: SnapshotMetadata?
+    _ = try SnapshotStore(directory: directory).newest { snapshot in
+      do {
+        let found = try SnapshotMetadata(decoding: snapshot.metadata.bytes)
+        state = try StateStore(snapshot: snapshot.state, index: snapshot.index)
+        metadata = found
+        return nil
+      } catch {
+        return "\(error)"
+      }
+    }
+    return metadata
+  }
+
+  /// Files that are no backups, or damaged ones, are passed over.
+  private static func newestBackup(
+    in directory: String, beyond index: UInt64, listing ids: Set<String>, into state: inout StateStore
+  ) throws -> (path: String, metadata: SnapshotMetadata)? {
+    let files = FileDirectory(directory)
+    let candidates = try files.names().compactMap { name in
+      (try? ClusterBackup.manifest(of: files.read(name))).map { (name: name, manifest: $0) }
+    }
+    for (name, manifest) in candidates.sorted(by: { $0.manifest.index > $1.manifest.index })
+    where manifest.index > index {
+      var decoder = SnapshotDecoder(index: manifest.index)
+      guard let archive = try? ClusterBackup(reading: files.read(name)).snapshot,
+        let found = try? SnapshotArchive.read(archive, state: { try decoder.feed($0) }),
+        found.configuration.servers.contains(where: { ids.contains($0.id) }), let decoded = try? decoder.finish()
+      else { continue }
+      state = decoded
+      let metadata = SnapshotMetadata(
+        index: found.index, term: found.term, configuration: found.configuration,
+        configurationIndex: found.configurationIndex, cluster: manifest.cluster.isEmpty ? nil : manifest.cluster)
+      return (directory + "/" + name, metadata)
+    }
+    return nil
+  }
+}
+
+/// Consecutive entries in memory.
+private final class EntryList: LogReader {
+  let entries: [LogEntry]
+
+  init(entries: [LogEntry]) { self.entries = entries }
+
+  var bounds: ClosedRange<LogIndex>? { entries.first.flatMap { first in entries.last.map { first.index...$0.index } } }
+
+  func entries(in range: ClosedRange<LogIndex>, maximumBytes: Int) -> [LogEntry] {
+    guard let bounds, bounds.contains(range.lowerBound) else { return [] }
+    return Array(entries.dropFirst(range.lowerBound - bounds.lowerBound).prefix { $0.index <= range.upperBound })
+  }
+
+  func term(at index: LogIndex) -> Term? { entries(in: index...index, maximumBytes: .max).first?.term }
+}
