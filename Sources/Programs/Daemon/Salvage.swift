@@ -60,7 +60,7 @@ struct Salvage {
     guard summary.lastIndex > 0 else {
       throw StartFailure(
         sentence: "nothing of the state can be read in \(directory)/raft, and \(backups ?? "this server") has no "
-          + "backup of its cluster. Copy one there and try again; or, to start empty, move raft, node-id and "
+          + "backup of its cluster. Copy one there and try again; or, to start empty, move raft, node-id, origin and "
           + "bootstrap out of \(directory), which keeps the CA's key")
     }
   }

@@ -177,6 +177,9 @@ struct InitCommand {
     }
     let countsUses = SmallFile.exists(secrets.usesFile.path)
     let founds = servers == nil && (isNewAuthority || secrets.origin == nil && !countsUses)
+    // The mark of a former store would make the empty one look damaged.
+    let mark = SmallFile(ServerStorage.markPath(in: secrets.directory))
+    if founds, SmallFile.exists(mark.path) { try mark.remove() }
     var origin = secrets.origin ?? ServerOrigin(hasFormed: servers != nil)
     origin.region = region
     if founds || federation != nil {

@@ -25,9 +25,12 @@ extension ServerSecrets {
     let lock = try DirectoryLock(directory)
     defer { withExtendedLifetime(lock) {} }
     do {
-      let log = try LogStore(directory: directory + "/raft")
+      // A start does without a mark that is unreadable or another server's, and a store that is gone counts as empty.
+      let found = SmallFile.exists(directory + "/raft/journal") ? try? ServerStorage.mark(in: directory) : nil
+      let mark = found?.owner == serverID ? found : nil
+      let log = try LogStore(directory: directory + "/raft", reaching: mark?.log ?? LogPosition())
       let snapshots = try SnapshotStore(directory: directory + "/raft/snapshots")
-      let restored = try ServerStorage.readRaft(log, snapshots, directory).0
+      let restored = try ServerStorage.readRaft(log, snapshots, directory, reaching: mark?.snapshotIndex ?? 0).0
       let summary = try RaftSummary(restored, StoredLogReader(log), directory + "/raft")
       guard summary.lastIndex > 0 else { return (.empty, []) }
       return (.present(cluster: summary.cluster ?? ""), summary.configuration.servers)
