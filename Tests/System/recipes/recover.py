@@ -9,6 +9,7 @@ from .pages import recipe
 
 block = functools.partial(pages.block, "recover.md")
 pages.mere_output("recover.md", '[{"id": ')
+pages.mere_output("recover.md", "server {\n  backup {")
 
 
 @recipe(report=block("$ nomad operator quorum"), snapshots=block("nomad operator snapshot save"))
