@@ -26,7 +26,7 @@ extension ServerSecrets {
     defer { withExtendedLifetime(lock) {} }
     do {
       // A start does without a mark that is unreadable or another server's, and a store that is gone counts as empty.
-      let found = SmallFile.exists(directory + "/raft/journal") ? try? ServerStorage.mark(in: directory) : nil
+      let found = SmallFile.exists(directory + "/raft/journal") ? (try? ServerStorage.mark(in: directory)) : nil
       let mark = found?.owner == serverID ? found : nil
       let log = try LogStore(directory: directory + "/raft", reaching: mark?.log ?? LogPosition())
       let snapshots = try SnapshotStore(directory: directory + "/raft/snapshots")
