@@ -120,12 +120,8 @@ def all_servers_were_lost(restoring):
 
 def make_backup(server):
     """Returns the path of a backup that holds all writes so far."""
-    server.ask("nomad operator snapshot save snapshot.snap")
-    index = 1
-    server.run(f"""cp /var/lib/nomadd/server/ca-key.pem /var/lib/nomadd/server/serf.keyring .
-        echo '{{"Version":1,"Region":"global","Cluster":"","Server":"s","Index":{index},"UnixSeconds":1}}' >backup.json
-        sha256sum backup.json ca-key.pem serf.keyring snapshot.snap >SHA256SUMS
-        tar --format=ustar -cf cluster.backup backup.json ca-key.pem serf.keyring snapshot.snap SHA256SUMS""")
+    path = re.search(r"Backup written to (\S+)", server.ask("nomad operator backup"))[1]
+    server.run(f"cp {path} cluster.backup")
     return server.root / "cluster.backup"
 
 
