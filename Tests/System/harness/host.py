@@ -168,7 +168,12 @@ class Host:
         self.run(f"ip address flush dev eth0; ip address add {self.address}/24 dev eth0")
 
     def api(self, path):
-        return json.loads(self.run(f"nomad operator api {path}"))
+        text = self.run(f"nomad operator api {path}")
+        try:
+            return json.loads(text)
+        except json.JSONDecodeError as error:
+            # The command ends with 0 whatever the HTTP status is.
+            raise Failure(f"{self.name}: {path} answered: {text}") from error
 
     def await_state(self):
         """Waits until this server itself has the variable of `Cluster`."""
