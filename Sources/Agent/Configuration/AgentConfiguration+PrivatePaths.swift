@@ -7,7 +7,8 @@ extension AgentConfiguration {
     let state = [dataDirectory, serverDirectory, clientDirectory, allocationDirectory, volumesDirectory, log.file]
     let registryLogins = driverOptions.last { $0.key == "docker.auth.config" }?.value
     let keys = [tls.keyFile, client.rules.vault.keyFile, registryLogins]
-    let paths = (usual + state + keys).compactMap(\.self) + loadedFiles.flatMap(Self.privatePaths(ofFile:))
+    let named = usual + state + [server.backup.directory] + keys
+    let paths = named.compactMap(\.self) + loadedFiles.flatMap(Self.privatePaths(ofFile:))
     return Set(paths).filter { !$0.isEmpty }.sorted()
   }
 
