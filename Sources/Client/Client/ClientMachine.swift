@@ -206,7 +206,7 @@ public struct ClientMachine: Sendable {
   /// Between `beginDrain` and `.drained`.
   public var isDraining: Bool { drain != nil }
 
-  /// Drains the node if that is configured and this agent is the node; then `.drained` follows. Returns false otherwise.
+  /// Drains the node if that is configured and this agent is the node; then `.drained` follows. Otherwise false.
   public mutating func beginDrain(at now: Instant, effects: inout Effects) -> Bool {
     guard let settings = configuration.shutdownDrain, drain == nil, !core.isStopped, status.refusal.isEmpty else {
       return false

@@ -294,8 +294,8 @@ struct PlanningService: Service {
     }
   }
 
-  /// The draining nodes in the order of their IDs. No drain lasts longer than its deadline from the first time that this
-  /// leader sees it, whatever time a wrong clock has stored.
+  /// The draining nodes in the order of their IDs. No drain lasts longer than its deadline from the first time that
+  /// this leader sees it, whatever time a wrong clock has stored.
   mutating func drainingNodes(at now: WallTime) -> [NodeProfile] {
     drainDeadlines = drainDeadlines.filter { draining.contains($0.key) }
     return draining.sorted().compactMap { id in
