@@ -196,7 +196,7 @@ def first_link(options):
                               "127.0.0.1", "--no-start"], check=True, capture_output=True, text=True).stdout
     server = Agent([options.nomadd], "init", "127.0.0.1")
     server.process = subprocess.Popen([options.nomadd, "--config", folder], stdout=subprocess.DEVNULL)
-    server.context = ssl.create_default_context(cafile=re.search(r"the CA in (\S+)\.$", printed, re.M)[1])
+    server.context = ssl.create_default_context(cafile=f"{folder}/tls/ca.pem")
     body = {"OneTimeSecretID": re.search(r"https://127.0.0.1:4646/ui/\?ott=(\S+)", printed)[1]}
     server.token = eventually(lambda: server.ask("acl/token/onetime/exchange", body), 30)["Token"]["SecretID"]
     expect(server.ask("overview")["Rights"]["IsManagement"], True)
