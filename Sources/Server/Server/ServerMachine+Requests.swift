@@ -283,7 +283,11 @@ extension ServerMachine {
       effects.log.logSparingly(
         .error, "nomad.rpc", "No cluster leader",
         ["requests": "\(expired.count)", "why": report.summary, "remedy": report.remedy], at: instant)
-      for kept in expired { core.fail(kept.caller, core.noLeaderText, &effects) }
+      // Stale reads that have waited for a leader since the start are now answered without one.
+      let servesAgain = core.region.raft.hasResumedFromCommitMark && !core.replica.hasCaughtUp
+      for kept in expired {
+        if servesAgain { serve(kept, &effects) } else { core.fail(kept.caller, core.noLeaderText, &effects) }
+      }
     }
     for (waiter, kept) in core.requests.takeExpiredBlocked(at: instant) {
       core.replica.watches.unwatch(waiter)

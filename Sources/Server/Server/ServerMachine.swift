@@ -51,6 +51,7 @@ public struct ServerMachine: ~Copyable {
     {
       core.authenticator.initialSecret = configuration.initialManagementSecret
     }
+    core.replica.awaitsLeaderUntil = now.instant + ServerCore.leaderHold
     repeat { settle(&effects) } while core.region.raft.deliverCommitted(effects: &effects)
   }
 

@@ -16,6 +16,9 @@ struct Replica: Sendable {
   var snapshots = Snapshots()
   /// The state has been as new as a leader's since this process started.
   var hasCaughtUp = false
+  /// After a start, stale reads of work wait for a leader until this time. When a whole region restarts, a follower
+  /// may not know yet that the last write was committed, and would deny that a job exists.
+  var awaitsLeaderUntil = Instant.start
   /// What the operator has been warned about.
   var reportedTables = ForeignTables.none
   var reportedUnreadable = 0

@@ -86,6 +86,9 @@ extension ServerCore {
       return region.directory.server(address: address)?.isNomad != true && region.raft.hasCaughtUp
         && region.raft.events.isEmpty
     case .nobody, .notReady:
+      guard replica.hasCaughtUp || region.raft.hasCaughtUp || now.instant >= replica.awaitsLeaderUntil else {
+        return false
+      }
       // This server may be cut off from a majority that has moved on. That is good enough for people who look into an
       // outage, but not for what runs tasks, and not for a caller who has seen something newer.
       return !lacksState && !steersTasks(row, request) && request.options.minimumQueryIndex <= replica.state.lastIndex
@@ -114,7 +117,7 @@ extension ServerCore {
   /// Keeps a request until some server can serve it.
   mutating func hold(_ request: borrowing Request, _ effects: inout Effects) {
     let kept = keep(request, until: request.until ?? (now.instant + Self.leaderHold))
-    if !requests.hold(kept) { fail(request.caller, noLeaderText, &effects) }
+    if kept.until <= now.instant || !requests.hold(kept) { fail(request.caller, noLeaderText, &effects) }
   }
 
   func keep(_ request: borrowing Request, until: Instant) -> RequestTable.Kept {
