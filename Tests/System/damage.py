@@ -47,6 +47,9 @@ def files(agent):
         if not path.is_file() or parts[0] == "alloc" or "damaged" in parts or path.suffix in (".tmp", ".damaged"):
             continue
         role = "/".join(parts)
+        # This is the empty lock of `init` and `join`, which no agent writes again.
+        if role == "setting-up":
+            continue
         if path.parent.name in ("snapshots", "backups", "allocations", "tasks"):
             folder = "/".join(parts[:-1])
             role = f"{folder}/{sum(each.startswith(folder) for each in found)}"
