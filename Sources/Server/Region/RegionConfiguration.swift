@@ -122,7 +122,7 @@ public struct RegionConfiguration: Sendable {
     for line in lines {
       if line == "leave" {
         members.removeAll()
-      } else if line.hasPrefix("alive: "), let space = line.lastIndex(of: " ") {
+      } else if line.hasPrefix("alive: "), let space = line.dropFirst(7).lastIndex(of: " ") {
         let name = String(line[line.index(line.startIndex, offsetBy: 7)..<space])
         guard let address = SocketAddress(line[line.index(after: space)...]) else { continue }
         if members.updateValue(address, forKey: name) == nil { order.append(name) }
