@@ -1,3 +1,4 @@
+import ACL
 import Base
 import Client
 import Testing
@@ -98,6 +99,25 @@ import Wire
     first.errors = [:]
     world.run(.seconds(1))
     #expect(world.client.status.isRegistered)
+  }
+
+  @Test func `a secret that a ban has ended is replaced, and one that the leader refuses is taken back`() {
+    let world = World(World.configuration([1]))
+    let server = world.addServer(1, list: [1])
+    func answerOnce(with error: String) {
+      server.errors[.nodeRegister] = error
+      let count = server.count(.nodeRegister)
+      for _ in 0..<10_000 where server.count(.nodeRegister) == count { world.run(.milliseconds(1)) }
+      world.run(.milliseconds(5))
+    }
+    answerOnce(with: NodeSecret.ended)
+    #expect(world.client.persisted.secretID != World.identity.secretID)
+    #expect(world.client.persisted.firstSecret == World.identity.secretID)
+    answerOnce(with: "node secret ID does not match. Not registering node.")
+    #expect(world.client.persisted.secretID == World.identity.secretID)
+    server.errors = [:]
+    world.run(.seconds(5))
+    #expect(world.client.status.isRegistered && world.client.persisted.nodeID == World.identity.nodeID)
   }
 
   @Test func `a forgotten node registers again immediately`() {

@@ -92,6 +92,46 @@ import Workload
     #expect(try !showsIt(to: developer))
   }
 
+  @Test(arguments: [RPCMethod.jobList, .nodePoolListJobs])
+  func `a list selects its rows by what the caller may read of them`(method: RPCMethod) throws {
+    let lister = try server.token(
+      #"namespace "default" { policy = "read" } namespace "prod" { capabilities = ["list-jobs"] }"#
+        + #" node_pool "default" { policy = "read" }"#)
+    func list(_ filter: String, as token: String) throws -> [String] {
+      let reply = try server.call(method, ["Namespace": "*", "Name": "default", "Filter": .string(filter)], as: token)
+      return reply["Jobs"]?.array?.compactMap { $0["Namespace"]?.string } ?? []
+    }
+    let inside = #"any TaskGroups as g { any g.Tasks as t { t.Driver == "raw_exec" } }"#
+    #expect(try list(inside, as: LoneServer.management) == ["default", "prod"])
+    #expect(try list(inside, as: lister) == ["default"])
+    let shown = #"ID == "secret" and Type == "service" and Stop == false and Periodic is nil and Priority == 50"#
+    #expect(try list(shown, as: lister) == ["prod"])
+    // An error that depends on a hidden field would tell as much as a row.
+    #expect(try list(#"Namespace == "prod" and (any TaskGroups as g { g.Count == "x" })"#, as: lister).isEmpty)
+  }
+
+  @Test func `a page token names nothing that the caller may not see`() throws {
+    try put("app/a")
+    try put("other/hidden")
+    for method in [RPCMethod.jobList, .allocationList, .evalList, .deploymentList, .variablesList] {
+      for isReversed in [false, true] {
+        let request: JSONObject = ["Namespace": "*", "PerPage": 1, "Reverse": .bool(isReversed)]
+        var own = request
+        own["Namespace"] = "default"
+        let tokens = try [own, request].map { try server.call(method, $0, as: developer)["NextToken"]?.string ?? "" }
+        #expect(tokens[0] == tokens[1] && !tokens[1].contains("hidden"), "\(method.name)")
+      }
+    }
+  }
+
+  @Test func `a node cannot filter allocations by their jobs`() throws {
+    func request(_ filter: String) -> JSONObject {
+      ["JobID": "web", "Filter": .string(filter), "AuthToken": LoneServer.secret]
+    }
+    #expect(try server.call(.jobAllocations, request(#"JobID == "web""#))["Allocations"]?.array?.count == 1)
+    #expect(try server.refusal(.jobAllocations, request(#"Job.Name == "web""#)).contains("couldn't find key"))
+  }
+
   @Test func `the namespace of an object counts, not that of the request`() throws {
     let request: JSONObject = [
       "AllocID": .string("\(hidden.id)"), "EvalID": .string("\(try #require(hidden.evaluationID))"),
@@ -209,6 +249,25 @@ import Workload
     server.pass(.seconds(1))
     #expect(events(since: start).contains(Permission.denied) && !events(since: start).contains("later"))
     #expect(server.machine.streams.tasks.isEmpty)
+  }
+
+  @Test func `a restore that outlasts its token changes nothing`() throws {
+    let start = server.open(.operatorSnapshotSave, [:], as: LoneServer.management).start
+    let saved = Array(server.streamed[start...])
+    var reader = MessagePackReader(saved.bytes)
+    try reader.skip()
+    var upload: [UInt8] = []
+    StreamPiece.encode(Array(saved[reader.offset...]), isLast: true, into: &upload)
+    try put("later")
+    for isDeleted in [true, false] {
+      let made = try server.call(.aclUpsertTokens, ["Tokens": [["Type": "management"]]])["Tokens"]?.array?.first
+      let stream = server.open(.operatorSnapshotRestore, [:], as: try #require(made?["SecretID"]?.string)).stream
+      if isDeleted { _ = try server.call(.aclDeleteTokens, ["AccessorIDs": [try #require(made?["AccessorID"])]]) }
+      let start = server.streamed.count
+      server.drive { $0.sendStream(stream, upload, at: $1, effects: &$2) }
+      #expect(events(since: start).contains(Permission.denied) == isDeleted)
+      if isDeleted { #expect(server.state.variable(ScopedName("later", in: "default")) != nil) }
+    }
   }
 
   @Test func `a blocking query is checked again when it wakes`() throws {

@@ -150,6 +150,30 @@ import Workload
     #expect(try server.call(.variablesRead, ["Path": "a"])["Data"]?["Items"]?["x"] == "1")
   }
 
+  @Test func `a key whose variables are being moved is not removed, not even by force`() throws {
+    for number in 0..<300 {
+      _ = try server.call(.variablesApply, ["Op": "set", "Var": ["Path": .string("v\(number)"), "Items": ["x": "1"]]])
+    }
+    let removal: JSONObject = ["KeyID": .string(try #require(server.state.activeRootKey).key), "Force": true]
+    _ = try server.call(.keyringRotate, ["Full": true])
+    #expect(try server.refusal(.keyringDelete, removal).contains("still being moved"))
+    server.pass(.seconds(5))
+    _ = try server.call(.keyringDelete, removal)
+    #expect(try server.call(.variablesRead, ["Path": "v99"])["Data"]?["Items"]?["x"] == "1")
+  }
+
+  @Test(arguments: [false, true]) func `root keys are rotated as often as is configured`(isConfigured: Bool) throws {
+    let server = try LoneServer.withACLs { $0.rootKeyLifetime = isConfigured ? .hours(1) : nil }
+    func states(after time: Interval) -> [String] {
+      server.pass(time)
+      return server.state.rootKeys.map(\.state).sorted()
+    }
+    #expect(states(after: .minutes(25)) == ["active"])
+    #expect(states(after: .minutes(30)) == (isConfigured ? ["active", "prepublished"] : ["active"]))
+    #expect(states(after: .minutes(30)) == (isConfigured ? ["active", "inactive"] : ["active"]))
+    #expect(states(after: .minutes(10)).count == (isConfigured ? 3 : 1))
+  }
+
   @Test func `a lock keeps others out until its holder stops renewing it`() throws {
     func apply(_ operation: JSONValue) throws -> JSONObject {
       try server.call(.variablesApply, ["Op": operation, "Var": ["Path": "a", "Items": ["x": "1"]]])

@@ -108,6 +108,43 @@ import Workload
     }
   }
 
+  @Test func `no identity is signed for an allocation that has ended`() throws {
+    let server = try LoneServer.withACLs()
+    try server.addNode()
+    let allocation = try server.run(task: ["Identities": [["Name": "vault", "Audience": ["vault.io"]]]])
+    func isSigned() throws -> Bool {
+      let wanted: JSONValue = [["AllocID": allocation, "WorkloadIdentifier": "t", "IdentityName": "vault"]]
+      let reply = try server.call(.allocationSignIdentities, ["Identities": wanted, "AuthToken": LoneServer.secret])
+      return reply["SignedIdentities"]?.array?.isEmpty == false
+    }
+    #expect(try isSigned())
+    let report: JSONValue = [["ID": allocation, "ClientStatus": "complete"]]
+    _ = try server.call(.nodeUpdateAllocation, ["Alloc": report, "AuthToken": LoneServer.secret])
+    #expect(try !isSigned())
+  }
+
+  @Test func `only who knows a node's secret can replace it`() throws {
+    let server = try LoneServer.withACLs()
+    let first = "77777777-2222-4333-8444-555555555555"
+    func register(_ secret: String, after former: [String]) throws {
+      var request = newNode()
+      var node = try #require(request["Node"]?.object)
+      node["SecretID"] = .string(secret)
+      request["Node"] = .object(node)
+      request["FormerSecretIDs"] = .array(former.map(JSONValue.string))
+      _ = try server.call(.nodeRegister, request, as: "")
+    }
+    func works(_ secret: String) throws -> Bool {
+      try !server.denies(.nodeGetNode, ["NodeID": Self.thiefID], as: secret)
+    }
+    try register(first, after: [])
+    #expect(throws: RPCErrorMessage.self) { try register(Self.thief, after: [Self.thief, ""]) }
+    #expect(try works(first) && !works(Self.thief))
+    try register(Self.thief, after: [first])
+    #expect(try !works(first) && works(Self.thief))
+    #expect(throws: RPCErrorMessage.self) { try register(first, after: [first]) }
+  }
+
   @Test func `one node gets nothing of another`() throws {
     let server = try LoneServer.withACLs()
     try server.addNode()

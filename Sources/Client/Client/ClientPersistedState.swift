@@ -8,6 +8,8 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
   public var nodeID = ""
   /// What the node proves its identity to servers with. Nomad's `SecretID`.
   public var secretID = ""
+  /// The secrets that this node has had before, oldest first. After `returnToFormerSecret` one is in use again.
+  var formerSecrets: [String] = []
   /// The machine on which this identity was created; empty if unknown.
   public var machineID = ""
   /// The identity that the region signed for this node; empty if there is none.
@@ -43,10 +45,30 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
     self.servers = servers
   }
 
+  /// The secret with which the node began. It names files that running tasks use, so it outlasts every replacement.
+  public var firstSecret: String { formerSecrets.first ?? secretID }
+
+  /// Takes `secret`, a new UUID, which the servers store at the next registration.
+  public mutating func replaceSecret(by secret: String) {
+    if !formerSecrets.contains(secretID) { formerSecrets.append(secretID) }
+    if formerSecrets.count >= Self.formerSecretsMax { formerSecrets.remove(at: 1) }
+    secretID = secret
+  }
+
+  /// Goes back by one secret, and from the first to the last. None is forgotten, because a refusal may be overtaken by
+  /// a leader that has stored the refused one. Precondition: there are former secrets.
+  mutating func returnToFormerSecret() {
+    if !formerSecrets.contains(secretID) { formerSecrets.append(secretID) }
+    secretID = formerSecrets.prefix { $0 != secretID }.last ?? formerSecrets[formerSecrets.count - 1]
+  }
+
+  private static let formerSecretsMax = 16
+
   /// Addresses that cannot be parsed are omitted.
   public mutating func declare(_ field: inout Fields) {
     field("NodeID", &nodeID)
     field("SecretID", &secretID)
+    field("FormerSecretIDs", &formerSecrets, .sparse)
     field("MachineID", &machineID)
     field("SignedIdentity", &signedIdentity)
     field.converted("Servers", servers.map(\.description)) {

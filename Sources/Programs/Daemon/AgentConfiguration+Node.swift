@@ -3,6 +3,7 @@ import Client
 import Configuration
 import Glibc
 import Runner
+import State
 import Wire
 import Workload
 
@@ -53,6 +54,12 @@ extension AgentConfiguration {
     throws(StartFailure)
   {
     let all = host.interfaces
+    // The bridge maps ports for IPv4 only.
+    let exposed = all.first { $0.address.isPublic && $0.address.networkBytes.count == 4 }
+    description.attributes.removeAll { $0.name == PublicAddress.attribute }
+    if client.rules.publishesPortsEverywhere, let exposed {
+      description.attributes.append(NodeAttribute(PublicAddress.attribute, "\(exposed.address)"))
+    }
     if let text = node.interface {
       let name = try host.interface(text)
       if unsafe if_nametoindex(name) == 0 {

@@ -117,7 +117,7 @@ extension ClientStorage {
 
   /// Nil in development mode, where nothing needs to outlive the agent.
   func memoryDirectory(_ state: ClientPersistedState) -> String? {
-    keepsTasks ? MemoryDirectory.path(forNode: state.secretID) : nil
+    keepsTasks ? MemoryDirectory.path(forNode: state.firstSecret) : nil
   }
 
   /// Gives the client what the agent's last run has left.

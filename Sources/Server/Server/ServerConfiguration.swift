@@ -56,6 +56,8 @@ public struct ServerConfiguration: Sendable {
   public var timeZones = TimeZones { _ in nil }
   /// The `iss` claim of signed identities; empty for none.
   public var identityIssuer = ""
+  /// How long a root key stays the active one; nil: until the operator rotates it.
+  public var rootKeyLifetime: Interval?
   /// Lines of events that are kept for later subscribers; 0 turns the event stream off.
   public var eventBufferSize = 100
 

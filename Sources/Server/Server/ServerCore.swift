@@ -23,7 +23,7 @@ struct ServerCore: ~Copyable {
   /// Requests that waited for a service, and are to be served again.
   var resumed: ArraySlice<RequestTable.Kept> = []
   var longLists = LongLists()
-  /// For the sessions of clients: the variable that would ban their key. Certificates are slow to read.
+  /// For the sessions of clients: the variable that would ban their key.
   var bans: [SessionID: ScopedName] = [:]
   /// The entry after which everything that earlier leaders committed is applied, while this new leader waits for it.
   var barrier: LogIndex?

@@ -14,7 +14,15 @@ extension ServerMachine {
   mutating func serve(_ request: Request, _ effects: inout Effects) {
     var request = request
     if request.until == nil { core.activity.calls.received(request.method, from: request.caller, at: core.now.instant) }
-    do { try route(&request, &effects) } catch { core.fail(request.caller, RequestError(error).text, &effects) }
+    do {
+      guard request.method == .nodeRegister, let body = try core.registrationWithKey(request) else {
+        return try route(&request, &effects)
+      }
+      var registration = Request(request.caller, request.method, request.name, body.bytes, until: request.until)
+      try route(&registration, &effects)
+    } catch {
+      core.fail(request.caller, RequestError(error).text, &effects)
+    }
   }
 
   /// The only place from which handlers are called, apart from those of streams (`StreamService.route`).

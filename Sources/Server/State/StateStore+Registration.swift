@@ -1,3 +1,4 @@
+import ACL
 import Base
 import Wire
 import Workload
@@ -5,7 +6,7 @@ import Workload
 /// `Node.Register`: how the request is checked, and what its entry does.
 extension StateStore {
   /// Checks the encoded request and builds its log entry, with status, eligibility and computed class filled in. Throws
-  /// if the node is undecodable or incomplete, or if its secret differs from the stored one.
+  /// if the node is undecodable or incomplete, or if the stored secret is neither its present one nor a former one.
   public func prepareRegister(_ body: RawSpan, at now: WallTime) throws(RequestError) -> PreparedChange {
     var request = try NodeRegistration(request: body)
     try Shape.node.check(request.node, named: "Node")
@@ -14,7 +15,11 @@ extension StateStore {
     try Self.check(request.event)
     let id = try Self.nodeID(node.spelledID)
     let stored = nodes[id]
-    if let stored, !stored.secretID.isEmpty, stored.secretID != node.secretID { throw .secretMismatchOnRegistration }
+    if let stored, !stored.secretID.isEmpty, stored.secretID != node.secretID {
+      let former = try? body.field(NodeSecret.formerField, or: [String]())
+      guard former?.contains(stored.secretID) == true else { throw .secretMismatchOnRegistration }
+      request.event = Encoded(NodeEvent("Node secret replaced", at: now))
+    }
     if node.status.isEmpty { node.status = Node.initializing }
     // A restarted agent stays ready, since its tasks kept running. One that was down must report that it is back.
     if node.status == Node.initializing, stored?.status == Node.ready { node.status = Node.ready }
@@ -54,11 +59,23 @@ extension StateStore {
   mutating func indexSecret(of node: Node) {
     forgetSecret(of: node.id)
     if let secret = try? NodeID(node.secretID) { nodesBySecret.insert(node.id, into: secret) }
+    let record = node.packed
+    if let name = (try? record.bytes.field("Links", or: NameMap<String>()))?[Self.keyLink] {
+      keyNames.update(node.id, or: name) { $0 = name }
+    }
   }
 
   mutating func forgetSecret(of id: NodeID) {
     if let secret = try? NodeID(nodes[id]?.secretID ?? "") { nodesBySecret.remove(id, from: secret) }
+    _ = keyNames.remove(id)
   }
+
+  /// The entry of a node's `Links` in which servers record the name of the key that has registered it. Nomad's servers
+  /// keep links as they are, and nothing is scheduled by them.
+  public static let keyLink = "nomadd.key"
+
+  /// The name of the client's key that has last registered this node; nil if none was recorded. O(log n).
+  public func keyName(ofNode id: NodeID) -> String? { keyNames[id] }
 
   /// The node that has this secret. O(log n).
   public func nodeID(withSecret text: String) -> NodeID? {

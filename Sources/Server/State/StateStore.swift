@@ -15,6 +15,8 @@ public struct StateStore: Hashable, Sendable {
   var nodes = NodeTable()
   /// By their secrets, where those are UUIDs.
   var nodesBySecret = GroupIndex<NodeID, NodeID>()
+  /// The `keyLink` of the nodes that have one.
+  var keyNames = SortedMap<NodeID, String>()
   var work = WorkTables()
   var indexes = TableIndexes()
   var catalog = CatalogTables()

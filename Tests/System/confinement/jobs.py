@@ -215,8 +215,14 @@ def a_key_file_is_hidden_in_a_volume_too(cluster):
 def ports_are_open_only_where_the_operator_expects(cluster):
     task = {"Name": "t", "Driver": "exec", "Config": {"command": "/bin/busybox", "args": ["httpd", "-f", "-p", "8080"]}}
     network = {"Mode": "bridge", "ReservedPorts": [{"Label": "web", "Value": 8001, "To": 8080}]}
-    cluster.agent.ask("jobs", {"Job": {"ID": "web", "TaskGroups": [
-        {"Name": "g", "Tasks": [task], "Networks": [network]}]}})
+
+    def job(network):
+        return {"Job": {"ID": "web", "TaskGroups": [{"Name": "g", "Tasks": [task], "Networks": [network]}]}}
+
+    public = {"Mode": "bridge", "DynamicPorts": [{"Label": "web", "HostNetwork": "public"}]}
+    expect_in(cluster.agent.ask("job/web/plan", job(public))["Warnings"], "public address 198.51.100.1")
+    expect("public address" in cluster.agent.ask("job/web/plan", job(network))["Warnings"], False)
+    cluster.agent.ask("jobs", job(network))
 
     def answers(address):
         return subprocess.call(["busybox", "nc", "-w", "5", address, "8001", "-e", "true"], **sandbox.log("nc")) == 0

@@ -1,12 +1,15 @@
 """What a node hears from its server. The RPC port has no TLS here, so that a relay can record it."""
 import base64
 import contextlib
+import http.client
 import re
 import socket
 import threading
+import time
 
-from client_access import ACL, CLIENT, SERVER, execute, running, start, status
+from client_access import ACL, CLIENT, SERVER, execute, make_token, running, start, status
 from harness import Agent, Failure, eventually, expect, expect_in, rpc, wait
+from harness.websocket import Closed, WebSocket
 
 RELAY = "127.0.0.9"
 TASK = {"Name": "t", "Driver": "raw_exec",
@@ -101,6 +104,52 @@ def what_a_node_gets_instead_is_good_for_nothing_else(cluster):
     raise Failure("a stranger is told what the token allows")
 
 
+def follow(agent, path, secret):
+    """Opens a stream over HTTP. Returns a function that reads a piece, and nothing at its end."""
+    connection = http.client.HTTPConnection(agent.address, 4646, timeout=60)
+    connection.request("GET", "/v1/" + path, headers={"X-Nomad-Token": secret})
+    answer = connection.getresponse()
+    expect((agent.name, path, answer.status), (agent.name, path, 200))
+    return answer.read1
+
+
+def converse(agent, path, secret):
+    """The same for a WebSocket, once its first message has arrived."""
+    peer = WebSocket(agent.address, "/v1/" + path)
+    peer.send({"version": 1, "auth_token": secret})
+    peer.receive()
+    return lambda: [peer.receive()]
+
+
+def a_deleted_token_ends_on_connections_that_are_open(cluster):
+    server, allocation = cluster.server, running(cluster.server)
+    rules = 'namespace "default" {\npolicy = "write"\ncapabilities = ["alloc-node-exec"]\n}\nagent { policy = "read" }'
+    token = make_token(server, "reader", rules)
+    secret, shell = token["SecretID"], "%5B%22sh%22,%22-c%22,%22echo%20hi;cat%22%5D"
+    streams, queries = {}, []
+    for agent in (server, cluster.client, cluster.other):
+        for path in (f"client/fs/logs/{allocation}?task=t&type=stdout&follow=true", "agent/monitor",
+                     f"client/fs/stream/{allocation}?path=alloc/logs/t.stdout.0", "event/stream?topic=Job&index=1"):
+            streams[agent.name, path] = follow(agent, path, secret)
+        for path in (f"client/allocation/{allocation}/exec?task=t&ws_handshake=true&command={shell}", "overview/live",
+                     "logs/j"):
+            streams[agent.name, path] = converse(agent, path, secret)
+        index = server.request("/v1/jobs")[1]["X-Nomad-Index"]
+        queries.append(http.client.HTTPConnection(agent.address, 4646, timeout=60))
+        queries[-1].request("GET", f"/v1/jobs?index={index}", headers={"X-Nomad-Token": secret})
+
+    server.ask(f"acl/token/{token['AccessorID']}", method="DELETE")
+    server.ask("jobs", {"Job": {"ID": "later", "TaskGroups": [{"Name": "g", "Count": 0, "Tasks": [TASK]}]}})
+    expect([query.getresponse().status for query in queries], [403] * 3)
+    end = time.monotonic() + 40
+    for name, read in streams.items():
+        # A stream breaks off, so that it does not pass for complete.
+        with contextlib.suppress(Closed, ConnectionError, http.client.IncompleteRead):
+            while piece := read():
+                if time.monotonic() > end or "later" in str(piece):
+                    raise Failure(f"{name} goes on without its token")
+
+
 def one_address_cannot_keep_a_client_from_serving(cluster):
     query = "GET /v1/acl/auth-methods?index=999999&wait=5m HTTP/1.1\r\nHost: a\r\n\r\n"
     with contextlib.ExitStack() as stack:
@@ -115,5 +164,5 @@ def one_address_cannot_keep_a_client_from_serving(cluster):
 
 ALL = [
     a_callers_token_never_reaches_a_node, what_a_node_gets_instead_is_good_for_nothing_else,
-    one_address_cannot_keep_a_client_from_serving,
+    a_deleted_token_ends_on_connections_that_are_open, one_address_cannot_keep_a_client_from_serving,
 ]

@@ -42,12 +42,12 @@ def five_machines(forming, variables, tokens, ban):
     expect_in(stolen.join(named), f"through {cluster.servers[2].address}")
     key = re.search(r"admitted a client: name=stolen \S+ key=(\w+)", cluster.servers[2].journal.read_text())[1]
     node = next(node["ID"] for node in first.api("/v1/nodes") if node["Name"] == "stolen")
-    ban.run(first, {"5f1c0e7a9b3d2c48": key, "NODE": node})
+    ban.run(first, {"5f1c0e7a9b3d2c48": key})
     expect_in(stolen.run(f"nomadd join {named}", 1), "already been used")
     former = (stolen.config / "tls/agent-key.pem").read_text()
     stolen.join(many)
     expect((stolen.config / "tls/agent-key.pem").read_text() != former, True)
-    first.run(f"nomad node eligibility -enable {node}")
+    eventually(lambda: expect(first.api(f"/v1/node/{node}")["Status"], "ready"))
     first.await_cluster(cluster.servers, cluster.clients + [stolen])
     stolen.kill()
 

@@ -20,6 +20,10 @@ struct HostRequest: Record {
       let reply = core.configuration.hostReport?.reply(agentID: core.persisted.nodeID)
       return reply.map { .reply($0) } ?? .error(HostReport.refusal)
     case .nodeIdentityRenew:
+      // Only nomadd's servers name their cluster, and only they let a node change its secret.
+      guard core.persisted.cluster.isEmpty || heartbeats.replaceSecret(&core) else {
+        return .error("cannot read random bytes for a new secret")
+      }
       heartbeats.renewIdentity(core)
       return .fields { _ in }
     case .nodeIdentityGet:

@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import Wire
 import Workload
 
@@ -76,6 +77,23 @@ extension Heartbeats {
     effects.log.logSparingly(
       .error, ClientCore.logModule, "this agent is not the node that its data directory names",
       ["reason": core.status.refusal, "remedy": remedy], at: core.now)
+  }
+
+  /// Gives the node a new secret, and registers it. False if the system has no random numbers.
+  mutating func replaceSecret(_ core: inout ClientCore) -> Bool {
+    guard let secret = SecureRandom.uuid() else { return false }
+    core.persisted.replaceSecret(by: secret)
+    core.emit(.identityChanged)
+    revise(core)
+    return true
+  }
+
+  /// The leader has refused the new secret, as Nomad's and earlier versions of nomadd do.
+  mutating func returnToFormerSecret(_ core: inout ClientCore, _ effects: inout Effects) {
+    guard !core.persisted.formerSecrets.isEmpty else { return }
+    effects.log.log(.warn, ClientCore.logModule, "the leader has refused this node's secret; trying the former one")
+    core.persisted.returnToFormerSecret()
+    core.emit(.identityChanged)
   }
 
   /// The node is another one from now on.

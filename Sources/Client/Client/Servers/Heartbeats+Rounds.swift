@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 import Wire
@@ -90,10 +91,12 @@ extension Heartbeats {
       NodeStatusUpdate(core.persisted.nodeID, status: round.nodeStatus).pack(with: write, into: &plain)
     }
     let cluster = wantedCluster(core)
-    guard !cluster.isEmpty || wantsIdentity else { return plain }
+    let former = round.kind == .registration ? core.persisted.formerSecrets : []
+    guard !cluster.isEmpty || wantsIdentity || !former.isEmpty else { return plain }
     let patched = try? [UInt8].patched(plain.bytes) { patch in
       if !cluster.isEmpty { patch.set("\(ClusterMismatch.field)", text: cluster) }
       if wantsIdentity { patch.set("ForceIdentityRenewal") { $0.pack(true) } }
+      if !former.isEmpty { patch.set("\(NodeSecret.formerField)") { former.pack(into: &$0) } }
     }
     // Our own encoding is always a map.
     return patched ?? plain
@@ -279,6 +282,9 @@ extension Heartbeats {
       endAcceptedSessions(&core, &effects)
       nextRound = core.now
     case .registration, .heartbeat:
+      if text.contains(ServerFailure.secretMismatch) { returnToFormerSecret(&core, &effects) }
+      // Without random numbers the next round is refused again, and tries again.
+      if text.contains(NodeSecret.ended) { _ = replaceSecret(&core) }
       if text.contains(ServerFailure.permissionDenied) {
         skipsIntroduction.toggle()
         effects.log.logSparingly(
@@ -353,7 +359,7 @@ extension Round.Kind {
     switch self {
     case .registration:
       text.contains(ServerFailure.secretMismatch) || text.contains(NodeIDTaken.prefix)
-        || text.contains(ServerFailure.permissionDenied)
+        || text.contains(ServerFailure.permissionDenied) || text.contains(NodeSecret.ended)
     case .heartbeat:
       text.contains(ServerFailure.nodeNotFound) || text.contains(ServerFailure.permissionDenied)
     }

@@ -129,7 +129,8 @@ struct JoinCommand {
       if !isPresent {
         if !setUp.flags.isGiven("servers") { try setUp.replaceAddresses(in: "client.servers", by: []) }
         try setUp.options.set("client.servers", ["\(admission.server)"] + grant.servers)
-        try redirectClient(to: grant, servers: [admission.server] + grant.servers.compactMap { SocketAddress($0) })
+        let servers = [admission.server] + grant.servers.compactMap { SocketAddress($0) }
+        try redirectClient(to: grant, servers: servers, hasNewKey: !isMember)
       }
       try setUp.installClient(grant, key: admission.key, root: root)
     }
@@ -194,7 +195,7 @@ struct JoinCommand {
         try setUp.update(
           secrets.keyringFile.path, to: KeyringFile.encode([grant.gossipKey] + kept), mode: 0o600, .agent)
       }
-      try redirectClient(to: grant, servers: [])
+      try redirectClient(to: grant, servers: [], hasNewKey: false)
     }
     try setUp.installServer(authority, key: admission.key, managementSecret: managementSecret(grant, authority))
   }
@@ -272,13 +273,18 @@ struct JoinCommand {
         + "what you need and repeat this command with --abandon-tasks; the token stays valid for that")
   }
 
-  /// Makes a client forget the servers and the cluster that it knew, which it would otherwise insist on.
-  private mutating func redirectClient(to grant: JoinGrant, servers: [SocketAddress]) throws {
+  /// Makes a client forget the servers and the cluster that it knew, which it would otherwise insist on. With a new key
+  /// its node gets a new secret, because whoever has stolen the former key has the former secret too.
+  private mutating func redirectClient(to grant: JoinGrant, servers: [SocketAddress], hasNewKey: Bool) throws {
     guard let directory = inquiry.given.clientDirectory, SmallFile.exists(directory + "/client-state") else { return }
     try setUp.pauseAgent()
     let storage = try ClientStorage(directory: directory)
     var state = try storage.load(machineID: HostSystem.machineID ?? "")
     state.servers = servers
+    if hasNewKey {
+      guard let secret = SecureRandom.uuid() else { throw StartFailure(sentence: "cannot read random bytes") }
+      state.replaceSecret(by: secret)
+    }
     if let cluster = grant.details?.stateCluster, !cluster.isEmpty || setUp.flags.bool("abandon-tasks") {
       state.cluster = cluster
     }

@@ -11,7 +11,8 @@ enum NodeIdentityCommands {
         help: "Shows what the signed identity of a node says.", options: [JobCommands.json], run: show),
       Subcommand(
         words: ["node", "identity", "renew"], synopsis: "Force a node to renew its identity",
-        usage: "[options] <node_id>", help: "Has a node ask for a new identity with its next heartbeat.", options: [],
+        usage: "[options] <node_id>",
+        help: "Has a node ask for a new identity. A nomadd client also replaces the node's secret.", options: [],
         run: renew),
       Subcommand(
         words: ["node", "intro", "create"], synopsis: "Generate a new node introduction token", usage: "[options]",

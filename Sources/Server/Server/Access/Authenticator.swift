@@ -15,6 +15,8 @@ struct Authenticator {
     case expired
     /// Signed for a node that has been removed since.
     case nodeIsGone
+    /// It belongs to a node whose key is banned, or to a task there.
+    case banned
   }
 
   /// Clocks may differ by this many seconds.
@@ -43,6 +45,7 @@ struct Authenticator {
         return (.token(accessorID: ""), .management)
       }
       guard let node = state.nodeID(withSecret: token) else { throw .unknown }
+      if state.isBanned(node) { throw .banned }
       return (.node(node, isSigned: false), .none)
     }
     guard let claims = claims(of: token, in: state) else { throw .unknown }
@@ -52,9 +55,11 @@ struct Authenticator {
     switch claims.subject {
     case .node(let id):
       guard state.status(ofNode: id) != nil else { throw .nodeIsGone }
+      if state.isBanned(id, signedFor: claims.clientKey) { throw .banned }
       return (.node(id, isSigned: true), .none)
     case .workload(let id, var scope):
       guard let allocation = state.allocation(id), !allocation.clientStatus.hasEnded else { throw .expired }
+      if let node = allocation.nodeID, state.isBanned(NodeID(node)) { throw .banned }
       let job = allocation.jobKey
       guard claims.isMeantForAPI, scope.namespace == job.namespace,
         scope.job == job.id || scope.job == allocation.job?.parentKey?.id

@@ -1,7 +1,5 @@
 import ACL
 import Base
-import Crypto
-import Joining
 import RPC
 import State
 import Wire
@@ -52,10 +50,7 @@ extension ServerCore {
       guard caller.may(permission) else { throw .denied }
     default: break
     }
-    if let session = origin.session, isBanned(session) {
-      clients.sessionEnded(session)
-      throw .refused("the key of this client is banned, so join again with a new one: " + Permission.denied)
-    }
+    try requireUnbanned(origin)
     if body.byteCount > Self.strangerBytesMax, configuration.acl.isEnabled, method.isDecodedForStrangers {
       throw .invalid("the request has \(body.byteCount) bytes, the limit is \(Self.strangerBytesMax)")
     }
@@ -69,18 +64,10 @@ extension ServerCore {
   /// Our clients send 1 MiB at a time. Nomad's report all allocations at once, with a few KiB for each.
   private static let nodeBytesMax = 16 << 20
 
-  /// Whether the operator has banned the key of this session's certificate, which may be open since before the ban.
-  mutating func isBanned(_ session: SessionID) -> Bool {
-    guard rpc.standing(of: session) == .client else { return false }
-    if bans[session] == nil, let der = rpc.certificate(of: session)?.certificate, !der.isEmpty {
-      bans[session] = (try? Certificate(der: der)).map { JoinService.ban(of: $0.publicKey.name) }
-    }
-    return bans[session].flatMap(replica.state.variable) != nil
-  }
-
   /// Refuses a method that we do not know, unless a Nomad leader would judge it by its token. Others it would take for
   /// ours, which is why they are left to servers.
-  func admit(unknown name: String, from origin: Origin) throws(RequestError) {
+  mutating func admit(unknown name: String, from origin: Origin) throws(RequestError) {
+    try requireUnbanned(origin)
     if origin.session == nil || origin.certificate == .server || origin.certificate == .unchecked { return }
     guard Self.servicesWithTokens.contains(where: name.hasPrefix) else { throw .denied }
   }

@@ -37,7 +37,9 @@ extension ServerCore {
   {
     var caller = Caller(address: origin.host, certificate: origin.certificate, identity: .anonymous, rights: .none)
     if let claims = authenticator.claims(of: token, in: replica.state), case .node(let id) = claims.subject {
-      if claims.expiry >= now.wall.unixSeconds { caller.identity = .node(id, isSigned: true) }
+      if claims.expiry >= now.wall.unixSeconds, !replica.state.isBanned(id, signedFor: claims.clientKey) {
+        caller.identity = .node(id, isSigned: true)
+      }
       return caller
     }
     if let (identity, _) = try? authenticator.identify(token, in: replica.state, at: now.wall) {

@@ -68,6 +68,10 @@ struct IdentityClaims: Sendable {
   /// Whoever was shown an identity for another audience, such as Vault or a cloud, must not act as the task here. The
   /// default identity is the task's token for this API, whatever audience the job gives it.
   let isMeantForAPI: Bool
+  /// The name of the key with which a node had registered when this was signed for it.
+  let clientKey: String?
+
+  static let clientKeyClaim = "nomadd_client_key"
 
   /// The kind is recognised by the claims that are present.
   fileprivate init?(_ claims: JSONValue, keyID: String) {
@@ -84,6 +88,7 @@ struct IdentityClaims: Sendable {
       return nil
     }
     self.keyID = keyID
+    clientKey = claims[Self.clientKeyClaim]?.string
     let audiences = (claims["aud"]?.array ?? [claims["aud"] ?? .null]).compactMap(\.string)
     isMeantForAPI = audiences.isEmpty || audiences.contains("nomadproject.io") || text("sub").hasSuffix(":default")
     notBefore = claims["nbf"]?.integer ?? 0

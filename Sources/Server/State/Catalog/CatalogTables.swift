@@ -193,6 +193,16 @@ extension StateStore {
   public var variables: [VariableRecord] { catalog.variables.all }
   /// The variable at a path, still encrypted; nil if there is none.
   public func variable(_ key: ScopedName) -> VariableRecord? { catalog.variables[key] }
+  /// The first `limit` paths in the namespace of `prefix` that begin with its name, in order. O(log n + limit).
+  public func variablePaths(beginningWith prefix: ScopedName, limit: Int) -> [String] {
+    var paths: [String] = []
+    _ = catalog.variables.forEach(from: prefix) { variable in
+      guard variable.key.namespace == prefix.namespace, variable.key.name.hasPrefix(prefix.name) else { return false }
+      paths.append(variable.key.name)
+      return paths.count < limit
+    }
+    return paths
+  }
   /// All of them, in any state, copied into a new array.
   public var rootKeys: [WrappedRootKey] { catalog.rootKeys.all }
   /// Nil before the keyring has been initialised.

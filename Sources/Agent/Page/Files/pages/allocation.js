@@ -41,12 +41,32 @@ function taskView(allocation, name, task, usage) {
     ], {key: event => `${event.Time} ${event.Type}`, none: 'No events'}));
 }
 
+/** The same rule as that of the warning of `job plan`: unicast, and neither private nor local. */
+function isPublic(address) {
+  if (address.includes(':')) return /^[23][\da-f]{3}:/i.test(address);
+  const [first, second] = address.split('.').map(Number);
+  const isLocal = [0, 10, 127].includes(first) || first >= 224 || (first === 169 && second === 254);
+  return !isLocal && !(first === 172 && second >> 4 === 1) && !(first === 192 && second === 168) &&
+    !(first === 100 && second >> 6 === 1);
+}
+
+/** Says that a port at `address` answers on a public one: its own, or the node's if the bridge maps it everywhere. */
+function exposure(allocation, address) {
+  if (isPublic(address)) return [' ', status('warn', 'Public address')];
+  const mode = allocation.AllocatedResources.Shared.Networks?.[0]?.Mode || 'host';
+  if (['host', 'none'].includes(mode) || !state.overview.Nodes.some(node => node.ID === allocation.NodeID)) return null;
+  const other = load(path`node/${allocation.NodeID}`, every(60)).data?.Attributes?.['unique.network.public-address'];
+  return other && [' ', status('warn', `Also on the public address ${other}`)];
+}
+
 function summary(allocation) {
   const {ID, Namespace, PreviousAllocation, NextAllocation, TaskStates} = allocation;
   const usage = ofClient(allocation, 'stats'), checks = Object.values(ofClient(allocation, 'checks') ?? {});
   const other = id => id && anchor(allocationLink(id), h('code', short(id)));
-  const ports = (allocation.AllocatedResources?.Shared?.Ports ?? []).map(({Label, HostIP, Value}) =>
-    [`Port ${Label}`, addressLink(`${HostIP.includes(':') ? `[${HostIP}]` : HostIP}:${Value}`)]);
+  const ports = (allocation.AllocatedResources?.Shared?.Ports ?? []).map(({Label, HostIP, Value}) => [
+    `Port ${Label}`,
+    [addressLink(`${HostIP.includes(':') ? `[${HostIP}]` : HostIP}:${Value}`), exposure(allocation, HostIP)],
+  ]);
   const more = [
     ...ports, ['Replaces', other(PreviousAllocation)], ['Replaced by', other(NextAllocation)],
     ['Why it stops', allocation.DesiredStatus !== 'run' && allocation.DesiredDescription],

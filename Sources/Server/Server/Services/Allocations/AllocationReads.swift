@@ -140,7 +140,9 @@ enum AllocationReads {
     let isLong = job.map { state.hasMoreAllocations(than: LongList.length, of: $0) } ?? false
     return .list(topic, index: max(1, index ?? state.allocationsIndex), isLong: isLong) {
       let all = (job.map { state.allocations(of: $0) } ?? []).filter(isWanted)
-      let sorted = try Listing.allocations.filter(all, query.options).sorted {
+      let readsJob = job.map { query.caller.rights.allows(.readJob, in: $0.namespace) } ?? true
+      let listing = readsJob ? Listing.allocations : Listing.allocationStubs
+      let sorted = try listing.filter(all, query.options).sorted {
         ($0.createIndex, $0.id) < ($1.createIndex, $1.id)
       }
       return Rows("Allocations", each: sorted) { AllocationStub($0) }

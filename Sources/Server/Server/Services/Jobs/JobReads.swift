@@ -18,7 +18,7 @@ enum JobReads {
       state.forEachJob {
         if $0.key.id.hasPrefix(query.options.prefix), query.shows($0.key.namespace, to: .listJobs) { jobs.append($0) }
       }
-      return try Listing.jobs.rows("Jobs", pageOf: jobs, query.options) {
+      return try Listing.jobs(for: query.caller.rights).rows("Jobs", pageOf: jobs, query.options) {
         JobStub($0, summary: state.summary(of: $0.key), withMeta: request.withMeta)
       }
     }

@@ -67,6 +67,7 @@ struct IdentitySigner: Sendable {
     claims.claim("nomad_node_pool", pool)
     claims.claim("nomad_node_class", node.nodeClass)
     claims.claim("nomad_node_datacenter", node.datacenter)
+    claims.claim(IdentityClaims.clientKeyClaim, state.keyName(ofNode: node.id) ?? "")
     return try WebToken.sign([claims], with: try RootKey(state.activeRootKey)).joined()
   }
 
@@ -74,6 +75,7 @@ struct IdentitySigner: Sendable {
 
   private enum Rejection: String, Error {
     case allocation = "allocation not found"
+    case ended = "allocation has ended"
     case task = "task not found"
     case identity = "identity not found"
   }
@@ -84,6 +86,8 @@ struct IdentitySigner: Sendable {
     guard let allocation = AllocationID(request.allocationID).flatMap(state.allocation),
       allocation.createIndex <= index, let job = allocation.job, let group = allocation.group
     else { throw Rejection.allocation }
+    // Vault and clouds cannot ask whether the allocation lives, so they rely on its identities running out.
+    if allocation.clientStatus.hasEnded { throw Rejection.ended }
     let (workload, name) = (request.workload, request.name)
     var result: JSONObject
     if request.workloadType == 0 {

@@ -3,11 +3,13 @@ import State
 import Wire
 import Workload
 
-/// Completes key rotations, including those started by a Nomad leader.
+/// Begins the regular key rotations, and completes all, including those started by a Nomad leader.
 extension KeyringDuties {
   private static let variablesPerStep = 128
   /// The clock may be set while a prepublished key waits.
   private static let clockCheckInterval = Interval.minutes(1)
+  /// After this time a key that was ordered and is not in the state is ordered again.
+  private static let orderPatience = Interval.minutes(10)
 
   mutating func continueRotation(_ core: inout ServerCore, _ effects: inout Effects) {
     deadline = nil
@@ -19,12 +21,31 @@ extension KeyringDuties {
         deadline = earliest(deadline, core.now.instant + min(wait, Self.clockCheckInterval))
       }
       if let key = core.replica.state.rootKeys.first(where: { $0.state == "rekeying" }) {
-        try retire(key, &core, &effects)
+        return try retire(key, &core, &effects)
       }
+      try orderNextKey(&core)
     } catch {
       effects.log.log(.error, "nomad.keyring", "cannot finish a rotation", ["error": RequestError(error).text])
       deadline = core.now.instant + .minutes(10)
     }
+  }
+
+  /// Has the next key made after half of the active one's lifetime. It is published for the other half before it signs
+  /// anything, so that those who verify identities know it in time.
+  private mutating func orderNextKey(_ core: inout ServerCore) throws(RequestError) {
+    let state = core.replica.state
+    guard let lifetime = core.configuration.rootKeyLifetime, let active = state.activeRootKey?.metadata,
+      !state.rootKeys.contains(where: { $0.state == "prepublished" })
+    else { return }
+    let now = core.now
+    deadline = now.instant + Self.clockCheckInterval
+    guard now.wall - max(active.createTime, active.publishTime) >= lifetime / 2,
+      nextKeyOrderedAt.map({ now.instant - $0 >= Self.orderPatience }) ?? true
+    else { return }
+    var rotation = KeyRotation()
+    rotation.publishTime = (now.wall + lifetime / 2).unixNanoseconds
+    try core.keyOrders.add(.generate(rotation, nil))
+    nextKeyOrderedAt = now.instant
   }
 
   /// A key that was made under a clock that ran ahead waits for as long as was meant, counted from when that is seen.

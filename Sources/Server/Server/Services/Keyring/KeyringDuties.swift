@@ -52,6 +52,8 @@ struct KeyringDuties: Service {
   var deadline: Instant?
   /// When the prepublished keys that a wrong clock has dated in the future become active, by their IDs.
   var misdatedKeys: [String: Instant] = [:]
+  /// When this server has last ordered the key of a regular rotation.
+  var nextKeyOrderedAt: Instant?
   var copies = KeyCopies()
 
   /// Holds a request until the first key is in the state.
@@ -159,7 +161,7 @@ struct KeyringDuties: Service {
     let data = try core.entry(.rootKeyUpsert, message)
     if let caller {
       core.propose(data, .fields(EncodedFields("Key", message.key.metadata)), caller, &effects)
-    } else if awaitsFirstKey {
+    } else if awaitsFirstKey || message.key.state == "prepublished" && core.region.isEstablished {
       core.proposeOwn(data, &effects)
     }
   }

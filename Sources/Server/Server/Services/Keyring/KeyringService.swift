@@ -72,6 +72,10 @@ struct KeyringService {
     let id = try query.field(.keyID)
     guard let key = query.state.rootKey(id) else { throw RequestError.refused("root key not found") }
     if key.isActive { throw RequestError.refused("active root key cannot be deleted - call rotate first") }
+    // After a theft the key is removed by force and in haste, which must not cost the variables.
+    if key.state == "rekeying", query.state.variables.contains(where: { $0.keyID == id }) {
+      throw RequestError.refused("variables are still being moved from this root key; try again when it is inactive")
+    }
     if try !query.decoded(as: KeyDeletion.self).isForced {
       let isUsed = query.state.hasAllocations(signedWith: id) || query.state.variables.contains { $0.keyID == id }
       if isUsed { throw RequestError.refused("root key in use, cannot delete") }

@@ -1,9 +1,13 @@
+import ACL
 import Base
 import State
 import Wire
 import Workload
 
 /// How a list of one kind of record is filtered, sorted and paginated.
+///
+/// Which rows a filter lets through, and which errors it meets, tells its author what the records hold. So a listing
+/// gets only the records that the caller may see, and `packer` leaves out the fields that the caller may not read.
 struct Listing<Record>: Sendable {
   /// Unique, and ordered like the list, so that a page can start where a record has since been deleted.
   let token: @Sendable (Record) -> PageToken
@@ -165,7 +169,41 @@ extension Listing<Node> {
 }
 
 extension Listing<Job> {
-  static let jobs = Listing { PageToken(name: "\($0.key.namespace).\($0.key.id)") }
+  /// A filter sees the whole job with `read-job` in its namespace, and otherwise what the list itself shows.
+  static func jobs(for rights: Rights) -> Listing {
+    Listing(token: { PageToken(name: "\($0.key.namespace).\($0.key.id)") }, shape: Job.shape) { _ in
+      { job, out in
+        guard !rights.allows(.readJob, in: job.key.namespace) else { return job.pack(into: &out) }
+        listedFields(of: job).pack(into: &out)
+      }
+    }
+  }
+
+  /// The fields of a `JobStub`, with the types that they have in a job.
+  private static func listedFields(of job: Job) -> EncodedFields {
+    EncodedFields { field in
+      field.derived("CreateIndex", job.createIndex)
+      field.derived("Datacenters", job.datacenters)
+      field.derived("ID", job.key.id)
+      field.derived("JobModifyIndex", job.jobModifyIndex)
+      field.derived("Meta", job.meta)
+      field.derived("ModifyIndex", job.modifyIndex)
+      field.derived("Name", job.name)
+      field.derived("Namespace", job.key.namespace)
+      field.derived("NodePool", job.nodePool)
+      if job.isParameterized { field.derived("ParameterizedJob", EncodedFields()) }
+      field.derived("ParentID", job.parentID)
+      if job.isPeriodic { field.derived("Periodic", EncodedFields()) }
+      field.derived("Priority", job.priority)
+      field.derived("Status", job.status)
+      field.derived("StatusDescription", job.statusDescription)
+      field.derived("Stop", job.isStopped)
+      field.derived("SubmitTime", job.submitTime)
+      field.derived("Type", job.type)
+    }
+  }
+
+  /// Only for jobs that the caller may read.
   static let jobsByChange = Listing { PageToken(index: $0.modifyIndex, name: "\($0.key.namespace).\($0.key.id)") }
 }
 
@@ -177,6 +215,11 @@ extension Listing<Allocation> {
     guard fields.isSubset(of: stubFields) else { return { $0.withoutJob.withoutIdentities.pack(into: &$1) } }
     let (resources, states) = (fields.contains("AllocatedResources"), fields.contains("TaskStates"))
     return { AllocationStub.pack($0, withResources: resources, withTaskStates: states, into: &$1) }
+  }
+
+  /// For a node, which gets the stubs of a job's allocations on other nodes, but not their jobs.
+  static let allocationStubs = Listing(token: allocations.token, shape: AllocationStub.shape) { _ in
+    { AllocationStub($0).pack(into: &$1) }
   }
 
   /// What an allocation has in common with its stub, which is much quicker to pack.

@@ -53,7 +53,7 @@ struct Overviews {
     query.state.forEachJob {
       if query.shows($0.key.namespace, to: .listJobs), Self.pool(pool, includes: $0.nodePool) { jobs.append($0) }
     }
-    return try Listing.jobs.rows("Jobs", pageOf: jobs, query.options) {
+    return try Listing.jobs(for: query.caller.rights).rows("Jobs", pageOf: jobs, query.options) {
       JobStub($0, summary: query.state.summary(of: $0.key), withMeta: withMeta)
     }
   }

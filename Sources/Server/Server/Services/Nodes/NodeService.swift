@@ -16,6 +16,8 @@ struct NodeService: Service {
   var clones = CloneChecks()
   /// When nodes were last given an identity, so that one that keeps presenting its secret cannot keep us signing.
   var identityTimes: [NodeID: Instant] = [:]
+  /// The bans that have been carried out.
+  var knownBans: [String] = []
 
   /// Nodes that the leader watches; 0 on every other server.
   var watchedCount: Int { watch.timers.count }
@@ -27,6 +29,7 @@ struct NodeService: Service {
     try Self.requireOwnCluster(request.body, core)
     core.rememberClient(request)
     let change = try core.replica.state.prepareRegister(request.body, at: core.now.wall)
+    try Self.requireLivingSecret(request.body, core.replica.state)
     try Self.requireIntroduction(of: change, by: request.from, core, &effects)
     if let refusal = refusal(of: change, bytes: request.body.byteCount, core) { throw RequestError.refused(refusal) }
     if core.defers(request, until: [.nodePool(change.nodePool)], &effects) { return }
@@ -186,7 +189,9 @@ struct NodeService: Service {
     let nodes = watch.arming == nil ? watch.timers.count : core.replica.state.nodeCount
     let base = Self.baseTTL(nodes: nodes, core.configuration)
     let ttl = base + random.interval(.zero, base)
-    watch.timers.arm(id, at: core.now.instant + ttl + core.configuration.heartbeatGrace)
+    // The entry of a registration or a heartbeat may have followed that of the ban.
+    let patience = core.replica.state.isBanned(id) ? .zero : ttl + core.configuration.heartbeatGrace
+    watch.timers.arm(id, at: core.now.instant + patience)
     watch.settle(id)
     return ttl
   }
@@ -203,6 +208,7 @@ struct NodeService: Service {
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     watch = NodeWatch(growing: core.hasFlaw(.heartbeatTimersGrow), collectAt: core.now.instant)
     armAllAfterFailover(core)
+    expireBannedNodes(core)
   }
 
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {

@@ -198,8 +198,7 @@ extension StreamService {
         return relay(id, to: servers[effects.random.below(servers.count)].address, &core, &effects)
       }
       let caller = try core.authorize(task.method, options, task.request.bytes, from: task.origin)
-      // A restored snapshot brings its own tokens.
-      if core.configuration.acl.isEnabled, !task.isSnapshot {
+      if core.configuration.acl.isEnabled {
         let asked = Caller.Target(namespace: options.namespace)
         let target = core.target(task.method.permission.object, of: task.request.bytes, asked) ?? asked
         tasks[id]?.grant = (options.authToken, target)
@@ -242,6 +241,8 @@ extension StreamService {
     reviewAt = granted.isEmpty ? nil : core.now.instant + Self.reviewInterval
     let filters = subscribers.filters
     for id in granted {
+      // A restored snapshot brings its own tokens, and only the leader knows when that has happened.
+      if tasks[id]?.isSnapshot == true, tasks[id]?.stage == .relaying { continue }
       let isBanned = tasks[id]?.nodeSession.map { core.isBanned($0) } ?? false
       guard isBanned || reader(of: id, &core).map({ filters[id]?.isAllowed($0) ?? true }) != true else { continue }
       if tasks[id]?.stage == .relaying {

@@ -1,3 +1,4 @@
+import ACL
 import Archive
 import Base
 import Crypto
@@ -249,7 +250,13 @@ extension StreamService {
       var state = snapshot.state.value
       defer { core.discard(state) }
       // Change nothing if the caller has disconnected.
-      guard tasks[restore.task] != nil else { continue }
+      guard let task = tasks[restore.task], task.stage != .ending else { continue }
+      // An upload can last for longer than its token. From here on the snapshot's own tokens count.
+      guard task.grant == nil || reader(of: restore.task, &core) != nil else {
+        failStream(restore.task, 403, Permission.denied, &core, &effects)
+        continue
+      }
+      tasks[restore.task]?.grant = nil
       do throws(RaftError) {
         let confirmed = try core.region.raft.restore(
           snapshot.bytes, above: LogIndex(state.lastIndex), at: core.now.instant, effects: &effects)

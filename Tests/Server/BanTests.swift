@@ -1,0 +1,112 @@
+import ACL
+import Base
+import JSON
+import JobRules
+import RPC
+import State
+import Testing
+import Wire
+import Workload
+
+@testable import Server
+
+/// A client registers over TLS and runs a task; then its key is banned. Local calls are those of the HTTPS port.
+@Suite struct BanTests {
+  private let server: LoneServer
+  private let stolen = ConnectionID(number: 1 << 40)
+  private let aboutNode: JSONObject = ["NodeID": LoneServer.nodeID]
+  private let secret = LoneServer.secret.string ?? ""
+  private let newSecret = "77777777-2222-4333-8444-555555555555"
+
+  init() throws {
+    server = try LoneServer.withACLs { $0.rpc.tls = RPCSecurity(region: "global") }
+    connect(stolen, key: 0xAA)
+    register(over: stolen, secret: secret)
+    try server.run(task: ["Identity": ["Env": true]], group: ["Disconnect": ["LostAfter": 3_600_000_000_000]])
+  }
+
+  private var node: Node? { (try? NodeID(LoneServer.nodeID.string ?? "")).flatMap(server.state.node) }
+
+  private func connect(_ connection: ConnectionID, key: UInt8) {
+    var peer = TLSPeer(identity: PeerIdentity(.client, of: "global"))
+    peer.keyFingerprint = [UInt8](repeating: key, count: 32)
+    let address = SocketAddress(.v4(0x0A02_0001), port: UInt16(key))
+    server.drive { $0.handleAccepted(connection, from: address, on: .rpc, at: $1, effects: &$2) }
+    send([4], over: connection)
+    server.drive { $0.handleSecured(connection, peer, at: $1, effects: &$2) }
+    send([1], over: connection)
+  }
+
+  private func send(_ bytes: [UInt8], over connection: ConnectionID) {
+    server.drive { $0.handleReceived(connection, bytes.bytes, at: $1, effects: &$2) }
+    server.pass(.milliseconds(100))
+  }
+
+  /// The client claims to be forwarded, and to have another key.
+  private func register(over connection: ConnectionID, secret: String, former: JSONValue = []) {
+    let node: JSONValue = [
+      "ID": LoneServer.nodeID, "SecretID": .string(secret), "Name": "box", "Datacenter": "dc1", "Status": "ready",
+      "Attributes": ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "2.0.5"],
+      "NodeResources": ["Cpu": ["CpuShares": 4000], "Memory": ["MemoryMB": 4000], "Disk": ["DiskMB": 10000]],
+      "Drivers": ["raw_exec": ["Detected": true, "Healthy": true]], "Links": ["nomadd.key": "other"],
+    ]
+    var bytes: [UInt8] = []
+    (["Seq": 1, "ServiceMethod": "Node.Register"] as JSONObject).packJob(into: &bytes)
+    bytes += server.encode(["Node": node, "AuthToken": "", "Forwarded": true, "FormerSecretIDs": former])
+    send(bytes, over: connection)
+  }
+
+  private func ban(_ key: String = "aaaaaaaaaaaaaaaa") throws {
+    let variable: JSONValue = ["Path": .string("nomadd/banned/" + key), "Items": ["reason": "stolen"]]
+    _ = try server.call(.variablesApply, ["Op": "set", "Var": variable])
+    server.pass(.milliseconds(10))
+  }
+
+  private func nodeIdentity() throws -> String {
+    let heartbeat: JSONObject = ["NodeID": LoneServer.nodeID, "Status": "ready"]
+    return try #require(server.call(.nodeUpdateStatus, heartbeat, as: secret)["SignedIdentity"]?.string)
+  }
+
+  @Test func `a ban closes the key's connections and takes its nodes down at once`() throws {
+    try ban("bbbbbbbbbbbbbbbb")
+    let isOpenBefore = server.machine.core.rpc.owns(stolen)
+    #expect(isOpenBefore && node?.status == Node.ready)
+    try ban()
+    let isOpen = server.machine.core.rpc.owns(stolen)
+    #expect(!isOpen && node?.status == Node.down)
+    let again = ConnectionID(number: stolen.number + 1)
+    connect(again, key: 0xAA)
+    register(over: again, secret: newSecret, former: [LoneServer.secret])
+    #expect(node?.status == Node.down && node?.secretID == secret)
+  }
+
+  @Test func `a ban ends the secret and the identity of a node, and those of its tasks`() throws {
+    let allocation = JSONValue.string("\(try #require(server.allocation).id)")
+    let pulled = try server.call(.allocationGetAllocations, ["AllocIDs": [allocation]], as: secret)
+    let task = try #require(pulled["Allocs"]?.array?.first?["SignedIdentities"]?["t"]?.string)
+    let tokens = [secret, try nodeIdentity(), task]
+    func refusals() throws -> [Bool] { try tokens.map { try server.denies(.aclWhoAmI, as: $0) } }
+    #expect(try refusals() == [false, false, false])
+    // The planner has not yet marked the allocation as lost.
+    try server.withBusyPlanner {
+      try ban()
+      #expect(try refusals() == [true, true, true])
+    }
+    for method in [RPCMethod.nodeUpdateDrain, .nodeGetNode] {
+      #expect(try server.denies(method, aboutNode, as: secret))
+    }
+  }
+
+  @Test func `a banned node comes back only with a new key and a new secret`() throws {
+    let identity = try nodeIdentity()
+    try ban()
+    let fresh = ConnectionID(number: stolen.number + 1)
+    connect(fresh, key: 0xBB)
+    register(over: fresh, secret: secret)
+    #expect(node?.status == Node.down)
+    register(over: fresh, secret: newSecret, former: [LoneServer.secret])
+    #expect(node?.status == Node.ready)
+    let refusals = try [secret, identity, newSecret].map { try server.denies(.nodeGetNode, aboutNode, as: $0) }
+    #expect(refusals == [true, true, false])
+  }
+}

@@ -1,0 +1,181 @@
+"""A server and a client as `nomadd init` and `nomadd join` make them, and what each secret gives a thief."""
+import base64
+import gzip
+import json
+import pathlib
+import re
+import ssl
+import subprocess
+
+import joining
+from client_access import through_socket
+from harness import Agent, Failure, expect, expect_in, rpc, sandbox, wait
+
+SCRIPT = "echo $NOMAD_UNIX_ADDR $NOMAD_TOKEN > ../alloc/data/access; while :; do echo tick; sleep 1; done"
+TEMPLATE = '{{ with nomadVar "nomad/jobs/j" }}{{ .password }}{{ end }}'
+TASK = {
+    "Name": "t", "Driver": "raw_exec", "Config": {"command": "sh", "args": ["-c", SCRIPT]}, "Identity": {"Env": True},
+    "Templates": [{"DestPath": "local/password", "EmbeddedTmpl": TEMPLATE, "ChangeMode": "noop"}],
+}
+# Without the ban, its allocation would outlast a silent node by an hour.
+GROUP = {"Name": "g", "Tasks": [TASK], "Disconnect": {"LostAfter": 3600 * 10**9}}
+
+
+class Joined:
+    """`api` asks the server over HTTPS with the management token."""
+
+    def __init__(self, options):
+        joining.PROGRAMS = options.bin
+        self.server, self.client = joining.Machine("home", 21), joining.Machine("worker", 22)
+        self.client.config.mkdir(parents=True)
+        (self.client.config / "own.hcl").write_text('plugin "raw_exec" { config { enabled = true } }\n')
+        token = joining.tokens(self.server.set_up("init"))["c"]
+        self.api = Agent([], "home", self.server.address)
+        self.api.token = self.server.file("management.token").strip()
+        self.api.context = ssl.create_default_context(cafile=self.server.config / "tls/ca.pem")
+        # A node that registers before there is a root key gets its identity only a minute later.
+        wait("a root key", lambda: self.api.ask("operator/keyring/keys"), 120)
+        self.client.set_up("join", token)
+        joining.await_cluster(self.server, 1, 1)
+        self.node = self.api.ask("nodes")[0]["ID"]
+        self.api.ask("var/nomad/jobs/j", {"Items": {"password": "first"}}, "PUT")
+        self.api.ask("jobs", {"Job": {"ID": "j", "TaskGroups": [GROUP]}})
+
+    def stop(self):
+        self.client.stop()
+        self.server.stop()
+
+    def allocation(self):
+        """The ID of the allocation that runs."""
+        return wait("a task", lambda: [each["ID"] for each in self.api.ask("job/j/allocations")
+                                       if each["ClientStatus"] == "running"], 120)[0]
+
+    def task_file(self, path):
+        return (self.client.data / "alloc" / self.allocation() / path).read_text()
+
+    def credentials(self):
+        """The node's secret and identity, and its task's identity, from the client's disk."""
+        state = (self.client.data / "client/client-state").read_bytes()
+        secret = re.search(rb"SecretID.{1,3}?([0-9a-f-]{36})", state, re.S)[1].decode()
+        identity = re.search(rb"eyJ[\w-]+\.[\w-]+\.[\w-]+", state)[0].decode()
+        task = wait("the task's identity", lambda: self.task_file("alloc/data/access").split()[1:])[0]
+        return [secret, identity, task]
+
+    def works(self, token):
+        """Whether a request over HTTPS is taken for its holder's."""
+        paths = (f"/v1/node/{self.node}", "/v1/var/nomad/jobs/j")
+        return any(self.api.request(path, headers={"X-Nomad-Token": token})[0] == 200 for path in paths)
+
+
+def without_any_secret_a_stranger_learns_little(cluster):
+    cluster.allocation()
+
+    def status(path):
+        return cluster.api.request("/v1/" + path, headers={"X-Nomad-Token": ""})[0]
+
+    expect({status(path) for path in ("status/leader", "status/peers", "regions", "agent/health", "metrics")}, {200})
+    for path in ("jobs", "nodes", "allocations", "services", "agent/self", "agent/members", "agent/keyring/list",
+                 "operator/raft/configuration", "operator/snapshot", "acl/tokens", "var/nomad/jobs/j", "event/stream"):
+        expect((path, status(path)), (path, 403))
+
+
+def a_tasks_socket_needs_a_valid_token_on_every_path(cluster):
+    ask, _ = through_socket(cluster.client, cluster.allocation())
+    for path in ("status/leader", "agent/health", "metrics", "regions"):
+        expect((path, ask(path, ""), ask(path, "00000000-0000-4000-8000-000000000000")), (path, 401, 403))
+
+
+def local_users_read_neither_the_data_directory_nor_an_allocations(cluster):
+    def readable(*paths):
+        # The directories above belong to the test, so they are opened for the question.
+        subprocess.check_call(["chmod", "a+x", sandbox.HOME, *(path.parent for path in paths)])
+        return subprocess.run(["find", *paths, "-type", "f", "-size", "+0", "-readable"], user=65534, group=65534,
+                              extra_groups=[], cwd="/", capture_output=True, text=True).stdout.split()
+
+    expect(cluster.task_file("t/local/password") != "", True)
+    expect(readable(cluster.server.data, cluster.client.data), [])
+    public = [pathlib.Path(path).name for path in readable(cluster.server.config, cluster.client.config)]
+    expect([name for name in public if re.search("key|token|secure", name)], [])
+
+
+def a_snapshot_gives_nothing_once_its_secrets_are_replaced(cluster):
+    """The steps of the guide. The task keeps running, and goes on reading its variables."""
+    api, allocation = cluster.api, cluster.allocation()
+    stolen = [api.token, *cluster.credentials()]
+    snapshot = gzip.decompress(api.request("/v1/operator/snapshot")[2])
+    authority = (cluster.server.data / "server/ca-key.pem").read_text().partition("PRIVATE KEY-----\n")[2].split()[1]
+    wanted = [stolen[0].encode(), stolen[1].encode(), authority.encode(), base64.b64decode(authority)]
+    expect([each in snapshot for each in wanted], [True, True, False, False])
+    expect([cluster.works(token) for token in stolen], [True] * 4)
+
+    former = api.ask("acl/token/self")["AccessorID"]
+    api.token = api.ask("acl/token", {"Type": "management"})["SecretID"]
+    (cluster.server.config / "management.token").write_text(api.token + "\n")
+    cluster.server.nomad("acl", "token", "delete", former)
+    old_key = api.ask("operator/keyring/keys")[0]["KeyID"]
+    cluster.server.nomad("operator", "root", "keyring", "rotate", "-full", "-now")
+    wait("the variables", lambda: {key["State"] for key in api.ask("operator/keyring/keys")} == {"active", "inactive"})
+    cluster.server.nomad("operator", "root", "keyring", "remove", "-force", old_key)
+    expect([cluster.works(token) for token in stolen], [False, True, False, False])
+    cluster.server.nomad("node", "identity", "renew", cluster.node)
+    wait("a new secret", lambda: "Node secret replaced" in cluster.server.nomad("node", "status", cluster.node), 60)
+    expect([cluster.works(token) for token in stolen], [False] * 4)
+
+    cluster.client.restart()
+    api.ask("var/nomad/jobs/j", {"Items": {"password": "second"}}, "PUT")
+    wait("the new password", lambda: cluster.task_file("t/local/password") == "second", 120)
+    expect((cluster.allocation(), api.ask(f"allocation/{allocation}")["TaskStates"]["t"]["Restarts"]), (allocation, 0))
+    # It has its former identity in its environment until it starts again.
+    api.ask(f"client/allocation/{allocation}/restart", {})
+    wait("a new identity", lambda: cluster.works(cluster.credentials()[2]), 60)
+
+
+def a_node_returns_to_a_snapshot_from_before_its_new_secret(cluster):
+    api, before = cluster.api, cluster.credentials()[0]
+    snapshot = api.request("/v1/operator/snapshot")[2]
+    cluster.server.nomad("node", "identity", "renew", cluster.node)
+    wait("a new secret", lambda: not cluster.works(before), 60)
+    after = cluster.credentials()[0]
+    api.ask("operator/snapshot", snapshot, "PUT")
+    wait("the new secret again", lambda: cluster.works(after) and not cluster.works(before), 120)
+
+
+def a_ban_ends_a_clients_key_and_its_nodes_secret(cluster):
+    api, client, allocation = cluster.api, cluster.client, cluster.allocation()
+    stolen = cluster.credentials()
+    expect([cluster.works(token) for token in stolen], [True] * 3)
+    thief = ssl.create_default_context(cafile=client.config / "tls/ca.pem")
+    thief.check_hostname = False
+    thief.load_cert_chain(client.config / "tls/agent.pem", client.config / "tls/agent-key.pem")
+    waiting = rpc.connect(api.address, thief)
+    query = {"Region": "global", "NodeID": cluster.node, "AuthToken": stolen[0]}
+    waiting.sendall(b"\x01" + rpc.pack({"ServiceMethod": "Node.GetNode", "Seq": 1}) + rpc.pack(query))
+    answers = waiting.makefile("rb")
+    expect([rpc.unpack(answers).get("Error") or "", rpc.unpack(answers)["Node"]["ID"]], ["", cluster.node])
+
+    key = cluster.server.nomad("node", "status", "-t", '{{index .Links "nomadd.key"}}', cluster.node).strip()
+    expect_in(cluster.server.log.read_text(), f"key={key}")
+    cluster.server.nomad("var", "put", f"nomadd/banned/{key}", "reason=stolen")
+    expect([cluster.works(token) for token in stolen], [False] * 3)
+    try:
+        expect(answers.read(1), b"")
+    except TimeoutError as error:
+        raise Failure("the connection of the banned key stays open") from error
+    # Its heartbeat would be missed after twenty seconds at the earliest.
+    wait("the node to be down", lambda: api.ask(f"node/{cluster.node}")["Status"] == "down", 8)
+    wait("the loss", lambda: api.ask(f"allocation/{allocation}")["ClientStatus"] == "lost")
+
+    client.stop()
+    client.set_up("join", cluster.server.token("client"))
+    joining.await_cluster(cluster.server, 1, 1)
+    expect([each["ID"] for each in json.loads(cluster.server.nomad("node", "status", "-json"))], [cluster.node])
+    expect([cluster.works(token) for token in stolen], [False] * 3)
+    expect([cluster.works(token) for token in cluster.credentials()], [True] * 3)
+
+
+ALL = [
+    without_any_secret_a_stranger_learns_little, a_tasks_socket_needs_a_valid_token_on_every_path,
+    local_users_read_neither_the_data_directory_nor_an_allocations,
+    a_snapshot_gives_nothing_once_its_secrets_are_replaced, a_node_returns_to_a_snapshot_from_before_its_new_secret,
+    a_ban_ends_a_clients_key_and_its_nodes_secret,
+]
