@@ -75,15 +75,16 @@ import Wire
   @Test func `options for other parts of Nomad are ignored with a warning`() {
     let outcome = resolve(
       server + [
-        "-consul-address=127.0.0.1:8500", "--vault-token", "x", "-consul-ssl", "-network-speed", "100",
+        "-consul-auth=a:b", "--vault-token", "x", "-consul-auto-advertise", "-alloc-mounts-dir", "/m",
         "-consul-verify-ssl=false",
       ])
     let unused = "nomadd does not use this setting"
     #expect(outcome.configuration != nil)
     #expect(
       outcome.warnings == [
-        "ignored: -consul-address: \(unused)", "ignored: --vault-token: \(unused)", "ignored: -consul-ssl: \(unused)",
-        "ignored: -network-speed: \(unused)", "ignored: -consul-verify-ssl: \(unused)",
+        "ignored: -consul-auth: \(unused)", "ignored: --vault-token: \(unused)",
+        "ignored: -consul-auto-advertise: \(unused)", "ignored: -alloc-mounts-dir: \(unused)",
+        "ignored: -consul-verify-ssl: \(unused)",
       ])
   }
 

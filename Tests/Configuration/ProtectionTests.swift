@@ -1,3 +1,4 @@
+import Flags
 import Testing
 
 @testable import Configuration
@@ -16,7 +17,6 @@ import Testing
     "consul.allow_unauthenticated": ("= false", "= true"), "vault.allow_unauthenticated": ("= \"false\"", "= true"),
     "consul.service_identity": ("{ aud = [\"consul.io\"] }", nil),
     "consul.task_identity": ("{ aud = [\"consul.io\"] }", nil),
-    "server.root_key_rotation_threshold": ("= \"24h\"", nil),
     "server.default_scheduler_config.reject_job_registration": ("= true", "= false"),
   ]
 
@@ -34,6 +34,53 @@ import Testing
     for (path, example) in Self.examples {
       #expect(refusal(file(path, example.asking), both)?.contains("\(path) asks for a protection") == true, "\(path)")
       if let harmless = example.harmless { _ = try accepted(file(path, harmless), both) }
+    }
+  }
+
+  @Test func `no option is ignored whose setting is enforced or refused`() {
+    let heeded = SettingBlock.agent.settings().filter {
+      switch $0.setting.use {
+      case .honoured, .refused: true
+      case .ignored, .silent, .withoutEffect: false
+      }
+    }
+    let names = Set(heeded.map { $0.path.replacing(".", with: "-").replacing("_", with: "-") })
+    for option in Command.agent.options {
+      guard case .ignored = option.use else { continue }
+      #expect(["", "client-", "server-"].allSatisfy { !names.contains($0 + option.name) }, "\(option.name)")
+    }
+  }
+
+  @Test func `a protection on the command line is enforced, or stops the start by its name`() throws {
+    for name in ["--consul-allow-unauthenticated", "--vault-allow-unauthenticated"] {
+      #expect(resolve(both + [name + "=false"]).text?.hasPrefix("\(name): false asks for a protection") == true)
+      #expect(resolve(both + [name]).configuration != nil)
+    }
+    #expect(try accepted("", both + ["-consul-ssl", "-consul-token=t"]).consul.address == nil)
+    let lax = "vault { tls_skip_verify = true }"
+    #expect(try !accepted(lax, both).client.rules.vault.verifiesCertificate)
+    #expect(try accepted(lax, both + ["-vault-tls-skip-verify=false"]).client.rules.vault.verifiesCertificate)
+  }
+
+  private func outcome(_ environment: [String: String], _ text: String = "vault { enabled = true }") -> Outcome {
+    var host = machine
+    host.environment = environment
+    return resolve(both, hcl: text, host: host)
+  }
+
+  @Test func `a protection in the environment is enforced, or stops the start by its name`() throws {
+    let secure = outcome(["CONSUL_HTTP_ADDR": "https://127.0.0.1:8501", "VAULT_CACERT": "/ca.pem"])
+    let configuration = try #require(secure.configuration)
+    #expect(configuration.consul.address == nil && secure.warnings.contains { $0.contains("Consul") })
+    #expect(configuration.client.rules.vault.caFile == "/ca.pem")
+    for (key, file) in [("ca_file", "/own"), ("ca_path", "")] {
+      let configured = outcome(["VAULT_CACERT": "/ca.pem"], "vault {\nenabled = true\n\(key) = \"/own\"\n}")
+      #expect(configured.configuration?.client.rules.vault.caFile == file)
+    }
+    #expect(outcome(["VAULT_CACERT_BYTES": "x"]).text?.hasPrefix("VAULT_CACERT_BYTES: ") == true)
+    for name in Settings.unreadVariables + ["DOCKER_HOST"] {
+      let warnings = outcome([name: "hush"]).warnings
+      #expect(warnings.contains { $0.contains(name) } && !warnings.contains { $0.contains("hush") }, "\(name)")
     }
   }
 

@@ -35,6 +35,7 @@ extension Command {
         "servers", .strings, "<addresses>", "RPC addresses of the client's servers, separated by commas. Repeatable."),
       Option("meta", .strings, "<key>=<value>", "Metadata for this client node. Repeatable."),
     ] + joinSettings.map(\.value) + [Option("version", help: "Print the version.", aliases: ["v"])] + ignored + refused
+      + tokenDemands.map { Option($0, help: "") }
   )
 
   /// Options that mirror configuration settings, keyed by setting path.
@@ -79,6 +80,12 @@ extension Command {
       "host-volume-plugin-dir", .string, "<directory>", "Absolute path of the directory with their plugins."),
     "plugin_dir": Option("plugin-dir", .string, "<directory>", ""),
     "acl.enabled": Option("acl-enabled", help: ""),
+    "acl.replication_token": Option("acl-replication-token", .string, "<value>", ""),
+    "client.network_speed": Option("network-speed", .string, "<value>", ""),
+    "client.preferred_address_family": Option("preferred-address-family", .string, "<value>", ""),
+    "consul.address": Option("consul-address", .string, "<value>", ""),
+    "consul.token": Option("consul-token", .string, "<value>", ""),
+    "consul.ssl": Option("consul-ssl", help: ""),
     "vault.enabled": Option("vault-enabled", help: ""),
     "vault.tls_skip_verify": Option("vault-tls-skip-verify", help: ""),
     "vault.address": Option("vault-address", .string, "<value>", ""),
@@ -106,20 +113,22 @@ extension Command {
   private static let ignored: [Option] = {
     let reason = Option.Use.ignored("nomadd does not use this setting")
     let withValue = [
-      "network-speed", "acl-replication-token", "alloc-mounts-dir", "preferred-address-family",
-      "consul-address", "consul-auth", "consul-ca-file", "consul-cert-file", "consul-key-file",
+      "alloc-mounts-dir", "eventlog-level", "consul-auth", "consul-ca-file", "consul-cert-file", "consul-key-file",
+      "consul-client-failures-before-critical", "consul-client-failures-before-warning",
+      "consul-server-failures-before-critical", "consul-server-failures-before-warning",
       "consul-client-service-name", "consul-client-http-check-name", "consul-server-service-name",
-      "consul-server-http-check-name", "consul-server-serf-check-name", "consul-server-rpc-check-name", "consul-token",
-      "vault-token",
+      "consul-server-http-check-name", "consul-server-serf-check-name", "consul-server-rpc-check-name", "vault-token",
     ]
     let switches = [
       "log-include-location", "consul-auto-advertise", "consul-checks-use-advertise", "consul-client-auto-join",
-      "consul-server-auto-join", "consul-ssl", "consul-verify-ssl", "consul-allow-unauthenticated",
-      "vault-allow-unauthenticated",
+      "consul-server-auto-join", "consul-verify-ssl", "eventlog",
     ]
     return withValue.map { Option($0, .string, "<value>", "", use: reason) }
       + switches.map { Option($0, .switch, "", "", use: reason) }
   }()
+
+  /// Switches whose false demands a Consul or Vault token of whoever submits a job. Their true is what nomadd does.
+  static let tokenDemands = ["consul-allow-unauthenticated", "vault-allow-unauthenticated"]
 
   /// Options that need other programs next to the agent.
   private static let refused = ["dev-connect", "dev-consul", "dev-vault"].map {

@@ -23,6 +23,7 @@ public func resolveCommandLine(
     var settings = Settings()
     for warning in flags.warnings { settings.warn(warning) }
     let files = try settings.merge(flags, files: files)
+    try settings.merge(environment: host.environment)
     let configuration = try AgentConfiguration(
       &settings, host: host, developmentMode: flags.bool("dev"), loadedFiles: files)
     return .run(configuration, warnings: settings.warnings)
@@ -54,9 +55,16 @@ extension Settings {
         "the key is empty, so gossip would not be encrypted; omit the option if that is intended",
         at: .option("--encrypt"))
     }
+    for name in Command.tokenDemands where flags.isSwitchedOff(name) {
+      throw ConfigurationError(
+        "false asks for a protection that this agent cannot give: nomadd asks for no token of that program from those "
+          + "who submit jobs; remove the option to start without", at: .option("--\(name)"))
+    }
     // Comes before the per-service options, which override it.
     if flags.isGiven("advertise") { try mergeAdvertise(flags.string("advertise")) }
     for (path, option) in Command.agentSettings { try merge(option, path, flags) }
+    // The one switch whose false is the stricter value, so it must not be ignored.
+    if flags.isSwitchedOff("vault-tls-skip-verify") { remove("vault.tls_skip_verify") }
     let servers = flags.strings("servers").flatMap { $0.split(separator: ",").map { String($0).trimmed() } }
     try merge(list: servers.filter { !$0.isEmpty }, "client.servers", from: .option("--servers"))
     for pair in flags.strings("meta") { try mergeMeta(pair) }
@@ -117,4 +125,9 @@ extension Settings {
     }
     for service in ["http", "rpc", "serf"] { try merge("advertise.\(service)", .text(text), from: option) }
   }
+}
+
+extension Flags {
+  /// Whether the last value that a switch was given is false.
+  fileprivate func isSwitchedOff(_ name: String) -> Bool { strings(name).last.flatMap { Bool(word: $0) } == false }
 }

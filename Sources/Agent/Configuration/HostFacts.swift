@@ -8,6 +8,8 @@ public struct HostFacts: Sendable {
   public var interfaces: [InterfaceAddress]
   /// Default of `data_dir`; `nil` for a user without a home directory.
   public var dataDirectory: String?
+  /// The agent's environment variables.
+  public var environment: [String: String] = [:]
 
   public init(hostName: String, interfaces: [InterfaceAddress], dataDirectory: String? = nil) {
     self.hostName = hostName

@@ -32,6 +32,7 @@ extension HostFacts {
   static func forAgent(_ arguments: [String]) -> HostFacts {
     var facts = current
     facts.dataDirectory = ownDataDirectory
+    for (name, value) in ProcessEnvironment.all { facts.environment[name] = value }
     guard !facts.interfaces.contains(where: \.hasDefaultRoute) else { return facts }
     var trial = facts
     trial.interfaces.append(InterfaceAddress(name: "", address: .v4(0x0A00_0001)))

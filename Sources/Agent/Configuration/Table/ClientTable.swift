@@ -227,7 +227,8 @@ extension SettingBlock {
   static let consul = SettingBlock(
     repeats: true,
     [
-      Setting("address", .text, \.consul.addressText, "An IP address and a port.").shown(as: "Addr"),
+      Setting("address", .text, \.consul.addressText, "An IP address and a port; also from `CONSUL_HTTP_ADDR`.")
+        .shown(as: "Addr"),
       Setting("token", .text, \.consul.token, "Default: `CONSUL_HTTP_TOKEN`.").secret,
       Setting("ssl", .boolean, \.consul.usesTLS, "Not supported: with it, nothing is registered.")
         .shown(as: "EnableSSL"),

@@ -18,7 +18,9 @@ extension SettingBlock {
     ])
 
   private static let keyRotation = Setting(
-    "root_key_rotation_threshold", refused: .always, "rotates root keys only on `nomad operator root keyring rotate`")
+    "root_key_rotation_threshold", .duration.positive.atLeast(.hours(1)).atMost(.hours(87600)),
+    optional: \.server.rootKeyLifetime,
+    "A new root key takes over this often, an hour at least; old ones stay until they are removed. Default: never.")
 
   private static let membership: [Setting] = [
     Setting("enabled", .boolean, result: \.isServer, "This agent is a server."),
