@@ -1,0 +1,59 @@
+import Foundation
+import Testing
+
+/// Holds `docs/internals/security-tests.md` to SECURITY.md on one side, and to the tests on the other.
+@Suite struct SecurityPromiseTests {
+  /// These paragraphs say against whom the promises are made.
+  private static let premises = ["Defended against", "Trusted"]
+
+  private func lines(of path: String) throws -> [String] {
+    try String(contentsOf: SourceTree.root.appending(path: path), encoding: .utf8).components(separatedBy: "\n")
+  }
+
+  /// The first cell of each row of a table, and the bold words with which a paragraph or an item of a list begins.
+  private func promises(in lines: [String]) -> [String] {
+    var found: [String] = []
+    for (line, next) in zip(lines, lines.dropFirst() + [""]) {
+      if let bold = line.firstMatch(of: /^(?:- )?\*\*(.+?)[.:]?\*\*/) { found.append(String(bold.1)) }
+      if let cell = line.firstMatch(of: /^\| (.+?) \|/), !next.hasPrefix("|---") { found.append(String(cell.1)) }
+    }
+    return found.filter { !Self.premises.contains($0) }
+  }
+
+  /// Each heading of the third level with the tests that are listed below it as "- `FILE`: NAME".
+  private func mapping() throws -> [(promise: String, tests: [(file: String, name: String)])] {
+    var result: [(promise: String, tests: [(file: String, name: String)])] = []
+    for line in try lines(of: "docs/internals/security-tests.md") {
+      if line.hasPrefix("### ") { result.append((String(line.dropFirst(4)), [])) }
+      guard line.hasPrefix("- ") else { continue }
+      let test = try #require(line.wholeMatch(of: /- `(.+?)`: (.+)/), "\(line)")
+      try #require(!result.isEmpty)
+      result[result.count - 1].tests.append((String(test.1), String(test.2)))
+    }
+    return result
+  }
+
+  @Test func `each row and each promise of SECURITY.md has a test`() throws {
+    let (promised, mapped) = (promises(in: try lines(of: "SECURITY.md")), try mapping())
+    #expect(promised.count > 30)
+    for promise in promised {
+      #expect(mapped.contains { $0.promise == promise && !$0.tests.isEmpty }, "no test is listed for: \(promise)")
+    }
+    for (promise, _) in mapped { #expect(promised.contains(promise), "SECURITY.md no longer says: \(promise)") }
+  }
+
+  @Test func `every test that is listed for a promise exists`() throws {
+    for (file, name) in try mapping().flatMap(\.tests) {
+      let text = try lines(of: file).joined(separator: "\n")
+      #expect(defines(name, text, isSwift: file.hasSuffix(".swift")), "\(file) has no test called: \(name)")
+    }
+  }
+
+  private func defines(_ name: String, _ text: String, isSwift: Bool) -> Bool {
+    if isSwift { return text.contains("func `\(name)`") }
+    // A function of Python or of the shell runs only if something else names it, or if it is a recipe.
+    let function = name.replacing(" ", with: "_")
+    let isDefined = text.contains("def \(function)(") || text.contains("\n\(function)() ")
+    return isDefined && (text.components(separatedBy: function).count > 2 || text.contains("@recipe"))
+  }
+}
