@@ -16,6 +16,7 @@ extension AgentMachine {
 
   /// False if there were no events.
   mutating func drainHTTP() -> Bool {
+    vouchForKnownSenders()
     let raised = http.takeEvents()
     for event in raised {
       switch event {

@@ -75,6 +75,15 @@ extension AgentMachine {
     if !unidentified.add((id, request, sender)) { send(id, Self.tooManyUnidentified) }
   }
 
+  /// Gives room to the large bodies that come with a valid token. A client would have to ask its servers first, so
+  /// there all senders share the room for strangers.
+  mutating func vouchForKnownSenders() {
+    for (connection, head) in http.takeLargeHeads() {
+      let caller = server?.caller(presenting: Sender(head).token, from: head.remote.host, at: now)
+      if let caller, caller.identity != .anonymous { http.vouch(for: connection) }
+    }
+  }
+
   private static let tooManyUnidentified = HTTPResponse(
     status: 429, text: "too many requests wait for their tokens to be checked; try again")
 

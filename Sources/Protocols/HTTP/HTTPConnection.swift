@@ -31,6 +31,22 @@ struct HTTPConnection {
   private var sentBytes = 0
   /// The bytes counted in the machine's total.
   var counted = 0
+  /// Those of them that are counted in its total for strangers.
+  var countedAsStranger = 0
+  var trust = Trust.unknown
+
+  /// What is known about the sender of the request that is arriving.
+  enum Trust {
+    /// -> offered
+    case unknown
+    /// The owner has been shown the head. -> vouched, unknown
+    case offered
+    /// -> unknown
+    case vouched
+  }
+
+  /// From this size of its body on, it is worth asking who sends a request.
+  private static let largeBodyBytes = 64 << 10
 
   enum Awaited: Hashable {
     /// The first byte of this handshake.
@@ -105,6 +121,19 @@ struct HTTPConnection {
       case .complete, .streaming(_, ended: true): nil
       }
     }
+  }
+
+  /// Memory used by an unfinished request that nobody has vouched for.
+  var strangerBytes: Int { trust == .vouched ? 0 : parser.message.heldBytes }
+
+  /// The head of the request that is arriving, once, when its body has become large.
+  mutating func offerHead() -> HTTPRequest? {
+    guard trust == .unknown, parser.message.body.count >= Self.largeBodyBytes else { return nil }
+    trust = .offered
+    // Nobody vouches for a malformed target, which is refused when the request is complete.
+    return try? HTTPRequest(
+      method: HTTPMethod(name: parser.message.methodName), target: String(decoding: parser.message.url, as: UTF8.self),
+      headers: parser.message.headers, body: [], remote: remote)
   }
 
   /// Memory used by the peer's input and by queued answers.
@@ -265,6 +294,7 @@ struct HTTPConnection {
 
   private mutating func complete(_ message: HTTPMessage, events: inout [HTTPEvent]) {
     hasSentContinue = false
+    trust = .unknown
     guard let sequence = partial else { return take(message, events: &events) }
     partial = nil
     if exchanges.first?.sequence == sequence { lastPiece = (sequence, message.body) }

@@ -22,6 +22,9 @@ public struct HTTPLimits: Hashable, Sendable {
   /// Total size of bodies and queued answers on all connections. Above it, the address using the most loses its largest
   /// connection.
   public var heldBytes = 512 << 20
+  /// The part of `heldBytes` for unfinished requests that the owner has not vouched for, which is enforced in the same
+  /// way. Nil: there is no such limit, and no head is offered.
+  public var strangerBytes: Int?
   /// Time for a complete request head after its first byte; for the first request, after the connection was accepted.
   public var headerTimeout = Interval.seconds(60)
   /// `limits.https_handshake_timeout`: time for the first byte on an HTTPS connection, and again for the handshake.
@@ -53,6 +56,8 @@ public struct HTTPMachine {
   private var networks = AddressTally()
   private var events: [HTTPEvent] = []
   private var heldBytes = 0
+  private var strangerBytes = 0
+  private var largeHeads: [(connection: ConnectionID, head: HTTPRequest)] = []
   /// When to check all connections for overdue ones. This is done rarely, instead of using a timer for each request.
   private var sweepDue: Instant?
   static let sweepInterval = Interval.seconds(5)
@@ -85,6 +90,22 @@ public struct HTTPMachine {
     guard !events.isEmpty else { return [] }
     defer { events = [] }
     return events
+  }
+
+  /// The heads of the requests since the last call whose large bodies are still arriving. Call `vouch` for those whose
+  /// senders are known.
+  public mutating func takeLargeHeads() -> [(connection: ConnectionID, head: HTTPRequest)] {
+    guard !largeHeads.isEmpty else { return [] }
+    defer { largeHeads = [] }
+    return largeHeads
+  }
+
+  /// The request that is arriving on this connection no longer counts against `HTTPLimits.strangerBytes`.
+  public mutating func vouch(for id: ConnectionID) {
+    guard let connection = connections[id], connection.trust == .offered else { return }
+    strangerBytes -= connection.countedAsStranger
+    connections[id]?.countedAsStranger = 0
+    connections[id]?.trust = .vouched
   }
 
   // MARK: External events
@@ -248,11 +269,13 @@ public struct HTTPMachine {
     let held = connection.heldBytes
     heldBytes += held - connection.counted
     connection.counted = held
+    if limits.strangerBytes != nil {
+      if let head = connection.offerHead() { largeHeads.append((connection.id, head)) }
+      strangerBytes += connection.strangerBytes - connection.countedAsStranger
+      connection.countedAsStranger = connection.strangerBytes
+    }
     connections[connection.id] = connection
-    while heldBytes > limits.heldBytes,
-      let heaviest = AddressTally.heaviest(
-        of: connections.values.lazy.map { (id: $0.id, host: $0.remote.host, amount: $0.counted) })
-    {
+    while let heaviest = connectionOverLimit {
       effects.log.logSparingly(
         .warn, "http", "requests are using too much memory, closing the largest connection",
         ["from": connections[heaviest].map { "\($0.remote)" } ?? ""], at: now)
@@ -260,9 +283,20 @@ public struct HTTPMachine {
     }
   }
 
+  /// The connection that has to make room; nil while both limits on memory hold.
+  private var connectionOverLimit: ConnectionID? {
+    let isFull = heldBytes > limits.heldBytes
+    guard isFull || strangerBytes > limits.strangerBytes ?? .max else { return nil }
+    return AddressTally.heaviest(
+      of: connections.values.lazy.map {
+        (id: $0.id, host: $0.remote.host, amount: isFull ? $0.counted : $0.countedAsStranger)
+      })
+  }
+
   /// Precondition: the connection is no longer in the table.
   private mutating func forget(_ connection: HTTPConnection) {
     heldBytes -= connection.counted
+    strangerBytes -= connection.countedAsStranger
     networks.add(-1, to: connection.remote.host)
     for sequence in connection.openRequests {
       events.append(.abandoned(HTTPRequestID(connection: connection.id, sequence: sequence)))
