@@ -4,7 +4,9 @@ let words = Array(CommandLine.arguments.dropFirst())
 for command in Dispatcher.everything where command.run == nil && words.starts(with: command.words) {
   replaceProcess(withSibling: "nomadd", arguments: words)
 }
-let local = variablesOfLocalAgent(for: words)
+// The URL of `operator api` names an agent as `-address` does, and that may be another one.
+let namesURL = words.contains("api") && words.contains { $0.contains("://") }
+let local = namesURL ? [:] : variablesOfLocalAgent(for: words)
 let dispatcher = Dispatcher(
   commands: Dispatcher.everything,
   console: Console(isLive: true, isTerminal: isTerminal(1) && isTerminal(2), input: { readLine() }),

@@ -5,7 +5,7 @@ import HTTP
 final class Diagnosis {
   private let transport: Transport
   private var wasAnswered = false
-  private var unanswered: (address: Address, error: TransportError)?
+  private var unanswered: (request: OutgoingRequest, error: TransportError)?
   /// Where plain HTTP was answered with a demand for HTTPS.
   private var wantsHTTPS: Address?
   private var leaderless: OutgoingRequest?
@@ -24,7 +24,7 @@ final class Diagnosis {
       }
       return response
     } catch {
-      unanswered = unanswered ?? (request.address, error)
+      unanswered = unanswered ?? (request, error)
       throw error
     }
   }
@@ -35,7 +35,13 @@ final class Diagnosis {
     if let wantsHTTPS {
       return "Set NOMAD_ADDR or -address to https://\(wantsHTTPS.authority), and NOMAD_CACERT or -ca-cert to its CA."
     }
-    guard !wasAnswered, let (address, error) = unanswered else { return nil }
+    guard !wasAnswered, let (request, error) = unanswered else { return nil }
+    let address = request.address
+    // Whoever has named a CA expects TLS. Advice to do without would hand the token to what has taken the port.
+    if error.tls == .notTLS, request.tls.authorities != nil {
+      return "\(address.authority) answers without TLS, although a CA is set for it. Send it no token: check which "
+        + "program has that port, and that the agent has tls.http."
+    }
     return error.tls.flatMap { Self.advice(on: $0, at: address) } ?? Self.advice(on: address, error.text)
   }
 
