@@ -63,4 +63,12 @@ import Testing
       #expect(response.text == text)
     }
   }
+
+  @Test(arguments: [
+    ("/v1/acl/token/48f37e7b-0000", "/v1/acl/token/REDACTED"), ("/v1/acl/token/self", "/v1/acl/token/self"),
+    ("/v1/jobs?48f37e7b-0000&stale&c2VjcmV0==", "/v1/jobs?REDACTED&stale&REDACTED"),
+  ])
+  func `a secret in the wrong place of a target is not logged`(target: String, logged: String) throws {
+    #expect(try request("GET " + target).loggedTarget == logged)
+  }
 }

@@ -9,11 +9,13 @@ extension APIMachine {
     if response.status >= 400 {
       // A refusal in JSON is an object, such as the variable that a write has conflicted with.
       let isObject = response.body.first == UInt8(ascii: "{")
+      // An error about a token may quote what the path has in the place of the accessor.
+      let showsError = !isObject && !request.namesToken
       log.log(
         .debug, "http", "request failed",
         [
           "method": request.method.rawValue, "path": request.loggedTarget,
-          "error": isObject ? "" : String(decoding: response.body, as: UTF8.self), "code": "\(response.status)",
+          "error": showsError ? String(decoding: response.body, as: UTF8.self) : "", "code": "\(response.status)",
         ])
     }
     log.log(
@@ -26,14 +28,24 @@ extension HTTPRequest {
   /// The target for a log line. A query can hold a sign-in secret or a command with a password, so only the values of
   /// parameters that are known to be harmless are shown.
   public var loggedTarget: String {
-    let path = String(target.prefix { $0 != "?" })
+    let path = namesToken ? Self.tokenPath + "REDACTED" : String(target.prefix { $0 != "?" })
     guard !query.text.isEmpty else { return path }
-    let pairs = query.text.split(separator: "&").map { pair in
+    let pairs = query.text.split(separator: "&").map { pair -> String in
       let name = pair.prefix { $0 != "=" }
+      // A secret that is given without a name takes the place of one.
+      guard name.allSatisfy({ $0.isLowercase || $0 == "_" }) else { return "REDACTED" }
       return name == pair || Self.loggedParameters.contains(name) ? String(pair) : name + "=REDACTED"
     }
     return path + "?" + pairs.joined(separator: "&")
   }
+
+  /// Whether the path has a token's accessor. A secret looks the same, and is often given in its place by mistake.
+  fileprivate var namesToken: Bool {
+    path.hasPrefix(Self.tokenPath)
+      && !["", "self", "onetime", "onetime/exchange"].contains(path.dropFirst(Self.tokenPath.count))
+  }
+
+  private static let tokenPath = "/v1/acl/token/"
 
   private static let loggedParameters: Set<Substring> = [
     "all", "cas", "follow", "format", "index", "limit", "log_level", "namespace", "node_id", "offset", "origin", "path",
