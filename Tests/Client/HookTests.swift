@@ -27,6 +27,20 @@ import Workload
     #expect(player.machine.tasks[0].rendered == [0: "3"])
   }
 
+  @Test(arguments: [
+    ("http://u:hush@x/a?token=hush&checksum=md5:0", "http://REDACTED@x/a?token=REDACTED&checksum=md5:0"),
+    ("git::ssh://x/a?ref=v1&sshkey=hush", "git::ssh://x/a?ref=v1&sshkey=REDACTED"),
+    ("git@x:a?sshkey=hush", "git@x:a?sshkey=REDACTED"), ("https://x/a@1?hush", "https://x/a@1?REDACTED"),
+    ("http://x/a?checksum=file:http://u:hush@x/sum", "http://x/a?checksum=REDACTED"),
+  ])
+  func `a failed download is reported without the secrets in its source`(source: String, shown: String) throws {
+    let block: (String, Tree) = ("Artifacts", [["GetterSource": .text(source)]])
+    var player = try AllocationPlayer(TestAllocation(tasks: [("main", [block])]))
+    player.report("main", .hook(.downloaded(failure: "unable to access 'https://hush@x/a'")))
+    let messages = player.messages("main").joined(separator: "\n")
+    #expect(messages.contains("artifact \(shown.quoted): unable to access") && !messages.contains("hush"))
+  }
+
   @Test func `stopping a task cancels its download`() throws {
     var allocation = TestAllocation(tasks: [("main", [artifacts])])
     var player = try AllocationPlayer(allocation)

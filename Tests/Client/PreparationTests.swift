@@ -38,6 +38,25 @@ import Workload
     #expect(environment["VAULT_TOKEN"] == nil)
   }
 
+  @Test(arguments: [("labels", false), ("volumes", true), ("${KEY}", true), ("%{if true}mount%{endif}", true)])
+  func `mounts are pinned beside a task that may choose its own`(key: String, isExposed: Bool) throws {
+    let docker: (String, Tree) = ("Driver", "docker")
+    let other: [(String, Tree)] = [docker, ("Config", Tree(dictionaryLiteral: (key, "x")))]
+    let machine = try AllocationPlayer(TestAllocation(tasks: [("web", [docker]), ("other", other)])).machine
+    #expect(try TaskPreparation(machine, machine.tasks[0].task, Self.host).hasExposedPaths == isExposed)
+  }
+
+  @Test(arguments: ["CONSUL_HTTP_AUTH", "NOMAD_HTTP_AUTH", "BACKUP_KEY"])
+  func `a variable that is kept from a task cannot be copied into another`(name: String) throws {
+    var host = Self.host
+    host.environment[name] = "secret"
+    host.rules.withheldVariables = ["raw_exec": ["BACKUP_KEY"]]
+    let members: [(String, Tree)] = [("Driver", "raw_exec"), ("Env", ["COPY": .text("${\(name)}")])]
+    let machine = try AllocationPlayer(TestAllocation(tasks: [("web", members)])).machine
+    let environment = try TaskPreparation(machine, machine.tasks[0].task, host).specification().environment
+    #expect(environment["PATH"] == "/bin" && !environment.values.contains("secret"))
+  }
+
   /// The allocation has 32 MB. Only in the first case has the scheduler added the secrets directory.
   @Test(arguments: [(22, 10, 32), (32, 10, 42), (32, 100_000, 64)] as [(Int64, Int64, Int64)])
   func `the secrets directory counts once, and within bounds`(memory: Int64, secrets: Int64, limit: Int64) throws {

@@ -137,6 +137,14 @@ import Workload
     #expect(player.messages("main").contains { $0.contains("sprig_lower: function is disabled") })
   }
 
+  @Test(arguments: ["mustEnv `A`", "envOrDefault `A` `b`"])
+  func `a function is denied with its variants`(call: String) throws {
+    var rules = AllocationRules()
+    rules.templates.deniedFunctions = ["env"]
+    let player = try running([block("f", "{{\(call)}}")], rules: rules)
+    #expect(player.messages("main").contains { $0.contains("function is disabled") })
+  }
+
   @Test(arguments: [false, true]) func `the operator sets and bounds the wait`(hasOwn: Bool) throws {
     var rules = AllocationRules()
     (rules.templates.waitMin, rules.templates.boundMin) = (.seconds(20), .seconds(20))

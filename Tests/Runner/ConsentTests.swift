@@ -27,6 +27,7 @@ import Workload
     "logging": [logging("path", "/srv/log"), logging("syslog-address", "unix:///srv/log")],
     "devices": [device("/dev/sda"), device("/dev/dri/../sda"), device("/dev"), device("/srv/link")],
     "privileged": [.bool(true)], "oom_score_adj": [.integer(-1)], "cap_add": [list("sys_admin"), list("ALL")],
+    "ulimit": [.map(["rtprio": .text("0:99")]), .map(["nice": .text("-1")])],
     "runtime": [.text("other")], "security_opt": [list("seccomp=unconfined"), list("apparmor:unconfined")],
     "pid_mode": [.text("host")], "ipc_mode": [.text("host")], "uts_mode": [.text("host")],
     "userns_mode": [.text("host")], "userns": [.text("host")], "cgroupns": [.text("host")],
@@ -110,6 +111,7 @@ import Workload
         ("devices", Self.device($0))
       }
       + ["host", "bridge", "backend", "container:vpn-\(Self.id.allocation)"].map { ("network_mode", .text($0)) } + [
+        ("ulimit", .map(["memlock": .text("-1"), "nofile": .text("65536"), "rtprio": .text("0")])),
         ("security_opt", Self.list("no-new-privileges")), ("oom_score_adj", .integer(500)),
         ("volumes", Self.list("local/a.conf:/etc/a.conf:ro,z")), ("cgroupns", .text("private")),
         ("logging", Self.logging("max-file", "3")), ("logging", Self.logging("syslog-address", "udp://10.0.0.1:514")),
@@ -128,6 +130,9 @@ import Workload
     arguments: [
       ("exec", "root", [:], "user.denylist"), ("exec", "daemon", ["user.denylist": "root,daemon"], "user.denylist"),
       ("docker", "0:5", ["user.checked_drivers": "docker"], "user.denylist"),
+      ("docker", ":0", ["user.checked_drivers": "docker"], "user.denylist"),
+      ("docker", "", ["user.checked_drivers": "docker"], "user.denylist"),
+      ("docker", "named-by-the-image", ["user.checked_drivers": "docker"], "user.denylist"),
       ("exec", "", ["exec.denied_host_uids": "7,65000-65535"], "denied_host_uids"),
       ("raw_exec", "root", ["raw_exec.denied_host_uids": "0"], "denied_host_uids"),
       ("raw_exec", "daemon", ["raw_exec.denied_host_gids": "1"], "denied_host_gids"),
@@ -145,6 +150,15 @@ import Workload
     try restrictions.apply(NameMap(options.map { (name: $0.key, value: $0.value) }))
     let failure = #expect(throws: TaskFailure.self) { try restrictions.check(task) }
     #expect(failure?.text.contains(setting) == true)
+  }
+
+  @Test func `a container whose user is a number passes the list of denied users`() throws {
+    var task = TaskSpecification(id: Self.id)
+    task.driver = "docker"
+    task.user = "65534:0"
+    var restrictions = TaskRestrictions()
+    try restrictions.apply(["user.checked_drivers": "docker"])
+    try restrictions.check(task)
   }
 
   @Test(arguments: [("exec.denied_host_uids", "9-1"), ("exec.allow_caps", "flying"), ("exec.default_pid_mode", "x")])

@@ -25,4 +25,25 @@ import Testing
     #expect(pinned == source || FileTree.status(String(pinned.dropLast(2))).map { $0.st_mode & 0o777 } == 0o700)
     #expect(throws: TaskFailure.self) { try pins.pinSources(in: body) }
   }
+
+  @Test(arguments: [false, true]) func `the allocation's own directory is not mounted`(isPinned: Bool) throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let id = RunnerHost.task("web", "").id
+    let directory = TaskDirectory(host.directory + "/alloc", id)
+    let pins = PinnedMounts(host.directory + "/alloc", id, pins: isPinned)
+    defer { pins.release() }
+    try directory.build([])
+    try FileManager.default.createSymbolicLink(atPath: directory.task + "/local/up", withDestinationPath: "../..")
+    for source in [directory.allocation, directory.task + "/local/up"] {
+      let failure = #expect(throws: TaskFailure.self) { try pins.pin(source) }
+      #expect(failure?.text.contains("volumes.enabled") == true)
+      #expect(try pins.pin(source, allowsVolumes: true) == source)
+    }
+  }
+
+  @Test func `the table of mounts is read with its escapes`() {
+    let points = MountPoint.parse(#"tmpfs /mnt/a\040b\134c tmpfs rw,nosuid 0 0"# + "\n")
+    #expect(points == [MountPoint(path: #"/mnt/a b\c"#, type: "tmpfs", options: ["rw", "nosuid"])])
+  }
 }

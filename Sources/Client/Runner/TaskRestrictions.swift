@@ -71,6 +71,11 @@ public struct TaskRestrictions: Sendable {
     return names.contains("all") ? DockerSettings.capabilities : names
   }
 
+  /// Those of the agent's variables that the tasks of a driver must not get, by the name of the driver.
+  public func withheldVariables(among names: [String]) -> [String: Set<String>] {
+    ["raw_exec": Set(names.filter { DockerSettings.matches($0, deniedVariables) })]
+  }
+
   /// Whether the node offers the driver, if it has it.
   func allows(driver: String) -> Bool {
     !deniedDrivers.contains(driver) && (allowedDrivers.isEmpty || allowedDrivers.contains(driver))
@@ -92,6 +97,15 @@ public struct TaskRestrictions: Sendable {
     {
       throw TaskFailure(
         .hook, "validate: running as user \(name.quoted) is disallowed; see user.denylist in client.options")
+    }
+    // An image chooses its default user and what a name stands for, so only a number shows that it is not root.
+    if !runsOnHost, checkedDrivers.contains(task.driver), id == nil,
+      deniedUsers.contains(where: { HostUser(named: $0)?.id == 0 })
+    {
+      throw TaskFailure(
+        .hook,
+        "validate: the image could run as root, which is disallowed by user.denylist in client.options; set the "
+          + "task's user to a number, such as \"65534\"")
     }
     // A user that the host lacks is reported when the process starts.
     guard let user else { return }

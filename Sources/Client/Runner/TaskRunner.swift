@@ -21,6 +21,8 @@ public struct RunnerSettings: Sendable {
   public var supervisor = ["/proc/self/exe", "task-supervisor"]
   /// How the networks of groups are set up.
   public var network = NetworkSettings()
+  /// The programs on this machine that the agent sends secrets to. No group's network may map their ports.
+  public var trustedPorts: [PortHolder] = []
   /// Whether the driver `raw_exec` is enabled.
   public var runsProcesses = false
   /// Use cgroups for plain processes and a tmpfs for `secrets/`, where the machine allows it.
@@ -202,7 +204,10 @@ public final class TaskRunner {
       }
     case .hook(let id, .answer(let query)) where query.kind == .consul:
       let notify = { [report] (answer: ConsulReader.Answer) in report(id, .hook(.readFromConsul(query, answer))) }
-      guard let consul else { return notify(.failure(TaskFailure(.setup, "no Consul address is configured"))) }
+      guard let consul else {
+        return notify(
+          .failure(TaskFailure(.setup, "no Consul address is configured; set consul.address on the client")))
+      }
       consul.reader.follow(query.name, for: .init(task: id, query: "\(query)"), notify: notify)
     case .hook(let id, .synchronise): records.synchronise { [report] in report(id, .hook(.synchronised)) }
     case .hook(let id, .callVault(let call)):
@@ -291,7 +296,8 @@ public final class TaskRunner {
       let pins = PinnedMounts(settings.allocations, id, pins: settings.confinesTasks && specification.hasExposedPaths)
       let own = [settings.allocations, settings.records, settings.allocationRecords, settings.memory]
       let recipe = ExecRecipe(
-        runtime: settings.runtime ?? "runc", state: "\(settings.records)/runc", memory: settings.memory,
+        runtime: settings.runtime ?? "runc", agentProgram: settings.supervisor.first ?? "",
+        state: "\(settings.records)/runc", memory: settings.memory,
         hostPaths: settings.execPaths, hiddenPaths: settings.privatePaths + own.compactMap(\.self),
         restrictions: settings.restrictions, pins: pins)
       task = ProcessTask(specification, recipe, settings, on: loop, report: finish)

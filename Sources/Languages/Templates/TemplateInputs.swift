@@ -26,9 +26,17 @@ public struct TemplateInputs {
 
   public init() {}
 
+  /// A function is denied together with its variants, which read the same thing.
   func denies(_ function: String) -> Bool {
-    deniedFunctions.contains { $0 == function || ($0.hasSuffix("*") && function.hasPrefix($0.dropLast())) }
+    [function, Self.plainForms[function] ?? function].contains { name in
+      deniedFunctions.contains { $0 == name || ($0.hasSuffix("*") && name.hasPrefix($0.dropLast())) }
+    }
   }
+
+  private static let plainForms = [
+    "mustEnv": "env", "envOrDefault": "env", "keyOrDefault": "key",
+    "safeLs": "ls", "safeTree": "tree", "nomadVarListSafe": "nomadVarList",
+  ]
 }
 
 /// Data that a template needs from the servers, from Vault or from the host.

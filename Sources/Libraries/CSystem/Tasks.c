@@ -164,4 +164,8 @@ int csystem_mount_memory(const char *path, const char *options, int is_mounted) 
   return result;
 }
 
+int csystem_enter_own_mounts(void) {
+  return unshare(CLONE_NEWNS) == 0 && mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) == 0 ? 0 : -1;
+}
+
 void csystem_unmount(const char *path) { umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW); }

@@ -100,6 +100,13 @@ extension AgentConfiguration {
     return environment
   }
 
+  /// By the name of a driver, what `denied_envvars` keeps from its tasks of `environmentForTasks`.
+  func withheldVariables() throws(StartFailure) -> [String: Set<String>] {
+    var restrictions = TaskRestrictions()
+    do throws(TaskFailure) { try restrictions.apply(options) } catch { throw StartFailure(sentence: error.text) }
+    return restrictions.withheldVariables(among: Array(environmentForTasks.names))
+  }
+
   /// What a download gets besides the variables of `set_environment_variables`.
   private static let fetcherVariables = [
     "PATH", "HOME", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy",

@@ -10,6 +10,9 @@ import Workload
 /// The agent starts itself with this command as the parent of all plain processes, so that exit codes outlive it.
 public func runTaskSupervisor() -> Int32 { runSupervisor() }
 
+/// The supervisor starts the agent's program with this command in front of the runtime of an `exec` task.
+public func runMountPreparation(arguments: ArraySlice<String>) -> Int32 { runTaskMounts(arguments: Array(arguments)) }
+
 /// The agent starts itself with this command to copy the logs of containers while it is down.
 public func runStandbyLogger(arguments: ArraySlice<String>) -> Int32 { StandbyLogger.run(Array(arguments)) }
 

@@ -351,6 +351,7 @@ struct AgentStart {
     }
     result.allocationsDirectory = configuration.allocationsDirectory(storage)
     result.environment = configuration.environmentForTasks
+    result.rules.withheldVariables = try configuration.withheldVariables()
     var client = ClientMachine(configuration: result, restoring: persisted, at: now.instant, effects: &effects)
     storage.restore(&client, configuration, at: now, &effects)
     return client

@@ -202,6 +202,9 @@ extension HostSystem {
   /// Detaches the mount lazily, without following a symbolic link. Errors are ignored.
   public static func unmount(_ path: String) { unsafe csystem_unmount(path) }
 
+  /// Gives the process a mount namespace that follows the host's, and that the host does not see. False sets `errno`.
+  public static func enterOwnMounts() -> Bool { csystem_enter_own_mounts() == 0 }
+
   /// Deletes a directory with all that is in it. Does not follow links or leave the file system; blocks.
   public static func removeTree(_ path: String) { unsafe csystem_remove_tree(path) }
 }

@@ -109,7 +109,8 @@ extension AllocationMachine {
         templates[tasks[index].task.name]?.changed = nil
         return tasks[index].artifacts.removeFirst(1)
       }
-      let text = "failed to download artifact \(block.source.quoted): \(tasks[index].redacted(failure))"
+      let reason = tasks[index].redacted(failure).withoutSecretsOfURLs
+      let text = "failed to download artifact \(block.source.withoutURLSecrets.quoted): \(reason)"
       tasks[index].note("Failed Artifact Download", text, ["download_error": text], at: now)
       isChanged = true
       finishRun(index, .failure, at: now, &effects)

@@ -10,6 +10,8 @@ public struct AllocationRules: Hashable, Sendable {
   public var allowsExec = true
   /// Whether the ports of bridge and CNI networks answer at all addresses of the host, and not only at their own.
   public var publishesPortsEverywhere = true
+  /// By the name of a driver, the agent's variables that its tasks neither inherit nor can refer to.
+  public var withheldVariables: [String: Set<String>] = [:]
   /// Checks of one job that run at the same time.
   public var runningChecksMax = 256
   /// What the operator allows templates to do.

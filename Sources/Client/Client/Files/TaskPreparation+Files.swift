@@ -41,11 +41,15 @@ extension TaskPreparation {
   }
 
   /// Containers with only the default mounts cannot move each other's directories; `raw_exec` has host access anyway.
+  /// The keys of `config` are interpolated when their own task starts, so one with a template in it may become any key.
   var hasExposedPaths: Bool {
     group.tasks.count > 1
       && group.tasks.contains { other in
         let driver = DriverCapabilities(of: other.driver)
-        return driver.fileSystem == .chroot || driver.mountKeys.contains { other.config[$0] != nil }
+        return driver.fileSystem == .chroot
+          || DriverValue(other.config).members.names.contains {
+            driver.mountKeys.contains($0) || Interpolation.isTemplate($0)
+          }
       }
   }
 

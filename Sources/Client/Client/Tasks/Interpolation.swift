@@ -53,11 +53,16 @@ struct Interpolation {
     return result + rest
   }
 
-  /// The strings of a driver's `config` are HCL templates: an unknown name is an error, and `$${` stands for `${`.
-  func evaluating(_ text: String) throws(TaskFailure) -> String {
-    let isTemplate = zip(text.utf8, text.utf8.dropFirst()).contains {
+  /// Whether `evaluating` can make anything else of the text.
+  static func isTemplate(_ text: String) -> Bool {
+    zip(text.utf8, text.utf8.dropFirst()).contains {
       $1 == UInt8(ascii: "{") && ($0 == UInt8(ascii: "$") || $0 == UInt8(ascii: "%"))
     }
+  }
+
+  /// The strings of a driver's `config` are HCL templates: an unknown name is an error, and `$${` stands for `${`.
+  func evaluating(_ text: String) throws(TaskFailure) -> String {
+    let isTemplate = Self.isTemplate(text)
     if !meter.admits(64 + text.utf8.count * (isTemplate ? Self.parsingCost : 1)) { try meter.check() }
     guard isTemplate else { return text }
     let allowed = meter.left / Self.stepCost

@@ -137,7 +137,8 @@ struct TaskPreparation {
     var list = given
     add(meta: [task.meta], to: &list)
     if driver.runsOnHost {
-      for (name, value) in host.environment where list[name] == nil && !TaskHost.privateVariables.contains(name) {
+      let withheld = TaskHost.privateVariables.union(host.rules.withheldVariables[task.driver] ?? [])
+      for (name, value) in host.environment where list[name] == nil && !withheld.contains(name) {
         list[name] = value
       }
     }

@@ -24,15 +24,9 @@ extension ContainerRequest {
     host.add("Binds", binds)
     var mounts: [JSONValue] = []
     for mount in config.mounts { mounts.append(try self.mount(mount)) }
-    for mount in specification.mounts {
-      var result = Members()
-      result.add("Type", "bind")
-      result.add("Source", mount.source)
-      result.add("Target", mount.destination)
-      result.add("ReadOnly", mount.isReadOnly)
-      result.object["BindOptions"] = ["Propagation": .string(mount.propagation)]
-      mounts.append(.object(result.object))
-    }
+    let ownTargets = binds.map { $0.fields(separatedBy: ":")[1] } + config.mounts.map(\.target)
+    let targets = ownTargets + specification.mounts.map(\.destination)
+    for volume in specification.mounts { mounts += self.mounts(of: volume, beside: targets) }
     if specification.hasResolver {
       mounts.append([
         "BindOptions": ["Propagation": "private"], "ReadOnly": true,
@@ -44,6 +38,26 @@ extension ContainerRequest {
     var devices: [JSONValue] = []
     for device in config.devices { devices.append(try self.device(device)) }
     host.add("Devices", devices)
+  }
+
+  /// The engine makes only the top of a mount read-only. So a read-only volume is mounted without the file systems in
+  /// it, and each of those by itself. `targets` are those of all the container's mounts.
+  private func mounts(of volume: TaskMount, beside targets: [String]) -> [JSONValue] {
+    let inner = volume.isReadOnly ? submounts(volume.source) : Submounts()
+    let taken = targets.compactMap { $0.path(below: volume.destination) }.filter { !$0.isEmpty }
+    let shown = inner.shown.filter { path in !taken.contains { path.path(below: $0) != nil } }
+    return ([""] + shown).map { path in
+      var result = Members()
+      result.add("Type", "bind")
+      result.add("Source", path.isEmpty ? volume.source : "\(volume.source)/\(path)".canonicalPath)
+      result.add("Target", path.isEmpty ? volume.destination : "\(volume.destination)/\(path)".canonicalPath)
+      result.add("ReadOnly", volume.isReadOnly)
+      var options = Members()
+      options.add("NonRecursive", inner.exist)
+      options.add("Propagation", volume.propagation)
+      result.add("BindOptions", options.object)
+      return .object(result.object)
+    }
   }
 
   private func bind(_ volume: String) throws(TaskFailure) -> String {

@@ -11,6 +11,8 @@ struct ContainerRequest {
   let directory: TaskDirectory
   /// Reads a file that the configuration names; nil if it cannot be read.
   let readFile: (String) -> String?
+  /// Finds what is mounted inside a directory of the host.
+  var submounts: (String) -> Submounts = { _ in Submounts() }
 
   static let label = "com.hashicorp.nomad.alloc_id"
 

@@ -22,6 +22,11 @@ extension DockerConfig {
     if let score = numbers["oom_score_adj"], score < 0 {
       throw .withoutConsent("the score \(score) is not allowed", key: "oom_score_adj")
     }
+    // With these a process can raise its priority until nothing else runs.
+    for (name, text) in limits where ["rtprio", "nice"].contains(name) {
+      guard text.fields(separatedBy: ":").contains(where: { Int64($0) != 0 }) else { continue }
+      throw .withoutConsent("the limit \(name.quoted) is not allowed", key: "ulimit")
+    }
     if texts["cgroupns"] == "host", !settings.allows(mode: "host", of: "cgroupns") {
       throw .withoutConsent("the host's control groups are not allowed", key: "cgroupns")
     }

@@ -7,6 +7,10 @@ extension DockerSettings {
   /// Applies the options of `plugin "docker"`, under their `client.options` names.
   public mutating func apply(_ options: NameMap<String>) throws(TaskFailure) {
     if options.names.contains(where: { $0.hasPrefix("docker.logging.") }) { logOptions = [:] }
+    for (driver, plugin) in [("docker", "docker"), ("podman", "nomad-driver-podman")]
+    where options["\(plugin).disable_log_collection"]?.isOptionOn == true {
+      driversWithoutLogs.insert(driver)
+    }
     for (key, text) in options where key.hasPrefix("docker.") {
       let list = text.optionList
       let isOn = text.isOptionOn

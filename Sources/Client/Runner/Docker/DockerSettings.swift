@@ -29,6 +29,8 @@ public struct DockerSettings: Sendable {
   var selinuxLabel = ""
   /// Default and maximum; 0: none.
   var processLimit: Int64 = 0
+  /// The drivers whose plugin has `disable_log_collection`.
+  var driversWithoutLogs: Set<String> = []
   var logType = "json-file"
   var logOptions: NameMap<String> = ["max-file": "2", "max-size": "2m"]
   /// Docker's `config.json`, and the name of a credential helper.

@@ -10,6 +10,7 @@ import Workload
 final class DockerTask: DriverTask {
   private let specification: TaskSpecification
   private let settings: DockerSettings
+  private let allocations: String
   private let directory: TaskDirectory
   private let pins: PinnedMounts
   private let record: ContainerRecord
@@ -41,6 +42,7 @@ final class DockerTask: DriverTask {
     self.standby = standby
     self.loop = loop
     self.report = report
+    allocations = settings.allocations
     directory = TaskDirectory(settings.allocations, specification.id)
     // With volumes, a job can name any directory anyway.
     let isExposed = settings.confinesTasks && specification.hasExposedPaths && !settings.docker.allowsVolumes
@@ -174,7 +176,7 @@ final class DockerTask: DriverTask {
         if !config.hostArchive.isEmpty { config.image = image }
         let request = ContainerRequest(
           specification: specification, config: config, settings: settings, directory: directory,
-          readFile: { _ in profile })
+          readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) })
         prepared = (request, image)
         step { $0.handleImage() }
       case .failure(let failure): step { $0.handleFailure(failure) }
@@ -198,7 +200,7 @@ final class DockerTask: DriverTask {
   }
 
   private func followLogs(resuming: Bool) {
-    guard specification.keepsLogs else { return }
+    guard specification.keepsLogs, !settings.driversWithoutLogs.contains(specification.driver) else { return }
     let hasTerminal = prepared?.request.config.flags.contains("tty") ?? (specification.config["tty"] == .bool(true))
     logs = ContainerLogs(specification, in: directory, mark: mark, hasTerminal: hasTerminal)
     logs?.follow(machine.container, resuming: resuming, engine)

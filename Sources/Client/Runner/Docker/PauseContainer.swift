@@ -16,8 +16,12 @@ struct PauseContainer {
 
   private let allocation: AllocationID
   private let engine: DockerEngine
+  /// Holds the ID of the image that this agent has imported. Its name would not do, because any job can `load` an
+  /// image of that name.
+  private let imageRecord: String
 
-  init(_ allocation: AllocationID, _ engine: DockerEngine) {
+  init(_ allocation: AllocationID, _ engine: DockerEngine, _ settings: RunnerSettings) {
+    imageRecord = settings.records + "/pause-image"
     self.allocation = allocation
     self.engine = engine
   }
@@ -28,7 +32,12 @@ struct PauseContainer {
   func run(hostname: String, completion: @escaping Completion) {
     inspect { result in
       guard case .failure(let failure) = result, !failure.isUnanswered else { return completion(result) }
-      remove { _ in create(hostname: hostname, mayImport: true, completion) }
+      remove { _ in
+        guard let image = FileBytes.read(imageRecord).flatMap(PauseImage.id) else {
+          return importImage(hostname: hostname, completion)
+        }
+        create(from: image, hostname: hostname, mayImport: true, completion)
+      }
     }
   }
 
@@ -36,20 +45,32 @@ struct PauseContainer {
     engine.ask("DELETE", "/containers/\(name)?force=1") { completion(($0.failure?.status ?? 404) == 404) }
   }
 
-  private func create(hostname: String, mayImport: Bool, _ completion: @escaping Completion) {
+  private func importImage(hostname: String, _ completion: @escaping Completion) {
+    let path = "/images/create?fromSrc=-&repo=\(PauseImage.name.percentEncoded())"
+    engine.ask("POST", path, archive: PauseImage.archive) { result in
+      switch result {
+      case .failure(let failure): completion(.failure(failure))
+      case .success(let response):
+        let lines = response.body.split(separator: 0x0A).compactMap { EngineRequest.json(Array($0)) }
+        guard let image = lines.compactMap({ $0["status"]?.string.flatMap(PauseImage.id) }).last else {
+          let reason = lines.compactMap { $0["error"]?.string }.first ?? "the engine has not told its ID"
+          return completion(.failure(EngineFailure(status: 409, text: "cannot import \(PauseImage.name): \(reason)")))
+        }
+        FileBytes.replace(imageRecord, with: Array(image.utf8))
+        create(from: image, hostname: hostname, mayImport: false, completion)
+      }
+    }
+  }
+
+  private func create(from image: String, hostname: String, mayImport: Bool, _ completion: @escaping Completion) {
     let body: JSONValue = [
-      "Image": .string(PauseImage.name), "Cmd": ["/pause"], "Hostname": .string(hostname), "StopSignal": "SIGKILL",
+      "Image": .string(image), "Cmd": ["/pause"], "Hostname": .string(hostname), "StopSignal": "SIGKILL",
       "Labels": [ContainerRequest.label: .string("\(allocation)")],
       "HostConfig": ["NetworkMode": "none", "CapDrop": ["ALL"]],
     ]
     engine.ask("POST", "/containers/create?name=\(name)", body) { result in
       if result.failure?.status == 404, mayImport {
-        engine.ask(
-          "POST", "/images/create?fromSrc=-&repo=\(PauseImage.name.percentEncoded())", archive: PauseImage.archive
-        ) {
-          if let failure = $0.failure { return completion(.failure(failure)) }
-          create(hostname: hostname, mayImport: false, completion)
-        }
+        importImage(hostname: hostname, completion)
       } else if let failure = result.failure {
         completion(.failure(failure))
       } else {
@@ -80,6 +101,12 @@ struct PauseContainer {
 /// An image with one program, which sleeps. It is built here, so that bridge networks need no registry.
 enum PauseImage {
   static let name = "localhost/nomadd-pause:1"
+
+  /// `sha256:` and 64 digits; nil unless the text is an image's ID, with or without that prefix.
+  static func id(_ text: String) -> String? {
+    let digits = text.trimmingPrefix("sha256:")
+    return digits.utf8.count == 64 && digits.allSatisfy(\.isHexDigit) ? "sha256:" + digits : nil
+  }
 
   #if arch(arm64)
     private static let machine = 183

@@ -51,9 +51,7 @@ final class PinnedMounts {
 
   /// Returns the path to mount in place of `source`. With `creates`, a missing source becomes a directory.
   func pin(_ source: String, creates: Bool = false, allowsVolumes: Bool = false) throws(TaskFailure) -> String {
-    guard let path = AllocationPath(host: source, allocation: directory.allocation), !path.parts.isEmpty else {
-      return source
-    }
+    guard let path = AllocationPath(host: source, allocation: directory.allocation) else { return source }
     let isStandard = directory.isStandard(path)
     guard isStandard || !allowsVolumes else { return source }
     let file: FoundFile
@@ -63,6 +61,10 @@ final class PinnedMounts {
       // The engine has its own words for that.
       if error == .system(ENOENT), !pins, !creates, !isStandard { return source }
       throw TaskFailure(.driver, "cannot mount \(source): \(error.reason)", isFinal: error == .escapes)
+    }
+    // Its mode is all that keeps the local users out, and a container's root could change that.
+    guard !file.path.parts.isEmpty else {
+      throw .withoutConsent("the allocation's directory cannot be mounted as a whole; mount its parts", key: "volumes")
     }
     guard pins else { return source }
     let place = "\(parent)/\(count)"

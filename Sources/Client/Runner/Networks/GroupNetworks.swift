@@ -32,7 +32,7 @@ final class GroupNetworks {
       var attachment = NetworkAttachment(request.allocation, settings)
       do throws(TaskFailure) { try attachment.begin(request) } catch { return finish(.failed(error)) }
       guard request.hasContainers else { return attach(request, to: nil, then: finish) }
-      PauseContainer(request.allocation, engine).run(hostname: request.hostname) { [self] in
+      PauseContainer(request.allocation, engine, settings).run(hostname: request.hostname) { [self] in
         switch $0 {
         case .success(let owner): attach(request, to: owner, then: finish)
         case .failure(let failure):
@@ -55,7 +55,7 @@ final class GroupNetworks {
           attachment.forget()
           return steps.next()
         }
-        PauseContainer(id, engine).remove { [self] isGone in
+        PauseContainer(id, engine, settings).remove { [self] isGone in
           if isGone { attachment.forget() }
           steps.next()
         }
@@ -68,7 +68,7 @@ final class GroupNetworks {
     for id in recorded where removingAll {
       let attachment = NetworkAttachment(id, settings)
       attachment.undo().forEach(warn)
-      if attachment.hasContainer { PauseContainer(id, engine).remove { _ in } }
+      if attachment.hasContainer { PauseContainer(id, engine, settings).remove { _ in } }
     }
   }
 

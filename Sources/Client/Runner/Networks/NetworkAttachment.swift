@@ -10,6 +10,7 @@ struct NetworkAttachment: Sendable {
   private let allocation: AllocationID
   private let file: String
   private let settings: NetworkSettings
+  private let trustedPorts: [PortHolder]
   private var record: JSONObject
 
   static let recordPrefix = "network."
@@ -19,6 +20,7 @@ struct NetworkAttachment: Sendable {
   init(_ allocation: AllocationID, _ settings: RunnerSettings) {
     self.allocation = allocation
     self.settings = settings.network
+    trustedPorts = settings.trustedPorts
     file = "\(settings.records)/\(Self.recordPrefix)\(allocation)"
     record = FileBytes.readAll(file).flatMap(EngineRequest.json)?.object ?? JSONObject()
   }
@@ -41,6 +43,9 @@ struct NetworkAttachment: Sendable {
       // Leftovers of the old network may be impossible to remove, but do not affect the new one.
       _ = undo()
       let plugins = try settings.plugins(for: request)
+      if plugins.contains(where: { $0["runtimeConfig"]?["portMappings"] != nil }) {
+        try PortHolder.requireFree(request, trusted: trustedPorts)
+      }
       record = ["hasContainer": .bool(request.hasContainers), "plugins": .array(plugins)]
       try store()
       unsafe mkdir(Self.namespaces, 0o755)

@@ -9,6 +9,8 @@ import Workload
 /// task is running, which makes the task a child of the supervisor.
 struct ExecRecipe: ProcessRecipe {
   let runtime: String
+  /// The agent's own program, which makes the `HostViews`.
+  let agentProgram: String
   /// The runtime's state directory.
   let state: String
   /// Where the description of the container goes instead, because the environment in it may have secrets.
@@ -73,11 +75,13 @@ struct ExecRecipe: ProcessRecipe {
         "failed host user validation: failed to identify user \"\(task.user)\": user: unknown user \(task.user)")
     }
     let bundle = "\(state)/bundles/\(name(task))"
-    for path in [state, "\(state)/bundles", bundle] {
+    // The paths are resolved here, because some are relative to the agent's working directory.
+    var views = HostViews(in: "\(bundle)/views", hiding: hiddenPaths.compactMap { FoundFile(onHost: $0)?.place })
+    for path in [state, "\(state)/bundles", bundle, views.directory] {
       if unsafe mkdir(path, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
     }
     var writer = JSONWriter()
-    writer.write(try specification(task, config, user, in: directory))
+    writer.write(try specification(task, config, user, &views, in: directory))
     let file = "\(bundle)/config.json"
     unsafe unlink(file)
     if let memory, unsafe symlink("\(memory)/\(name(task)).json", file) != 0 {
@@ -88,18 +92,16 @@ struct ExecRecipe: ProcessRecipe {
     defer { close(descriptor) }
     guard FileBytes.write(writer.finish(), to: descriptor) else { throw TaskDirectory.failure("write \(file)") }
     let pidFile = pidFile(task)
-    var command = ProcessCommand(
-      program: runtime,
-      arguments: ["--root", state, "run", "--detach", "--pid-file", pidFile, "--bundle", bundle, container(task)],
-      directory: "/",
-      environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"], pidFile: pidFile)
+    var words = [runtime, "--root", state, "run", "--detach", "--pid-file", pidFile, "--bundle", bundle]
+    words.append(container(task))
     // An interrupted start has left the container's name in use.
     if FileTree.isDirectory("\(state)/\(container(task))") {
       let script = #""$0" --root "$1" delete --force "$2"; shift 2; exec "$0" "$@""#
-      command.arguments = ["-c", script, runtime, state, container(task)] + command.arguments
-      command.program = "/bin/sh"
+      words = ["/bin/sh", "-c", script, runtime, state, container(task)] + words.dropFirst()
     }
-    return command
+    return ProcessCommand(
+      program: agentProgram, arguments: [HostViews.word] + views.arguments(running: words), directory: "/",
+      environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"], pidFile: pidFile)
   }
 
   /// The group's own name servers. The file is in the bundle, where no task can replace it with a link.
@@ -114,7 +116,8 @@ struct ExecRecipe: ProcessRecipe {
   // MARK: The container
 
   private func specification(
-    _ task: TaskSpecification, _ config: ExecConfig, _ user: HostUser, in directory: TaskDirectory
+    _ task: TaskSpecification, _ config: ExecConfig, _ user: HostUser, _ views: inout HostViews,
+    in directory: TaskDirectory
   ) throws(TaskFailure) -> JSONValue {
     var environment = task.environment
     for (name, value) in [("HOME", user.home), ("LOGNAME", user.name), ("USER", user.name)] {
@@ -143,7 +146,7 @@ struct ExecRecipe: ProcessRecipe {
     ]
     pins.release()
     let (root, shared) = (try pins.pin(directory.task), try pins.pin("\(directory.allocation)/alloc"))
-    let mounts = try mounts(shared: shared, volumes: task.mounts, in: directory) + resolver(task)
+    let mounts = try mounts(shared: shared, volumes: task.mounts, &views) + resolver(task)
     return [
       "linux": [
         "cgroupsPath": .string("/\(ControlGroup.parentName)/\(name(task))"),
@@ -189,9 +192,7 @@ struct ExecRecipe: ProcessRecipe {
     ]
   }
 
-  private func mounts(shared: String, volumes: [TaskMount], in directory: TaskDirectory) throws(TaskFailure)
-    -> [JSONValue]
-  {
+  private func mounts(shared: String, volumes: [TaskMount], _ views: inout HostViews) -> [JSONValue] {
     let safe = ["nosuid", "noexec", "nodev"]
     var list = [
       mount("/proc", "proc", "proc", safe),
@@ -203,56 +204,13 @@ struct ExecRecipe: ProcessRecipe {
       mount("/sys", "sysfs", "sysfs", safe + ["ro"]),
       mount("/alloc", "bind", shared, ["rbind", "rw"]),
     ]
-    // `ro` does not apply to submounts, such as a separate /usr/local.
-    let points = (FileBytes.read("/proc/self/mounts", maximum: 16 << 20) ?? "").utf8.split(separator: 0x0A)
-      .compactMap { $0.split(separator: 0x20, maxSplits: 2).dropFirst().first }
-      .map { String(decoding: $0, as: UTF8.self).replacing("\\040", with: " ") }
-    let hidden = existingHiddenPaths
-    for (given, target) in shown {
-      guard let source = FoundFile(onHost: given)?.place else { continue }
-      let covered = hidden.filter { $0.path.path(below: source) != nil }
-      let below = Set(points.filter { $0 != source && $0.path(below: source) != nil }).sorted()
-        .filter { point in !covered.contains { point.path(below: $0.path) != nil } }
-      for path in [source] + below where unsafe access(path, F_OK) == 0 {
-        list.append(mount("\(target)/\(path.path(below: source) ?? "")".canonicalPath, "bind", path, ["rbind", "ro"]))
-      }
-      list += try covers(hidden, in: source, mountedAt: target, directory)
+    for (source, target) in shown where unsafe access(source, F_OK) == 0 {
+      list.append(mount(target, "bind", views.add(source, isReadOnly: true), ["rbind", "ro"]))
     }
     for volume in volumes {
       let options = ["rbind", volume.isReadOnly ? "ro" : "rw", volume.propagation]
-      list.append(mount(volume.destination, "bind", volume.source, options))
-      guard let source = FoundFile(onHost: volume.source)?.place else { continue }
-      list += try covers(hidden, in: source, mountedAt: volume.destination, directory)
+      list.append(mount(volume.destination, "bind", views.add(volume.source, isReadOnly: volume.isReadOnly), options))
     }
     return list
-  }
-
-  private typealias HiddenPath = (path: String, isDirectory: Bool)
-
-  /// With their links resolved, and inner ones first, because a cover leaves no place to mount another on.
-  private var existingHiddenPaths: [HiddenPath] {
-    hiddenPaths.compactMap { path in
-      FoundFile(onHost: path).flatMap { file in file.place.map { (path: $0, isDirectory: file.kind == S_IFDIR) } }
-    }.sorted { $0.path > $1.path }
-  }
-
-  /// Empty directories and files over what is hidden in `source`, which has just been mounted at `target`.
-  private func covers(_ hidden: [HiddenPath], in source: String, mountedAt target: String, _ directory: TaskDirectory)
-    throws(TaskFailure) -> [JSONValue]
-  {
-    let covers = hidden.compactMap { path, isDirectory -> JSONValue? in
-      guard let place = path.path(below: source).map({ "/\(target)/\($0)".canonicalPath }) else { return nil }
-      return isDirectory
-        ? mount(place, "tmpfs", "tmpfs", ["mode=755", "size=4k"]) : mount(place, "bind", "/dev/null", ["bind"])
-    }
-    guard !covers.isEmpty else { return [] }
-    // Through a link, the runtime could find one place for the mount and another for its covers.
-    let path = try directory.path(".\("/\(target)".canonicalPath)")
-    do throws(AllocationTree.Failure) { _ = try directory.tree.resolve(path, links: .refused) } catch {
-      guard error == .system(ENOENT) else {
-        throw TaskFailure(.driver, "cannot mount \(target): the task's directory has a link or a file in its place")
-      }
-    }
-    return covers
   }
 }

@@ -47,7 +47,7 @@ public struct DriverKeys: Sendable {
 
   private static let docker = DriverKeys(
     confined: [
-      "image", "command", "args", "entrypoint", "ports", "port_map", "labels", "sysctl", "ulimit", "storage_opt",
+      "image", "command", "args", "entrypoint", "ports", "port_map", "labels", "sysctl", "storage_opt",
       "cap_drop", "group_add", "dns_servers", "dns_search_domains", "dns_options", "extra_hosts", "network_aliases",
       "cpuset_cpus", "hostname", "image_pull_timeout", "ipv4_address", "ipv6_address", "isolation", "load",
       "mac_address", "work_dir", "advertise_ipv6_address", "auth_soft_fail", "cpu_hard_limit", "force_pull", "init",
@@ -61,6 +61,7 @@ public struct DriverKeys: Sendable {
       "devices": Consent(uses: "a device that is not one of the usual ones", setting: "allow_devices"),
       "privileged": Consent(uses: "a privileged container", setting: "allow_privileged"),
       "oom_score_adj": Consent(uses: "a negative score", setting: "allow_privileged"),
+      "ulimit": Consent(uses: "a limit for rtprio or nice", setting: "allow_privileged"),
       "cap_add": Consent(uses: "a capability beyond the usual ones", setting: "allow_caps"),
       "runtime": Consent(uses: "a runtime other than runc and nvidia", setting: "allow_runtimes"),
       "security_opt": Consent(uses: "an option other than no-new-privileges", setting: "allow_security_opts"),

@@ -20,6 +20,10 @@ int csystem_mount_memory(const char *path, const char *options, int is_mounted);
 /// Detaches what is mounted there, if anything.
 void csystem_unmount(const char *path);
 
+/// Gives the process a mount namespace that follows the host's, and that the host does not see. Returns 0, or -1 with
+/// errno set.
+int csystem_enter_own_mounts(void);
+
 /// The start time of a process as in its record; 0 if there is no such process.
 uint64_t csystem_process_start(int process);
 

@@ -1,0 +1,93 @@
+import Base
+import Client
+import Glibc
+import Workload
+
+/// A program that has a port of the host.
+///
+/// A CNI plugin maps a port with a rule of the firewall, which takes its traffic away from a program that listens
+/// there, also on loopback. Unlike `bind`, it does not fail. So the agent looks first.
+public struct PortHolder: Hashable, Sendable {
+  /// Where the program is reached; an unspecified host stands for all addresses.
+  public let address: SocketAddress
+  /// The program, as the subject of a sentence.
+  let name: String
+
+  public init(_ address: SocketAddress, name: String) {
+    self.address = address
+    self.name = name
+  }
+
+  /// A line of `/proc/net/tcp` or the like for a socket that waits for peers.
+  struct Listener: Hashable {
+    let address: SocketAddress
+    let user: String
+    let inode: String
+  }
+
+  /// Throws if mapping the request's ports would take one from a program that listens now, or from one of `trusted`,
+  /// which may be down for the moment. Blocks.
+  static func requireFree(_ request: NetworkRequest, trusted: [PortHolder]) throws(TaskFailure) {
+    guard !request.ports.isEmpty else { return }
+    let tables = [("tcp", listening), ("tcp6", listening), ("udp", unconnected), ("udp6", unconnected)]
+    let all = tables.flatMap { name, state in
+      listeners(in: FileBytes.read("/proc/net/\(name)", maximum: 1 << 30) ?? "", state: state)
+    }
+    for port in request.ports {
+      let mapped = request.publishesEverywhere ? nil : IPAddress(port.hostIP)
+      let isTaken = { (address: SocketAddress) in
+        Int(address.port) == port.value && (mapped == nil || address.host.isUnspecified || address.host == mapped)
+      }
+      let holder = trusted.first { isTaken($0.address) } ?? all.first { isTaken($0.address) }.map(PortHolder.init)
+      guard let holder else { continue }
+      // The holder may be a task that is just ending.
+      throw TaskFailure(
+        .setup,
+        "port \(port.value) (\(port.label.quoted)) is held by \(holder.name) at \(holder.address); choose another port",
+        isFinal: false)
+    }
+  }
+
+  /// The kernel's numbers for the states of sockets.
+  private static let listening = "0A"
+  private static let unconnected = "07"
+
+  static func listeners(in table: String, state: String) -> [Listener] {
+    table.utf8.split(separator: 0x0A).compactMap { line in
+      let fields = line.split(separator: 0x20)
+      guard fields.count > 9, fields[3].elementsEqual(state.utf8) else { return nil }
+      let texts = fields.map { String(decoding: $0, as: UTF8.self) }
+      return address(texts[1]).map { Listener(address: $0, user: texts[7], inode: texts[9]) }
+    }
+  }
+
+  /// The kernel prints the host as words of 32 bits in its own byte order, and then the port.
+  private static func address(_ text: String) -> SocketAddress? {
+    let halves = text.fields(separatedBy: ":")
+    guard halves.count == 2, let port = UInt16(halves[1], radix: 16) else { return nil }
+    var bytes: [UInt8] = []
+    for start in stride(from: 0, to: halves[0].count, by: 8) {
+      guard let word = UInt32(halves[0].dropFirst(start).prefix(8), radix: 16) else { return nil }
+      bytes += [0, 8, 16, 24].map { (shift: UInt32) in UInt8(truncatingIfNeeded: word.littleEndian >> shift) }
+    }
+    return IPAddress(networkBytes: bytes).map { SocketAddress($0, port: port) }
+  }
+
+  /// Looks through the open files of all processes.
+  private init(_ listener: Listener) {
+    let socket = "socket:[\(listener.inode)]"
+    let process = FileTree.names(in: "/proc").compactMap { Int32($0) }.first { id in
+      FileTree.names(in: "/proc/\(id)/fd").contains {
+        FoundFile("/proc/\(id)/fd/\($0)", in: AT_FDCWD)?.target == socket
+      }
+    }
+    address = listener.address
+    if process == getpid() {
+      name = "the agent itself"
+    } else if let process, let program = FileBytes.read("/proc/\(process)/comm") {
+      name = "\(String(program.dropLast()).quoted) (process \(process))"
+    } else {
+      name = "a process of user \(listener.user)"
+    }
+  }
+}

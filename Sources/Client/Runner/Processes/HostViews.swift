@@ -1,0 +1,132 @@
+import Client
+import Glibc
+import Reactor
+
+/// `nomadd task-mounts`: prepares what an `exec` task sees of the host, and then becomes the runtime. Returns only if
+/// it has failed.
+public func runTaskMounts(arguments: [String]) -> Int32 {
+  do throws(TaskFailure) {
+    guard let (views, command) = HostViews.parse(arguments) else {
+      throw TaskFailure(.setup, "this command is for internal use by the agent")
+    }
+    try views.make()
+    let words = unsafe command.map { unsafe strdup($0) } + [nil]
+    unsafe execv(command[0], words)
+    throw TaskDirectory.failure("run \(command[0])")
+  } catch {
+    _ = FileBytes.write(Array((error.text + "\n").utf8), to: STDERR_FILENO)
+    return 1
+  }
+}
+
+/// The directories and files of the host as an `exec` task may see them: with the agent's files covered, and read-only
+/// in all their file systems.
+///
+/// The runtime finds the target of a mount by its path in the task's directory, where tasks can put links. So a view is
+/// completed where no task can write, and the runtime gets it as a single mount, which is safe wherever it lands. Views
+/// exist only in a mount namespace of the runtime's own, so there is nothing to clean up.
+struct HostViews {
+  struct View: Hashable {
+    let source: String
+    let isReadOnly: Bool
+  }
+
+  /// The command of the agent's program that calls `runTaskMounts`.
+  static let word = "task-mounts"
+
+  /// An existing directory, on which the views are put.
+  let directory: String
+  /// Absolute paths without links.
+  let hiddenPaths: [String]
+  private(set) var views: [View] = []
+
+  init(in directory: String, hiding hiddenPaths: [String]) {
+    self.directory = directory
+    self.hiddenPaths = hiddenPaths
+  }
+
+  /// Returns the path at which the runtime will find the view.
+  mutating func add(_ source: String, isReadOnly: Bool) -> String {
+    let view = View(source: source, isReadOnly: isReadOnly)
+    if !views.contains(view) { views.append(view) }
+    return "\(directory)/\(views.prefix { $0 != view }.count)"
+  }
+
+  /// What follows `word`, to make the views and then run `command`.
+  func arguments(running command: [String]) -> [String] {
+    let pairs = hiddenPaths.map { ["hide", $0] } + views.map { [$0.isReadOnly ? "ro" : "rw", $0.source] }
+    return [directory] + pairs.joined() + ["--"] + command
+  }
+
+  /// The reverse of `arguments`.
+  static func parse(_ arguments: [String]) -> (views: HostViews, command: [String])? {
+    var rest = arguments[...]
+    guard let directory = rest.popFirst() else { return nil }
+    var hidden: [String] = []
+    var views: [View] = []
+    while let kind = rest.popFirst(), kind != "--" {
+      guard let path = rest.popFirst() else { return nil }
+      if kind == "hide" { hidden.append(path) } else { views.append(View(source: path, isReadOnly: kind != "rw")) }
+    }
+    var result = HostViews(in: directory, hiding: hidden)
+    result.views = views
+    return rest.isEmpty ? nil : (result, Array(rest))
+  }
+
+  /// Moves this process into a new mount namespace, and makes the views there.
+  fileprivate func make() throws(TaskFailure) {
+    guard HostSystem.enterOwnMounts(), unsafe mount("tmpfs", directory, "tmpfs", 0, "mode=700") == 0,
+      let parent = FoundFile(onHost: directory)?.place
+    else { throw TaskDirectory.failure("make a mount namespace for the task") }
+    var readOnly: [String] = []
+    for (index, view) in views.enumerated() {
+      let place = "\(parent)/\(index)"
+      try bind(view.source, to: place)
+      if view.isReadOnly { readOnly.append(place) }
+    }
+    guard let points = MountPoint.all else { throw TaskDirectory.failure("read the table of mounts") }
+    for point in points where point.path.utf8.starts(with: parent.utf8) {
+      if readOnly.contains(where: { point.path.path(below: $0) != nil }) { try Self.makeReadOnly(point) }
+    }
+  }
+
+  private func bind(_ given: String, to place: String) throws(TaskFailure) {
+    guard let file = FoundFile(onHost: given), let source = file.place else {
+      throw TaskDirectory.failure("mount \(given)")
+    }
+    if file.kind == S_IFDIR { unsafe mkdir(place, 0o700) } else { FileBytes.replace(place, with: []) }
+    guard file.withLink({ unsafe mount($0, place, nil, UInt(MS_BIND | MS_REC), nil) }) == 0 else {
+      throw TaskDirectory.failure("mount \(given)")
+    }
+    // Outer ones come first, and leave nothing of the inner ones to cover.
+    for path in hiddenPaths.sorted() {
+      if let rest = path.path(below: source) { try Self.cover("\(place)/\(rest)".canonicalPath, as: path) }
+    }
+  }
+
+  /// Puts an empty directory or file over `place`, which shows the host's `path`.
+  private static func cover(_ place: String, as path: String) throws(TaskFailure) {
+    guard let file = FoundFile(onHost: place) else {
+      if errno == ENOENT { return }
+      throw TaskDirectory.failure("cover \(path)")
+    }
+    let result =
+      file.kind == S_IFDIR
+      ? unsafe mount("tmpfs", place, "tmpfs", 0, "mode=755,size=4k")
+      : unsafe mount("/dev/null", place, nil, UInt(MS_BIND), nil)
+    guard result == 0 else { throw TaskDirectory.failure("cover \(path)") }
+  }
+
+  private static func makeReadOnly(_ point: MountPoint) throws(TaskFailure) {
+    // The kernel clears the flags that are not named again.
+    var flags = UInt(MS_REMOUNT | MS_BIND | MS_RDONLY)
+    for (name, flag) in [("nosuid", MS_NOSUID), ("nodev", MS_NODEV), ("noexec", MS_NOEXEC)]
+    where point.options.contains(name) {
+      flags |= UInt(flag)
+    }
+    // These errors mean that it lies under another mount, or has just been unmounted.
+    guard unsafe mount(nil, point.path, nil, flags, nil) == 0 || [ENOENT, ENOTDIR, EINVAL].contains(errno) else {
+      throw TaskDirectory.failure("make \(point.path) read-only")
+    }
+  }
+}
