@@ -15,6 +15,7 @@ import Testing
     "client.artifact.disable_filesystem_isolation": ("= false", "= true"),
     "client.template.use_client_consul_token": ("= false", "= true"),
     "consul.allow_unauthenticated": ("= false", "= true"), "vault.allow_unauthenticated": ("= \"false\"", "= true"),
+    "consul.name": ("= \"other\"", "= \"default\""), "vault.name": ("= \"other\"", "= \"default\""),
     "consul.service_identity": ("{ aud = [\"consul.io\"] }", nil),
     "consul.task_identity": ("{ aud = [\"consul.io\"] }", nil),
     "server.default_scheduler_config.reject_job_registration": ("= true", "= false"),
@@ -100,8 +101,35 @@ import Testing
   @Test func `a misspelt restriction is not dropped`() {
     let text = refusal("plugin \"exec\" { config { denied_host_uid = \"0\" } }", both)
     #expect(text?.contains("did you mean denied_host_uids?") == true)
-    let warnings = resolve(both, hcl: "client { options = { \"user.denilist\" = \"app\" } }").warnings
-    #expect(warnings.contains { $0.contains("user.denilist") })
+    let option = refusal("client { options = { \"user.denilist\" = \"app\" } }", both)
+    #expect(option?.contains("did you mean user.denylist?") == true)
+    let foreign = resolve(both, hcl: "client { options = { \"driver.java.enable\" = \"1\" } }")
+    #expect(foreign.configuration != nil && foreign.warnings.contains { $0.contains("driver.java.enable") })
+  }
+
+  @Test(arguments: ["consul", "vault"]) func `a block for another cluster is not merged into the default`(name: String)
+  {
+    let text = refusal("\(name) { name = \"other\" }\n\(name) { name = \"default\" }", both)
+    #expect(text?.contains("\(name).name") == true)
+  }
+
+  @Test(arguments: [
+    ("", true), ("acl { enabled = true }", false), ("acl { enabled = true }\nconsul { auto_advertise = false }", false),
+    ("tls {\nhttp = true\ncert_file = \"c\"\nkey_file = \"k\"\n}", false),
+    ("acl { enabled = true }\nconsul { address = \"127.0.0.1:8500\" }", true),
+    ("acl { enabled = true }\nconsul { token = \"t\" }", true),
+  ])
+  func `a secured client calls only a Consul that the operator has named`(text: String, isCalled: Bool) throws {
+    #expect(try accepted(text, both).consul.isCalled == isCalled)
+  }
+
+  @Test func `key files are kept from tasks even if nomadd does not read them`() throws {
+    let text = """
+      consul { key_file = "/usr/local/consul.key" }
+      plugin "docker" { config { tls { key = "/usr/local/docker.key" } } }
+      """
+    let paths = try accepted(text, both).privatePaths
+    #expect(paths.contains("/usr/local/consul.key") && paths.contains("/usr/local/docker.key"))
   }
 
   @Test func `an empty list of capabilities allows none`() throws {
@@ -109,10 +137,11 @@ import Testing
     #expect(configuration.driverOptions == [KeyValue(key: "exec.allow_caps", value: "")])
   }
 
-  @Test func `volumes cannot be off for Podman while they are on for Docker`() {
+  @Test(arguments: ["nomad-driver-podman", "podman"])
+  func `volumes cannot be off for Podman while they are on for Docker`(name: String) {
     let plugins = """
       plugin "docker" { config { volumes { enabled = true } } }
-      plugin "nomad-driver-podman" { config { volumes { enabled = false } } }
+      plugin "\(name)" { config { volumes { enabled = false } } }
       """
     #expect(refusal(plugins, both)?.contains("volumes.enabled") == true)
   }

@@ -111,7 +111,8 @@ import Testing
       ## Options of drivers
 
       `exec.allow_caps` stands for `plugin "exec" { config { allow_caps = [...] } }`. Any other key in the block of one
-      of these plugins is an error. Other plugins, and other keys of `client.options`, are named in a warning.
+      of these plugins is an error, and so is a key of `client.options` that looks like a slip for one of these. Other
+      plugins and keys are named in a warning.
 
       | in a `plugin` block | in `client.options` | meaning |
       |---|---|---|

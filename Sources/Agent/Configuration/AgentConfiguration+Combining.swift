@@ -34,6 +34,7 @@ extension AgentConfiguration {
     server.admission.isVaultEnabled = client.rules.vault.isEnabled
     if isServer { try completeServer(&settings) }
     if isClient { try completeClient(&settings) }
+    unusedKeyFiles = settings.unusedKeyFiles
     try checkTLS(settings)
     adopt(tls)
   }
@@ -111,6 +112,8 @@ extension AgentConfiguration {
     if labelsMetricsWithHost { agent.metrics.labels = [("host", labelsMetricsWithName ? name : host.hostName)] }
     agent.http.connections = max(agent.http.connections, 4 * agent.streams.total)
     agent.http.bodies.snapshotBytes = agent.streams.snapshotBytes
+    // Two bodies of the largest size fit, because a client cannot tell strangers from others.
+    if acl.isEnabled { agent.http.strangerBytes = 2 * max(16 << 20, min(agent.http.bodies.ordinaryBytes, 1 << 40)) }
     if acl.authoritativeRegion.isEmpty { acl.authoritativeRegion = region }
     (server.acl, server.introduction) = (acl, introduction)
     (client.acl, agent.api.hasACLs) = (acl, acl.isEnabled)
@@ -174,6 +177,8 @@ extension AgentConfiguration {
         settings.warn("\(place): drain_on_shutdown has no effect without leave_on_terminate or leave_on_interrupt")
       }
     }
+    consul.isNamed = settings.text("consul.address") != nil || !consul.token.isEmpty
+    consul.isCalled = consul.isNamed || !(acl.isEnabled || tls.rpc || tls.http)
     if consul.address == nil {
       settings.warn("services are not registered with Consul: nomadd requires plain HTTP and an ip:port address")
     }

@@ -8,7 +8,7 @@ extension AgentConfiguration {
     let registryLogins = driverOptions.last { $0.key == "docker.auth.config" }?.value
     let keys = [tls.keyFile, client.rules.vault.keyFile, registryLogins]
     let named = usual + state + [server.backup.directory] + keys
-    let paths = named.compactMap(\.self) + loadedFiles.flatMap(Self.privatePaths(ofFile:))
+    let paths = named.compactMap(\.self) + unusedKeyFiles + loadedFiles.flatMap(Self.privatePaths(ofFile:))
     return Set(paths).filter { !$0.isEmpty }.sorted()
   }
 

@@ -88,6 +88,9 @@ public struct AgentConfiguration: Sendable {
   /// Whether the key that seals the secrets of tasks lies beside their records, and not in memory.
   public var keepsSecretsOnDisk = false
 
+  /// Files with secrets that the configuration names, although nomadd does not read them.
+  var unusedKeyFiles: [String] = []
+
   // These wait here until all rows are stored, and are then combined.
   var scheduler = SchedulerDefaults()
   var drain = ShutdownDrain(deadline: .hours(1), isForced: false, ignoresSystemJobs: false)
@@ -182,6 +185,11 @@ public struct ConsulSettings: Hashable, Sendable {
   var usesTLS = false
   /// Empty for none.
   public var token = ""
+  /// The operator has given an address or a token.
+  public internal(set) var isNamed = false
+  /// Whether the client calls Consul at all. Any task or local user can listen at the default address, so a client with
+  /// ACLs or TLS goes there only if it `isNamed`.
+  public internal(set) var isCalled = true
 
   /// `nil` when Consul cannot be reached in a way that nomadd supports.
   public var address: SocketAddress? {

@@ -11,7 +11,10 @@ extension Settings {
     var options: [(path: String, value: ConfigurationValue)] = []
     // JSON has no labels.
     Self.collect(block, item.labels.first?.text ?? "", depth: 0, into: &options)
-    for (path, var value) in options {
+    for (given, var value) in options {
+      // People name the plugin after its driver, too.
+      let path = given.hasPrefix("podman.") ? "nomad-driver-" + given : given
+      if DriverOption.unusedKeyFiles.contains(path), let file = value.scalarText { unusedKeyFiles.append(file) }
       guard let option = try known(path, at: value.place) else { continue }
       if case .list = value.kind, case .list(let list) = try GivenValue(value, kind: .replacedList, path: path).content
       {
@@ -52,6 +55,10 @@ extension Settings {
   mutating func checkDriverOptions(_ options: [KeyValue]) throws(ConfigurationError) {
     for option in options {
       let row = DriverOption.all.first { $0.names.contains { DriverOption.matches(option.key, $0) } }
+      if row == nil, let meant = DriverOption.misspelt(as: option.key) {
+        throw refused("unknown key \(option.key.quoted) in client.options: did you mean \(meant)?", "client.options")
+      }
+      if DriverOption.unusedKeyFiles.contains(option.key) { unusedKeyFiles.append(option.value) }
       if row?.help == nil { warn("ignored: \(option.key.quoted) in client.options: nomadd does not use this setting") }
       guard row?.names.first == "fingerprint.denylist" else { continue }
       let names = option.value.split { $0 == "," || $0.isWhitespace }.filter { !$0.hasPrefix("env_") }

@@ -9,6 +9,8 @@ struct Settings: Sendable {
   /// Where each block was opened, for those that mean something even when empty.
   private(set) var blocks: [String: ConfigurationLocation] = [:]
   private(set) var warnings: [String] = []
+  /// The files with secrets that are named by keys without an effect. They must be kept from tasks all the same.
+  var unusedKeyFiles: [String] = []
 
   /// Merges one document. Unknown keys, repeated keys and values of the wrong type are errors.
   mutating func merge(_ document: Block) throws(ConfigurationError) {
@@ -85,6 +87,7 @@ struct Settings: Sendable {
         try merge(plugin: item)
         continue
       case .ignored:
+        if key.name == "key_file", let file = item.value.scalarText { unusedKeyFiles.append(file) }
         warn("ignored: \(inner) (\(item.place)): nomadd does not use this setting")
         continue
       case .withoutEffect(let reason): warn("\(item.value.place): \(key.name) has no effect here: \(reason)")

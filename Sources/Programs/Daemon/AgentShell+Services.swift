@@ -17,6 +17,7 @@ extension AgentShell {
     try settings.docker.apply(options)
     try settings.docker.findEngine(endpoint: options["docker.endpoint"], environment: ProcessEnvironment.all)
     settings.network = configuration.groupNetworks
+    settings.trustedPorts = configuration.localNeighbours
     for sentence in settings.limitations { agent.effects.log.log(.info, "client", sentence) }
   }
 
@@ -27,6 +28,8 @@ extension AgentShell {
     if ProcessEnvironment.all["CONSUL_HTTP_SSL"]?.isOptionOn == true {
       agent.effects.log.log(
         .warn, "client", "services are not registered with Consul: CONSUL_HTTP_SSL asks for TLS, which nomadd lacks")
+    } else if !configuration.callsConsul {
+      agent.effects.log.log(.info, "client", "not looking for Consul; with ACLs or TLS that needs consul.address")
     } else if let address = configuration.consul.address {
       let given = configuration.consul.token
       let token = given.isEmpty ? ProcessEnvironment.all["CONSUL_HTTP_TOKEN"] : given
@@ -43,13 +46,33 @@ extension AgentShell {
       let body = DNSQuery.request(for: service, namespace: namespace, region: configuration.region, token: token)
       return agent.call(.serviceRegistrationGetService, body, at: loop.moment)
     }
-    let usual = SocketAddress(host.isUnspecified ? .loopback : host, port: AgentConfiguration.defaultDNSPort)
+    // A query has no token, so with ACLs other machines get the catalogue only if the operator says so.
+    let staysLocal = host.isUnspecified || (configuration.acl.isEnabled && !host.isLoopback)
+    let usual = SocketAddress(staysLocal ? .loopback : host, port: AgentConfiguration.defaultDNSPort)
     for address in configuration.dnsAddresses ?? [usual] {
       do throws(LoopError) { try names?.listen(at: address) } catch {
         guard configuration.dnsAddresses == nil else { throw StartFailure(sentence: "dns_addresses: \(error)") }
         // Several clients may share a machine, and their files were written for an agent without this port.
         agent.effects.log.log(.info, "client", "not answering DNS queries", ["reason": "\(error)"])
       }
+    }
+  }
+}
+
+extension AgentConfiguration {
+  fileprivate var callsConsul: Bool { consul.isCalled || ProcessEnvironment.all["CONSUL_HTTP_TOKEN"]?.isEmpty == false }
+
+  /// The Consul and the Vault on this machine that the operator has named. The agent sends them secrets.
+  fileprivate var localNeighbours: [PortHolder] {
+    var found: [PortHolder] = []
+    if consul.isNamed, let address = consul.address { found.append(PortHolder(address, name: "the agent's Consul")) }
+    if client.rules.vault.isEnabled, let vault = VaultAddress(client.rules.vault.address), let port = vault.port,
+      let host = vault.host == "localhost" ? IPAddress.loopback : IPAddress(vault.host)
+    {
+      found.append(PortHolder(SocketAddress(host, port: port), name: "the agent's Vault"))
+    }
+    return found.filter { holder in
+      holder.address.host.isLoopback || HostFacts.current.interfaces.contains { $0.address == holder.address.host }
     }
   }
 }

@@ -93,7 +93,7 @@ extension SettingBlock {
       "Tasks can reach their own ports through the host's address."),
     Setting(
       "dns_addresses", .list(of: .socketAddress), optional: \.dnsAddresses,
-      "Where services are answered by DNS; `[]`: nowhere. Default: port 4653 of the API's address."),
+      "Where DNS is answered; `[]`: nowhere. Default: port 4653 of the API's address, or of loopback with ACLs."),
   ]
 
   private static let clientBlocks: [Setting] = [
@@ -232,11 +232,12 @@ extension SettingBlock {
       Setting("token", .text, \.consul.token, "Default: `CONSUL_HTTP_TOKEN`.").secret,
       Setting("ssl", .boolean, \.consul.usesTLS, "Not supported: with it, nothing is registered.")
         .shown(as: "EnableSSL"),
+      Setting("name", refused: .except(["", "default"]), "has one Consul, and would merge this block into its own"),
       Setting("allow_unauthenticated", refused: .equals(false), "asks no Consul token of those who submit jobs"),
       Setting("service_identity", refused: .always, "registers every service with the agent's token"),
       Setting("task_identity", refused: .always, "reads Consul with the agent's token"),
     ],
-    silent: ["name", "timeout"],
+    silent: ["timeout"],
     ignored: [
       "auth", "auto_advertise", "ca_file", "cert_file", "checks_use_advertise",
       "client_auto_join", "client_failures_before_critical", "client_failures_before_warning",

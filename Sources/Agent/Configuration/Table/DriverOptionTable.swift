@@ -1,3 +1,5 @@
+import Base
+
 /// One key of a `plugin` block or of `client.options`, and what nomadd does with it.
 struct DriverOption: Sendable {
   /// The plugin's name and the path below its `config`, such as `docker.volumes.enabled`; nil for a key that only
@@ -11,6 +13,16 @@ struct DriverOption: Sendable {
   /// Every key that Nomad documents for the drivers that nomadd has, and those that nomadd adds. Any other key in the
   /// block of such a driver is an error, because it may be a misspelt restriction.
   static let all = client + rawExec + exec + docker + podman
+
+  /// The keys without an effect that name a file with a secret.
+  static let unusedKeyFiles = ["docker.tls.key", "nomad-driver-podman.auth.config"]
+
+  /// The key of `client.options` that an unknown one is a slip for, if any. Those of other drivers, such as
+  /// `driver.java.enable`, are only alike.
+  static func misspelt(as key: String) -> String? {
+    let names = all.filter { $0.help != nil }.flatMap(\.names)
+    return Spelling.nearest(to: key, among: names.filter { abs($0.count - key.count) <= 2 })
+  }
 
   private static let client: [DriverOption] = [
     option(["driver.allowlist", "driver.whitelist"], "The only drivers that the node offers."),
@@ -67,6 +79,7 @@ struct DriverOption: Sendable {
       plugin("docker.auth.helper", "The name of a credential helper."),
       plugin("docker.extra_labels", "Patterns for the labels of job and node that containers get."),
       plugin("docker.logging.*", "`type` and `config` for tasks without a `logging` block."),
+      plugin("docker.disable_log_collection", "The output of tasks is not copied to their log files."),
       plugin("docker.image_pull_timeout", "For one image."),
       plugin("docker.pull_activity_timeout", "For a download that makes no progress."),
       plugin("docker.gc.image", as: ["docker.cleanup.image"], "Remove images that are no longer used."),
@@ -77,7 +90,7 @@ struct DriverOption: Sendable {
     ]
     + [
       "gc.dangling_containers.period", "gc.dangling_containers.creation_grace", "tls.cert", "tls.key", "tls.ca",
-      "disable_log_collection", "nvidia_runtime", "infra_image", "infra_image_pull_timeout",
+      "nvidia_runtime", "infra_image", "infra_image_pull_timeout",
       "container_exists_attempts", "oom_score_adj", "windows_allow_insecure_container_admin",
     ].map { plugin("docker.\($0)", nil) }
 
@@ -86,9 +99,10 @@ struct DriverOption: Sendable {
     [
       plugin("nomad-driver-podman.socket_path", as: ["docker.endpoint"], "The engine's socket, as `unix://PATH`."),
       plugin("nomad-driver-podman.volumes.enabled", "Must not be false while that of `docker` is true, which counts."),
+      plugin("nomad-driver-podman.disable_log_collection", "As for `docker`, for the tasks of `podman`."),
     ]
     + [
-      "socket.*", "volumes.selinuxlabel", "gc.container", "recover_stopped", "disable_log_collection", "extra_labels",
+      "socket.*", "volumes.selinuxlabel", "gc.container", "recover_stopped", "extra_labels",
       "logging.*", "client_http_timeout", "dns_servers", "auth.*", "networking.*",
     ].map { plugin("nomad-driver-podman.\($0)", nil) }
 

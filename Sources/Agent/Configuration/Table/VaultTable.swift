@@ -9,7 +9,7 @@ extension SettingBlock {
     repeats: true,
     [
       Setting("enabled", .choice, \.client.rules.vault.isEnabled, "Servers take jobs with `vault`; clients run them."),
-      Setting("name", .vaultName, "Only `default`."),
+      Setting("name", refused: .except(["", "default"]), "has one Vault, and would merge this block into its own"),
       Setting("address", .vaultAddress, \.client.rules.vault.address, "Where clients reach Vault.").shown(as: "Addr"),
       Setting("namespace", .label, \.client.rules.vault.namespace, "Goes with every call."),
       Setting("jwt_auth_backend_path", .text, \.client.rules.vault.authPath, "Where the JWT auth method is mounted.")
@@ -57,12 +57,6 @@ extension SettingType where Value == String {
   fileprivate static var vaultAddress: Self {
     text.checked {
       VaultAddress($0) == nil ? "{key} is \($0.quoted); write a URL, like \"https://vault.example.com:8200\"" : nil
-    }
-  }
-
-  fileprivate static var vaultName: Self {
-    text.checked {
-      $0 == "default" ? nil : "{key} is \($0.quoted), but there can be only one Vault, \"default\"; remove this block"
     }
   }
 }
