@@ -11,6 +11,7 @@ from harness import Agent, eventually, expect, expect_in, sandbox, shell, wait
 NUMBERS = itertools.count()
 # Both lie in directories that exec tasks see.
 CONFIGURATION, DATA = pathlib.Path("/etc/cluster"), pathlib.Path("/usr/local/state")
+DISKS = pathlib.Path("/usr/local/disks")
 
 
 class Cluster:
@@ -23,14 +24,14 @@ class Cluster:
         wait(name, lambda: [node for node in self.agent.ask("nodes")
                             if node["Status"] == "ready" and (node["Drivers"] or {}).get(name, {}).get("Healthy")], 120)
 
-    def run(self, script, driver="exec", task=None, group=None, **config):
+    def run(self, script, driver="exec", task=None, group=None, beside=(), **config):
         """Returns what the task has printed, or why it has not started."""
         name = f"job{next(NUMBERS)}"
         config |= {"command": "/bin/sh", "args": ["-c", f"exec 2>&1; {script}; echo end"]}
         config |= {"image": "busybox:1"} if driver == "docker" else {}
         task = {"Name": "t", "Driver": driver, "Config": config, "Resources": {"MemoryMB": 64}} | (task or {})
         self.agent.ask("jobs", {"Job": {"ID": name, "Type": "batch", "TaskGroups": [{
-            "Name": "g", "Tasks": [task], "RestartPolicy": {"Attempts": 0, "Mode": "fail"},
+            "Name": "g", "Tasks": [task, *beside], "RestartPolicy": {"Attempts": 0, "Mode": "fail"},
             "ReschedulePolicy": {"Attempts": 0, "Unlimited": False}} | (group or {})]}})
         ended = wait(name, lambda: [each for each in self.agent.ask(f"job/{name}/allocations")
                                     if each["ClientStatus"] in ("complete", "failed")], 120, 0.3)[0]
@@ -58,6 +59,14 @@ class Secured(Cluster):
         sandbox.start_docker()
         prepare_host()
         inside = sandbox.add_machine("secured", "10.0.0.1")
+        shell(f"""mkdir -p {CONFIGURATION} '{DISKS}/second disk' && chmod 777 {DISKS}
+            mount -t tmpfs -o mode=777 disk '{DISKS}/second disk' && echo marker > '{DISKS}/second disk/marker'""")
+        (CONFIGURATION / "volumes.hcl").write_text(f'client {{ host_volume "disks" {{ path = "{DISKS}" }} }}\n')
+        self.bin = options.bin
+        # It ends with the first call to Consul's usual address.
+        listen = "import socket; s = socket.create_server(('127.0.0.1', 8500)); print(flush=True); s.accept()"
+        self.false_consul = subprocess.Popen([*inside, "python3", "-c", listen], stdout=subprocess.PIPE)
+        self.false_consul.stdout.readline()
         words = ["init", "--client", "--config", CONFIGURATION, "--data-dir", DATA, "--log-level", "trace"]
         self.agent = Agent([], "secured", "10.0.0.1")
         with open(self.agent.log, "ab") as log:
@@ -67,6 +76,10 @@ class Secured(Cluster):
         self.agent.token = (CONFIGURATION / "management.token").read_text().strip()
         self.agent.context = ssl.create_default_context(cafile=next(CONFIGURATION.glob("tls/ca*.pem")))
         self.await_driver("docker")
+
+    def stop(self):
+        self.false_consul.kill()
+        super().stop()
 
 
 def a_task_never_sees_the_agents_files(cluster):

@@ -1,0 +1,160 @@
+"""What a job can do to the host's mounts and ports and to other jobs, on an agent as `nomadd init` makes it.
+
+The checks are run on `jobs.Secured`, which has the host volume `disks`.
+"""
+import contextlib
+import http.server
+import os
+import re
+import socket
+import subprocess
+import threading
+
+import joining
+from harness import expect, expect_in, shell, wait
+
+from .jobs import CONFIGURATION, DISKS
+
+BRIDGE = {"Networks": [{"Mode": "bridge"}]}
+
+
+def inside(*words):
+    """The words that run a program on the agent's machine."""
+    return ["nsenter", "--net=/run/netns/secured", *words]
+
+
+def a_read_only_volume_is_read_only_in_all_its_file_systems(cluster):
+    group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks", "ReadOnly": True}}}
+    task = {"VolumeMounts": [{"Volume": "v", "Destination": "/v"}]}
+    for driver in ("exec", "docker"):
+        output = cluster.run("cat '/v/second disk/marker'; touch /v/new '/v/second disk/new'", driver, task, group)
+        expect((output.split()[0], output.count("Read-only file system")), ("marker", 2))
+    shell(f"touch '{DISKS}/second disk/by-the-host'")
+
+
+def the_agents_files_are_covered_wherever_a_mount_lands(cluster):
+    # Another task has put a link where /etc will be mounted.
+    link = {"Name": "link", "Driver": "docker", "Lifecycle": {"Hook": "prestart"}, "Resources": {"MemoryMB": 64},
+            "Config": {"image": "busybox:1", "command": "ln", "args": ["-s", "/elsewhere", "/t/etc"],
+                       "volumes": ["../t:/t"]}}
+    shell(f"chmod a+rx {CONFIGURATION}")
+    script = f"ls /elsewhere/passwd; ls /elsewhere/{CONFIGURATION.name}"
+    expect(cluster.run(script, beside=[link]), "/elsewhere/passwd")
+    expect([line for line in shell("cat /proc/self/mounts").splitlines() if "/views" in line], [])
+
+
+def a_container_cannot_mount_the_directory_that_keeps_local_users_out(cluster):
+    expect_in(cluster.run("true", "docker", volumes=["..:/x"]), "failed: ", "volumes.enabled")
+
+
+def the_pause_container_runs_the_agents_own_image(cluster):
+    def image():
+        script = "until [ -e /alloc/data/seen ]; do sleep 0.1; done"
+        run = threading.Thread(target=cluster.run, args=(script, "docker"), kwargs={"group": BRIDGE})
+        run.start()
+        name = wait("the container", lambda: shell("docker ps --filter name=^t- --format {{.Names}}").strip(), 120, 0.3)
+        found = shell(f"docker inspect --format {{{{.Image}}}} nomad_init_{name[2:]}")
+        shell(f"docker exec {name} touch /alloc/data/seen")
+        run.join()
+        return found.strip()
+
+    first = image()
+    # What a job's `load` can do. This image has no /pause, so a container of it would not even start.
+    shell("docker tag busybox:1 localhost/nomadd-pause:1")
+    expect(image(), first)
+    shell(f"docker rmi --force {first}")
+    expect(cluster.run("echo imported again", "docker", group=BRIDGE), "imported again")
+
+
+def a_job_takes_no_port_from_a_program_of_the_host(cluster):
+    def run(port, driver="exec"):
+        network = {"Mode": "bridge", "ReservedPorts": [{"Label": "web", "Value": port, "To": 8080}]}
+        return cluster.run("echo mapped", driver, group={"Networks": [network]})
+
+    for port in (4646, 4647, 4648, 4653):
+        expect_in(run(port), "failed: ", f'port {port} ("web") is held by the agent itself')
+    server = subprocess.Popen(inside("busybox", "httpd", "-f", "-p", "127.0.0.1:8002"))
+    wait("the server", lambda: ":1F42 " in shell(" ".join(inside("cat", "/proc/net/tcp"))))
+    refusal = run(8002, "docker")
+    server.kill()
+    server.wait()
+    expect_in(refusal, "failed: ", f'"busybox" (process {server.pid}) at 127.0.0.1:8002')
+    # The port is free now, also for one job after another.
+    expect([run(8002), run(8002, "docker")], ["mapped", "mapped"])
+
+
+def a_secured_client_looks_for_no_consul(cluster):
+    expect(cluster.false_consul.poll(), None)
+    expect_in(cluster.agent.log.read_text(), "not looking for Consul")
+
+
+def with_acls_dns_listens_on_loopback(cluster):
+    joining.PROGRAMS = cluster.bin
+    machine = joining.Machine("bound", 31)
+    machine.set_up("init", "--client", "--bind", machine.address)
+    # The kernel writes 127.0.0.1:4653 as 0100007F:122D.
+    found = wait("DNS", lambda: re.findall(r" (\w+):122D ", shell(f"cat /proc/{machine.process.pid}/net/udp")))
+    machine.stop()
+    expect(found, ["0100007F"])
+
+
+def the_token_of_the_local_agent_goes_to_no_other(cluster):
+    tokens = []
+
+    class Recorder(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            tokens.append(self.headers.get("X-Nomad-Token"))
+            self.send_response(200)
+            self.end_headers()
+
+        def log_message(self, *arguments):
+            pass
+
+    server = http.server.HTTPServer(("127.0.0.1", 0), Recorder)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    address = f"127.0.0.1:{server.server_port}"
+
+    def nomad(*words):
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("NOMAD_")}
+        return subprocess.run([f"{cluster.bin}/nomad", *words], stdin=subprocess.DEVNULL, env=environment,
+                              capture_output=True, text=True, timeout=60)
+
+    shell(f"rm -rf /etc/nomadd.d && ln -s {CONFIGURATION} /etc/nomadd.d")
+    nomad("operator", "api", f"http://{address}/v1/jobs")
+    os.unlink("/etc/nomadd.d")
+    expect(tokens, [None])
+    authority = next(CONFIGURATION.glob("tls/ca*.pem"))
+    advice = nomad("node", "status", f"-address=https://{address}", f"-ca-cert={authority}").stderr
+    server.shutdown()
+    expect_in(advice, "Send it no token")
+
+
+def strangers_have_little_room_for_large_bodies(cluster):
+    def begin(token):
+        connection = cluster.agent.context.wrap_socket(
+            socket.create_connection((cluster.agent.address, 4646), 60), server_hostname=cluster.agent.address)
+        head = f"PUT /v1/jobs/parse HTTP/1.1\r\nHost: a\r\nX-Nomad-Token: {token}\r\nContent-Length: {size}\r\n\r\n"
+        with contextlib.suppress(OSError):
+            connection.sendall(head.encode() + b" " * (size - 2))
+        return connection
+
+    def is_answered(connection):
+        with connection, contextlib.suppress(OSError):
+            connection.sendall(b"{}")
+            return connection.recv(5) == b"HTTP/"
+        return False
+
+    size = 12 << 20
+    known, unknown = ([begin(token) for _ in range(4)] for token in (cluster.agent.token, "unknown"))
+    wait("the warning", lambda: "requests are using too much memory" in cluster.agent.log.read_text())
+    expect([is_answered(each) for each in known], [True] * 4)
+    expect(all([is_answered(each) for each in unknown]), False)
+
+
+ALL = [
+    a_read_only_volume_is_read_only_in_all_its_file_systems, the_agents_files_are_covered_wherever_a_mount_lands,
+    a_container_cannot_mount_the_directory_that_keeps_local_users_out, the_pause_container_runs_the_agents_own_image,
+    a_job_takes_no_port_from_a_program_of_the_host, a_secured_client_looks_for_no_consul,
+    with_acls_dns_listens_on_loopback, the_token_of_the_local_agent_goes_to_no_other,
+    strangers_have_little_room_for_large_bodies,
+]
