@@ -97,6 +97,21 @@ import Workload
     }
   }
 
+  @Test func `a node that comes back does not revive the identities of its lost tasks`() throws {
+    let allocation = JSONValue.string("\(try #require(server.allocation).id)")
+    let pulled = try server.call(.allocationGetAllocations, ["AllocIDs": [allocation]], as: secret)
+    let task = try #require(pulled["Allocs"]?.array?.first?["SignedIdentities"]?["t"]?.string)
+    try ban()
+    server.pass(.seconds(1))
+    let fresh = ConnectionID(number: stolen.number + 1)
+    connect(fresh, key: 0xBB)
+    register(over: fresh, secret: newSecret, former: [LoneServer.secret])
+    _ = try server.call(
+      .nodeUpdateAllocation, ["Alloc": [["ID": allocation, "ClientStatus": "running"]]], as: newSecret)
+    #expect(AllocationID(allocation.string ?? "").flatMap(server.state.allocation)?.clientStatus == .running)
+    #expect(try server.denies(.aclWhoAmI, as: task))
+  }
+
   @Test func `a banned node comes back only with a new key and a new secret`() throws {
     let identity = try nodeIdentity()
     try ban()

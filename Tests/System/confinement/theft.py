@@ -2,6 +2,7 @@
 import base64
 import gzip
 import json
+import os
 import pathlib
 import re
 import ssl
@@ -83,6 +84,8 @@ def a_tasks_socket_needs_a_valid_token_on_every_path(cluster):
     ask, _ = through_socket(cluster.client, cluster.allocation())
     for path in ("status/leader", "agent/health", "metrics", "regions"):
         expect((path, ask(path, ""), ask(path, "00000000-0000-4000-8000-000000000000")), (path, 401, 403))
+    # The socket was reached from inside its directory, which goes with the task.
+    os.chdir(sandbox.HOME)
 
 
 def local_users_read_neither_the_data_directory_nor_an_allocations(cluster):
@@ -170,6 +173,7 @@ def a_ban_ends_a_clients_key_and_its_nodes_secret(cluster):
     joining.await_cluster(cluster.server, 1, 1)
     expect([each["ID"] for each in json.loads(cluster.server.nomad("node", "status", "-json"))], [cluster.node])
     expect([cluster.works(token) for token in stolen], [False] * 3)
+    wait("the end of the lost task", lambda: api.ask(f"allocation/{allocation}")["ClientStatus"] == "complete", 60)
     expect([cluster.works(token) for token in cluster.credentials()], [True] * 3)
 
 

@@ -59,7 +59,7 @@ struct Authenticator {
       return (.node(id, isSigned: true), .none)
     case .workload(let id, var scope):
       guard let allocation = state.allocation(id), !allocation.clientStatus.hasEnded else { throw .expired }
-      if let node = allocation.nodeID, state.isBanned(NodeID(node)) { throw .banned }
+      if state.isEndedByBan(allocation) { throw .banned }
       let job = allocation.jobKey
       guard claims.isMeantForAPI, scope.namespace == job.namespace,
         scope.job == job.id || scope.job == allocation.job?.parentKey?.id

@@ -56,6 +56,9 @@ extension ServerCore {
 extension StateStore {
   private static let banPrefix = JoinService.ban(of: "")
 
+  /// The message of the event with which a banned node goes down.
+  static let banEvent = "Node key banned"
+
   /// The paths of the variables that ban keys, in order.
   var bans: [String] { variablePaths(beginningWith: Self.banPrefix, limit: .max) }
 
@@ -64,5 +67,14 @@ extension StateStore {
     // Every heartbeat asks, and most regions have no ban.
     if variablePaths(beginningWith: Self.banPrefix, limit: 1).isEmpty { return false }
     return [keyName(ofNode: node), key].contains { $0.map(JoinService.ban).flatMap(variable) != nil }
+  }
+
+  /// Whether the allocation's node is banned, or was while it ran there. A node that comes back with a new key reports
+  /// its lost allocations as running until it has stopped them, which must not revive the identities of their tasks.
+  func isEndedByBan(_ allocation: Allocation) -> Bool {
+    guard let id = allocation.nodeID.map({ NodeID($0) }) else { return false }
+    if isBanned(id) { return true }
+    guard allocation.desiredStatus != .run, let events = try? node(id)?.events.decoded() else { return false }
+    return events.contains { $0.message == Self.banEvent && $0.createIndex > allocation.createIndex }
   }
 }

@@ -87,7 +87,7 @@ struct IdentitySigner: Sendable {
       allocation.createIndex <= index, let job = allocation.job, let group = allocation.group
     else { throw Rejection.allocation }
     // Vault and clouds cannot ask whether the allocation lives, so they rely on its identities running out.
-    if allocation.clientStatus.hasEnded { throw Rejection.ended }
+    if allocation.clientStatus.hasEnded || state.isEndedByBan(allocation) { throw Rejection.ended }
     let (workload, name) = (request.workload, request.name)
     var result: JSONObject
     if request.workloadType == 0 {

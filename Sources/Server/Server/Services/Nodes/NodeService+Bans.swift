@@ -33,7 +33,7 @@ extension NodeService {
     effects.log.log(.warn, "nomad.heartbeat", "node is down because its key is banned", ["node_id": "\(id)"])
     var update = NodeStatusUpdate(id.description, status: Node.down)
     update.updatedAt = core.now.wall.unixSeconds
-    update.event = Encoded(NodeEvent("Node key banned", at: core.now.wall))
+    update.event = Encoded(NodeEvent(StateStore.banEvent, at: core.now.wall))
     core.proposeOwn(StateMessage.entry(.nodeUpdateStatus, update, core.ownWrite), &effects)
     watch.proposed(Node.down, of: id, at: core.region.raft.lastLogIndex.value, applied: core.replica.state.lastIndex)
   }
