@@ -1,0 +1,26 @@
+"""What the page says about ports, on an agent that has a private and a public address."""
+from harness import eventually, expect, shell, wait
+
+from .cluster import NODE, SERVER, agent, job_file, run, running
+
+PUBLIC = 'client { host_network "public" { cidr = "198.51.100.1/32" } }\n'
+PORTS = 'network {\nport "db" {}\nport "web" { host_network = "public" }\n}'
+
+
+def public_ports(browser, cluster, folder):
+    """Only the port that answers on a public address is marked"""
+    shell("ip link add public up type bridge && ip address add 198.51.100.1/32 dev public")
+    both = agent(cluster.program, "exposed", 1, SERVER % (1, "") + NODE % (2000, 2048) + PUBLIC).start()
+    eventually(lambda: run(both, job_file("shop", group=PORTS)))
+    allocation = wait("the task", lambda: running(both, "shop"))[0]["ID"]
+    browser.open(both, f"allocations/{allocation}")
+    browser.sees("Port db", "Port web", "198.51.100.1", "Public address")
+    expect(browser.text().count("Public address"), 1)
+    browser.driver.get("about:blank")
+    both.ask("job/shop", method="DELETE")
+    wait("its end", lambda: both.ask(f"allocation/{allocation}")["ClientStatus"] == "complete")
+    both.kill()
+    shell("ip link delete public")
+
+
+CHECKS = [public_ports]
