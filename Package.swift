@@ -84,6 +84,7 @@ let package = Package(
     module("Model/Wire", ["Records"]),
     module("Model/ACL", ["Wire"]),
     module("Model/ACLRecords", ["ACL"]),
+    module("Model/Audit", ["ACL", "JSON"]),
     module("Model/JobSchema", ["JSON", "Records"]),
     module("Model/Workload", ["JobSchema", "Wire"]),
     module("Model/JobRules", ["JobSchema"]),
@@ -106,15 +107,15 @@ let package = Package(
     module("Server/State", ["ACLRecords", "Policies", "Raft", "Workload"]),
     module("Server/Scheduler", ["Patterns", "Workload"]),
     module(
-      "Server/Server", ["ACL", "Archive", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State", "Verdicts"]),
+      "Server/Server", ["Archive", "Audit", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State", "Verdicts"]),
 
     module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto"]),
     module("System/Durable", ["Base", "CLMDB"]),
 
-    module("Client/Client", ["ACLRecords", "Policies", "Gossip", "JobFile", "RPC", "Templates", "Workload"]),
+    module("Client/Client", ["ACLRecords", "Audit", "Policies", "Gossip", "JobFile", "RPC", "Templates", "Workload"]),
     module("Client/Runner", ["Client", "HTTP", "Reactor"]),
 
-    module("Agent/API", ["ACLRecords", "HTTP", "JobRules", "Workload"]),
+    module("Agent/API", ["ACLRecords", "Audit", "HTTP", "JobRules", "Workload"]),
     // The files of the web page, as constants.
     .target(name: "CPage", path: "Sources/Agent/Page", exclude: ["Files"]),
     module("Agent/Dashboard", ["API", "CPage", "Verdicts"]),
@@ -153,6 +154,7 @@ let package = Package(
     tests("JobFile", ["JobFile", "JobRules"], excluding: ["Corpus"]),
     tests("Templates", ["Configuration", "Templates"], excluding: ["Corpus"]),
     tests("Policies", ["Policies"]),
+    tests("Audit", ["Audit", "Workload"]),
     tests("State", ["State"], excluding: ["Corpus"]),
     tests("JobRules", ["JobRules", "Workload"], excluding: ["Corpus"]),
     tests("Verdicts", ["Verdicts"]),
@@ -163,7 +165,7 @@ let package = Package(
     tests("Client", ["Client"]),
     tests("Configuration", ["Configuration"], excluding: ["CommandLines.txt"]),
     tests("API", ["API", "Archive", "nomad"], excluding: ["Corpus"]),
-    tests("Command", ["HTTP", "nomad"], excluding: ["Corpus"]),
+    tests("Command", ["HTTP", "Policies", "nomad"], excluding: ["Corpus"]),
     tests("Reactor", ["Reactor"]),
     // The program becomes the parent of the processes that the tests start.
     tests("Runner", ["HTTP", "Runner", "nomadd"], excluding: ["Corpus"] + testsWithoutEngine),

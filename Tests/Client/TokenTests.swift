@@ -65,9 +65,9 @@ import Workload
 
   @Test func `a server's request needs the capability in the allocation's namespace`() {
     grant("alloc-lifecycle", in: "other")
-    #expect(signal("a") == Permission.denied)
+    #expect(Denial.isDenial(signal("a") ?? ""))
     grant("read-job")
-    #expect(signal("b") == Permission.denied)
+    #expect(Denial.isDenial(signal("b") ?? ""))
     #expect(!world.events.contains { if case .task(.signal) = $0 { true } else { false } })
     grant("alloc-lifecycle")
     #expect(signal("c") == "")
@@ -82,13 +82,13 @@ import Workload
   @Test func `an answer is used for its TTL, and a refusal never`() {
     grant("alloc-lifecycle")
     server.errors[.aclWhoAmI] = "ACL token not found"
-    #expect(signal("a") == Permission.denied)
+    #expect(Denial.isDenial(signal("a") ?? ""))
     server.errors = [:]
     #expect(signal("a") == "")
     server.errors[.aclWhoAmI] = "ACL token not found"
     #expect(signal("a") == "" && server.count(.aclWhoAmI) == 2)
     world.run(.seconds(30))
-    #expect(signal("a") == Permission.denied)
+    #expect(Denial.isDenial(signal("a") ?? ""))
   }
 
   @Test(arguments: [0, 1, 2])
@@ -102,7 +102,7 @@ import Workload
       let rules = #"namespace "*" { policy = "write" }"#
       server.replies[.aclGetPolicies] = ["Policies": ["p": ["Rules": .text(rules)], "q": ["Rules": "namespace {"]]]
     }
-    #expect(signal("a") == Permission.denied)
+    #expect(Denial.isDenial(signal("a") ?? ""))
   }
 
   @Test func `a command on the host needs alloc-node-exec`() {
@@ -160,6 +160,6 @@ import Workload
     world.run(.seconds(1))
     #expect(server.count(.aclWhoAmI) == 1 + TokenCache.maximumLookups)
     (server.holds, server.errors[.aclWhoAmI]) = ([], Permission.denied)
-    #expect(signal("a") == Permission.denied)
+    #expect(Denial.isDenial(signal("a") ?? ""))
   }
 }

@@ -9,7 +9,7 @@ import Testing
 
   /// For each key that the table refuses, a value that asks for the protection, and one that does not.
   private static let examples: [String: (asking: String, harmless: String?)] = [
-    "audit": ("{ enabled = true }", "{ enabled = false }"), "keyring": ("\"awskms\" { }", "\"aead\" { }"),
+    "keyring": ("\"awskms\" { }", "\"aead\" { }"),
     "client.cgroup_parent": ("= \"limited.slice\"", "= \"nomad.slice\""),
     "client.nomad_service_discovery": ("= false", "= true"),
     "client.artifact.disable_filesystem_isolation": ("= false", "= true"),

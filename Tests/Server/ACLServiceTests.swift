@@ -62,7 +62,7 @@ import Wire
     let (short, long) = (try makeToken(life: .minutes(1)), try makeToken(life: .hours(2)))
     try call(.aclListTokens, as: short.secretID)
     server.pass(.seconds(61))
-    #expect(refusal(.aclListTokens, as: short.secretID) == "Permission denied")
+    #expect(refusal(.aclListTokens, as: short.secretID) == "the token is unknown or has expired: Permission denied")
     #expect(try call(.aclResolveToken, ["SecretID": .string(short.secretID)])["Token"]?.object == nil)
     server.pass(.minutes(50))
     #expect(server.state.access.tokens[short.key] != nil)
@@ -98,9 +98,9 @@ import Wire
     for wait in [Interval.minutes(11), .minutes(5)] {
       let late = try oneTimeSecret(of: token)
       server.pass(wait)
-      #expect(refusal(.aclExchangeOneTimeToken, late, as: "") == "Permission denied")
+      #expect(refusal(.aclExchangeOneTimeToken, late, as: "").hasSuffix("used or expired: Permission denied"))
     }
-    #expect(refusal(.aclUpsertOneTimeToken, as: "") == "Permission denied")
+    #expect(refusal(.aclUpsertOneTimeToken, as: "") == "no token was sent: Permission denied")
   }
 
   @Test func `a change to an auth method counts if it only moves a value, and keeps the secret`() throws {

@@ -277,6 +277,7 @@ import Workload
       .jobList, ["MinQueryIndex": .unsigned(server.state.jobsIndex), "AuthToken": .string(token)])
     _ = try server.call(.aclDeletePolicies, ["Names": [.string(policy)]])
     _ = try server.call(.jobRegister, registration("later"))
-    #expect(throws: RPCErrorMessage(Permission.denied)) { try server.answer(to: waiting) }
+    let denial = Denial(reason: #"the token lacks list-jobs in the namespace "default""#)
+    #expect(throws: RPCErrorMessage(denial.text)) { try server.answer(to: waiting) }
   }
 }

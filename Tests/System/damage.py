@@ -50,6 +50,9 @@ def files(agent):
         # This is the empty lock of `init` and `join`, which no agent writes again.
         if role == "setting-up":
             continue
+        # No agent reads its audit log; the suite `access` damages that.
+        if parts[0] == "audit":
+            continue
         if path.parent.name in ("snapshots", "backups", "allocations", "tasks"):
             folder = "/".join(parts[:-1])
             role = f"{folder}/{sum(each.startswith(folder) for each in found)}"

@@ -32,6 +32,11 @@ import Verdicts
     #expect(verdicts([("c1", soon)], rights: .none).isEmpty)
   }
 
+  @Test func `an audit log that cannot be written is a warning about its machine`() {
+    let found = verdicts([("s1", Expiry.text(of: [Expiry(.failingAuditLog, end: 0)]))])
+    #expect(found.map(\.summary) == ["The audit log cannot be written."] && found.map(\.severity) == [.warning])
+  }
+
   @Test func `what has ended is an error, and what cannot be read is left out`() {
     let found = verdicts([("s1", "future=1,ca=\(now.unixSeconds - day),=,token=x,rotation=0")])
     #expect(found.map(\.kind) == [.authorityExpiring, .rotationUnfinished])

@@ -117,6 +117,10 @@ import Workload
       .at(9, "Template", "Missing: nomad.var.block(a/b@default.global)"),
       "waits for a template's data on pi1. The variable a/b does not exist."
     ),
+    (
+      .at(9, "Template", "Missing: nomad.var.block(a/b@default.global) (Permission denied)"),
+      "waits for a template's data on pi1. It may not read nomad.var.block(a/b@default.global) (Permission denied)."
+    ),
     (.at(60, "Driver", "Downloading image"), "has not started on pi1. Its last event: Downloading image."),
     (.at(9, "Driver", "Downloading image"), ""),
   ])

@@ -81,7 +81,8 @@ public struct APIMachine: Sendable {
     guard settings.hasACLs, permission != .anyone else { return true }
     if route.explainsOutage, sender.findsNoLeader, settings.isOwnMachine(request.remote.host) { return true }
     guard let caller = sender.caller else { return false }
-    guard caller.may(permission, on: Caller.Target(namespace: request.query.namespace)) else { throw .permissionDenied }
+    let target = Caller.Target(namespace: request.query.namespace)
+    guard caller.may(permission, on: target) else { throw .forbidden(caller.denial(lacking: permission, on: target)) }
     return true
   }
 
@@ -92,7 +93,7 @@ public struct APIMachine: Sendable {
     guard let caller = sender.caller else { return false }
     let sendsJobs = Permission.namespace([.submitJob, .registerJob, .planJob, .dispatchJob])
     guard caller.identity != .anonymous || caller.may(sendsJobs, on: Caller.Target(namespace: "*")) else {
-      throw .permissionDenied
+      throw .forbidden(.missingToken)
     }
     return true
   }

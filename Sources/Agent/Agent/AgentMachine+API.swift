@@ -1,4 +1,5 @@
 import API
+import Audit
 import Base
 import Client
 import HTTP
@@ -26,6 +27,7 @@ extension AgentMachine {
         webSockets.removeValue(forKey: id)
         unlogged[id] = nil
         acceptingGzip.remove(id)
+        abandonAudit(of: id)
         if let call = calls.removeValue(forKey: id) {
           cancel(call, forward: waiting.removeValue(forKey: call)?.forward)
         }
@@ -62,6 +64,7 @@ extension AgentMachine {
   mutating func route(_ id: HTTPRequestID, _ request: HTTPRequest, _ sender: Sender) {
     guard request.isLarge else { return proceed(id, request, sender, api.handle(request, from: sender)) }
     guard largeRequests.append((id, request, sender), bytes: request.heldBytes, to: request.remote.host.network) else {
+      beginAudit(id, request, sender)
       return send(id, HTTPResponse(status: 429, text: "too many large requests are waiting; try again"))
     }
     routeNextLargeRequest()
@@ -84,13 +87,17 @@ extension AgentMachine {
 
   private mutating func proceed(_ id: HTTPRequestID, _ request: HTTPRequest, _ sender: Sender, _ outcome: APIOutcome) {
     switch outcome {
-    case .respond(let response): send(id, response)
+    case .respond(let response):
+      beginAudit(id, request, sender)
+      send(id, response)
     case .identify: return identify(sender, of: request, id)
     case .page: servePage(id, request)
     case .awaitHandshake: _ = upgrade(id, request, awaitsHandshake: true)
     case .call(.stream(let stream), let context) where stream.form == .webSocket:
+      beginAudit(id, request, sender, .stream(stream))
       if upgrade(id, request, awaitsHandshake: false) { open(stream, id, context) }
     case .call(let call, let context):
+      beginAudit(id, request, sender, call)
       carryOut(call, id, context)
       if request.isPartial { uploads.insert(id) }
     }
@@ -148,6 +155,9 @@ extension AgentMachine {
   }
 
   mutating func respond(_ id: HTTPRequestID, _ context: APIContext, _ answer: APIAnswer) {
+    if case .join(let join) = answer, join.joined == 0 {
+      audit.requests.end(.request(id)) { $0.settle(.failed, because: "no server was joined") }
+    }
     guard case .reply(let bytes) = answer, bytes.count > Self.largeReplyBytes else {
       return send(id, api.response(to: answer, for: context))
     }
@@ -164,6 +174,7 @@ extension AgentMachine {
   private static let maximumRenderingBytes = 256 << 20
 
   mutating func send(_ id: HTTPRequestID, _ response: HTTPResponse) {
+    audit.requests.end(.request(id)) { $0.settle(status: response.status, body: response.body) }
     if let (request, since) = unlogged.removeValue(forKey: id) {
       api.log(request, response, took: now.instant - since, into: &effects.log)
     }
@@ -248,6 +259,7 @@ extension AgentMachine {
     if let ticket = dashboardLinks.remove(.call(call)) {
       return dashboard.handleAnswer(ticket, result.mapError { APIFailure(rpcError: $0.text) }, at: now)
     }
+    endAudit(of: call, result)
     guard let request = waiting.removeValue(forKey: call) else { return }
     calls[request.request] = nil
     switch request.kind {
@@ -296,6 +308,7 @@ extension AgentMachine {
     }
     if outcome == .unknown {
       effects.log.log(.warn, "nomad", "force-leave did nothing: no member has this name, ID or address", ["node": node])
+      audit.requests.end(.request(id)) { $0.settle(.failed, because: "there is no such member") }
     }
     respond(id, context, .done)
   }

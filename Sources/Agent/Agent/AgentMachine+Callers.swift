@@ -3,6 +3,7 @@ import API
 import Base
 import Client
 import HTTP
+import RPC
 import Region
 import Server
 
@@ -63,16 +64,16 @@ extension AgentMachine {
     var sender = sender
     if server != nil, !sender.isTask {
       sender.caller = server?.caller(presenting: sender.token, from: request.remote.host, at: now)
-      guard sender.caller != nil else { return refuse(id, sender, Permission.denied) }
+      guard sender.caller != nil else { return refuse(id, request, sender, Denial.invalidToken.text) }
     } else {
       // All tasks count as one address, and each has a token of its own.
       guard sender.isTask || unidentified.hasRoom(for: sender.token, from: request.remote.host) else {
-        return send(id, Self.tooManyUnidentified)
+        return refuse(id, request, sender, Self.tooManyUnidentified)
       }
       sender.caller = client?.caller(presenting: sender.token, at: now.instant, effects: &effects)
     }
     guard sender.caller == nil else { return route(id, request, sender) }
-    if !unidentified.add((id, request, sender)) { send(id, Self.tooManyUnidentified) }
+    if !unidentified.add((id, request, sender)) { refuse(id, request, sender, Self.tooManyUnidentified) }
   }
 
   /// Gives room to the large bodies that come with a valid token. A client would have to ask its servers first, so
@@ -84,17 +85,19 @@ extension AgentMachine {
     }
   }
 
-  private static let tooManyUnidentified = HTTPResponse(
-    status: 429, text: "too many requests wait for their tokens to be checked; try again")
+  private static let tooManyUnidentified = RPCErrorText.coded(
+    429, "too many requests wait for their tokens to be checked; try again")
 
   mutating func identified(_ token: String, error: String?) {
+    auditIdentified(token)
     for (id, request, sender) in unidentified.take(token) where http.isOpen(id.connection) {
-      if let error { refuse(id, sender, error) } else { identify(sender, of: request, id) }
+      if let error { refuse(id, request, sender, error) } else { identify(sender, of: request, id) }
     }
   }
 
-  private mutating func refuse(_ id: HTTPRequestID, _ sender: Sender, _ error: String) {
-    let isForbidden = sender.isTask && error == Permission.denied
+  private mutating func refuse(_ id: HTTPRequestID, _ request: HTTPRequest, _ sender: Sender, _ error: String) {
+    beginAudit(id, request, sender, looksUpToken: false)
+    let isForbidden = sender.isTask && Denial.isDenial(error)
     respond(id, .plain, .failure(isForbidden ? APIFailure("Forbidden", status: 403) : APIFailure(rpcError: error)))
   }
 }

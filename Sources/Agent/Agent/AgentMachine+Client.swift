@@ -42,6 +42,7 @@ extension AgentMachine {
       follow(.client(handle), level: level, json: json, plain: plain)
     case .monitorEnded(let handle): unfollow(.client(handle))
     case .identified(let token, let error): identified(token, error: error)
+    case .audited(let entry): recordServed(entry)
     case .files(let directive): events.append(.files(directive))
     case .volume(let directive): events.append(.volume(directive))
     case .task(let directive): events.append(.task(directive))

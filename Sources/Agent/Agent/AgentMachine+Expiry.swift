@@ -1,4 +1,5 @@
 import API
+import Audit
 import Base
 import Client
 import Crypto
@@ -65,7 +66,7 @@ extension AgentMachine {
   /// Adds to a check of `/v1/agent/health` what this agent's TLS is about to lose. The check fails only when that has
   /// happened: all agents share the CA, and a load balancer would otherwise drop them together, weeks too early.
   func withExpiry(_ check: HealthAnswer.Check) -> HealthAnswer.Check {
-    let ofTLS = expiries.filter { $0.kind != .replicationToken && $0.kind != .unfinishedRotation }
+    let ofTLS = expiries.filter { $0.kind != .replicationToken && $0.kind.hasEnd }
     guard let first = ofTLS.min(by: { $0.end < $1.end }) else { return check }
     let summary = first.summary(at: now.wall)
     return first.hasEnded(at: now.wall)
@@ -104,6 +105,7 @@ extension AgentMachine {
           Expiry.approaching(.providedCertificate, from: certificate.notBefore, until: certificate.notAfter, at: wall))
       }
     }
+    if audit.queue.failure != nil { found.append(Expiry(.failingAuditLog, end: 0)) }
     if let life = replicationTokenLife {
       found.append(
         Expiry.approaching(.replicationToken, from: life.start.unixSeconds, until: life.end.unixSeconds, at: wall))

@@ -60,7 +60,7 @@ extension AgentMachine {
       ]
     }
     gauges.append(("http.connections", http.connectionCount))
-    return gauges + expiryGauges
+    return gauges + expiryGauges + auditGauges
   }
 
   /// The output of this turn has been sent, which ends the time of the calls that it answers.

@@ -1,5 +1,7 @@
+import ACL
 import API
 import Archive
+import Audit
 import Base
 import Client
 import Crypto
@@ -91,6 +93,7 @@ extension AgentMachine {
   mutating func received(_ source: HTTPStream.Source, _ bytes: [UInt8]) {
     if let ticket = dashboardLinks.tickets[.stream(source)] { return dashboard.handleStream(ticket, bytes, at: now) }
     guard let id = streamRequests[source] else { return }
+    audit.requests.observe(bytes, of: .request(id))
     if streams[id]?.bytes.isEmpty == true { streams[id]?.bytes = bytes } else { streams[id]?.bytes += bytes }
     switch streams[id]?.form {
     case .body, .webSocket, .list: passOnPieces(id)
@@ -273,6 +276,9 @@ extension AgentMachine {
   mutating func closeWebSocket(_ id: HTTPRequestID, _ status: WebSocket.Status, reason: String) {
     webSockets.removeValue(forKey: id)
     backlogs[id.connection] = nil
+    audit.requests.end(.request(id)) { _ in }
+    // A close frame holds 123 bytes, and programs look for the ending of a denial.
+    let reason = reason.utf8.count > 123 && Denial.isDenial(reason) ? Denial.unexplained.text : reason
     http.closeWebSocket(id, status, reason: reason, at: now.instant, effects: &effects)
   }
 

@@ -69,6 +69,7 @@ public struct AgentMachine: ~Copyable {
   var renderingBytes = 0
   var nextCall: UInt64 = 1
   var gossipLines: [String] = []
+  var audit = AuditTrail()
   var isReady = false
   var isLeaving = false
   /// True once the agent has finished shutting down.
@@ -205,7 +206,8 @@ public struct AgentMachine: ~Copyable {
   public var deadline: Instant? {
     guard requests.isEmpty else { return now.instant }
     let machines = earliest(earliest(readServer { $0.deadline } ?? nil, client?.deadline), dashboard.deadline)
-    return earliest(earliest(machines, membership.deadline), earliest(http.deadline, followersDue))
+    let own = earliest(followersDue, settings.audit.isEnabled ? audit.deadline : nil)
+    return earliest(earliest(machines, membership.deadline), earliest(http.deadline, own))
   }
 
   /// Borrows the server; nil if this agent has none.
@@ -228,7 +230,7 @@ public struct AgentMachine: ~Copyable {
   public mutating func endTurn(at now: Moment) {
     self.now = now
     while drainServer() || drainClient() || drainJoining() || drainHTTP() || drainDashboard() || serveNextRequest()
-      || feedUploads()
+      || feedUploads() || drainAudit()
     {}
     if !heldInputs.isEmpty { releaseInputs() }
     if !gossipLines.isEmpty {

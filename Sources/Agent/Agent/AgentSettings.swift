@@ -1,4 +1,5 @@
 import API
+import Audit
 import Base
 import Dashboard
 import HTTP
@@ -31,6 +32,8 @@ public struct AgentSettings: Sendable {
   public var version = ""
   /// `stats.runtime` of `/v1/agent/self`.
   public var runtime: [String: String] = [:]
+  /// The block `audit`.
+  public var audit = AuditSettings()
   /// How metrics are collected and published.
   public var metrics = MetricsSettings()
   /// Reads the web page's libraries from the machine, off the loop.

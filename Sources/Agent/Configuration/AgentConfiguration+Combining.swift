@@ -31,6 +31,7 @@ extension AgentConfiguration {
     (bind, advertise) = try addresses.resolve(&settings)
     awaitsAddress = addresses.awaitsAddress
     completeAgent(host)
+    try completeAudit(settings)
     server.admission.isVaultEnabled = client.rules.vault.isEnabled
     if isServer { try completeServer(&settings) }
     if isClient { try completeClient(&settings) }

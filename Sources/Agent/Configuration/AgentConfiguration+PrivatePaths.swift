@@ -7,7 +7,8 @@ extension AgentConfiguration {
     let state = [dataDirectory, serverDirectory, clientDirectory, allocationDirectory, volumesDirectory, log.file]
     let registryLogins = driverOptions.last { $0.key == "docker.auth.config" }?.value
     let keys = [tls.keyFile, client.rules.vault.keyFile, registryLogins]
-    let named = usual + state + [server.backup.directory] + keys
+    let audit: [String?] = agent.audit.isEnabled ? [agent.audit.path, agent.audit.overflowPath] : []
+    let named = usual + state + [server.backup.directory] + keys + audit
     let paths = named.compactMap(\.self) + unusedKeyFiles + loadedFiles.flatMap(Self.privatePaths(ofFile:))
     return Set(paths).filter { !$0.isEmpty }.sorted()
   }

@@ -95,6 +95,7 @@ public struct AgentConfiguration: Sendable {
   var scheduler = SchedulerDefaults()
   var drain = ShutdownDrain(deadline: .hours(1), isForced: false, ignoresSystemJobs: false)
   var servesEvents = true
+  var wantsAuditLog: Bool?
   var labelsMetricsWithHost = true
   var labelsMetricsWithName = false
 

@@ -32,6 +32,8 @@ public struct ClientConfiguration: Sendable {
   public var servesStatistics = false
   /// Whether it checks tokens, and how long it remembers them.
   public var acl = ACLSettings()
+  /// Whether it reports, by `.audited`, the writes that servers pass on with a caller's own token.
+  public var isAudited = false
   /// Contains a directory for each allocation; tasks find it in their environment.
   public var allocationsDirectory = ""
   /// The agent's own environment, which tasks without an isolated file system inherit.

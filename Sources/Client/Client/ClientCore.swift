@@ -1,3 +1,4 @@
+import Audit
 import Base
 import RPC
 import Wire
@@ -26,6 +27,8 @@ struct ClientCore: Sendable {
   /// The versions of the operator's plugins for them.
   var volumePlugins: [NodeAttribute] = []
   var isStopped = false
+  /// The writes that servers have passed on, until they are answered.
+  var audits = AuditLedger<ServedRequestKey>()
   var events: [ClientEvent] = []
   /// Both clocks at the input that is being handled.
   var clock: Moment
@@ -103,8 +106,12 @@ struct ClientCore: Sendable {
   /// Answers a server's request. Ignored when the request is gone.
   mutating func answer(_ request: RequestID, _ answer: ForwardAnswer, _ effects: inout Effects) {
     switch answer {
-    case .reply(let bytes): rpc.respond(to: request, at: now, effects: &effects) { $0 += bytes }
-    case .error(let text): rpc.fail(request, error: text, at: now, effects: &effects)
+    case .reply(let bytes):
+      changeAudits { $0.end(.call(request)) { $0.settle(.done) } }
+      rpc.respond(to: request, at: now, effects: &effects) { $0 += bytes }
+    case .error(let text):
+      changeAudits { $0.end(.call(request)) { $0.settle(error: text) } }
+      rpc.fail(request, error: text, at: now, effects: &effects)
     }
   }
 

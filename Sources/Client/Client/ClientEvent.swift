@@ -1,3 +1,4 @@
+import Audit
 import Base
 import RPC
 import Wire
@@ -39,6 +40,8 @@ public enum ClientEvent: Hashable, Sendable {
   case monitorEnded(FileReaderID)
   /// The servers have answered about a token. Without an error, `caller(presenting:)` now knows it.
   case identified(token: String, error: String?)
+  /// A line for the audit log.
+  case audited(AuditEntry)
   case files(FileDirective)
   /// Carry this out and answer with `handleTask`.
   case task(TaskDirective)

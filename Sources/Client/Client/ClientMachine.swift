@@ -26,7 +26,7 @@ public struct ClientMachine: Sendable {
   private var forwards = Forwards()
   private var streams = ForwardedStreams()
   private var served = ServedStreams()
-  private var access = AccessCheck()
+  private(set) var access = AccessCheck()
   private var volumes: HostVolumes
   private var batch = RPCEventBatch()
 
@@ -555,32 +555,32 @@ public struct ClientMachine: Sendable {
     case .request(let request, _, let method, let body) where HostVolumes.methods.contains(method) && !core.isStopped:
       let refusal = volumes.serve(method, batch.bytes(body), as: request, &core)
       if let refusal { core.answer(request, .error(refusal), &effects) } else { settle(&effects) }
-    case .request(let request, _, let method, let body) where core.serves(method):
+    case .request(let request, let session, let method, let body) where core.serves(method):
+      core.beginAudit(.call(request), method, batch.bytes(body), from: session)
       do throws(WireError) {
         let fields = try AllocationRequest(decoding: batch.bytes(body))
         serve(AccessCheck.Call(id: request, method: method, request: fields, body: batch.bytes(body).copy()), &effects)
       } catch {
         core.answer(request, .error("msgpack decode error: \(error)"), &effects)
       }
-    case .request(let request, _, _, _):
-      core.rpc.reject(request, at: now, effects: &effects)
+    case .request(let request, _, _, _): core.rpc.reject(request, at: now, effects: &effects)
     case .sessionStarted(let session, let peer, _):
       core.sessions.append((session, peer))
       core.emit(.connectedTo(peer))
     case .sessionEnded(let session):
       heartbeats.sessionEnded(session, &core, &effects)
-    case .streamingRequest(let handle, _, let method, let name):
+    case .streamingRequest(let handle, let session, let method, let name):
       let isServed = method.isStreamOfClient && !core.isStopped
       if let refusal = isServed ? streamRefusal : "Unknown rpc method: \"\(batch.bytes(name).text())\"" {
         return core.rpc.rejectStream(handle, error: refusal, at: now, effects: &effects)
       }
-      served.open(FileReaderID(.server(handle)), method)
+      served.open(FileReaderID(.server(handle)), method, from: session)
       core.rpc.acceptStream(handle, at: now, effects: &effects)
     case .streamingAnswer, .streamBytes, .streamFinished, .streamDrained, .streamEnded:
       if !streams.handle(event, batch, &core, &effects) { served.handle(event, batch, &access, &core, &effects) }
     case .requestAbandoned(let request):
       restarts.abandon(request)
-      access.abandon(request)
+      access.abandon(request, &core)
     case .raftConnection, .joinConnection: break
     }
   }

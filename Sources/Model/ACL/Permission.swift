@@ -53,7 +53,7 @@ public enum Permission: Hashable, Sendable {
     }
   }
 
-  /// The error of every refusal. Clients and the command compare it, and HTTP turns it into status 403.
+  /// How the error of every refusal ends (`Denial`). Clients and libraries look for it, and HTTP makes it status 403.
   public static let denied = "Permission denied"
 }
 

@@ -18,11 +18,16 @@ public struct Expiry: Hashable, Sendable {
     case replicationToken = "token"
     /// `nomadd rotate-ca` has begun and not finished, so a former CA is still trusted. It has no time.
     case unfinishedRotation = "rotation"
+    /// The agent cannot write its audit log. This has no time either.
+    case failingAuditLog = "audit"
+
+    /// Whether it is a credential with an end, and not a state that lasts until it is mended.
+    public var hasEnd: Bool { self != .unfinishedRotation && self != .failingAuditLog }
   }
 
   /// Which credential it is.
   public var kind: Kind
-  /// The last second in which the credential is valid, counted from 1970; 0 for `unfinishedRotation`.
+  /// The last second in which the credential is valid, counted from 1970; 0 unless its kind `hasEnd`.
   public var end: Int64
 
   /// The node attribute in which a client has the text form of its expiries, if it has any.
@@ -59,7 +64,7 @@ public struct Expiry: Hashable, Sendable {
   }
 
   /// Whether the credential is no longer valid.
-  public func hasEnded(at now: WallTime) -> Bool { kind != .unfinishedRotation && now.unixSeconds > end }
+  public func hasEnded(at now: WallTime) -> Bool { kind.hasEnd && now.unixSeconds > end }
 
   /// One sentence that says which credential ends on which day, in UTC.
   public func summary(at now: WallTime) -> String {
@@ -71,6 +76,7 @@ public struct Expiry: Hashable, Sendable {
     case .providedCertificate: "The TLS certificate \(ending)."
     case .replicationToken: "The ACL replication token \(ending)."
     case .unfinishedRotation: "The replacement of the CA is not finished."
+    case .failingAuditLog: "The audit log cannot be written."
     }
   }
 
@@ -84,6 +90,7 @@ public struct Expiry: Hashable, Sendable {
     case .providedCertificate: "Replace tls.cert_file there, and reload the agent."
     case .replicationToken: "Put a management token without an expiry into acl.replication_token, and restart."
     case .unfinishedRotation: "Run 'nomadd rotate-ca' again, on the server where it was begun if that is there."
+    case .failingAuditLog: "The agent's log says why, under 'cannot write the audit log'. It keeps trying."
     }
   }
 
@@ -94,6 +101,8 @@ public struct Expiry: Hashable, Sendable {
     case .providedAuthority, .failingRenewal, .providedCertificate: "After that, no new connection succeeds there."
     case .replicationToken: "After that, changes to policies and global tokens no longer reach this region."
     case .unfinishedRotation: "Until it is, certificates of the former CA are still accepted."
+    case .failingAuditLog:
+      "Changes go on. Their lines wait in memory, and are lost when that is full or the agent stops."
     }
   }
 
@@ -104,6 +113,7 @@ public struct Expiry: Hashable, Sendable {
     case .providedCertificate: .certificateExpiring
     case .replicationToken: .tokenExpiring
     case .unfinishedRotation: .rotationUnfinished
+    case .failingAuditLog: .auditLogFailing
     }
   }
 

@@ -1,3 +1,4 @@
+import ACL
 import Base
 import Wire
 import Workload
@@ -151,6 +152,11 @@ struct TaskTrouble {
 
   var isWaiting: Bool { if case .waiting = phase { true } else { false } }
 
+  /// Whether the servers refuse a template's query. The event that says so may be from a Nomad client.
+  private var isDenied: Bool {
+    if case .waiting(let text, isForTemplate: true) = problem { text.contains(Permission.denied) } else { false }
+  }
+
   private var who: String { task.isEmpty ? "An instance" : "Task \(task)" }
   private var place: String { allocation.nodeName.isEmpty ? "" : " on \(allocation.nodeName)" }
 
@@ -192,6 +198,7 @@ struct TaskTrouble {
     switch problem {
     case .killed(let text), .cannotStart(let text): return text.asSentence
     case .waiting(let text, isForTemplate: true):
+      if isDenied { return "It may not read \(text.asClause)." }
       guard !text.contains(","), let name = text.after("nomad.var.block(") else { return "Missing: \(text.asClause)." }
       return "The variable \(String(name.prefix { $0 != "@" && $0 != ")" }).asClause) does not exist."
     case .waiting(let text, _):
@@ -216,6 +223,9 @@ struct TaskTrouble {
       "Keep its program in the foreground, or make the job's type batch."
     case .exit, .killed: "Read its logs, and correct the job or what it depends on."
     case .cannotStart: "Correct the job, or provide what it lacks on that node."
+    case .waiting where isDenied:
+      "Keep the variable at nomad/jobs/\(allocation.jobKey.id), or allow it with 'nomad acl policy apply -namespace "
+        + "\(allocation.jobKey.namespace) -job \(allocation.jobKey.id)'; the task then starts by itself."
     case .waiting(_, isForTemplate: true): "Create what is missing; the task then starts by itself."
     case .waiting: "Look at its events, and at the agent's log on that node."
     }

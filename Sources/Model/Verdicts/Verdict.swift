@@ -15,6 +15,7 @@ public struct Verdict: Record, Hashable, Sendable {
     case renewalFailing = "renewal-failing"
     case tokenExpiring = "token-expiring"
     case rotationUnfinished = "rotation-unfinished"
+    case auditLogFailing = "audit-log-failing"
     case noNodes = "no-nodes"
     case nodeDown = "node-down"
     case nodeDraining = "node-draining"

@@ -33,6 +33,8 @@ final class AgentShell: LoopDelegate {
   /// The machine as the client's node last described it.
   var describedHost: HostFacts?
   var printer: LogPrinter
+  /// The audit log, and the thread that writes it; nil while it is off.
+  var auditLog: (file: AuditFile, thread: WorkThread)?
   var notifier: ServiceNotifier?
   var isReady = false
 
@@ -146,6 +148,7 @@ final class AgentShell: LoopDelegate {
     network.perform(&agent.effects.outbox)
     moveSpools()
     startDiskWork()
+    startAuditWork()
     agent.outputSent(at: Loop.monotonicNow())
     feedFollowers()
     var deadline = earliest(earliest(agent.deadline, notifier?.deadline), nextSample)

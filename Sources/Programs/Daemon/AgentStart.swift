@@ -141,6 +141,10 @@ struct AgentStart {
         effects: effects, budget: TurnBudget(.milliseconds(5), clock: Loop.monotonicNow), at: loop.moment),
       serverStorage: storage, disk: disk, clientStorage: clientStorage, printer: try makePrinter(),
       notifier: notifier, rereading: reread)
+    if configuration.agent.audit.isEnabled {
+      let thread = try Self.preparing { () throws(LoopError) in try WorkThread(on: loop) }
+      shell.auditLog = (AuditFile(configuration.agent.audit), thread)
+    }
     if let clientStorage { try shell.runTasks(clientStorage) }
     try shell.publishServices(at: resolved.bindHTTP.first?.host ?? .loopback)
     shell.agent.membership = membership.machines
@@ -168,6 +172,7 @@ struct AgentStart {
     watch?.cancel()
     waiting.cancel()
     _ = loop.run(shell, within: Self.lastAnswersWithin) { network.closingCount == 0 && !shell.hasUnsentBytes }
+    shell.closeAuditLog()
     shell.names?.close()
     shell.files?.close()
     shell.volumes?.close()

@@ -16,8 +16,9 @@ import Wire
 public struct RegionMachine {
   /// Announced in the gossip tag `nomadd`. Members without it are Nomad servers and get none of our extensions.
   /// Raise it when the bytes of a snapshot change: only servers of one version compare their states. From 3 on,
-  /// a server signs the default identities of tasks when their client fetches them.
-  public static let protocolVersion = 3
+  /// a server signs the default identities of tasks when their client fetches them, and from 4 on it records who has
+  /// stopped a job.
+  public static let protocolVersion = 4
 
   /// The settings that it was made with.
   public let configuration: RegionConfiguration

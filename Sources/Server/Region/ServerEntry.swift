@@ -92,6 +92,8 @@ public struct ServerEntry: Hashable, Sendable {
 
   /// It signs the default identities of tasks when a client fetches them. Other servers need them in the log.
   public var signsIdentities: Bool { nomaddVersion >= 3 }
+  /// Whether it stores, in the version that stopping a job makes, who has stopped it.
+  public var recordsWhoStopped: Bool { nomaddVersion >= 4 }
 
   /// The ID in the Raft configuration: `id` from Raft protocol 3 on, and the address before that.
   public var raftID: String { raftVersion >= 3 ? id : "\(address)" }

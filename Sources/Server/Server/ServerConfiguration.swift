@@ -18,6 +18,8 @@ public struct ServerConfiguration: Sendable {
   public var trustedNetworks: [IPNetwork] = []
   /// With `isEnabled`, tokens decide who may do what, and addresses no longer do.
   public var acl = ACLSettings()
+  /// Whether the writes that arrive at the RPC port are recorded, for `takeAuditEntries`.
+  public var isAudited = false
   /// Which new nodes may register.
   public var introduction = IntroductionSettings()
   /// Minimum time between two snapshots of this server, unless the log grows to four times the threshold.

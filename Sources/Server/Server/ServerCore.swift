@@ -1,3 +1,4 @@
+import Audit
 import Base
 import RPC
 import Raft
@@ -33,6 +34,8 @@ struct ServerCore: ~Copyable {
   var quietUntil: Instant?
   /// Saves parsing the leader's address for every forwarded request.
   var parsedLeader: (text: String, address: SocketAddress?)?
+  /// The writes that have arrived at the RPC port, until they are answered.
+  var audits = AuditLedger<AuditKey>()
   var keyOrders = KeyOrders()
   var backupReports = BackupReports()
   var clients = ClientSessions()
@@ -83,6 +86,11 @@ struct ServerCore: ~Copyable {
   mutating func respond(_ caller: CallerID, _ effects: inout Effects, _ body: (inout [UInt8]) -> Void) {
     activity.calls.answered(caller, at: now.instant)
     switch caller {
+    case .remote(let id, _) where audits.contains(.request(id)):
+      var bytes: [UInt8] = []
+      body(&bytes)
+      audits.end(.request(id)) { $0.settle(reply: bytes.bytes) }
+      rpc.respond(to: id, at: now.instant, effects: &effects) { $0 += bytes }
     case .remote(let id, _): rpc.respond(to: id, at: now.instant, effects: &effects, body: body)
     case .local(let id):
       var bytes: [UInt8] = []
@@ -98,7 +106,9 @@ struct ServerCore: ~Copyable {
   mutating func fail(_ caller: CallerID, _ text: String, _ effects: inout Effects) {
     activity.calls.answered(caller, at: now.instant)
     switch caller {
-    case .remote(let id, _): rpc.fail(id, error: text, at: now.instant, effects: &effects)
+    case .remote(let id, _):
+      audits.end(.request(id)) { $0.settle(error: text) }
+      rpc.fail(id, error: text, at: now.instant, effects: &effects)
     case .local(let id): events.append(.answered(id, .failure(RPCErrorMessage(text))))
     }
   }
@@ -106,7 +116,9 @@ struct ServerCore: ~Copyable {
   /// For a method that nomadd does not implement.
   mutating func reject(_ caller: CallerID, _ name: String, _ effects: inout Effects) {
     switch caller {
-    case .remote(let id, _): rpc.reject(id, at: now.instant, effects: &effects)
+    case .remote(let id, _):
+      audits.end(.request(id)) { $0.settle(.failed) }
+      rpc.reject(id, at: now.instant, effects: &effects)
     case .local: fail(caller, "rpc: can't find method \(name)", &effects)
     }
   }

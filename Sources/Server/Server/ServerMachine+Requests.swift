@@ -1,4 +1,5 @@
 import ACL
+import Audit
 import Base
 import RPC
 import Region
@@ -13,7 +14,10 @@ extension ServerMachine {
 
   mutating func serve(_ request: Request, _ effects: inout Effects) {
     var request = request
-    if request.until == nil { core.activity.calls.received(request.method, from: request.caller, at: core.now.instant) }
+    if request.until == nil {
+      core.activity.calls.received(request.method, from: request.caller, at: core.now.instant)
+      if core.configuration.isAudited { core.beginAudit(of: request) }
+    }
     do {
       guard request.method == .nodeRegister, let body = try core.registrationWithKey(request) else {
         return try route(&request, &effects)
@@ -95,7 +99,7 @@ extension ServerMachine {
       do {
         let reading = try core.prepare(row, &request)
         if !(isFollower && reading.leaderMayKnowMore) { return try core.answer(reading, request, &effects) }
-      } catch let error as RequestError where error == .denied && isFollower {
+      } catch let error as RequestError where error.isDenial && isFollower {
         // The token may be newer than our state, or be the secret of a Nomad leader, which only that one knows.
       }
     }
@@ -250,6 +254,7 @@ extension ServerMachine {
     let text = "too many requests from this address; try again"
     guard case .remote(let id, _) = kept.caller else { return core.fail(kept.caller, text, &effects) }
     core.activity.calls.forget(.remote(id))
+    core.audits.end(.request(id)) { $0.settle(.failed) }
     // Otherwise the next request of the stream would follow at once.
     core.rpc.failAndFinish(id, error: text, at: core.now.instant, effects: &effects)
   }

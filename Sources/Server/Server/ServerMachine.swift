@@ -1,3 +1,4 @@
+import Audit
 import Base
 import Membership
 import RPC
@@ -137,7 +138,7 @@ public struct ServerMachine: ~Copyable {
     if let known = core.quietUntil { return earliest(known, core.region.membership.deadline) }
     let own = earliest(earliest(core.region.deadline, core.rpc.deadline), core.requests.deadline)
     let isIdle = backlog.isEmpty && !core.pending.hasReleased && core.resumed.isEmpty
-    return earliest(earliest(own, deadlineOfServices), isIdle ? nil : core.now.instant)
+    return earliest(earliest(own, deadlineOfServices), isIdle ? core.audits.deadline : core.now.instant)
   }
 
   /// Runs the timers that are due at `now`. Harmless when none is.
@@ -146,6 +147,7 @@ public struct ServerMachine: ~Copyable {
     if core.isDue(core.region.deadline) { core.region.handleTimeout(&effects) }
     if core.isDue(core.rpc.deadline) { core.rpc.handleTimeout(at: now.instant, effects: &effects) }
     if core.isDue(core.requests.deadline) { expireRequests(&effects) }
+    core.audits.expire(at: now.instant)
     tellServices(.timeout, &effects)
     settle(&effects)
   }
@@ -256,6 +258,7 @@ public struct ServerMachine: ~Copyable {
     case .requestAbandoned(let id):
       if let waiter = core.requests.forget(id) { core.replica.watches.unwatch(waiter) }
       evaluations.forget(id)
+      core.audits.abandon(.request(id), awaiting: .request(id), at: core.now.instant)
       core.cancelForwardedRead(of: .remote(id), &effects)
       core.activity.calls.forget(.remote(id))
     case .response(let call, let outcome): handleAnswer(to: call, outcome, in: batch, &effects)

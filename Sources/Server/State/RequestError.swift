@@ -1,3 +1,4 @@
+import ACL
 import Base
 import Wire
 
@@ -22,6 +23,8 @@ public enum RequestError: Error, Hashable, Sendable {
   case noAllocations
   /// The region holds work that `StateStore` does not model.
   case unsupported
+  /// The caller may not do this.
+  case forbidden(Denial)
   /// Any other reason, as a message for the caller.
   case refused(String)
 
@@ -38,6 +41,7 @@ public enum RequestError: Error, Hashable, Sendable {
     case .undecodable(let error): "msgpack decode error: \(error)"
     case .missing(let what): what.text
     case .refused(let text): text
+    case .forbidden(let denial): denial.text
     case .invalidStatus: "invalid status for node"
     case .invalidEligibility(let value): "invalid scheduling eligibility \"\(value)\""
     case .invalidAlgorithm(let value): "invalid scheduler algorithm: \(value)"

@@ -80,7 +80,7 @@ extension StateStore {
       }
       if message.purges {
         purge(job, &change)
-      } else if var stopped = job.stopped {
+      } else if var stopped = (message.author.isEmpty ? job : job.written(by: message.author)).stopped {
         if message.submitTime.unixNanoseconds != 0 { stopped.submitTime = message.submitTime }
         storeVersion(of: stopped, &change)
       }

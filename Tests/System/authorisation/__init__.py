@@ -18,7 +18,8 @@ from . import calls, known, table, world
 def shorten(status, data, is_stream):
     """An answer in the notation of the corpus."""
     text = data.decode(errors="replace").strip()
-    if status == 403 and text == "Permission denied":
+    # nomadd says before these words what the caller lacks.
+    if status == 403 and text.endswith("Permission denied"):
         return "403"
     if status == 200 and text not in ("", "[]", "null", "true", "Permission denied", "No path to node"):
         return "200 " + ("stream" if is_stream else {"[": "[..]", "{": "{..}"}.get(text[0], "text"))

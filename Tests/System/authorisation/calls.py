@@ -29,6 +29,8 @@ def ask(place, row, token, context):
         rpc.call(place.agent.address, row["rpc"], token, context, **fields)
     except rpc.RPCError as error:
         text = re.sub(r"^RPC Error:: \d+,", "", str(error).partition(": ")[2])
+        # nomadd says before these words what the caller lacks.
+        text = "Permission denied" if text.endswith(": Permission denied") else text
         return re.sub(r"[0-9a-f]{8}-[-0-9a-f]{27}", "ID", text)[:100]
     place.use_up()
     return "ok"

@@ -1,3 +1,4 @@
+import ACL
 import Base
 import HTTP
 import Wire
@@ -33,7 +34,8 @@ extension APIFailure {
   static let notFound = APIFailure("resource not found", status: 404)
   /// Some of Nomad's endpoints say this of an unknown path, and of a wrong verb.
   static let invalidPath = APIFailure("Invalid method", status: 404)
-  static let permissionDenied = APIFailure("Permission denied", status: 403)
+
+  static func forbidden(_ denial: Denial) -> APIFailure { APIFailure(denial.text, status: 403) }
 }
 
 /// A request that has found its route. The routes' functions are its methods.

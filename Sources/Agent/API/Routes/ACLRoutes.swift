@@ -111,7 +111,8 @@ extension APIRequest {
   }
 
   private func ownPolicies() throws(APIFailure) -> RouteAction {
-    guard settings.hasACLs, !token.isEmpty else { throw .permissionDenied }
+    guard settings.hasACLs else { throw .forbidden(.unexplained) }
+    guard !token.isEmpty else { throw .forbidden(.missingToken) }
     guard token.contains(".") else { return try Self.aclPolicies.list(self)() }
     // Only this method tells the holder of a workload identity its policies, also if a Nomad server answers.
     return .call(

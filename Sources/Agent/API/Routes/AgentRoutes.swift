@@ -153,7 +153,7 @@ extension APIRequest {
 
   /// With ACLs, the caller's token decides instead.
   private func requireDebugging() throws(APIFailure) {
-    guard settings.enableDebug || settings.hasACLs else { throw .permissionDenied }
+    guard settings.enableDebug || settings.hasACLs else { throw .forbidden(.unexplained) }
   }
 
   private func option(_ parameter: String, _ name: String) throws(APIFailure) -> Bool {

@@ -39,7 +39,7 @@ extension AgentConfiguration {
     try? JSONValue(
       parsing: Array(
         """
-        {"Audit": {"Enabled": null, "Filters": null, "Sinks": null}, "DisableAnonymousSignature": true,
+        {"Audit": {"Filters": null}, "DisableAnonymousSignature": true,
          "DisableUpdateCheck": true, "EnableSyslog": false, "PluginDir": "", "Plugins": null,
          "Sentinel": {"Imports": null}, "SyslogFacility": "LOCAL0",
          "Client": {"BindWildcardDefaultHostNetwork": true, "CgroupParent": "", "ClientMaxPort": 14512,

@@ -17,8 +17,7 @@ extension SettingBlock {
     ])
 
   private static let unsupportedProtections = [
-    Setting("audit", refused: .enabledBlock, "writes no audit log"),
-    Setting("keyring", refused: .labelExcept("aead"), "keeps its root keys in the Raft log, not in a key service"),
+    Setting("keyring", refused: .labelExcept("aead"), "keeps its root keys in the Raft log, not in a key service")
   ]
 
   private static let general: [Setting] = [
@@ -70,6 +69,7 @@ extension SettingBlock {
       .shown(as: "AdvertiseAddrs"),
     Setting("tls", tls, "Encrypts RPC, Raft and HTTP, and makes agents prove who they are.").shown(as: "TLSConfig"),
     Setting("acl", acl, "Access control by tokens and policies."),
+    Setting("audit", audit, "The audit log: one line for each write and each `exec`."),
     Setting("limits", limits, "What callers may make this agent do."),
     Setting("server", server, "A server holds the state of the region and places its jobs."),
     Setting("client", client, "A client runs tasks."),

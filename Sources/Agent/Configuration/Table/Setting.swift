@@ -27,8 +27,6 @@ struct Setting: Sendable {
     case equals(Bool)
     /// Any text but these.
     case except([String])
-    /// A block, unless it has `enabled = false`.
-    case enabledBlock
     /// A block with a label other than this.
     case labelExcept(String)
 
@@ -37,7 +35,6 @@ struct Setting: Sendable {
       case .always: true
       case .equals(let flag): item.value.flag != !flag
       case .except(let texts): !texts.contains(item.value.scalarText ?? "")
-      case .enabledBlock: item.value.asBlock?.items.first { $0.key == "enabled" }?.value.flag != false
       // JSON has no labels: there the names are keys.
       case .labelExcept(let label):
         (item.labels.first.map { [$0.text] } ?? item.value.asBlock?.items.map(\.key) ?? []).contains { $0 != label }

@@ -1,4 +1,5 @@
 import ACL
+import Audit
 import Base
 import Crypto
 import RPC
@@ -8,8 +9,9 @@ import Workload
 /// With ACLs, a client checks each request itself, whether a server or its own HTTP API brings it. Only it knows how a
 /// task is isolated, and it goes on serving its own allocations while the servers are away.
 struct AccessCheck: Sendable {
-  enum Verdict {
-    case allowed, refused
+  enum Verdict: Equatable {
+    case allowed
+    case refused(Denial)
     /// An element of `tokens.outcomes` follows.
     case pending
   }
@@ -35,7 +37,7 @@ struct AccessCheck: Sendable {
     if request.wantsDisk(method) {
       let expected = MigrateToken.make(for: request.allocation, nodeSecret: core.persisted.secretID)
       return expected.map { Array($0.utf8).isEqualInConstantTime(to: Array(request.token.utf8)) } == true
-        ? .allowed : .refused
+        ? .allowed : .refused(.unexplained)
     }
     guard let caller = tokens.caller(request.token, &core, &effects) else { return .pending }
     let id = AllocationID(request.allocation)
@@ -46,16 +48,17 @@ struct AccessCheck: Sendable {
     if method == .allocationsExec, let run = machine?.tasks.first(where: { $0.task.name == request.task }),
       DriverCapabilities(of: run.task.driver).fileSystem == .host
     {
-      needed.append(.namespace([.allocNodeExec]))
+      needed.append(.namespace([.allocNodeExec], of: .allocation))
     }
-    return caller.may(.allOf(needed), on: target) ? .allowed : .refused
+    guard let lacking = needed.first(where: { !caller.may($0, on: target) }) else { return .allowed }
+    return .refused(caller.denial(lacking: lacking))
   }
 
   /// Whether the call is to be served now. If not, it has been refused, or comes back from `release`.
   mutating func admit(_ call: Call, _ core: inout ClientCore, _ effects: inout Effects) -> Bool {
     let verdict = check(call.method, call.request, &core, &effects)
     if verdict == .pending { waiting.append(call) }
-    if verdict == .refused { core.answer(call.id, .error(Permission.denied), &effects) }
+    if case .refused(let denial) = verdict { core.answer(call.id, .error(denial.text), &effects) }
     return verdict == .allowed
   }
 
@@ -65,10 +68,14 @@ struct AccessCheck: Sendable {
     return waiting.filter { $0.request.token == token }
   }
 
-  mutating func abandon(_ id: RequestID) { waiting.removeAll { $0.id == id } }
+  mutating func abandon(_ id: RequestID, _ core: inout ClientCore) {
+    waiting.removeAll { $0.id == id }
+    core.changeAudits { $0.end(.call(id)) { _ in } }
+  }
 
   mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
     waiting = []
+    core.changeAudits { $0.expire(at: nil) }
     tokens.stop(&core, &effects)
   }
 }

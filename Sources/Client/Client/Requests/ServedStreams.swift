@@ -1,4 +1,5 @@
 import ACL
+import Audit
 import Base
 import RPC
 import Wire
@@ -20,6 +21,8 @@ struct ServedStreams: Sendable {
 
     let id: FileReaderID
     let method: RPCMethod
+    /// The connection of the server that has opened it; nil for this agent's own HTTP API.
+    let session: SessionID?
     var stage = Stage.reading
     var request = AllocationRequest()
     /// Arrived and not used: the request, then a program's input.
@@ -50,7 +53,9 @@ struct ServedStreams: Sendable {
   // MARK: From the reader
 
   /// Its request follows with `receive`.
-  mutating func open(_ id: FileReaderID, _ method: RPCMethod) { readers.append(Reader(id: id, method: method)) }
+  mutating func open(_ id: FileReaderID, _ method: RPCMethod, from session: SessionID? = nil) {
+    readers.append(Reader(id: id, method: method, session: session))
+  }
 
   mutating func receive(
     _ bytes: RawSpan, from id: FileReaderID, _ access: inout AccessCheck, _ core: inout ClientCore,
@@ -69,6 +74,9 @@ struct ServedStreams: Sendable {
     }
     readers[position].bytes = Array(received[reader.offset...])
     readers[position].stage = .checking
+    if let session = readers[position].session {
+      core.beginAudit(.stream(id), readers[position].method, received.bytes, from: session)
+    }
     check(id, &access, &core, &effects)
   }
 
@@ -84,6 +92,7 @@ struct ServedStreams: Sendable {
     guard let position = position(of: id) else { return }
     stopServing(position, &core)
     readers.remove(at: position)
+    core.changeAudits { $0.end(.stream(id)) { _ in } }
   }
 
   /// Takes an event about a stream that a server has opened.
@@ -148,9 +157,11 @@ struct ServedStreams: Sendable {
     guard let position = position(of: id), case let reader = readers[position],
       reader.stage == .checking || reader.stage == .serving
     else { return }
-    if core.configuration.acl.isEnabled, checkAt == nil { checkAt = core.now + Self.checkInterval }
+    if core.configuration.acl.isEnabled || !core.audits.isEmpty, checkAt == nil {
+      checkAt = core.now + Self.checkInterval
+    }
     switch access.check(reader.method, reader.request, &core, &effects) {
-    case .refused: end(id, FileFailure(403, Permission.denied), &core, &effects)
+    case .refused(let denial): end(id, FileFailure(403, denial.text), &core, &effects)
     case .allowed where reader.stage == .checking:
       do throws(FileFailure) { core.emit(try reader.request.opening(reader.method, for: id, core)) } catch {
         return end(id, error, &core, &effects)
@@ -164,6 +175,8 @@ struct ServedStreams: Sendable {
 
   mutating func checkAll(_ access: inout AccessCheck, _ core: inout ClientCore, _ effects: inout Effects) {
     checkAt = nil
+    let now = core.now
+    core.changeAudits { $0.expire(at: now) }
     for id in readers.map(\.id) { check(id, &access, &core, &effects) }
   }
 
@@ -173,7 +186,7 @@ struct ServedStreams: Sendable {
   ) {
     for reader in readers where reader.stage != .reading && reader.request.token == token {
       if let error, !reader.request.wantsDisk(reader.method) {
-        end(reader.id, FileFailure(error == Permission.denied ? 403 : 500, error), &core, &effects)
+        end(reader.id, FileFailure(Denial.isDenial(error) ? 403 : 500, error), &core, &effects)
       } else {
         check(reader.id, &access, &core, &effects)
       }
@@ -227,6 +240,7 @@ struct ServedStreams: Sendable {
   }
 
   private func send(_ piece: StreamPiece, to id: FileReaderID, _ core: inout ClientCore, _ effects: inout Effects) {
+    if core.audits.contains(.stream(id)) { core.changeAudits { $0.observe(piece.packed, of: .stream(id)) } }
     switch id.asker {
     case .server(let handle): core.rpc.sendStream(handle, at: core.now, effects: &effects) { piece.pack(into: &$0) }
     case .own(let stream): core.emit(.streamBytes(stream, piece.packed))

@@ -1,5 +1,6 @@
 import ACL
 import ACLRecords
+import Audit
 import Base
 import JSON
 import Policies
@@ -16,6 +17,8 @@ struct TokenCache: Sendable {
   private struct Entry {
     var identity = Caller.Identity.anonymous
     var rights = Rights.none
+    /// Of an ACL token.
+    var name = ""
     var tokenExpiry: WallTime?
     var ttl: Interval
     var validUntil = Instant.start
@@ -62,6 +65,11 @@ struct TokenCache: Sendable {
       ask(token, &core, &effects)
     }
     return nil
+  }
+
+  /// Whose token it was when the servers were last asked; nil if they have not been.
+  func actor(presenting token: String) -> AuditActor? {
+    entries[token].map { AuditActor($0.identity, tokenName: $0.name) }
   }
 
   mutating func finish(_ token: String, _ answer: Answer, _ core: inout ClientCore, _ effects: inout Effects) {
@@ -128,6 +136,7 @@ struct TokenCache: Sendable {
       if token.accessorID != ACLToken.anonymous.accessorID {
         lookup.entry.identity = .token(accessorID: token.accessorID)
       }
+      lookup.entry.name = token.name
       lookup.entry.tokenExpiry = token.expiry
       lookup.entry.rights = token.isManagement ? .management : .none
       lookup.policies = token.policies
@@ -182,7 +191,7 @@ struct TokenCache: Sendable {
 
   private mutating func refuse(_ token: String) {
     entries[token] = nil
-    end(token, Permission.denied)
+    end(token, Denial.invalidToken.text)
   }
 
   private mutating func end(_ token: String, _ error: String?) {

@@ -83,6 +83,8 @@ public final class JobFields: BlockFields {
   public let vaultToken = text("VaultToken").orNull.omitted.stage(.posted).inPlace
   /// The accessor of the token that submitted it.
   public let tokenID = text("NomadTokenID").stage(.managed).inPlace.hiddenInDiffs
+  /// nomadd only: the name that this token had then.
+  public let submittedBy = text("SubmittedBy").orNull.own.stage(.managed).inPlace.hiddenInDiffs
   /// Counts the changes, from 0.
   public let version = counter("Version").stage(.managed).inPlace.hiddenInDiffs
   /// In nanoseconds since 1970.

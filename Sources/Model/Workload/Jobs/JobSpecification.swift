@@ -108,9 +108,13 @@ public final class JobSpecification: Sendable {
     return after.replaces(before) ? .replacement : .inPlace
   }
 
-  /// Whether the specifications are equivalent. Registering an unchanged job creates no new version.
+  /// Whether the specifications are equivalent, whoever has submitted them. Registering an unchanged job creates no new
+  /// version.
   public func isSame(as other: JobSpecification) -> Bool {
-    isIdentical(to: other) || definition.isEquivalent(to: other.definition)
+    if isIdentical(to: other) { return true }
+    var own = definition
+    own.author = other.definition.author
+    return own.isEquivalent(to: other.definition)
   }
 }
 

@@ -53,6 +53,8 @@ public struct JobDeregistration: WorkMessage {
   public var evaluation: Evaluation?
   /// Of the stopped version; zero from Nomad before 1.7.
   public var submitTime = WallTime(unixNanoseconds: 0)
+  /// Who stops it; nomadd only. If it is empty, the stopped version keeps the author of the one before.
+  public var author = JobAuthor()
 
   public init() {}
 
@@ -65,8 +67,10 @@ public struct JobDeregistration: WorkMessage {
     field("JobID", &key.id)
     field("Namespace", &key.namespace)
     field("NoShutdownDelay", &skipsShutdownDelay)
+    field("NomadTokenID", &author.accessorID, .sparse)
     field("Purge", &purges)
     field("SubmitTime", &submitTime)
+    field("SubmittedBy", &author.name, .sparse)
   }
 
   /// Makes an empty namespace `default`.

@@ -181,6 +181,9 @@ enum JobHistoryCommand {
       ("Version", version.text("Version")), ("Stable", "\(version.flag("Stable"))"),
       ("Submit Date", version.unixTime("SubmitTime").text),
     ]
+    let accessor = version.text("NomadTokenID")
+    let author = [version.text("SubmittedBy"), accessor.isEmpty ? "" : "(token \(accessor.prefix(8)))"]
+    if author != ["", ""] { pairs.append(("Submitted By", author.filter { !$0.isEmpty }.joined(separator: " "))) }
     if let tag = version["VersionTag"], !tag.isNull {
       pairs += [("Tag Name", tag.text("Name")), ("Tag Description", tag.text("Description"))]
     }

@@ -119,7 +119,11 @@ extension ServerCore {
     if let caller, try isAllowed(caller, method, options, body) { return caller }
     // As in Nomad, whoever may not read an allocation does not learn that it exists.
     if method == .allocationGetAllocation, caller != nil { throw .unknownAllocation(body.text(at: .allocationID)) }
-    throw .denied
+    guard let caller else { throw .forbidden(.invalidToken) }
+    var named = Caller.Target(namespace: options.namespace)
+    if permission.object == .namespace { named.namespace = body.text(at: .name) }
+    if permission.object == .nodePool { named.name = body.text(at: .name) }
+    throw .forbidden(caller.denial(lacking: permission, on: named))
   }
 
   private func isAllowed(
@@ -198,11 +202,13 @@ extension Caller {
 
   /// For what only a service can find out about a request.
   func require(_ permission: Permission, on target: Target = Target()) throws(RequestError) {
-    guard may(permission, on: target) else { throw .denied }
+    guard may(permission, on: target) else { throw .forbidden(denial(lacking: permission, on: target)) }
   }
 
   func require(_ capability: VariableCapability, onVariable key: ScopedName) throws(RequestError) {
-    guard may(capability, onVariable: key) else { throw .denied }
+    if may(capability, onVariable: key) { return }
+    let variable = "the variable \(Denial.quote(key.name)) in the namespace \(Denial.quote(key.namespace))"
+    throw .forbidden(denial(lacking: "\(capability.name) on \(variable)"))
   }
 
   func may(_ capability: VariableCapability, onVariable key: ScopedName) -> Bool {
@@ -213,7 +219,9 @@ extension Caller {
 }
 
 extension RequestError {
-  static let denied = RequestError.refused(Permission.denied)
+  static let denied = RequestError.forbidden(.unexplained)
+
+  var isDenial: Bool { if case .forbidden = self { true } else { false } }
 
   static func unknownAllocation(_ id: String) -> RequestError { .refused("Unknown allocation \(id.quoted)") }
 }

@@ -102,13 +102,16 @@ function logs(job) {
     {tasks, controls: filterChoice('Run', 'run', options)});
 }
 
+/** Who has submitted a version; empty without ACLs. Nomad's servers keep only the accessor of the token. */
+const author = version => version.SubmittedBy || (version.NomadTokenID ? `token ${short(version.NomadTokenID)}` : '');
+
 const versions = job => loaded(read(job, '/versions', {diffs: true}), ({Versions, Diffs}) => [
   Versions.map((each, index) => h('article.card.version', {
     key: each.Version, class: parameter('version') === String(each.Version) && 'chosen',
   },
   h('header', h('h2', `v${each.Version}`), each.Version === job.Version && tag('current', 'busy'),
     each.Stable && tag('stable', 'good'), each.Stop && tag('stopped'), each.VersionTag && tag(each.VersionTag.Name),
-    quiet(when(each.SubmitTime)),
+    quiet(when(each.SubmitTime)), author(each) !== '' && quiet(`by ${author(each)}`),
     h('.actions', each.Version !== job.Version && actionButton(actions.revertJob(job, each.Version)))),
   Diffs?.[index] ? diffView(Diffs[index]) : h('p.diff.quiet', 'The oldest version that is kept.'))),
   command(actions.nomad(job, 'job history', '-p', actions.operand(job.ID))),

@@ -92,7 +92,11 @@ struct ACLDrafter {
         "token expiration TTL '\(GoDuration.text(token.expirationTTL))' should not be negative"
       ),
       (life < .zero, "expiration time cannot be before create time"),
-      (life > most, "expiration time cannot be more than \(GoDuration.text(most)) in the future (was \(was))"),
+      (
+        life > most,
+        "expiration time cannot be more than \(GoDuration.text(most)) in the future (was \(was)); the servers' "
+          + "acl.token_max_expiration_ttl sets that limit"
+      ),
       (life < least, "expiration time cannot be less than \(GoDuration.text(least)) in the future (was \(was))"),
     ]
   }

@@ -26,9 +26,12 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
     case (.policies, .node(_, isSigned: true), _): return []
     case (.roles, _, let token?): return Set(token.roles.map(\.id))
     case (.tokens, .token(let accessor), _): return [accessor]
-    default: throw .denied
+    default: throw .forbidden(query.caller.denial(lacking: .management))
     }
   }
+
+  /// For an object that is not the caller's own.
+  private var denial: RequestError { .forbidden(query.caller.denial(lacking: .management)) }
 
   private var table: ACLTable<Object> { query.state.access[keyPath: Object.path] }
 
@@ -63,7 +66,7 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
     let key = asked.roleName.isEmpty ? asked.key : query.state.access.role(named: asked.roleName)?.id ?? ""
     // Everybody has this policy, by leaving their token at home.
     let isPublic = Object.table == .policies && ACLToken.anonymous.policies.contains(key)
-    guard isPublic || reads.visible?.contains(key) != false else { throw RequestError.denied }
+    guard isPublic || reads.visible?.contains(key) != false else { throw reads.denial }
     guard var policy = reads.table[key] as? ACLPolicy else { return reads.reading(reads.table[key]) }
     // Rules that a later Nomad has stored may be beyond us; their text is shown all the same.
     let parsed = try? PolicyDocument(parsing: policy.rules, as: .stored)
@@ -74,7 +77,7 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
   /// `ACL.GetPolicies` and its kin: a map by key, without those that do not exist.
   static func several(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> Reading {
     let reads = try Self(query)
-    guard reads.visible?.isSuperset(of: asked.keys) != false else { throw RequestError.denied }
+    guard reads.visible?.isSuperset(of: asked.keys) != false else { throw reads.denial }
     return reads.reading(Set(asked.keys).sorted().compactMap { reads.table[$0] })
   }
 

@@ -110,7 +110,7 @@ struct ACLService: Service {
   static func makeOneTimeToken(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws
   {
     guard case .token(let accessor) = request.from.identity, core.replica.state.access.tokens[accessor] != nil else {
-      throw RequestError.denied
+      throw RequestError.forbidden(request.from.identity == .anonymous ? .missingToken : .unexplained)
     }
     if core.defers(request, until: [.token(accessor)], &effects) { return }
     var token = OneTimeToken()
@@ -128,7 +128,7 @@ struct ACLService: Service {
     let (access, now) = (core.replica.state.access, core.now.wall)
     guard let found = access.oneTimeToken(secret: try OneTimeToken(decoding: request.body).secretID),
       found.expiresAt.wall >= now, access.tokens[found.accessorID]?.isExpired(at: now) == false
-    else { throw RequestError.denied }
+    else { throw RequestError.forbidden(Denial(reason: "the one-time token is unknown, used or expired")) }
     if core.defers(request, until: [.token(found.accessorID)], &effects) { return }
     let entry = MessageType.oneTimeTokenDelete.entry(ACLDeletion<ACLToken>([found.accessorID]))
     core.propose(entry, .access(.exchange(found.accessorID)), request.caller, &effects)

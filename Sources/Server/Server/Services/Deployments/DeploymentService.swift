@@ -40,7 +40,7 @@ enum DeploymentService {
       guard case .fail(let text, let number) = DeploymentWatch.fail("Deployment marked as failed", deployment, versions)
       else { return }
       change.update = DeploymentUpdate(deployment.id, .failed, text)
-      change.job = number.flatMap { number in versions.first { $0.version == number }?.untagged }
+      change.job = number.flatMap { number in versions.first { $0.version == number }?.automaticallyReverted }
       change.job?.submitTime = now
     }
   }

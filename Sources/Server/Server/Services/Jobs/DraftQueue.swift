@@ -40,7 +40,8 @@ struct DraftQueue {
       return try wait(core.keep(request, until: core.now.instant))
     }
     var drafter = JobDrafter(core, &effects)
-    drafter.submitter = JobSubmitter(caller: request.from, permission: request.method.permission)
+    drafter.submitter = JobSubmitter(
+      caller: request.from, permission: request.method.permission, author: core.author(request.from))
     if !Self.isLarge(request.body) {
       let body = try JobRequest<Body>(request.body)
       let subjects = body.subjects(in: state)

@@ -171,6 +171,7 @@ struct JobDrafter: Sendable {
   private mutating func draft(_ definition: JobDefinition, isCopy: Bool = false) throws(JobRejection) -> JobDraft {
     var definition = definition
     let stored = state.job(definition.key)
+    if let submitter { definition.author = submitter.author }
     if !definition.scalingPolicies.isEmpty {
       ScalingPolicies.identify(in: &definition, like: stored?.definition, using: &random)
     }

@@ -12,6 +12,7 @@ import Workload
 struct JobRemoval: Sendable {
   let key: JobKey
   var request: JobDeregisterRequest
+  let author: JobAuthor
 
   /// Whether it deletes so much that other such purges have to wait.
   func takesTurns(in state: borrowing StateStore) -> Bool {
@@ -39,6 +40,10 @@ struct JobRemoval: Sendable {
     var message = JobDeregistration(key, purges: request.purges && isLast, evaluation)
     message.skipsShutdownDelay = request.skipsShutdownDelay
     message.submitTime = core.now.wall
+    // A server of an earlier build would store the stopped version without it, and its state would differ for good.
+    if core.region.directory.local.allSatisfy({ $0.status == .left || $0.isNomad || $0.recordsWhoStopped }) {
+      message.author = author
+    }
     let data = core.workEntry(.jobDeregister, message)
     core.propose(data, isLast ? .reply(JobDeregistrationReply(evaluation?.id)) : next, caller, &effects)
   }

@@ -33,7 +33,7 @@ struct JobService {
     if wanted.body.purges {
       try request.from.require(.namespace([.submitJob, .purgeJob]), on: .init(namespace: wanted.key.namespace))
     }
-    let removal = JobRemoval(key: wanted.key, request: wanted.body)
+    let removal = JobRemoval(key: wanted.key, request: wanted.body, author: core.author(request.from))
     if removal.takesTurns(in: core.replica.state), core.defers(request, until: [.purge], &effects) { return }
     removal.proceed(for: request.caller, &core, &effects)
   }
@@ -53,7 +53,7 @@ struct JobService {
     _ step: @escaping DraftQueue.Step<Body>
   ) throws {
     guard case .draft(let draft) = try drafts.draft(request, &core, &effects, step) else { return }
-    try request.from.requireResources(of: draft.job)
+    try request.from.requireResources(of: draft.job, isPosted: request.method == .jobRegister)
     Self.store(draft, Trigger.jobRegister, for: request.caller, &core, &effects)
   }
 

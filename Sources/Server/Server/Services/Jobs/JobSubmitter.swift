@@ -10,6 +10,8 @@ import Workload
 struct JobSubmitter: Sendable {
   let caller: Caller
   let permission: Permission
+  /// What a version that it makes records about it.
+  let author: JobAuthor
 
   func requirePermission(in namespace: String) throws(JobRejection) { try require(permission, in: namespace) }
 
@@ -19,13 +21,17 @@ struct JobSubmitter: Sendable {
   }
 
   private func require(_ permission: Permission, in namespace: String) throws(JobRejection) {
-    guard caller.may(permission, on: .init(namespace: namespace)) else { throw JobRejection(Permission.denied) }
+    let target = Caller.Target(namespace: namespace)
+    guard caller.may(permission, on: target) else {
+      throw JobRejection(caller.denial(lacking: permission, on: target).text)
+    }
   }
 }
 
 extension Caller {
   /// Refuses a job that would reach beyond its namespace without the rights for that: to volumes, or as a plugin.
-  func requireResources(of job: Job) throws {
+  /// `isPosted` says that the caller has sent the job, and so knows the names of its volumes.
+  func requireResources(of job: Job, isPosted: Bool) throws {
     if rights.isManagement { return }
     let target = Target(namespace: job.key.namespace)
     for group in job.groups {
@@ -35,7 +41,10 @@ extension Caller {
         } else if !volume.source.utf8.allSatisfy({ $0 < 0x80 })
           || !rights.allowsMounting(hostVolume: volume.source, readOnly: volume.isReadOnly)
         {
-          throw RequestError.denied
+          let isKnown = isPosted || may(.namespace([.readJob]), on: target)
+          let name = isKnown ? "the host_volume \(Denial.quote(volume.source))" : "a host_volume of the job"
+          let capability: HostVolumeCapability = volume.isReadOnly ? .mountReadonly : .mountReadwrite
+          throw RequestError.forbidden(denial(lacking: "\(capability.name) on \(name)"))
         }
       }
       for task in group.tasks where task.has(\.storagePlugin) {

@@ -55,7 +55,7 @@ extension PlanningService {
       var order = DeploymentChange(deployment.id)
       order.update = DeploymentUpdate(deployment.id, .failed, description)
       order.time = GoTime(now)
-      order.job = version.flatMap { number in versions.first { $0.version == number }?.untagged }
+      order.job = version.flatMap { number in versions.first { $0.version == number }?.automaticallyReverted }
       order.job?.submitTime = now
       order.evaluation = evaluation
       core.writeOwn(.deploymentStatus, order, &effects)

@@ -129,7 +129,10 @@ struct SearchService {
       throw RequestError.refused("context must be one of [\(names)] or 'all' for all contexts; got \(name.quoted)")
     }
     let allowed = contexts.filter(isAllowed)
-    guard name == "all" || !allowed.isEmpty else { throw RequestError.denied }
+    guard name == "all" || !allowed.isEmpty else {
+      let right = "the right to list \(name) in the namespace \(Denial.quote(query.namespace))"
+      throw RequestError.forbidden(query.caller.denial(lacking: right))
+    }
     for context in allowed { try query.require(context.foreignTables) }
     return allowed
   }

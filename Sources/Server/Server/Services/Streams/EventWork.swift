@@ -19,12 +19,20 @@ struct EventFilter: Sendable {
   }
 
   /// Whether the caller may read something of every topic.
-  func isAllowed(_ caller: Caller) -> Bool {
-    keys.keys.allSatisfy { topic in
-      topic == "Variable"
-        ? caller.rights.allowsSearchingVariables(in: namespace)
-        : caller.may(permission(for: topic), on: .init(namespace: namespace))
-    }
+  func isAllowed(_ caller: Caller) -> Bool { keys.keys.allSatisfy { isAllowed(caller, topic: $0) } }
+
+  /// Names what the caller lacks for the first topic that it may not read; nil if it may read all.
+  func denial(of caller: Caller) -> Denial? {
+    guard let topic = keys.keys.sorted().first(where: { !isAllowed(caller, topic: $0) }) else { return nil }
+    return topic == "Variable"
+      ? caller.denial(lacking: "list on some variable in the namespace \(Denial.quote(namespace))")
+      : caller.denial(lacking: permission(for: topic), on: .init(namespace: namespace))
+  }
+
+  private func isAllowed(_ caller: Caller, topic: String) -> Bool {
+    topic == "Variable"
+      ? caller.rights.allowsSearchingVariables(in: namespace)
+      : caller.may(permission(for: topic), on: .init(namespace: namespace))
   }
 
   private func permission(for topic: String) -> Permission {

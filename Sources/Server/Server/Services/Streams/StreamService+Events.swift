@@ -49,7 +49,7 @@ extension StreamService {
       let fields = try EventSubscription(decoding: request.body.bytes)
       let position = core.replica.watches.journal.position(ofIndex: fields.index)
       let filter = EventFilter(fields, in: request.options.namespace, for: request.from)
-      guard filter.isAllowed(request.from) else { return failStream(id, 403, Permission.denied, &core, &effects) }
+      if let denial = filter.denial(of: request.from) { return failStream(id, 403, denial.text, &core, &effects) }
       subscribers.list.append(.init(stream: id, filter: filter, position: position))
     } catch {
       return failStream(id, 400, "msgpack decode error: \(error)", &core, &effects)
@@ -78,7 +78,7 @@ extension StreamService {
       {
         // No event is sent on the strength of rights that are gone.
         guard let reader = reader(of: one.stream, &core), one.filter.isAllowed(reader) else {
-          failStream(one.stream, 403, Permission.denied, &core, &effects)
+          failStream(one.stream, 403, Denial.revoked.text, &core, &effects)
           continue
         }
         one.filter.reader = reader

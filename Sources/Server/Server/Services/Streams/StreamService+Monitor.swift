@@ -104,7 +104,8 @@ extension StreamService {
       allocation.group?.tasks.contains(where: { $0.name == name && $0.driver == "raw_exec" }) ?? true,
       !request.from.rights.allows(.allocNodeExec, in: allocation.jobKey.namespace)
     {
-      return failStream(request.id, 403, Permission.denied, &core, &effects)
+      let denial = request.from.denial(lacking: .namespace([.allocNodeExec], of: .allocation))
+      return failStream(request.id, 403, denial.text, &core, &effects)
     }
     relayToAllocation(request, &core, &effects)
   }

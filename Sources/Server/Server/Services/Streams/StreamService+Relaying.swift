@@ -1,4 +1,5 @@
 import ACL
+import Audit
 import Base
 import RPC
 import State
@@ -148,6 +149,7 @@ extension StreamService {
     tasks[id]?.closeBy = nil
     tasks[id]?.request = Array(input[..<scanner.offset])
     tasks[id]?.input = Array(input[scanner.offset...])
+    if core.configuration.isAudited, let task = tasks[id] { core.beginAudit(of: task) }
     route(id, until: nil, &core, &effects)
   }
 
@@ -222,7 +224,7 @@ extension StreamService {
   mutating func failStream(
     _ id: StreamTaskID, _ error: RequestError, _ core: inout ServerCore, _ effects: inout Effects
   ) {
-    let isRefusal = error.text == Permission.denied || error.text.hasPrefix(RPCErrorText.coded(403, ""))
+    let isRefusal = error.isDenial || error.text.hasPrefix(RPCErrorText.coded(403, ""))
     failStream(id, isRefusal ? 403 : 500, error.text, &core, &effects)
   }
 
@@ -245,10 +247,11 @@ extension StreamService {
       if tasks[id]?.isSnapshot == true, tasks[id]?.stage == .relaying { continue }
       let isBanned = tasks[id]?.nodeSession.map { core.isBanned($0) } ?? false
       guard isBanned || reader(of: id, &core).map({ filters[id]?.isAllowed($0) ?? true }) != true else { continue }
+      let denial = isBanned ? Denial.unexplained : .revoked
       if tasks[id]?.stage == .relaying {
-        breakOff(id, Permission.denied, &core, &effects)
+        breakOff(id, denial.text, &core, &effects)
       } else {
-        failStream(id, 403, Permission.denied, &core, &effects)
+        failStream(id, 403, denial.text, &core, &effects)
       }
     }
   }
@@ -360,6 +363,7 @@ extension StreamService {
     case .remote(let handle):
       while !task.toCaller.isEmpty, core.rpc.streamBacklog(handle) < StreamPipe.maximumBacklog {
         let piece = task.toCaller.next()
+        core.audits.observe(piece, of: .stream(handle))
         core.rpc.sendStream(handle, at: core.now.instant, effects: &effects) { $0.append(contentsOf: piece) }
       }
     case .local(let local):
@@ -404,7 +408,10 @@ extension StreamService {
   mutating func drop(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = tasks[id] else { return }
     if let next = task.next { core.rpc.resetStream(next, at: core.now.instant, effects: &effects) }
-    if case .remote(let handle) = task.caller { core.rpc.resetStream(handle, at: core.now.instant, effects: &effects) }
+    if case .remote(let handle) = task.caller {
+      core.rpc.resetStream(handle, at: core.now.instant, effects: &effects)
+      core.audits.end(.stream(handle)) { _ in }
+    }
     if task.method == .eventStream { unsubscribe(id, &core) }
     for monitor in remove(id) { core.events.append(.monitorEnded(monitor)) }
   }

@@ -1,0 +1,59 @@
+import Audit
+import Base
+import HTTP
+import Wire
+
+extension APIMachine {
+  /// The audit log's entry for a request, without its actor and its outcome; nil if the request changes nothing.
+  ///
+  /// `call` is what `handle` has made of the request, or nil if that has ended with an error. The entry never holds the
+  /// request's query or body as such.
+  public func auditEntry(for request: HTTPRequest, from sender: Sender, call: APICall?, at time: WallTime)
+    -> AuditEntry?
+  {
+    func entry(_ action: String, _ method: RPCMethod?) -> AuditEntry {
+      AuditEntry(
+        action: action, method: method, token: sender.token, from: request.remote.host,
+        over: sender.isTask ? .taskSocket : .http, at: time)
+    }
+    if let (method, body) = call?.request {
+      guard method.isAudited else { return nil }
+      var entry = entry(method.name, method)
+      entry.describe(request: body.bytes, ownRegion: settings.region)
+      return entry
+    }
+    guard let (route, captures) = try? RouteTable.find(request), route.isAudited(for: request.method) else {
+      return nil
+    }
+    let method = route.answerer.method
+    var found = entry(method?.name ?? "\(request.method.rawValue) \(route.path.text)", method)
+    let isAboutToken = method == .aclUpsertTokens || method == .aclDeleteTokens
+    for (name, value) in captures { found.name(isAboutToken ? AuditEntry.accessorLabel : name, value) }
+    found.name("namespace", request.query.first("namespace") ?? "")
+    guard method == nil else { return found }
+    found.name("agent", settings.name)
+    found.name("member", request.query.first("node") ?? "")
+    // An entry for discovery, such as `exec=...`, can hold credentials.
+    found.name("servers", request.query.all("address").prefix(8).filter { !$0.contains("=") }.joined(separator: ","))
+    if case .detach(let region, _)? = call { found.name("region", region) }
+    return found
+  }
+}
+
+extension APICall {
+  /// The RPC that carries it out, if one does.
+  fileprivate var request: (method: RPCMethod, body: [UInt8])? {
+    switch self {
+    case .rpc(let rpc), .ownClient(let rpc): (rpc.method, rpc.body)
+    case .stream(let stream): (stream.method, stream.request)
+    default: nil
+    }
+  }
+}
+
+extension Route {
+  /// Whether a request with this verb gets a line in the audit log.
+  func isAudited(for verb: HTTPMethod) -> Bool {
+    answerer.method?.isAudited ?? (isForOperators && verb != .get && verb != .head)
+  }
+}

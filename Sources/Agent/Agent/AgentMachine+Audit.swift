@@ -1,0 +1,169 @@
+import API
+import Audit
+import Base
+import Client
+import HTTP
+import Region
+import Server
+
+/// The entries of the audit log on their way from a request to the disk.
+struct AuditTrail {
+  enum Key: Hashable, Sendable {
+    case request(HTTPRequestID)
+    /// The call of a request whose sender has hung up.
+    case call(LocalCallID)
+  }
+
+  /// Requests of the HTTP API that have no outcome yet.
+  var requests = AuditLedger<Key>()
+  /// Entries that wait for the client to learn from its servers whose token they have.
+  var unnamed: [AuditEntry] = []
+  var queue = AuditQueue()
+
+  static let unnamedMax = 1024
+  /// Refused tokens are looked up this many at a time, so that strangers cannot use up the client's lookups.
+  static let refusedLookupsMax = 16
+
+  var deadline: Instant? { earliest(requests.deadline, queue.deadline) }
+}
+
+/// The audit log: one line for each write and each `exec` that reaches this agent (docs/guide/audit.md).
+extension AgentMachine {
+  /// Begins the entry of a request that is about to be answered, or carried out by `call`. Its answer ends the entry.
+  /// Without `looksUpToken`, a client does not ask its servers about the token again.
+  mutating func beginAudit(
+    _ id: HTTPRequestID, _ request: HTTPRequest, _ sender: Sender, _ call: APICall? = nil, looksUpToken: Bool = true
+  ) {
+    guard settings.audit.isEnabled, var entry = api.auditEntry(for: request, from: sender, call: call, at: now.wall)
+    else { return }
+    // Now, because the request may delete its own token.
+    nameActor(of: &entry)
+    if !looksUpToken, !entry.actor.isIdentified { entry.forgetToken() }
+    audit.requests.begin(entry, for: .request(id), at: now.instant)
+  }
+
+  /// The sender of a request has hung up.
+  mutating func abandonAudit(of id: HTTPRequestID) {
+    guard let call = calls[id] else { return audit.requests.end(.request(id)) { _ in } }
+    audit.requests.abandon(.request(id), awaiting: .call(call), at: now.instant)
+  }
+
+  /// The RPC of a request has its answer, whether or not the sender still waits.
+  mutating func endAudit(of call: LocalCallID, _ result: Result<[UInt8], RPCErrorMessage>) {
+    guard !audit.requests.isEmpty else { return }
+    audit.requests.end(waiting[call].map { .request($0.request) } ?? .call(call)) { entry in
+      switch result {
+      case .success(let reply): entry.settle(reply: reply.bytes)
+      case .failure(let error): entry.settle(error: error.text)
+      }
+    }
+  }
+
+  /// Queues the entries that have their outcome. False if there were none.
+  mutating func drainAudit() -> Bool {
+    guard settings.audit.isEnabled else { return false }
+    if audit.queue.noticeStall(at: now.instant) { reportAuditFailure(isNews: true) }
+    audit.requests.expire(at: now.instant)
+    let finished = audit.requests.takeFinished() + (server?.takeAuditEntries() ?? [])
+    for entry in finished { record(entry) }
+    return !finished.isEmpty
+  }
+
+  /// Takes the entry of a request that a server has sent to this agent's client, which has checked its token.
+  mutating func recordServed(_ entry: AuditEntry) {
+    var entry = entry
+    nameActor(of: &entry)
+    enqueue(entry)
+  }
+
+  /// The client's servers have answered about `token`, or cannot be reached.
+  mutating func auditIdentified(_ token: String) {
+    guard !audit.unnamed.isEmpty else { return }
+    let named = audit.unnamed.filter { $0.token == token }
+    audit.unnamed.removeAll { $0.token == token }
+    for entry in named { recordServed(entry) }
+  }
+
+  private mutating func record(_ entry: AuditEntry) {
+    var entry = entry
+    // A follower may have learnt of a new token only together with the write.
+    if entry.actor.kind == .unknown, !entry.token.isEmpty {
+      nameActor(of: &entry)
+      if entry.actor.kind == .unknown, mayLookUpToken(of: entry) {
+        audit.unnamed.append(entry)
+        _ = client?.caller(presenting: entry.token, at: now.instant, effects: &effects)
+        return
+      }
+    }
+    enqueue(entry)
+  }
+
+  private mutating func enqueue(_ entry: AuditEntry) {
+    let lostBefore = audit.queue.lostCount
+    audit.queue.add(entry, at: now)
+    guard audit.queue.lostCount > lostBefore else { return }
+    effects.log.logSparingly(
+      .error, "agent", "lines of the audit log are lost, because too many wait for the disk",
+      ["lost": "\(audit.queue.lostCount)"], at: now.instant)
+  }
+
+  private func mayLookUpToken(of entry: AuditEntry) -> Bool {
+    guard server == nil, client != nil, !hasEnded, audit.unnamed.count < AuditTrail.unnamedMax else { return false }
+    return entry.outcome == .done || audit.unnamed.count { $0.outcome != .done } < AuditTrail.refusedLookupsMax
+  }
+
+  private mutating func nameActor(of entry: inout AuditEntry) {
+    if server != nil {
+      server?.complete(&entry, at: now)
+    } else if !settings.api.hasACLs {
+      entry.actor = AuditActor(.unchecked)
+    } else {
+      entry.actor = entry.token.isEmpty ? AuditActor(.anonymous) : client?.actor(presenting: entry.token) ?? entry.actor
+    }
+  }
+
+  // MARK: For the shell
+
+  /// The lines to write off the loop, after which `auditWritten` must be called; nil if there is nothing to do now.
+  public mutating func takeAuditBatch(at now: Moment) -> AuditBatch? { audit.queue.takeBatch(at: now) }
+
+  /// The first `count` lines of the batch are on the disk. `failure` says why the others are not; they are tried again.
+  public mutating func auditWritten(_ count: Int, failure: String?, at now: Moment) {
+    self.now = now
+    let hasFailed = audit.queue.failure != nil
+    audit.queue.written(count, failure: failure, at: now.instant)
+    if failure != nil {
+      reportAuditFailure(isNews: !hasFailed)
+    } else if hasFailed {
+      effects.log.log(.info, "agent", "the audit log is written again", ["lost": "\(audit.queue.lostCount)"])
+      checkExpiries()
+    }
+  }
+
+  private mutating func reportAuditFailure(isNews: Bool) {
+    let failure = audit.queue.failure ?? ""
+    effects.log.logSparingly(.error, "agent", "cannot write the audit log", ["error": failure], at: now.instant)
+    // The other agents hear of it as they do of a credential that ends, and `nomad status` shows it.
+    if isNews { checkExpiries() }
+  }
+
+  /// Queues the entries of all requests that are still under way, for an agent that stops.
+  public mutating func flushAudit(at now: Moment) {
+    self.now = now
+    audit.requests.expire(at: nil)
+    let rest = audit.unnamed + audit.requests.takeFinished() + (server?.takeAuditEntries(isStopping: true) ?? [])
+    audit.unnamed = []
+    for entry in rest { enqueue(entry) }
+    audit.queue.flush(at: now)
+  }
+
+  /// Whether lines wait for the disk, and whether the last attempt to write them has failed.
+  public var auditProgress: (isPending: Bool, hasFailed: Bool) {
+    (!audit.queue.isIdle, audit.queue.failure != nil && !audit.queue.isWriting)
+  }
+
+  var auditGauges: [(name: String, value: Int)] {
+    guard settings.audit.isEnabled else { return [] }
+    return [("audit.failing", audit.queue.failure == nil ? 0 : 1), ("audit.lost_lines", audit.queue.lostCount)]
+  }
+}

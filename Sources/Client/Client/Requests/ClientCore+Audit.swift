@@ -1,0 +1,39 @@
+import ACL
+import Audit
+import Base
+import RPC
+import Wire
+
+/// A request that a server has sent to this client.
+enum ServedRequestKey: Hashable, Sendable {
+  case call(RequestID)
+  case stream(FileReaderID)
+}
+
+/// The audit log's entries for what servers ask of this client. A nomadd server records that itself, and proves it by
+/// its delegation token. Nomad's servers record nothing, and pass on the caller's own token.
+extension ClientCore {
+  mutating func beginAudit(_ key: ServedRequestKey, _ method: RPCMethod, _ body: RawSpan, from session: SessionID) {
+    guard configuration.isAudited, method.isAudited else { return }
+    let token = (try? QueryOptions(decoding: body))?.authToken ?? ""
+    guard !token.hasPrefix(Caller.delegationPrefix) else { return }
+    var entry = AuditEntry(
+      action: method.name, method: method, token: token, from: rpc.peer(of: session)?.host ?? .any4, over: .rpc,
+      at: clock.wall)
+    entry.isForwarded = true
+    entry.describe(request: body, ownRegion: configuration.region)
+    audits.begin(entry, for: key, at: now)
+  }
+
+  /// Passes on the entries that `change` finishes.
+  mutating func changeAudits(_ change: (inout AuditLedger<ServedRequestKey>) -> Void) {
+    if audits.isEmpty { return }
+    change(&audits)
+    for entry in audits.takeFinished() { emit(.audited(entry)) }
+  }
+}
+
+extension ClientMachine {
+  /// Whose token it was when the servers were last asked about it; nil if they have not been, or have refused it.
+  public func actor(presenting token: String) -> AuditActor? { access.tokens.actor(presenting: token) }
+}

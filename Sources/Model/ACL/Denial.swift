@@ -1,0 +1,81 @@
+import Base
+
+/// Why a caller is refused, in words that tell it what to ask for.
+///
+/// The text ends in `Permission denied`, because Nomad's agents choose the status 403 by that ending. A reason names
+/// only what the caller has sent or may read, and so never says where an object is or whether it exists.
+public struct Denial: Hashable, Sendable {
+  /// A clause without a full stop; empty if there is nothing to add.
+  public let reason: String
+
+  public init(reason: String) { self.reason = reason }
+
+  /// For refusals that only agents read.
+  public static let unexplained = Denial(reason: "")
+  /// The token proves nothing. A deleted token cannot be told from one that never existed.
+  public static let invalidToken = Denial(reason: "the token is unknown or has expired")
+  /// For an endpoint that any token may use.
+  public static let missingToken = Denial(reason: "no token was sent")
+  /// Ends a stream that was allowed when it began.
+  public static let revoked = Denial(reason: "the token has ended, or no longer allows this")
+
+  /// The error as the caller receives it.
+  public var text: String { reason.isEmpty ? Permission.denied : "\(reason): \(Permission.denied)" }
+
+  /// Whether an error that has come from another agent, or from another machine of this one, is a denial.
+  public static func isDenial(_ errorText: String) -> Bool { errorText.hasSuffix(Permission.denied) }
+
+  /// `name` in quotes, for a reason. Peers search errors for phrases such as "No cluster leader", so a name is only
+  /// repeated if it is one short word.
+  public static func quote(_ name: String) -> String {
+    let isWord = name.utf8.count <= 128 && name.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F }
+    return isWord ? name.quoted : "(with an unusual name)"
+  }
+}
+
+extension Caller {
+  /// The denial for a caller that lacks `right`, such as `read on the variable "a/b"`.
+  public func denial(lacking right: String) -> Denial {
+    switch identity {
+    case .anonymous: Denial(reason: "no token was sent, and this needs \(right)")
+    case .unchecked, .token, .introduction: Denial(reason: "the token lacks \(right)")
+    case .node: Denial(reason: "the node's identity lacks \(right)")
+    case .workload: Denial(reason: "the task's identity lacks \(right)")
+    }
+  }
+
+  /// The denial for a caller that lacks `permission`. `named` must hold only what the caller itself has named.
+  public func denial(lacking permission: Permission, on named: Target = Target()) -> Denial {
+    guard let right = permission.right(on: named) else { return identity == .anonymous ? .missingToken : .unexplained }
+    return denial(lacking: right)
+  }
+}
+
+extension Permission {
+  /// What a token needs for this permission, in the words of policies; nil if no token can have it.
+  fileprivate func right(on named: Caller.Target) -> String? {
+    switch self {
+    case .anyone, .filtered, .variables, .server, .node, .registration, .ownNode, .signedIdentity, .allNamespaces:
+      return nil
+    case .management: return "management rights"
+    case .level, .operation: return description
+    case .namespace(let capabilities, let object):
+      return "\(capabilities == .all ? "a capability" : description) in \(Self.place(of: object, named))"
+    case .nodePool:
+      return "\(description) on " + (named.name.isEmpty ? "a node pool" : "the node pool \(Denial.quote(named.name))")
+    case .anyOf(let all): return all.lazy.compactMap { $0.right(on: named) }.first
+    case .allOf(let all): return all.compactMap { $0.right(on: named) }.joined(separator: ", and ")
+    }
+  }
+
+  private static func place(of object: Object, _ named: Caller.Target) -> String {
+    switch object {
+    case .allocation: "the allocation's namespace"
+    case .evaluation: "the evaluation's namespace"
+    case .deployment: "the deployment's namespace"
+    case .request, .node, .service, .namespace, .nodePool, .content:
+      named.namespace == "*"
+        ? "some namespace" : "the namespace \(Denial.quote(named.namespace.isEmpty ? "default" : named.namespace))"
+    }
+  }
+}

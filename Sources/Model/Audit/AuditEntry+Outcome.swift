@@ -1,0 +1,82 @@
+import ACL
+import Base
+import JSON
+import Wire
+
+/// Reads the outcome of a request from its answer. Errors may have crossed the wire, so they are known by their text.
+extension AuditEntry {
+  /// Takes the successful reply of an RPC. A check-and-set that changed nothing has such a reply too.
+  public mutating func settle(reply: RawSpan) {
+    guard let method else { return settle(.done) }
+    let isApplied =
+      switch method {
+      case .variablesApply: reply.values(at: "Result") == ["ok"]
+      case .operatorAutopilotSetConfiguration: !isCheckAndSet || reply.values(at: "") == [true]
+      case .operatorSchedulerSetConfiguration: !isCheckAndSet || reply.values(at: "Updated") == [true]
+      default: true
+      }
+    guard isApplied else { return settle(.failed, because: "it conflicts with what is stored") }
+    for (label, path) in method.auditedResults { name(label, values: reply.values(at: path)) }
+    settle(.done)
+  }
+
+  private var isCheckAndSet: Bool { object["cas"] == true }
+
+  /// Takes the error of an RPC.
+  public mutating func settle(error text: String) {
+    if Denial.isDenial(text) { return settle(.refused, because: printable(Self.withoutPrefixes(text))) }
+    if text.hasPrefix("RPC Error:: 403,") { return settle(.refused) }
+    let bare = Self.withoutPrefixes(text)
+    guard Self.lostAnswers.contains(where: { bare.hasPrefix($0) }) else { return settle(.failed) }
+    settle(.unknown, because: "the connection or the leadership ended before the answer")
+  }
+
+  /// Takes an HTTP response that no RPC has decided.
+  public mutating func settle(status: Int, body: [UInt8]) {
+    self.status = status
+    guard status >= 300 else { return settle(.done) }
+    settle(error: String(decoding: body.prefix(1024), as: UTF8.self))
+    if status == 401 || status == 403 { outcome = .refused }
+  }
+
+  /// Sets the outcome. `reason` must not quote the request.
+  public mutating func settle(_ outcome: Outcome, because reason: String = "") {
+    self.outcome = outcome
+    self.reason = reason
+  }
+
+  /// Takes the first bytes that a stream has sent back. False if more are needed.
+  mutating func settle(streamHead head: [UInt8]) -> Bool {
+    var reader = MessagePackReader(head.bytes)
+    do throws(WireError) {
+      let error: String?
+      if method == .operatorSnapshotRestore {
+        let text = try SnapshotReply(&reader).errorText
+        error = text.isEmpty ? nil : text
+      } else {
+        error = try StreamPiece(&reader).error?.text
+      }
+      if let error { settle(error: error) } else { settle(.done) }
+    } catch {
+      guard error == .truncated else { return true }
+      guard head.count >= Self.streamHeadBytesMax else { return false }
+      // Only output is this long.
+      settle(method == .allocationsExec ? .done : .unknown)
+    }
+    return true
+  }
+
+  /// More than the longest error, which can quote a request of 64 KiB.
+  static let streamHeadBytesMax = 256 << 10
+
+  /// How the errors begin after which a write may still have been carried out.
+  private static let lostAnswers = [
+    "EOF", "i/o timeout", "leadership lost", "No cluster leader: leadership lost", "the connection to the next agent",
+  ]
+
+  private static func withoutPrefixes(_ text: String) -> String {
+    var rest = Substring(text)
+    while rest.hasPrefix("rpc error: ") { rest = rest.dropFirst("rpc error: ".count) }
+    return String(rest)
+  }
+}

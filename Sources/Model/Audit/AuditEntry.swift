@@ -1,0 +1,184 @@
+import ACL
+import Base
+import JSON
+import Wire
+
+/// One line of the audit log: who asked for which change, and what became of it (docs/guide/audit.md).
+///
+/// It holds names and IDs only. Contents, arguments and the texts of errors may quote secrets, and are left out.
+public struct AuditEntry: Hashable, Sendable {
+  /// How the request has reached this agent.
+  public enum Channel: String, Hashable, Sendable {
+    case http, rpc
+    /// A task's `secrets/api.sock`.
+    case taskSocket = "task-socket"
+  }
+
+  /// What became of a request.
+  public enum Outcome: String, Hashable, Sendable {
+    /// It was carried out; for `exec`, the command has run or is running.
+    case done
+    /// The caller may not do this.
+    case refused
+    /// The caller was told of another error.
+    case failed
+    /// It may or may not have been carried out, because the answer was lost.
+    case unknown
+    /// An `exec` session has had neither output nor an error so far.
+    case open
+  }
+
+  /// When the request arrived.
+  public let time: WallTime
+  /// The name of an RPC, or else the verb and the pattern of an HTTP route.
+  public let action: String
+  /// The other end of the connection.
+  public let address: IPAddress
+  /// How the request has reached this agent.
+  public let channel: Channel
+  /// A server has passed the request on, so `address` is not the caller's.
+  public var isForwarded = false
+  /// Whose token the request has.
+  public var actor = AuditActor(.unknown)
+  /// What the request is about, such as `job` and `namespace`.
+  public private(set) var object = JSONObject()
+  /// Stays `unknown` until one of the `settle` methods is called.
+  public internal(set) var outcome = Outcome.unknown
+  /// The status of an answer over HTTP.
+  public internal(set) var status: Int?
+  /// Why it was refused or has failed, where that can be said without quoting the request; else empty.
+  public internal(set) var reason = ""
+  /// The secret that the caller has presented, by which `actor` is found. It is never written.
+  public private(set) var token: String
+  /// Nil for what an agent answers without an RPC.
+  let method: RPCMethod?
+
+  /// Longer names are cut.
+  private static let nameBytesMax = 200
+  /// Far more than a signed identity has. Longer tokens are not kept whole, and so belong to nobody.
+  private static let tokenBytesMax = 8 << 10
+
+  /// An entry without an object or an outcome. `method` is the RPC that carries the request out, if there is one.
+  public init(
+    action: String, method: RPCMethod?, token: String, from address: IPAddress, over channel: Channel, at time: WallTime
+  ) {
+    self.action = Self.prefix(of: action, bytes: Self.nameBytesMax)
+    self.method = method
+    self.token = Self.prefix(of: token, bytes: Self.tokenBytesMax)
+    self.address = address
+    self.channel = channel
+    self.time = time
+  }
+
+  /// Keeps `actor` as it is, for a token that has been looked up in vain.
+  public mutating func forgetToken() { token = "" }
+
+  /// Sets one member of `object`, unless `text` is empty.
+  public mutating func name(_ label: String, _ text: String) {
+    if !text.isEmpty { name(label, values: [.string(text)]) }
+  }
+
+  mutating func name(_ label: String, values: [JSONValue]) {
+    let shown = values.map { value in value.string.map { JSONValue.string(printable($0)) } ?? value }
+    if !shown.isEmpty { object[label] = shown.count == 1 ? shown[0] : .array(shown) }
+  }
+
+  /// `text` cut to size, and without the caller's secret, which people paste into the wrong place.
+  func printable(_ text: String) -> String {
+    var text = Self.prefix(of: text, bytes: 2 * Self.nameBytesMax)
+    if token.utf8.count >= 16 { text = text.replacing(token.prefix(Self.nameBytesMax), with: "REDACTED") }
+    return Self.prefix(of: text, bytes: Self.nameBytesMax)
+  }
+
+  private static func prefix(of text: String, bytes: Int) -> String {
+    text.utf8.count <= bytes ? text : String(decoding: text.utf8.prefix(bytes), as: UTF8.self)
+  }
+
+  /// Decides which room the line gets in memory and on the disk.
+  public var priority: AuditPriority {
+    if outcome == .done { return .change }
+    guard actor.isIdentified else { return .strangerAttempt }
+    return outcome == .open ? .change : .attempt
+  }
+
+  /// One JSON object and a newline.
+  public var line: [UInt8] {
+    var members: JSONObject = [
+      "time": .string(GoTime(time).text ?? ""), "action": .string(action), "object": .object(shownObject),
+      "outcome": .string(outcome.rawValue),
+    ]
+    if !reason.isEmpty { members["reason"] = .string(reason) }
+    if let status { members["status"] = .integer(Int64(status)) }
+    members["caller"] = .string(actor.kind.rawValue)
+    members["name"] = .string(actor.name)
+    members["accessor"] = .string(actor.accessorID)
+    members["address"] = .string(channel == .taskSocket ? "" : "\(address)")
+    members["via"] = .string(channel.rawValue)
+    if isForwarded { members["forwarded"] = true }
+    return Array(JSONValue.object(members).text().utf8) + [0x0A]
+  }
+
+  /// Only success proves that an "accessor" was not a token's secret, given by mistake.
+  private var shownObject: JSONObject {
+    guard outcome != .done, let accessors = object[Self.accessorLabel] else { return object }
+    var shown = object
+    let beginnings = (accessors.array ?? [accessors]).map { ($0.string ?? "").prefix(8) + "..." }
+    shown[Self.accessorLabel] = .string(beginnings.joined(separator: ", "))
+    return shown
+  }
+
+  /// The member of `object` that holds the accessors of tokens.
+  public static let accessorLabel = "accessor"
+}
+
+/// Whose token a request has.
+public struct AuditActor: Hashable, Sendable {
+  /// What the token is.
+  public enum Kind: String, Hashable, Sendable {
+    case token, task, node
+    /// No token was sent.
+    case anonymous
+    /// The token is not valid, or this agent could not find out.
+    case unknown
+    /// ACLs are off.
+    case unchecked
+  }
+
+  /// What the token is.
+  public let kind: Kind
+  /// The name of a token, `namespace/job/task` of a task, or the ID of a node; else empty.
+  public let name: String
+  /// Empty unless it is a token.
+  public let accessorID: String
+
+  public init(_ kind: Kind, name: String = "", accessorID: String = "") {
+    self.kind = kind
+    self.name = name
+    self.accessorID = accessorID
+  }
+
+  /// The holder of `identity`. `tokenName` counts if that is an ACL token.
+  public init(_ identity: Caller.Identity, tokenName: String) {
+    switch identity {
+    case .unchecked: self.init(.unchecked)
+    case .anonymous: self.init(.anonymous)
+    case .introduction: self.init(.unknown)
+    case .token(let accessorID): self.init(.token, name: tokenName, accessorID: accessorID)
+    case .node(let id, _): self.init(.node, name: "\(id)")
+    case .workload(let scope): self.init(.task, name: "\(scope.namespace)/\(scope.job)/\(scope.task)")
+    }
+  }
+
+  /// Whether the caller has proved who it is.
+  public var isIdentified: Bool { kind == .token || kind == .task || kind == .node }
+}
+
+/// Lines of each priority have room of their own, so that no flood of attempts displaces the record of a change.
+public enum AuditPriority: Int, CaseIterable, Hashable, Sendable {
+  /// A request that was carried out.
+  case change
+  /// Any other request of a caller with a valid token.
+  case attempt
+  /// Any other request of a caller without one.
+  case strangerAttempt
+}

@@ -1,0 +1,106 @@
+import Base
+import Wire
+
+/// The entries of requests that have not been answered yet. Each entry that has begun comes out of `takeFinished`,
+/// with the outcome `unknown` if no answer arrives.
+public struct AuditLedger<Key: Hashable & Sendable>: Sendable {
+  private struct Pending {
+    var entry: AuditEntry
+    /// Orders entries that end at the same time.
+    let number: UInt64
+    var due: Instant
+    var isAbandoned = false
+    /// What a stream has sent back so far.
+    var head: [UInt8] = []
+  }
+
+  private var pending: [Key: Pending] = [:]
+  private var finished: [AuditEntry] = []
+  private var begunCount: UInt64 = 0
+  private var abandonedCount = 0
+  /// When `expire` must be called. May be earlier than anything is due, never later.
+  public private(set) var deadline: Instant?
+
+  /// A command that prints nothing is recorded as `open` after this time.
+  private static var silenceMax: Interval { .seconds(3) }
+  /// Longer than a forwarded write waits for its answer.
+  private static var abandonedWait: Interval { .seconds(40) }
+  private static var longestWait: Interval { .hours(1) }
+  /// Callers that have hung up count against no other limit.
+  private static var abandonedMax: Int { 4096 }
+
+  public init() {}
+
+  /// Whether no request is waiting for its answer.
+  public var isEmpty: Bool { pending.isEmpty }
+
+  /// Whether the request `key` is waiting for its answer.
+  public func contains(_ key: Key) -> Bool { !pending.isEmpty && pending[key] != nil }
+
+  /// Keeps `entry` until the request `key` is answered.
+  public mutating func begin(_ entry: AuditEntry, for key: Key, at now: Instant) {
+    end(key) { _ in }
+    begunCount += 1
+    let due = now + (entry.method == .allocationsExec ? Self.silenceMax : Self.longestWait)
+    pending[key] = Pending(entry: entry, number: begunCount, due: due)
+    deadline = earliest(deadline, due)
+  }
+
+  /// Finishes the entry of `key`, if there is one, with the outcome that `settle` gives it.
+  ///
+  /// A session that was recorded as `open` gets a second line only if it turns out not to have started.
+  public mutating func end(_ key: Key, _ settle: (inout AuditEntry) -> Void) {
+    guard !pending.isEmpty, var one = pending.removeValue(forKey: key) else { return }
+    if one.isAbandoned { abandonedCount -= 1 }
+    if pending.isEmpty { deadline = nil }
+    let wasRecorded = one.entry.outcome == .open
+    settle(&one.entry)
+    if !wasRecorded || one.entry.outcome == .refused || one.entry.outcome == .failed { finished.append(one.entry) }
+  }
+
+  /// Takes bytes that the stream `key` sends to its caller. The first object among them is its outcome.
+  public mutating func observe(_ bytes: [UInt8], of key: Key) {
+    guard !pending.isEmpty, var one = pending[key] else { return }
+    one.head += bytes.prefix(AuditEntry.streamHeadBytesMax)
+    var settled = one.entry
+    if settled.settle(streamHead: one.head) { end(key) { $0 = settled } } else { pending[key] = one }
+  }
+
+  /// The caller has hung up, but its write runs its course. The answer is awaited for a while, under `newKey`.
+  public mutating func abandon(_ key: Key, awaiting newKey: Key, at now: Instant) {
+    guard abandonedCount < Self.abandonedMax else { return end(key) { _ in } }
+    guard pending[key]?.isAbandoned == false, var one = pending.removeValue(forKey: key) else { return }
+    one.isAbandoned = true
+    one.due = now + Self.abandonedWait
+    abandonedCount += 1
+    pending[newKey] = one
+    deadline = earliest(deadline, one.due)
+  }
+
+  /// Gives up on the answers that are overdue, and records sessions that are silent. With `nil`, for an agent that
+  /// stops, everything is overdue.
+  public mutating func expire(at now: Instant?) {
+    if let now, deadline.map({ $0 > now }) ?? true { return }
+    var overdue: [UInt64: Key] = [:]
+    for (key, one) in pending where now.map({ one.due <= $0 }) ?? true { overdue[one.number] = key }
+    for number in overdue.keys.sorted() {
+      guard let key = overdue[number], var one = pending[key] else { continue }
+      guard let now, one.entry.method == .allocationsExec, one.entry.outcome != .open else {
+        end(key) { _ in }
+        continue
+      }
+      one.entry.outcome = .open
+      one.due = now + Self.longestWait
+      pending[key] = one
+      finished.append(one.entry)
+    }
+    deadline = pending.values.lazy.map(\.due).min()
+  }
+
+  /// Removes and returns the entries that have their outcome, oldest first.
+  public mutating func takeFinished() -> [AuditEntry] {
+    if finished.isEmpty { return [] }
+    defer { finished = [] }
+    return finished
+  }
+}

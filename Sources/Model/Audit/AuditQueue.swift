@@ -1,0 +1,136 @@
+import Base
+import JSON
+import Wire
+
+/// Lines that go to the disk together.
+public struct AuditBatch: Sendable {
+  /// One JSON object and its newline.
+  public struct Line: Hashable, Sendable {
+    /// Decides which file may take it.
+    public let priority: AuditPriority
+    /// In UTF-8.
+    public let bytes: [UInt8]
+  }
+
+  /// Oldest first. Empty in the first batch, which only shows whether the file can be written.
+  public let lines: [Line]
+  /// Decides whether the file is old enough to be rotated.
+  public let time: WallTime
+}
+
+/// The lines that wait for the disk. One batch is written at a time, and what could not be written is tried again.
+///
+/// Each priority has its own share of memory. Lines beyond that, and those of strangers beyond their rate, are counted,
+/// and the count becomes a line itself.
+public struct AuditQueue: Sendable {
+  private var lines: [AuditBatch.Line] = []
+  /// How many of `lines` are being written; nil while the disk is idle.
+  private var writingCount: Int?
+  /// When the batch that is being written counts as stalled; nil once it has.
+  private var stallsAt: Instant?
+  private var bytes = [Int](repeating: 0, count: AuditPriority.allCases.count)
+  /// Lines that were dropped since that was last recorded, by priority.
+  private var dropped = [Int](repeating: 0, count: AuditPriority.allCases.count)
+  private var strangers = AddressTally()
+  private var windowEnd = Instant.start
+  /// When to write although no line is new: at the start, and after a failure.
+  private var retryAt: Instant? = .start
+  /// Why the last write has failed; nil if it has succeeded.
+  public private(set) var failure: String?
+  /// The lines that were dropped since the start, apart from those of strangers.
+  public private(set) var lostCount = 0
+
+  /// By priority. The first holds about 50,000 changes.
+  static let bytesMax = [16 << 20, 2 << 20, 1 << 20]
+  static let window = Interval.minutes(1)
+  /// In one window, from one address and from all.
+  static let strangerLinesPerAddress = 300
+  static let strangerLinesMax = 3000
+  static let writeTimeMax = Interval.seconds(30)
+  static let retryPause = Interval.seconds(2)
+
+  public init() {}
+
+  /// Whether nothing waits for the disk, or is being written.
+  public var isIdle: Bool { writingCount == nil && lines.isEmpty }
+  /// Whether a batch is being written.
+  public var isWriting: Bool { writingCount != nil }
+
+  /// When `takeBatch` or `noticeStall` has something although no line was added.
+  public var deadline: Instant? {
+    guard writingCount == nil else { return stallsAt }
+    return retryAt ?? (dropped.contains { $0 > 0 } ? windowEnd : nil)
+  }
+
+  /// Queues the line of `entry`, or counts it as dropped.
+  public mutating func add(_ entry: AuditEntry, at now: Moment) {
+    if now.instant >= windowEnd { beginWindow(at: now) }
+    let priority = entry.priority
+    if priority == .strangerAttempt {
+      guard strangers.total < Self.strangerLinesMax, strangers[entry.address] < Self.strangerLinesPerAddress else {
+        dropped[priority.rawValue] += 1
+        return
+      }
+      strangers.add(1, to: entry.address)
+    }
+    if append(entry.line, priority) { return }
+    dropped[priority.rawValue] += 1
+    if priority != .strangerAttempt { lostCount += 1 }
+  }
+
+  /// The lines to write now, after which `written` must be called; nil if there are none, or the disk is not ready.
+  public mutating func takeBatch(at now: Moment) -> AuditBatch? {
+    guard writingCount == nil, retryAt.map({ $0 <= now.instant }) ?? true else { return nil }
+    if now.instant >= windowEnd { beginWindow(at: now) }
+    guard !lines.isEmpty || retryAt != nil else { return nil }
+    retryAt = nil
+    writingCount = lines.count
+    stallsAt = now.instant + Self.writeTimeMax
+    return AuditBatch(lines: lines, time: now.wall)
+  }
+
+  /// The first `count` lines of the batch are on the disk. `failure` says why the others are not.
+  public mutating func written(_ count: Int, failure: String?, at now: Instant) {
+    for line in lines.prefix(count) { bytes[line.priority.rawValue] -= line.bytes.count }
+    lines.removeFirst(min(count, lines.count))
+    writingCount = nil
+    stallsAt = nil
+    self.failure = failure
+    retryAt = failure == nil ? nil : now + Self.retryPause
+  }
+
+  /// Returns true, once, when a batch has taken so long that this is a `failure`.
+  public mutating func noticeStall(at now: Instant) -> Bool {
+    guard let due = stallsAt, due <= now else { return false }
+    stallsAt = nil
+    failure = "the disk has not answered for \(GoDuration.text(Self.writeTimeMax))"
+    return true
+  }
+
+  /// Has the next batch hold everything that is left, for an agent that stops.
+  public mutating func flush(at now: Moment) {
+    beginWindow(at: now)
+    retryAt = nil
+  }
+
+  private mutating func append(_ line: [UInt8], _ priority: AuditPriority) -> Bool {
+    guard bytes[priority.rawValue] + line.count <= Self.bytesMax[priority.rawValue] else { return false }
+    bytes[priority.rawValue] += line.count
+    lines.append(AuditBatch.Line(priority: priority, bytes: line))
+    return true
+  }
+
+  private mutating func beginWindow(at now: Moment) {
+    windowEnd = now.instant + Self.window
+    strangers = AddressTally()
+    for priority in AuditPriority.allCases where dropped[priority.rawValue] > 0 {
+      let label = ["changes", "attempts", "attempts_of_strangers"][priority.rawValue]
+      var counts = JSONObject()
+      counts[label] = .integer(Int64(dropped[priority.rawValue]))
+      let notice: JSONValue = [
+        "time": .string(GoTime(now.wall).text ?? ""), "action": "Audit.Dropped", "object": .object(counts),
+      ]
+      if append(Array(notice.text().utf8) + [0x0A], priority) { dropped[priority.rawValue] = 0 }
+    }
+  }
+}

@@ -1,0 +1,172 @@
+import ACL
+import Base
+import JSON
+import Wire
+
+extension RPCMethod {
+  /// Whether its requests get a line in the audit log. A method that needs more than the right to read has one unless
+  /// it is listed here, so a new write cannot be forgotten. What agents report about their own work has none.
+  public var isAudited: Bool {
+    switch self {
+    case .nodeUpdateStatus, .statusPing: false
+    case .aclBootstrap, .aclLogin, .aclUpsertOneTimeToken, .aclExchangeOneTimeToken: true
+    // These need much, and change nothing. A renewal only keeps a lock whose acquisition is recorded.
+    case .jobPlan, .variablesList, .variablesRead, .variablesRenewLock, .namespaceGetNamespaces, .agentProfile,
+      .operatorRaftGetConfiguration, .operatorSnapshotSave, .aclListTokens, .aclGetTokens, .aclGetAuthMethod,
+      .aclGetAuthMethods, .aclListBindingRules, .aclGetBindingRule, .aclGetBindingRules:
+      false
+    default: permission.audience != .anyone
+    }
+  }
+
+  /// Whether a method that nomadd does not know, and passes on to a Nomad leader, may be a user's write.
+  public static func isAudited(unrecognized name: String) -> Bool {
+    ["ACL.", "CSIPlugin.", "CSIVolume.", "ClientAllocations.", "Operator."].contains { name.hasPrefix($0) }
+      && !name.contains(".Get") && !name.contains(".List")
+  }
+
+  /// The members of an entry's object, and where a request has them. These are the fields that the handler reads, so
+  /// that no other field can pass for the object. Of two rows with one label, the later counts if it has a value.
+  fileprivate var auditedFields: KeyValuePairs<String, String> {
+    switch self {
+    case .jobRegister: ["namespace": "Job.Namespace", "job": "Job.ID"]
+    case .jobDeregister: ["namespace": "Namespace", "job": "JobID", "purge": "Purge"]
+    case .jobRevert, .jobStable: ["namespace": "Namespace", "job": "JobID", "version": "JobVersion"]
+    case .jobTagVersion: ["namespace": "Namespace", "job": "JobID", "tag": "Name"]
+    case .jobScale: ["namespace": "Namespace", "job": "JobID", "group": "Target.Group", "count": "Count"]
+    case .jobEvaluate, .jobDispatch, .periodicForce: ["namespace": "Namespace", "job": "JobID"]
+    case .evalDelete: ["evaluation": "EvalIDs"]
+    case .deploymentPause: ["deployment": "DeploymentID", "pause": "Pause"]
+    case .deploymentPromote, .deploymentUnblock, .deploymentFail, .deploymentSetAllocationHealth:
+      ["deployment": "DeploymentID"]
+    case .allocationStop, .clientAllocationsCollect, .allocationsCollect: ["allocation": "AllocID"]
+    case .clientAllocationsRestart, .allocationsRestart: ["allocation": "AllocID", "task": "TaskName"]
+    case .clientAllocationsSignal, .allocationsSignal: ["allocation": "AllocID", "task": "Task", "signal": "Signal"]
+    case .allocationsExec: ["allocation": "AllocID", "task": "Task", "job_action": "Action"]
+    case .nodeUpdateEligibility: ["node": "NodeID", "eligibility": "Eligibility"]
+    case .nodeUpdateDrain: ["node": "NodeID", "deadline": "DrainStrategy.Deadline"]
+    case .nodeEvaluate, .nodeDeregister, .nodeMetaApply, .nodeIdentityRenew, .clientAllocationsCollectAll,
+      .allocationsCollectAll:
+      ["node": "NodeID"]
+    case .nodeBatchDeregister: ["node": "NodeIDs"]
+    case .nodePoolUpsertNodePools: ["node_pool": "NodePools.Name"]
+    case .nodePoolDeleteNodePools: ["node_pool": "Names"]
+    case .namespaceUpsertNamespaces: ["namespace": "Namespaces.Name"]
+    case .namespaceDeleteNamespaces: ["namespace": "Namespaces"]
+    case .serviceRegistrationDeleteByID: ["namespace": "Namespace", "service": "ID"]
+    case .variablesApply:
+      ["namespace": "Namespace", "namespace": "Var.Namespace", "variable": "Var.Path", "operation": "Op"]
+    case .hostVolumeCreate, .hostVolumeRegister:
+      ["namespace": "Namespace", "namespace": "Volume.Namespace", "volume": "Volume.ID", "name": "Volume.Name"]
+    case .hostVolumeDelete: ["namespace": "Namespace", "volume": "VolumeID"]
+    case .volumeClaimDelete: ["namespace": "Namespace", "claim": "ClaimID"]
+    case .operatorRaftRemovePeerByAddress, .operatorRaftRemovePeerByID, .operatorTransferLeadershipToPeer:
+      ["server": "ID", "server_address": "Address"]
+    case .operatorAutopilotSetConfiguration, .operatorSchedulerSetConfiguration: ["cas": "CAS"]
+    case .keyringDelete: ["key": "KeyID"]
+    case .aclUpsertTokens: ["token": "Tokens.Name", "accessor": "Tokens.AccessorID"]
+    case .aclDeleteTokens: ["accessor": "AccessorIDs"]
+    case .aclUpsertPolicies: ["policy": "Policies.Name"]
+    case .aclDeletePolicies: ["policy": "Names"]
+    case .aclUpsertRoles: ["role": "ACLRoles.Name"]
+    case .aclDeleteRolesByID: ["role": "ACLRoleIDs"]
+    case .aclUpsertAuthMethods: ["auth_method": "AuthMethods.Name"]
+    case .aclDeleteAuthMethods: ["auth_method": "Names"]
+    case .aclUpsertBindingRules: ["auth_method": "ACLBindingRules.AuthMethod"]
+    case .aclDeleteBindingRules: ["binding_rule": "ACLBindingRuleIDs"]
+    case .aclLogin: ["auth_method": "AuthMethodName"]
+    case .aclCreateClientIntroductionToken: ["node_name": "NodeName", "node_pool": "NodePool"]
+    default: [:]
+    }
+  }
+
+  /// The same for what only the reply says: the names of what was made.
+  var auditedResults: KeyValuePairs<String, String> {
+    switch self {
+    case .jobDispatch: ["dispatched": "DispatchedJobID"]
+    case .hostVolumeCreate, .hostVolumeRegister: ["volume": "Volume.ID"]
+    case .aclBootstrap, .aclUpsertTokens:
+      ["accessor": "Tokens.AccessorID", "type": "Tokens.Type", "policies": "Tokens.Policies"]
+    case .aclLogin: ["token": "ACLToken.Name", "accessor": "ACLToken.AccessorID"]
+    case .aclExchangeOneTimeToken: ["token": "Token.Name", "accessor": "Token.AccessorID"]
+    case .aclUpsertBindingRules: ["binding_rule": "ACLBindingRules.ID"]
+    default: [:]
+    }
+  }
+}
+
+extension AuditEntry {
+  /// Takes the object from the encoded request of the entry's method. A request for another region than `ownRegion`
+  /// also names that one.
+  public mutating func describe(request body: RawSpan, ownRegion: String) {
+    guard let method else { return }
+    for (label, path) in method.auditedFields {
+      let values = body.values(at: path)
+      name(label, values: values.isEmpty && path == "Namespace" ? ["default"] : values)
+    }
+    if method == .allocationsExec, let word = body.values(at: "Cmd").first?.string {
+      // Arguments can be passwords, and so can what a mistake has joined to the program's name.
+      name("program", String(word.prefix(256).prefix { !$0.isWhitespace && $0 != "=" }))
+    }
+    if let region = body.values(at: "Region").first?.string, region != ownRegion { name("region", region) }
+  }
+}
+
+extension RawSpan {
+  /// Elements of a list that an entry names at most.
+  private static var listedMax: Int { 16 }
+
+  /// The strings, numbers and flags at a dotted path of this encoded value, without empty strings. A list on the way
+  /// stands for its first elements. What cannot be decoded has no values, and its handler will refuse it.
+  func values(at path: String) -> [JSONValue] {
+    var found: [JSONValue] = []
+    try? collect(path.split(separator: ".")[...], at: 0, isElement: false, into: &found)
+    return found
+  }
+
+  private func collect(
+    _ path: ArraySlice<Substring>, at offset: Int, isElement: Bool, into found: inout [JSONValue]
+  ) throws(WireError) {
+    var reader = MessagePackReader(self, at: offset)
+    switch try reader.peekKind() {
+    case .array:
+      guard !isElement else { return }
+      let count = try reader.readArrayHeader()
+      for _ in 0..<Swift.min(count, Self.listedMax) where found.count < Self.listedMax {
+        try collect(path, at: reader.offset, isElement: true, into: &found)
+        try reader.skip()
+      }
+      if count > Self.listedMax { found.append(.string("and \(count - Self.listedMax) more")) }
+    case .map:
+      guard let key = path.first, let start = try offsetOfMember(String(key), at: offset) else { return }
+      try collect(path.dropFirst(), at: start, isElement: false, into: &found)
+    default:
+      if path.isEmpty, let value = scalar(at: offset), value != "" { found.append(value) }
+    }
+  }
+
+  /// Like the readers of requests, it takes the last of repeated keys, and another case only without the exact one.
+  private func offsetOfMember(_ name: String, at offset: Int) throws(WireError) -> Int? {
+    var reader = MessagePackReader(self, at: offset)
+    var exact: Int?
+    var similar: Int?
+    for _ in 0..<(try reader.readMapHeader()) {
+      let key = try reader.readString()
+      let start = reader.offset
+      if try reader.readNil() { continue }
+      try reader.skip()
+      if key == name { exact = start } else if key.equalsIgnoringCase(name) { similar = start }
+    }
+    return exact ?? similar
+  }
+
+  private func scalar(at offset: Int) -> JSONValue? {
+    var reader = MessagePackReader(self, at: offset)
+    switch try? reader.peekKind() {
+    case .raw?: return (try? reader.readString()).map(JSONValue.string)
+    case .bool?: return (try? reader.readBool()).map(JSONValue.bool)
+    case .integer?: return (try? reader.readInt64()).map(JSONValue.integer)
+    default: return nil
+    }
+  }
+}

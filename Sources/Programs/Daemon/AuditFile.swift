@@ -1,0 +1,156 @@
+import Audit
+import Base
+import Glibc
+import Logging
+
+/// Appends the audit log's lines to its files, and rotates them. Every call blocks, so it runs on a thread of its own.
+///
+/// The files are opened for each batch, so they may be moved or deleted at any time. Only the line of a change rotates
+/// the log. Attempts have a share of each file, and beyond it go to the overflow file, which rotates by itself.
+struct AuditFile: Sendable {
+  let settings: AuditSettings
+  /// What the lines of each priority have taken of the current file since this agent started.
+  private var usedBytes: [AuditPriority: Int] = [:]
+  /// When this agent wrote its first change to the current file.
+  private var began: WallTime?
+
+  init(_ settings: AuditSettings) { self.settings = settings }
+
+  private var sizeMax: Int { settings.rotateBytes > 0 ? settings.rotateBytes : AuditSettings.defaultRotateBytes }
+
+  /// Returns how many lines need not be tried again, and the first thing that went wrong.
+  mutating func write(_ batch: AuditBatch) -> (count: Int, failure: String?) {
+    var count = 0
+    var failure: String?
+    var overflow: AppendedFile?
+    do throws(AppendedFile.Failure) {
+      var file = try AppendedFile(settings.path, mode: settings.mode)
+      if file.size == 0 { beginFile() }
+      for line in batch.lines {
+        if line.priority == .change, isDue(file, adding: line.bytes.count, at: batch.time) {
+          // A file that is too large is better than a change without a line.
+          do throws(AppendedFile.Failure) {
+            file = try file.rotated(keeping: settings.rotateFiles)
+            beginFile()
+          } catch { failure = failure ?? error.text }
+        }
+        if hasRoom(for: line, in: file) {
+          try file.append(line.bytes)
+          usedBytes[line.priority, default: 0] += line.bytes.count
+          if line.priority == .change { began = min(began ?? batch.time, batch.time) }
+        } else {
+          // The lines of changes must not wait behind this one.
+          do throws(AppendedFile.Failure) { try append(line, to: &overflow) } catch { failure = failure ?? error.text }
+        }
+        count += 1
+      }
+      try file.synchronize()
+    } catch {
+      return (count, error.text)
+    }
+    return (count, failure)
+  }
+
+  private mutating func beginFile() {
+    usedBytes = [:]
+    began = nil
+  }
+
+  private func isDue(_ file: AppendedFile, adding count: Int, at time: WallTime) -> Bool {
+    guard file.size > 0 else { return false }
+    if settings.rotateBytes > 0, file.size + count > settings.rotateBytes { return true }
+    guard settings.rotateInterval > .zero, let began else { return false }
+    return time.unixNanoseconds - began.unixNanoseconds >= settings.rotateInterval.nanoseconds
+  }
+
+  private func hasRoom(for line: AuditBatch.Line, in file: AppendedFile) -> Bool {
+    if line.priority == .change { return true }
+    if settings.rotateBytes > 0, file.size + line.bytes.count > settings.rotateBytes { return false }
+    let share = sizeMax / 10 * (line.priority == .attempt ? 4 : 1)
+    return usedBytes[line.priority, default: 0] + line.bytes.count <= share
+  }
+
+  private func append(_ line: AuditBatch.Line, to overflow: inout AppendedFile?) throws(AppendedFile.Failure) {
+    var file = if let overflow { overflow } else { try AppendedFile(settings.overflowPath, mode: settings.mode) }
+    if file.size > 0, file.size + line.bytes.count > sizeMax { file = try file.rotated(keeping: 1) }
+    overflow = file
+    try file.append(line.bytes)
+  }
+}
+
+/// An open file of whole lines.
+private final class AppendedFile {
+  struct Failure: Error {
+    let text: String
+  }
+
+  private let path: String
+  private let mode: UInt32
+  private let descriptor: Int32
+  private(set) var size = 0
+  private var hasUnsynchronizedLines = false
+
+  /// Creates the file and its directories if they are missing.
+  init(_ path: String, mode: UInt32) throws(Failure) {
+    // A pipe that nobody reads must be an error, and not a thread that never returns.
+    let flags = O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK
+    var descriptor = unsafe open(path, flags, mode)
+    if descriptor < 0, errno == ENOENT {
+      // If one of them cannot be made, opening the file says so.
+      for slash in path.indices.dropFirst() where path[slash] == "/" { _ = unsafe mkdir(String(path[..<slash]), 0o700) }
+      descriptor = unsafe open(path, flags, mode)
+    }
+    guard descriptor >= 0 else { throw Self.failure("open", path) }
+    self.path = path
+    self.mode = mode
+    self.descriptor = descriptor
+    size = Int(max(0, lseek(descriptor, 0, SEEK_END)))
+    var last: UInt8 = 0x0A
+    // A line that a crash has cut must not swallow the next one.
+    if size > 0, unsafe pread(descriptor, &last, 1, off_t(size - 1)) == 1, last != 0x0A { try append([0x0A]) }
+  }
+
+  deinit { close(descriptor) }
+
+  /// Writes all of `bytes`, or leaves the file as it was.
+  func append(_ bytes: [UInt8]) throws(Failure) {
+    var offset = 0
+    while offset < bytes.count {
+      let count = unsafe bytes[offset...].withUnsafeBytes { unsafe Glibc.write(descriptor, $0.baseAddress, $0.count) }
+      if count < 0, errno == EINTR { continue }
+      guard count > 0 else {
+        let failure = Self.failure("write to", path)
+        // If this fails too, the next batch ends the cut line.
+        if offset > 0 { _ = ftruncate(descriptor, off_t(size)) }
+        throw failure
+      }
+      offset += count
+    }
+    size += bytes.count
+    hasUnsynchronizedLines = true
+  }
+
+  func synchronize() throws(Failure) {
+    // Pipes and terminals have nothing to synchronize.
+    guard hasUnsynchronizedLines, fdatasync(descriptor) != 0, errno != EINVAL else { return }
+    throw Self.failure("write to", path)
+  }
+
+  /// Moves this file away, deletes all but `count` of the old ones, and returns the new file of its name.
+  func rotated(keeping count: Int) throws(Failure) -> AppendedFile {
+    try synchronize()
+    // Not the time of the batch, which may fill several files.
+    var time = timespec()
+    unsafe clock_gettime(CLOCK_REALTIME, &time)
+    let wall = WallTime(unixNanoseconds: Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec))
+    do throws(LogFileError) { try LogRotation(filesKept: count).moveAway(path, at: wall) } catch {
+      throw Failure(text: "\(error)")
+    }
+    return try AppendedFile(path, mode: mode)
+  }
+
+  private static func failure(_ action: String, _ path: String) -> Failure {
+    let reason = unsafe String(cString: strerror(errno))
+    return Failure(text: "cannot \(action) \(path): \(reason)")
+  }
+}

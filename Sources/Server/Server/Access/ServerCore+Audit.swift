@@ -1,0 +1,109 @@
+import ACL
+import ACLRecords
+import Audit
+import Base
+import RPC
+import Region
+import State
+import Wire
+import Workload
+
+/// A request that has arrived at the RPC port.
+enum AuditKey: Hashable, Sendable {
+  case request(RequestID)
+  case stream(StreamHandle)
+}
+
+/// The audit log's entries for the RPC port. The agent records the requests of its own HTTP API itself.
+///
+/// Every server that a write passes records it. If `Forwarded` could suppress a line, a caller would set it.
+extension ServerCore {
+  /// A stranger's request is only searched for its object up to this size, because that runs on the loop.
+  private static let describedBytesMax = 512 << 10
+
+  mutating func beginAudit(of request: borrowing Request) {
+    guard case .remote(let id, let session) = request.caller,
+      request.method == .unrecognized ? RPCMethod.isAudited(unrecognized: request.name) : request.method.isAudited
+    else { return }
+    let entry = auditEntry(request.method, named: request.name, request.body, from: origin(of: session))
+    // Every client removes the services of its tasks when they stop.
+    if request.method == .serviceRegistrationDeleteByID, entry.actor.kind == .node { return }
+    audits.begin(entry, for: .request(id), at: now.instant)
+  }
+
+  mutating func beginAudit(of stream: StreamTask) {
+    guard case .remote(let handle) = stream.caller, stream.method.isAudited else { return }
+    let request = stream.request
+    let entry = auditEntry(stream.method, named: stream.method.name, request.bytes, from: stream.origin)
+    audits.begin(entry, for: .stream(handle), at: now.instant)
+  }
+
+  private mutating func auditEntry(_ method: RPCMethod, named name: String, _ body: RawSpan, from origin: Origin)
+    -> AuditEntry
+  {
+    // A request whose options cannot be read is refused, and has no token.
+    let options = (try? QueryOptions(decoding: body)) ?? QueryOptions()
+    var entry = AuditEntry(
+      action: name, method: method, token: options.authToken, from: origin.host, over: .rpc, at: now.wall)
+    let isServer =
+      origin.certificate == .unchecked ? region.directory.hasServer(at: origin.host) : origin.certificate == .server
+    entry.isForwarded = options.forwarded && isServer
+    entry.actor = actor(presenting: entry.token)
+    if entry.actor.isIdentified || body.byteCount <= Self.describedBytesMax {
+      entry.describe(request: body, ownRegion: configuration.region.name)
+    }
+    nameJob(in: &entry)
+    return entry
+  }
+
+  fileprivate mutating func actor(presenting token: String) -> AuditActor {
+    guard let caller = try? caller(presenting: token, from: origin(ofLocal: .loopback)) else {
+      return AuditActor(.unknown)
+    }
+    return actor(caller)
+  }
+
+  private func actor(_ caller: Caller) -> AuditActor {
+    guard case .token(let accessor) = caller.identity else { return AuditActor(caller.identity, tokenName: "") }
+    return AuditActor(caller.identity, tokenName: replica.state.access.tokens[accessor]?.name ?? "")
+  }
+
+  /// What a job's version records about the caller that makes it.
+  func author(_ caller: Caller) -> JobAuthor {
+    let actor = actor(caller)
+    return switch actor.kind {
+    case .token: JobAuthor(name: actor.name, accessorID: actor.accessorID)
+    case .task, .node: JobAuthor(name: "\(actor.kind.rawValue) \(actor.name)")
+    case .anonymous, .unknown: JobAuthor(name: "anonymous")
+    case .unchecked: JobAuthor()
+    }
+  }
+
+  /// An allocation or a deployment is collected long before the log's line is, so the line also names its job.
+  fileprivate func nameJob(in entry: inout AuditEntry) {
+    let allocation = entry.object["allocation"]?.string.flatMap { AllocationID($0) }
+    let deployment = entry.object["deployment"]?.string.flatMap { DeploymentID($0) }
+    guard
+      let job = allocation.flatMap(replica.state.allocation)?.jobKey
+        ?? deployment.flatMap(replica.state.deployment)?.jobKey
+    else { return }
+    entry.name("namespace", job.namespace)
+    entry.name("job", job.id)
+  }
+}
+
+extension ServerMachine {
+  /// Removes and returns the entries of the writes at the RPC port that have their outcome. `isStopping` gives up on
+  /// the answers to all others, and returns those too.
+  public mutating func takeAuditEntries(isStopping: Bool = false) -> [AuditEntry] {
+    if isStopping { core.audits.expire(at: nil) }
+    return core.audits.takeFinished()
+  }
+
+  /// Adds to an entry what this server's state knows: whose token it has, and the job of its object.
+  public mutating func complete(_ entry: inout AuditEntry, at now: Moment) {
+    core.advance(to: now)
+    entry.actor = core.actor(presenting: entry.token)
+    core.nameJob(in: &entry)
+  }
+}
