@@ -15,6 +15,12 @@ enum PolicyCommands {
           Option("group", .string, "<name>", "Only the tasks of this group have it. Needs -job."),
           Option("task", .string, "<name>", "Only this task has it. Needs -group."),
         ], run: apply),
+      Subcommand(
+        words: ["acl", "policy", "ready"], synopsis: "Print the rules of a ready policy",
+        usage: "[options] <viewer, deployer or admin>",
+        help: "Prints the rules that 'acl invite' and 'acl token create' store under this name, as a start for a "
+          + "policy of your own.",
+        options: [Option("namespace", .string, "<name>", "For this namespace only.")], usesAPI: false, run: ready),
       kind.command(
         "self", "Lookup self ACL policy assigned to the workload identity or ACL token",
         help: "Lists the policies of the token or identity in use.", takesKey: false, options: [JobCommands.json],
@@ -61,6 +67,14 @@ enum PolicyCommands {
       call.console.print("Successfully wrote \(name.goQuoted) ACL policy!")
       return 0
     }
+  }
+
+  private static func ready(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count == 1, let kind = ReadyPolicy.Kind(rawValue: call.arguments[0]) else {
+      return call.misuse("This command takes one argument: viewer, deployer or admin")
+    }
+    call.console.print(ReadyPolicy(kind: kind, namespace: PolicyChoice.namespace(of: call)).rules, terminator: "")
+    return 0
   }
 
   private static func own(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {

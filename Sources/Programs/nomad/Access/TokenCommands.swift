@@ -4,11 +4,15 @@ import HTTP
 
 /// `nomad acl bootstrap`, `nomad acl token` and `nomad login`.
 enum TokenCommands {
+  static var force: Option { Option("force", help: "Accept a policy or a namespace that does not exist yet.") }
+
   static var all: [Subcommand] {
     let contents = [
       Option("name", .string, "<name>", "A name for people."),
       Option("type", .string, "<type>", "client, which is the default, or management."),
-      Option("policy", .strings, "<name>", "A policy of the token. May be repeated."),
+      Option(
+        "policy", .strings, "<name>", "A policy of the token, such as viewer, deployer or admin. May be repeated."),
+      force,
       Option("role-id", .strings, "<id>", "A role of the token. May be repeated."),
       Option("role-name", .strings, "<name>", "The same, by its name."),
     ]
@@ -79,31 +83,38 @@ enum TokenCommands {
   }
 
   /// `token` with what the options say.
-  private static func changed(_ token: JSONObject, by flags: Flags) -> JSONObject {
+  private static func changed(_ token: JSONObject, by call: Invocation, _ client: APIClient) throws(ClientError)
+    -> JSONObject
+  {
+    let flags = call.flags
     var token = token
     for (option, field) in [("name", "Name"), ("type", "Type")] where !flags.string(option).isEmpty {
       token[field] = .string(flags.string(option))
     }
-    if flags.isGiven("policy") { token["Policies"] = .array(flags.strings("policy").map(JSONValue.string)) }
+    if flags.isGiven("policy") {
+      token["Policies"] = .array(try PolicyChoice(call: call, client: client).resolve().map(JSONValue.string))
+    }
     let roles: [JSONValue] =
       flags.strings("role-name").map { ["Name": .string($0)] } + flags.strings("role-id").map { ["ID": .string($0)] }
     if !roles.isEmpty { token["Roles"] = .array(roles) }
     return token
   }
 
-  private static func create(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+  /// A client token with what `-ttl` and `-global` say.
+  static func newToken(_ call: Invocation) throws(ClientError) -> JSONObject {
     let lifetime = call.flags.string("ttl")
     guard lifetime.isEmpty || GoDuration.parse(lifetime) != nil else {
-      return call.fail("Failed to parse TTL as time duration: time: invalid duration \(lifetime.goQuoted)")
+      throw ClientError(text: "Failed to parse TTL as time duration: time: invalid duration \(lifetime.goQuoted)")
     }
-    let token: JSONObject = [
-      "Type": "client", "Global": .bool(call.flags.bool("global")), "ExpirationTTL": .string(lifetime),
-    ]
-    return try kind.save(changed(token, by: call.flags), call, client)
+    return ["Type": "client", "Global": .bool(call.flags.bool("global")), "ExpirationTTL": .string(lifetime)]
+  }
+
+  private static func create(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    try kind.save(changed(try newToken(call), by: call, client), call, client)
   }
 
   private static func update(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
-    try kind.save(changed(try kind.current(call, client), by: call.flags), call, client)
+    try kind.save(changed(try kind.current(call, client), by: call, client), call, client)
   }
 
   private static func own(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {

@@ -1,12 +1,20 @@
 import Flags
 import Glibc
 
-/// The variables that `nomadd env` would print for the user's usual directory, as far as the user may read its files.
+/// The invitation that the user has accepted. Without one, the variables that `nomadd env` would print for the user's
+/// usual directory, as far as the user may read its files.
 ///
 /// There are none if an address is named, so that the token never goes to another agent.
 func variablesOfLocalAgent(for words: [String]) -> [String: String] {
   let namesAddress = words.contains { $0.hasPrefix("-address") || $0.hasPrefix("--address") }
-  guard !namesAddress, environment("NOMAD_ADDR") ?? "" == "",
+  guard !namesAddress, environment("NOMAD_ADDR") ?? "" == "", environment(Invitation.variable) ?? "" == "" else {
+    return [:]
+  }
+  if let file = Invitation.file(in: environment), fileExists(file) {
+    // A file that cannot be read is reported as a damaged invitation, so that no other cluster is used in its place.
+    return [Invitation.variable: String(decoding: (try? readFile(file)) ?? [], as: UTF8.self) + "\n"]
+  }
+  guard
     let directory = SetUpFiles.directory(
       isRoot: geteuid() == 0, configHome: environment("XDG_CONFIG_HOME"), home: environment("HOME")),
     // Most machines have none.

@@ -15,7 +15,7 @@ struct Dispatcher {
     ServerCommands.all + NodeCommands.all + OperatorCommands.all + SnapshotCommands.all + OtherCommands.all
       + JobCommands.all + AllocationCommands.all + EvaluationCommands.all + DeploymentCommands.all
       + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all + VolumeCommands.all
-      + TLSCommands.all
+      + TLSCommands.all + InvitationCommands.all
       + TokenCommands.all + PolicyCommands.all + RoleCommands.all + AuthMethodCommands.all + BindingRuleCommands.all
   }
 

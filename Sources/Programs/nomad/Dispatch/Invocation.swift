@@ -31,15 +31,21 @@ struct Invocation {
 
   /// Returns a client for the agent named by options and environment, or `nil` after printing an error.
   func client() -> APIClient? {
-    func setting(_ option: String, _ variable: String) -> String {
-      flags.ifGiven(option, flags.string) ?? environment(variable) ?? ""
+    let invitation: Invitation?
+    do throws(ClientError) { invitation = try self.invitation() } catch {
+      console.error("Error reading \(Invitation.variable), or the invitation that was accepted: \(error.text)")
+      return nil
     }
-    let url = setting("address", "NOMAD_ADDR")
-    let tls: CommandTLS
+    func setting(_ option: String, _ variable: String) -> String {
+      flags.ifGiven(option, flags.string) ?? environment(variable) ?? invitation?.variables[variable] ?? ""
+    }
+    let url = invitation?.address ?? setting("address", "NOMAD_ADDR")
+    var tls: CommandTLS
     do throws(SystemError) { tls = try readTLS(setting) } catch {
       console.error("Error initializing client: \(error.text)")
       return nil
     }
+    if let invitation, !invitation.authorities.isEmpty { tls.authorities = tls.authorities ?? invitation.authorities }
     do throws(Address.Failure) {
       var client = APIClient(address: try Address(url.isEmpty ? Address.default : url), transport: transport)
       client.tls = tls

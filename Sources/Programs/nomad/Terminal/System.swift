@@ -106,6 +106,15 @@ func readFile(_ path: String) throws(SystemError) -> [UInt8] {
 
 func fileExists(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }
 
+/// Creates the missing directories of a file's path, for this user alone. Writing the file reports a failure.
+func makeDirectories(above path: String) {
+  for slash in path.indices.dropFirst() where path[slash] == "/" { _ = unsafe mkdir(String(path[..<slash]), 0o700) }
+}
+
+func removeFile(_ path: String) throws(SystemError) {
+  guard unsafe unlink(path) == 0 else { throw SystemError(text: "remove \(path): \(systemMessage(errno))") }
+}
+
 /// Writes a temporary file next to the destination and renames it, so that the destination is never half written.
 func writeFile(_ path: String, _ bytes: [UInt8], mode: mode_t = 0o600) throws(SystemError) {
   let file = try NewFile(path, mode: mode)

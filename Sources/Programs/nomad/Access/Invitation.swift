@@ -1,0 +1,90 @@
+import Base
+import Crypto
+import Flags
+import HTTP
+
+/// Everything that a person or a CI system needs to use a cluster, as one word: `ni1.` and base64url of a JSON object
+/// and its CRC-32. It holds a token, so it is a secret.
+struct Invitation: Equatable {
+  /// The URL of a server's HTTP API.
+  var address: String
+  var token: String
+  /// Empty if the operating system's CAs vouch for the server, or if there is no TLS.
+  var authorities: [Certificate] = []
+  /// The name that the certificate must have, such as `server.global.nomad`; empty for the host of the address.
+  var serverName = ""
+  /// The namespace that commands use unless they name another; empty for `default`.
+  var namespace = ""
+
+  /// The variable from which every command takes an invitation.
+  static let variable = "NOMAD_INVITATION"
+  private static let prefix = "ni1."
+
+  /// The invitation itself. Treat it like a password.
+  var text: String {
+    let object: JSONValue = [
+      "address": .string(address), "token": .string(token), "server_name": .string(serverName),
+      "namespace": .string(namespace), "ca": .array(authorities.map { .string(Base64.encodeForURL($0.der)) }),
+    ]
+    var bytes = Array(object.text().utf8)
+    let checksum = CRC32.checksum(bytes.bytes)
+    bytes.append(bigEndian: checksum)
+    return Self.prefix + Base64.encodeForURL(bytes)
+  }
+
+  /// What it says in place of each environment variable.
+  var variables: [String: String] {
+    ["NOMAD_ADDR": address, "NOMAD_TOKEN": token, "NOMAD_TLS_SERVER_NAME": serverName, "NOMAD_NAMESPACE": namespace]
+  }
+
+  /// Where `nomad acl accept` keeps it; nil for a user without a home.
+  static func file(in environment: (String) -> String?) -> String? {
+    let directory = SetUpFiles.directory(
+      isRoot: false, configHome: environment("XDG_CONFIG_HOME"), home: environment("HOME"))
+    return directory.map { $0 + "/invitation" }
+  }
+}
+
+extension Invitation {
+  /// Reads the form alone. Line breaks that a mail has added do no harm. Errors never repeat the text.
+  init(_ text: String) throws(ClientError) {
+    let word = text.filter { !$0.isWhitespace }
+    guard word.hasPrefix(Self.prefix) else {
+      throw ClientError(
+        text: "this is not an invitation, which begins with \(Self.prefix); 'nomad acl invite' makes one")
+    }
+    let damaged = ClientError(text: "the invitation is incomplete or was changed; copy all of it")
+    guard let bytes = try? Base64.decodeFromURL(word.utf8.dropFirst(Self.prefix.count)), bytes.count > 4 else {
+      throw damaged
+    }
+    let content = Array(bytes.dropLast(4))
+    guard CRC32.checksum(content.bytes) == bytes.bytes.uint32(at: content.count),
+      let object = try? JSONValue(parsing: content), !object.text("address").isEmpty, !object.text("token").isEmpty
+    else { throw damaged }
+    self.init(
+      address: object.text("address"), token: object.text("token"), serverName: object.text("server_name"),
+      namespace: object.text("namespace"))
+    // These go into the headers of requests, and into messages.
+    guard variables.values.allSatisfy({ $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } }) else { throw damaged }
+    for encoded in object.texts("ca") {
+      guard let der = try? Base64.decodeFromURL(encoded.utf8), let certificate = try? Certificate(der: der) else {
+        throw damaged
+      }
+      authorities.append(certificate)
+    }
+  }
+}
+
+extension Invocation {
+  /// The invitation that this command uses. There is none once an address is named, so that its token never goes to
+  /// another agent.
+  func invitation() throws(ClientError) -> Invitation? {
+    guard let text = environment(Invitation.variable), !text.isEmpty else { return nil }
+    let namesURL = command.words == ["operator", "api"] && arguments.contains { $0.contains("://") }
+    guard !namesURL, flags.string("address").isEmpty, environment("NOMAD_ADDR") ?? "" == "" else {
+      console.advise("\(Invitation.variable) is not used, because NOMAD_ADDR, -address or a URL names an agent.")
+      return nil
+    }
+    return try Invitation(text)
+  }
+}

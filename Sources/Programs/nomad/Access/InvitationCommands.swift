@@ -1,0 +1,168 @@
+import Base
+import Flags
+import HTTP
+
+/// `nomad acl invite` and `nomad acl accept`.
+enum InvitationCommands {
+  static var all: [Subcommand] {
+    [
+      Subcommand(
+        words: ["acl", "invite"], synopsis: "Give a person or a CI system access, as one string",
+        usage: "[options] -policy <name> <token name>",
+        help: "Creates a token, and prints it as an invitation, together with the server's address and the CA. The "
+          + "policies viewer, deployer and admin are created when they are first used; -namespace limits them.",
+        options: [
+          Option("policy", .strings, "<name>", "viewer, deployer, admin or one of your own. May be repeated."),
+          Option("ttl", .string, "<duration>", "Let the token expire after this time."),
+          Option("global", help: "Make it valid in all regions."),
+          Option("url", .string, "<url>", "Where the invited reach a server. Default: the address that it advertises."),
+          TokenCommands.force,
+        ]
+      ) { call in
+        guard call.arguments.count == 1, !call.arguments[0].isEmpty else {
+          return call.misuse("This command takes one argument: the name of the person or the system")
+        }
+        guard call.flags.isGiven("policy") else {
+          return call.misuse("Say what the invited may do: -policy viewer, deployer, admin or a policy of your own")
+        }
+        return call.withClient(invite)
+      },
+      Subcommand(
+        words: ["acl", "accept"], synopsis: "Use the cluster of an invitation from now on",
+        usage: "[options] [<invitation>]",
+        help: "Tries an invitation, and keeps it in ~/.config/nomadd for all later commands. It is the argument, "
+          + "standard input for -, or else \(Invitation.variable). With that variable set, commands need no 'accept'.",
+        options: [Option("forget", help: "Remove the invitation that is kept.")], usesAPI: false
+      ) { call in
+        guard call.arguments.count <= (call.flags.bool("forget") ? 0 : 1) else {
+          return call.misuse("This command takes one invitation, or -forget")
+        }
+        guard let file = Invitation.file(in: call.environment) else {
+          return call.fail("This user has no home directory. Set \(Invitation.variable) to the invitation instead.")
+        }
+        do { return try call.flags.bool("forget") ? forget(file, call) : accept(into: file, call) } catch {
+          return call.fail((error as? ClientError)?.text ?? (error as? SystemError)?.text ?? "\(error)")
+        }
+      },
+    ]
+  }
+
+  // MARK: Inviting
+
+  private static func invite(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    // Everything that can fail comes before the token, so that none is left behind.
+    var invitation = try destination(call, client)
+    var token = try TokenCommands.newToken(call)
+    token["Name"] = .string(call.arguments[0])
+    let policies = try PolicyChoice(call: call, client: client).resolve()
+    token["Policies"] = .array(policies.map(JSONValue.string))
+    let made = try client.ask("PUT", "/v1/acl/token", .object(token), failing: "Error creating token")
+    invitation.token = made.text("SecretID")
+    invitation.namespace = PolicyChoice.namespace(of: call) ?? ""
+    let note = """
+      This invitation gives \(call.arguments[0].quoted) the policy \(policies.joined(separator: " and ")) at \
+      \(invitation.address). Pass it on like a password.
+      A person runs 'nomad acl accept -' and pastes it. For CI, put it into the variable \(Invitation.variable).
+      To end it: nomad acl token delete \(made.text("AccessorID"))
+
+      """
+    call.console.print(bytes: Array(note.utf8), to: .error)
+    call.console.print(invitation.text)
+    return 0
+  }
+
+  /// An invitation without a token, to the server that `client` talks to.
+  private static func destination(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Invitation {
+    let isSecure = client.address.scheme == "https"
+    guard client.tls.verifies || !isSecure else {
+      throw ClientError(text: "An invitation needs the CA. Set NOMAD_CACERT or -ca-cert instead of -tls-skip-verify.")
+    }
+    let agent = try client.ask("GET", "/v1/agent/self", failing: "Error querying the agent")["config"] ?? .null
+    guard agent["Server"]?.flag("Enabled") == true else {
+      throw ClientError(
+        text: "This agent is a client, which must not be sent tokens. Run the command against a server.")
+    }
+    var url = call.flags.string("url")
+    if url.isEmpty {
+      let advertised = agent["AdvertiseAddrs"]?.text("HTTP") ?? ""
+      url = isLocal(client.address) ? "\(client.address.scheme)://\(advertised)" : client.address.text
+    } else if !url.contains("://") {
+      url = client.address.scheme + "://" + (try address(url).authority)
+    }
+    let address = try address(url)
+    guard address.scheme == "https" || address.scheme == "http" && !isSecure else {
+      throw ClientError(text: "-url must begin with \(isSecure ? "https://" : "http:// or https://").")
+    }
+    if isLocal(address) {
+      call.console.advise("\(address.host) is only reached from this machine; -url names another.")
+    }
+    if address.scheme == "http" { call.console.advise("Without TLS the token will travel in clear text.") }
+    var invitation = Invitation(address: address.text, token: "")
+    guard isSecure else { return invitation }
+    if client.tls.credentials != nil { call.console.advise("The invitation holds no client certificate.") }
+    invitation.authorities = client.tls.authorities ?? []
+    invitation.serverName = client.tls.serverName
+    // With the role's name, no client's certificate can pass for the server's. The certificate of a proxy lacks it.
+    var byRole = client
+    byRole.tls.serverName = PeerIdentity.Role.server.name(in: agent.text("Region"))
+    if invitation.serverName.isEmpty, (try? byRole.sendAny("GET", "/v1/status/leader", [("stale", "")])) != nil {
+      invitation.serverName = byRole.tls.serverName
+    }
+    return invitation
+  }
+
+  private static func isLocal(_ address: Address) -> Bool {
+    address.host == "localhost" || IPAddress(address.host).map { $0.isLoopback || $0.isUnspecified } ?? false
+  }
+
+  private static func address(_ url: String) throws(ClientError) -> Address {
+    do throws(Address.Failure) { return try Address(url) } catch {
+      throw ClientError(text: "The address \(url.quoted) is not valid: \(error.text)")
+    }
+  }
+
+  // MARK: Accepting
+
+  private static func accept(into file: String, _ call: Invocation) throws -> Int32 {
+    var text = call.arguments.first ?? call.system.environment()[Invitation.variable] ?? ""
+    if text == "-" {
+      // At a terminal, Enter ends what was pasted.
+      let isTyped = call.system.terminalSize() != nil
+      text = isTyped ? call.console.input() ?? "" : String(decoding: call.system.standardInput(), as: UTF8.self)
+    }
+    guard !text.isEmpty else {
+      return call.misuse("Give the invitation as the argument, on standard input with -, or in \(Invitation.variable)")
+    }
+    let invitation: Invitation
+    do throws(ClientError) { invitation = try Invitation(text) } catch {
+      return call.fail("Error reading the invitation: \(error.text)")
+    }
+    var client = APIClient(address: try address(invitation.address), transport: call.transport)
+    client.token = invitation.token
+    client.tls = try call.readTLS { _, variable in
+      variable.hasPrefix("NOMAD_CLIENT_") ? call.environment(variable) ?? "" : ""
+    }
+    client.tls.authorities = invitation.authorities.isEmpty ? nil : invitation.authorities
+    client.tls.serverName = invitation.serverName
+    let token = try client.ask("GET", "/v1/acl/token/self", failing: "The invitation does not work, and was not kept")
+    makeDirectories(above: file)
+    try writeFile(file, Array((invitation.text + "\n").utf8))
+    let policies = token.texts("Policies").joined(separator: " and ")
+    call.console.print(
+      "nomad now uses \(invitation.address) as \(token.text("Name").quoted), with the policy \(policies.quoted).\n"
+        + "The invitation is kept in \(file); 'nomad acl accept -forget' removes it.")
+    let own = call.system.environment()
+    for name in ["NOMAD_ADDR", "NOMAD_TOKEN", "NOMAD_CACERT", "NOMAD_CAPATH", "NOMAD_TLS_SERVER_NAME"]
+    where own[name]?.isEmpty == false {
+      call.console.advise("\(name) is set, and overrides the invitation; unset it.")
+    }
+    return 0
+  }
+
+  private static func forget(_ file: String, _ call: Invocation) throws -> Int32 {
+    guard fileExists(file) else { return call.fail("No invitation is kept in \(file).") }
+    try removeFile(file)
+    call.console.print("The invitation is removed. Its token stays valid until it is deleted or expires.")
+    return 0
+  }
+}

@@ -1,0 +1,141 @@
+import Base
+import HTTP
+
+/// A policy that the command writes to the cluster when it is first used. There it is an ordinary policy, so Nomad's
+/// servers and clients understand it too.
+struct ReadyPolicy: Equatable {
+  enum Kind: String, CaseIterable {
+    case viewer, deployer, admin
+  }
+
+  let kind: Kind
+  /// Nil for all namespaces.
+  let namespace: String?
+
+  /// `viewer`, or `viewer-shop` for one namespace.
+  var name: String { namespace.map { "\(kind.rawValue)-\($0)" } ?? kind.rawValue }
+
+  /// Tells a policy that this command has written from an operator's own of the same name.
+  static let descriptionPrefix = "Ready policy: "
+
+  var description: String {
+    let rights =
+      switch kind {
+      case .viewer: "read jobs and logs"
+      case .deployer: "run jobs and manage variables"
+      case .admin: namespace == nil ? "manage jobs, nodes and agents" : "manage jobs, variables and volumes"
+      }
+    return Self.descriptionPrefix + rights + " in " + (namespace.map { "the namespace \($0)" } ?? "all namespaces")
+  }
+
+  /// The policy in HCL. None allows a snapshot, which holds the management tokens. One that is for a single namespace
+  /// allows no change outside it, and so no registering of a host's directory as a volume.
+  var rules: String {
+    let isEverywhere = namespace == nil
+    let extras: [String] =
+      switch kind {
+      case .viewer: ["read-logs"]
+      case .deployer: []
+      case .admin: ["alloc-node-exec", isEverywhere ? "host-volume-write" : "host-volume-delete"]
+      }
+    let onVariables = kind == .viewer ? ["list"] : ["list", "read", "write", "destroy"]
+    var lines = ["namespace \((namespace ?? "*").quoted) {", "  policy = \"\(kind == .viewer ? "read" : "write")\""]
+    if !extras.isEmpty { lines.append("  capabilities = \(Self.list(extras))") }
+    lines += ["  variables {", "    path \"*\" { capabilities = \(Self.list(onVariables)) }", "  }", "}"]
+    // Rules for host volumes know no namespaces. Two hyphens keep the volumes of `shop-eu` from `shop`.
+    if kind != .viewer { lines.append("host_volume \"\(namespace.map { $0 + "--" } ?? "")*\" { policy = \"write\" }") }
+    let managesCluster = kind == .admin && isEverywhere
+    let level = managesCluster ? "write" : "read"
+    lines += ["node_pool \"*\" { policy = \"\(level)\" }", "node { policy = \"\(level)\" }"]
+    if managesCluster { lines += ["agent { policy = \"write\" }", "operator { policy = \"read\" }"] }
+    lines.append("plugin { policy = \"list\" }")
+    return lines.joined(separator: "\n") + "\n"
+  }
+
+  private static func list(_ words: [String]) -> String { "[" + words.map(\.quoted).joined(separator: ", ") + "]" }
+}
+
+/// Turns the names after `-policy` into policies that exist.
+struct PolicyChoice {
+  let call: Invocation
+  let client: APIClient
+
+  /// The namespace to which ready policies are limited. Only the option counts: `NOMAD_NAMESPACE` is somebody's habit,
+  /// and not a decision about rights.
+  static func namespace(of call: Invocation) -> String? {
+    let name = call.flags.string("namespace")
+    return name.isEmpty || name == "*" ? nil : name
+  }
+
+  /// The names for a token. Writes the ready policies among them that are missing, but only once all names are good.
+  /// Throws for any other policy that does not exist, unless `-force` is given.
+  func resolve() throws(ClientError) -> [String] {
+    var names: [String] = []
+    var missing: [ReadyPolicy] = []
+    for name in call.flags.strings("policy") {
+      let stored = try policy(name)
+      let isOperators = stored.map { !$0.text("Description").hasPrefix(ReadyPolicy.descriptionPrefix) } ?? false
+      guard let kind = ReadyPolicy.Kind(rawValue: name) else {
+        if stored == nil, !call.flags.bool("force") { throw unknown(name) }
+        names.append(name)
+        continue
+      }
+      let ready = ReadyPolicy(kind: kind, namespace: Self.namespace(of: call))
+      if isOperators, let namespace = ready.namespace {
+        throw ClientError(
+          text:
+            "The policy \(name.quoted) is this cluster's own, so it cannot be limited to \(namespace.quoted). Leave "
+            + "out -namespace, or store the rules of 'nomad acl policy ready -namespace \(namespace) \(name)' under "
+            + "another name.")
+      }
+      try requireNamespace(of: ready)
+      let existing = ready.namespace == nil ? stored : try policy(ready.name)
+      if let existing, existing.text("Rules") != ready.rules, !isOperators {
+        call.console.advise("The policy \(ready.name.quoted) has other rules than the ready one, and keeps them.")
+      }
+      if existing == nil, !missing.contains(ready) { missing.append(ready) }
+      names.append(ready.name)
+    }
+    for ready in missing { try write(ready) }
+    return names
+  }
+
+  /// Nil if there is none of this name.
+  private func policy(_ name: String) throws(ClientError) -> JSONValue? {
+    // These two paths are other endpoints.
+    guard !name.isEmpty, name != "self" else { return nil }
+    return try find("/v1/acl/policy/" + name.percentEncoded(), failing: "Error looking up the policy \(name.quoted)")
+  }
+
+  private func requireNamespace(of ready: ReadyPolicy) throws(ClientError) {
+    guard let name = ready.namespace, !call.flags.bool("force"),
+      try find("/v1/namespace/" + name.percentEncoded(), failing: "Error looking up the namespace") == nil
+    else { return }
+    throw ClientError(
+      text: "The namespace \(name.quoted) does not exist. Create it with 'nomad namespace apply', or add -force.")
+  }
+
+  private func find(_ path: String, failing: String) throws(ClientError) -> JSONValue? {
+    let response = try client.sendAny("GET", path)
+    if response.status == 404 { return nil }
+    guard response.status == 200 else { throw ClientError(text: "\(failing): \(APIClient.errorMessage(response))") }
+    return try client.json(response)
+  }
+
+  private func write(_ ready: ReadyPolicy) throws(ClientError) {
+    let policy: JSONValue = [
+      "Name": .string(ready.name), "Description": .string(ready.description), "Rules": .string(ready.rules),
+    ]
+    try client.ask("PUT", "/v1/acl/policy/" + ready.name.percentEncoded(), policy, failing: "Error writing ACL policy")
+    call.console.print(bytes: Array("Created the ready policy \(ready.name.quoted).\n".utf8), to: .error)
+  }
+
+  private func unknown(_ name: String) -> ClientError {
+    // The list only improves the message.
+    let stored = ((try? client.get("/v1/acl/policies"))?.array ?? []).map { $0.text("Name") }
+    let nearest = Spelling.nearest(to: name, among: stored + ReadyPolicy.Kind.allCases.map(\.rawValue))
+    return ClientError(
+      text: "The policy \(name.quoted) does not exist" + (nearest.map { "; did you mean \($0.quoted)?" } ?? ".")
+        + " Create it with 'nomad acl policy apply', use viewer, deployer or admin, or add -force to name it anyway.")
+  }
+}

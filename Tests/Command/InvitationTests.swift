@@ -1,0 +1,42 @@
+import ACL
+import Policies
+import Testing
+
+@testable import nomad
+
+@Suite struct InvitationTests {
+  private let invitation = Invitation(
+    address: "https://10.0.0.1:4646", token: "hush", serverName: "server.global.nomad", namespace: "shop")
+
+  private func rights(_ kind: ReadyPolicy.Kind, in namespace: String? = nil) throws -> Rights {
+    try #require(Rights(storedRules: ReadyPolicy(kind: kind, namespace: namespace).rules))
+  }
+
+  @Test func `an invitation survives line breaks, and no other change`() throws {
+    let text = invitation.text
+    #expect(try Invitation(text.prefix(30) + "\n " + text.dropFirst(30) + "\n") == invitation)
+    for length in 0..<text.count { #expect(throws: ClientError.self) { try Invitation(String(text.prefix(length))) } }
+    var forged = invitation
+    forged.token = "a\r\nX-Other: b"
+    #expect(throws: ClientError.self) { try Invitation(forged.text) }
+  }
+
+  @Test func `a viewer changes nothing and reads no secret`() throws {
+    let viewer = try rights(.viewer)
+    #expect(viewer.allows(.readLogs, in: "any") && viewer.allows(.read, on: .node))
+    #expect(!viewer.allows(anyOf: [.submitJob, .dispatchJob, .allocExec, .allocLifecycle, .readFs], in: "any"))
+    #expect(!viewer.allows(.read, variable: "a", in: "any") && !viewer.allows(.read, on: .agent))
+  }
+
+  @Test(arguments: ReadyPolicy.Kind.allCases)
+  func `a policy for one namespace reaches no other, and none gives a snapshot`(kind: ReadyPolicy.Kind) throws {
+    let limited = try rights(kind, in: "shop")
+    #expect(limited.allows(.submitJob, in: "shop") == (kind != .viewer))
+    #expect(limited.allowsMounting(hostVolume: "shop--db", readOnly: false) == (kind != .viewer))
+    #expect(!limited.allowsSeeing(namespace: "shop-eu") && !limited.allowsSearchingVariables(in: "shop-eu"))
+    #expect(!limited.allowsMounting(hostVolume: "shop-eu--db", readOnly: true))
+    #expect(!limited.allows(.hostVolumeRegister, in: "shop") && !limited.allows(.write, on: .node))
+    let everywhere = try rights(kind)
+    #expect(everywhere.allows(.write, on: .node) == (kind == .admin) && !everywhere.allows(operation: .snapshotSave))
+  }
+}
