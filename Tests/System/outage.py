@@ -169,8 +169,10 @@ def in_a_broken_restore(servers):
     wait("the restore", lambda: "replacing the state" in leader.log.read_text())
     leader.kill()
     command.join()
-    leader.firewall("")
+    # The dead leader's kernel goes on sending the snapshot, which would complete the restore, so the link stays broken
+    # until the others have a newer term.
     eventually(lambda: follower.write("after/restore"))
+    leader.firewall("")
     leader.start()
     await_healthy(servers)
     for server in servers:
