@@ -36,7 +36,10 @@ PORT = """network {
 
 
 def job_file(name, script=SERVES, count=1, memory=256, top="", group="", canaries=0):
-    """HCL. `top` and `group` are more lines for the job and its only group."""
+    """HCL. `top` and `group` are more lines for the job and its only group.
+
+    The task has a home of its own, so that a shell in it does not run the start-up files of whoever runs the tests.
+    """
     update = f'update {{\n      min_healthy_time = "1s"\n      max_parallel = 3\n      canary = {canaries}\n    }}'
     return f"""job "{name}" {{
   {top}
@@ -56,6 +59,9 @@ EOT
       resources {{
         cpu    = 300
         memory = {memory}
+      }}
+      env {{
+        HOME = "${{NOMAD_TASK_DIR}}"
       }}
     }}
   }}
