@@ -52,11 +52,11 @@ extension Simulation {
       stream.early = []
       for item in early { send(item, from: VirtualStream.Handle(stream: stream, side: .dialer)) }
       guard stream.handshake == nil else { return }
-      return turn(agent) { $0.handleConnected(id, at: $1) }
+      return tell(agent, .connected, on: id)
     }
     stream.dialer.state = .closed
     agent.streams[id] = nil
-    turn(agent) { $0.handleDisconnected(id, end, at: $1) }
+    tell(agent, .disconnected(end), on: id)
   }
 
   /// The end is still in use by the run of the agent that opened it.

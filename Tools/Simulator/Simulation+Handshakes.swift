@@ -13,7 +13,10 @@ public struct VirtualCertificate: Hashable, Sendable {
   }
 }
 
-/// TLS without the cryptography: one round trip, after which each end knows the other or why it has failed.
+/// What each end of a handshake learns of the other, or why it does not trust it.
+typealias HandshakeOutcome = (byDialer: Result<TLSPeer, TLSFailure>, byAcceptor: Result<TLSPeer, TLSFailure>)
+
+/// TLS without the encryption: one round trip, after which each end knows the other or why it has failed.
 extension Simulation {
   /// Sets the `tls` block of an agent, from its next start on.
   public func certify(_ agent: VirtualAgent, with certificate: VirtualCertificate?, isUpgrading: Bool = false) {
@@ -25,23 +28,46 @@ extension Simulation {
     let stream = handle.stream
     guard handle.side == .acceptor else {
       stream.handshake = handshake
+      if case .dialToJoin = handshake { stream.isForJoining = true }
       queue.push(.action { [unowned self] in expireHandshake(of: stream) }, at: now + limit)
       return send(.bytes(handshake.preamble), from: handle)
     }
-    guard let dialed = stream.handshake, let theirs = agents[stream.dialer.agent].plan.certificate,
-      let ours = agent.plan.certificate
-    else { return checker.violation("a handshake between agents without certificates") }
-    let distrust: TLSFailure? = theirs.authority == ours.authority ? nil : .untrusted("it is signed by an unknown CA")
+    guard let dialed = stream.handshake, let seen = judge(dialed, from: agents[stream.dialer.agent], to: agent) else {
+      return checker.violation("a handshake between agents without certificates")
+    }
     let refusal = TLSFailure.refused(alert: "bad certificate")
     func fail(dialer: TLSFailure, acceptor: TLSFailure) {
       enqueue(.end(.tls(dialer, peer: stream.target)), stream, to: .dialer)
       enqueue(.end(.tls(acceptor, peer: stream.source)), stream, to: .acceptor)
     }
-    if let failure = distrust ?? dialed.objection(to: ours.identity) { return fail(dialer: failure, acceptor: refusal) }
+    /// Returns why that end refuses its peer, or else tells it of its peer.
+    func complete(_ side: VirtualStream.Side, _ handshake: TLSHandshake, _ peer: Result<TLSPeer, TLSFailure>)
+      -> TLSFailure?
+    {
+      switch peer {
+      case .failure(let failure): return failure
+      case .success(let peer):
+        if let objection = handshake.objection(to: peer.identity) { return objection }
+        stream[side].peer = peer
+        enqueue(.secured(peer), stream, to: side)
+        return nil
+      }
+    }
     // As in TLS 1.3, the dialer is done before the acceptor has seen its certificate.
-    enqueue(.secured(TLSPeer(identity: ours.identity)), stream, to: .dialer)
-    if let failure = handshake.objection(to: theirs.identity) { return fail(dialer: refusal, acceptor: failure) }
-    enqueue(.secured(TLSPeer(identity: theirs.identity)), stream, to: .acceptor)
+    if let failure = complete(.dialer, dialed, seen.byDialer) { return fail(dialer: failure, acceptor: refusal) }
+    if let failure = complete(.acceptor, handshake, seen.byAcceptor) { fail(dialer: refusal, acceptor: failure) }
+  }
+
+  /// Nil if one of the agents has no certificate.
+  private func judge(_ dialed: TLSHandshake, from dialer: VirtualAgent, to acceptor: VirtualAgent) -> HandshakeOutcome?
+  {
+    if let real = acceptor.credentials { return judge(dialed, from: dialer, to: acceptor, with: real) }
+    guard let theirs = dialer.plan.certificate, let ours = acceptor.plan.certificate else { return nil }
+    guard theirs.authority == ours.authority else {
+      let distrust = TLSFailure.untrusted("it is signed by an unknown CA")
+      return (.failure(distrust), .failure(distrust))
+    }
+    return (.success(TLSPeer(identity: ours.identity)), .success(TLSPeer(identity: theirs.identity)))
   }
 
   /// The dial of this stream has had its time.
@@ -49,6 +75,6 @@ extension Simulation {
     guard stream.handshake != nil, !stream.isDialing, isOpen(stream, .dialer), let id = stream.dialer.id else { return }
     let agent = agents[stream.dialer.agent]
     release(agent, id, .finished)
-    turn(agent) { $0.handleDisconnected(id, .tls(.timedOut, peer: stream.target), at: $1) }
+    tell(agent, .disconnected(.tls(.timedOut, peer: stream.target)), on: id)
   }
 }

@@ -50,6 +50,12 @@ extension Simulation {
       AgentMachine(
         settings: agent.plan.settings, server: server, client: client, effects: effects,
         budget: .requests(requestsPerTurn), at: moment(agent)))
+    if let credentials = agent.credentials {
+      do { agent.process?.machine.membership = try loadMembership(of: agent, credentials) } catch {
+        checker.violation("\(agent.plan.name) cannot start from its certificate files: \(error)")
+      }
+      watchExpiry(agent, credentials)
+    }
     checker.started(agent)
     endTurn(agent)
   }
@@ -63,6 +69,11 @@ extension Simulation {
       return nil
     }
     var configuration = agent.plan.serverConfiguration(plan, id: agent.serverID, restored)
+    if let credentials = agent.credentials {
+      configuration.rpc.tls?.acceptsJoiners = true
+      configuration.region.hasFormed = credentials.hasFormed
+      configuration.clientsAwaitedUntil = credentials.clientsAwaitedUntil
+    }
     if agent.disk.hasSetStoreAside { configuration.region.hasFormed = true }
     do throws(RaftError) {
       return try ServerMachine(
@@ -117,7 +128,9 @@ extension Simulation {
 
   /// `endOf`: what the peers of its streams see, if anything.
   private func end(_ agent: VirtualAgent, endOf streams: StreamEnd?) {
+    if let cluster = agent.process?.machine.readServer({ $0.region.raft.cluster }) { agent.disk.raftCluster = cluster }
     agent.process = nil
+    agent.command = nil
     agent.frozenUntil = nil
     agent.callers = [:]
     agent.wakeAt = nil

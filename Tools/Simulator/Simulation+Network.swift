@@ -19,10 +19,10 @@ extension Simulation {
 
   func isCut(from: Int, to: Int) -> Bool { !cuts.isEmpty && cuts.contains(Cut(from: from, to: to)) }
 
-  func perform(_ agent: VirtualAgent, _ process: VirtualProcess) {
-    guard !process.machine.effects.outbox.isEmpty else { return }
-    let outbox = process.machine.effects.outbox
-    process.machine.effects.outbox.removeAll()
+  func perform(_ pending: inout Outbox, of agent: VirtualAgent) {
+    guard !pending.isEmpty else { return }
+    let outbox = pending
+    pending.removeAll()
     for directive in outbox.directives {
       switch directive {
       case .datagram(let address, let payload): sendDatagram(Array(outbox.arena[payload]), agent, to: address)
@@ -76,6 +76,12 @@ extension Simulation {
       return enqueue(.end(.reset), stream, to: side.other)
     }
     var rest = bytes[...]
+    // Signatures differ in length from run to run, so no draw may depend on the size of a message that has one.
+    if stream.isForJoining {
+      guard bytes.count > 1, random.chance(conditions.splitting) else { return enqueue(item, stream, to: side.other) }
+      enqueue(.bytes(Array(rest.prefix(bytes.count / 2))), stream, to: side.other)
+      return enqueue(.bytes(Array(rest.dropFirst(bytes.count / 2))), stream, to: side.other)
+    }
     while rest.count > Self.pieceBytesMax || (rest.count > 1 && random.chance(conditions.splitting)) {
       let count = 1 + random.below(min(rest.count - 1, Self.pieceBytesMax))
       enqueue(.bytes(Array(rest.prefix(count))), stream, to: side.other)
@@ -150,13 +156,12 @@ extension Simulation {
   ) {
     guard let id = stream[side].id, agent.streams[id] != nil else { return }
     switch item {
-    case .bytes(let bytes):
-      turn(agent) { $0.handleReceived(id, bytes.bytes, at: $1) }
+    case .bytes(let bytes): tell(agent, .received(bytes), on: id)
     case .secured(let peer):
-      turn(agent) { $0.handleSecured(id, peer, at: $1) }
+      tell(agent, .secured(peer), on: id)
       guard side == .dialer else { return }
       stream.handshake = nil
-      turn(agent) { $0.handleConnected(id, at: $1) }
+      tell(agent, .connected, on: id)
     case .end(var end):
       agent.streams[id] = nil
       stream[side].state = end == .finished ? .closed : .reset
@@ -169,7 +174,7 @@ extension Simulation {
         }
         end = .tls(.hungUp, peer: stream.target)
       }
-      turn(agent) { $0.handleDisconnected(id, end, at: $1) }
+      tell(agent, .disconnected(end), on: id)
     }
   }
 }

@@ -48,7 +48,7 @@ extension Simulation {
 
   /// One line for each agent.
   public var description: String {
-    agents.map { agent in
+    agents.filter { $0.plan.server != nil || $0.plan.client != nil }.map { agent in
       var text = "  \(agent.plan.name) \(agent.plan.host) "
       guard agent.isRunning else { return text + (agent.isWithoutPower ? "has no power" : "is not running") }
       if let server = agent.server {

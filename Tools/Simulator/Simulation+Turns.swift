@@ -39,11 +39,12 @@ extension Simulation {
       for event in events {
         if event.isAboutTasks, diesBeforeEffect?(agent) == true { return }
         carryOut(event, agent, process)
+        guard agent.process === process else { return }
       }
     }
     beforeSending?(agent)
     startDiskWork(agent, process)
-    perform(agent, process)
+    perform(&process.machine.effects.outbox, of: agent)
     printLog(agent, process)
     checker.observe(agent, process)
     if agent.hasEnded { return stop(agent) }
@@ -88,7 +89,10 @@ extension Simulation {
       var volume = directive.volume
       if directive.action == .create { volume.path = "/volumes/" + volume.id }
       process.machine.handleVolume(volume.id, .done(volume), at: moment(agent))
-    case .storeCertificate, .storeTokenUses: preconditionFailure("simulated agents are given their certificates")
+    case .storeCertificate(let update): store(update, on: agent)
+    case .storeTokenUses(let uses, let id):
+      agent.credentials?.founderUses = uses
+      process.machine.tokenUsesStored(for: id, failure: nil, at: moment(agent))
     case .task(let directive): if agent.runner?.perform(directive) != true { carryOut(directive, agent, life) }
     case .work(let work):
       // The thread pool takes a while, and the agent continues meanwhile.
@@ -121,7 +125,8 @@ extension Simulation {
       }
     case .status(let text): note("\(agent.plan.name) status: \(text)")
     // No scenario reads the recovery file.
-    case .configurationCommitted, .stopping: break
+    case .configurationCommitted: agent.credentials?.hasFormed = true
+    case .stopping: break
     case .end(let status, let words):
       agent.fatal = words
       if words == nil { agent.hasLeft = status == 0 }

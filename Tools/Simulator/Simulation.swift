@@ -37,6 +37,8 @@ public final class Simulation {
   var beforeSending: ((VirtualAgent) -> Void)?
   /// Called before each write and directive of a client. True: it has killed the agent.
   var diesBeforeEffect: ((VirtualAgent) -> Bool)?
+  /// The chance that an agent is killed after it has replaced one of its certificate files.
+  var deathsBetweenFiles = 0.0
 
   /// More writes and directives of a client than this in one turn stand for a loop that serves nobody else.
   static let eventsPerTurnMax = 1000
@@ -60,6 +62,15 @@ public final class Simulation {
     let former = agentsByHost.updateValue(agent, forKey: plan.host)
     precondition(former == nil || former?.isRunning == false, "a running agent has \(plan.host)")
     return agent
+  }
+
+  /// A terminal shares the address of its machine, and nothing can be sent to it but answers.
+  func addTerminal(to agent: VirtualAgent) -> VirtualAgent {
+    let plan = AgentPlan(name: "the command on " + agent.plan.name, host: agent.plan.host)
+    let terminal = VirtualAgent(number: agents.count, plan: plan, random: &random)
+    agents.append(terminal)
+    agent.terminal = terminal
+    return terminal
   }
 
   // MARK: Time

@@ -22,7 +22,13 @@ public final class VirtualAgent {
       if let process { yield process.machine.client } else { yield nil }
     }
   }
-  public var isRunning: Bool { process != nil }
+  public var isRunning: Bool { process != nil || command != nil }
+  /// Where commands run on this agent's machine; nil before the first one.
+  var terminal: VirtualAgent?
+  /// On a terminal: the command that runs.
+  var command: VirtualCommand?
+  /// Nil unless `nomadd init` or `nomadd join` has set the machine up.
+  var credentials: VirtualCredentials?
   /// Incremented at each start; events of an earlier run are ignored.
   public internal(set) var life = 0
   /// No process, and no kernel to notify peers.

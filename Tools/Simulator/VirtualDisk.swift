@@ -31,6 +31,9 @@ final class VirtualDisk: LogReader {
   static let gossipLinesAtRisk = 4
 
   var commitMark: CommitMark?
+  /// The cluster that the log names, as the server last knew it.
+  var raftCluster: String?
+  var hasLog: Bool { !entries.isEmpty || snapshot != nil }
   /// An entry whose checksum no longer fits.
   var unreadableEntry: LogIndex?
   var client: ClientPersistedState?
@@ -51,7 +54,11 @@ final class VirtualDisk: LogReader {
     gossipBytes = 0
     gossipLinesSafe = 0
     hasSetStoreAside = false
+    raftCluster = nil
   }
+
+  /// Gives an empty disk its first snapshot.
+  func plant(_ metadata: SnapshotMetadata, state: [UInt8]) { snapshot = (metadata, state) }
 
   /// The server has given up a damaged store, as its high-water mark would say.
   private(set) var hasSetStoreAside = false

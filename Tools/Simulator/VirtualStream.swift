@@ -22,6 +22,8 @@ final class VirtualStream {
     let life: Int
     var id: ConnectionID?
     var state = State.open
+    /// What the handshake has proved to this end.
+    var peer: TLSPeer?
     var queue: [Item] = []
     var head = 0
     /// Nothing sent later arrives before this.
@@ -69,6 +71,7 @@ final class VirtualStream {
   var isDialing = true
   /// What the dialer has asked for, until it has succeeded.
   var handshake: TLSHandshake?
+  var isForJoining = false
   /// Sent before the dial succeeded.
   var early: [Item] = []
   var dialer: Half

@@ -31,6 +31,7 @@ struct Stage: Sendable {
     Stage("restores") { seed, _ in RestoreScenario(seed: seed) },
     Stage("copies") { seed, _ in CopyScenario(seed: seed) },
     Stage("clocks") { seed, _ in ClockScenario(seed: seed) },
+    Stage("secure") { seed, _ in SecureScenario(seed: seed) },
     Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, setup, reach, raft,
   ]
 
