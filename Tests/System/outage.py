@@ -143,6 +143,31 @@ def with_a_hung_disk(servers):
     leader.hang.unlink()
 
 
+def with_a_majority_of_hung_disks(servers):
+    leader, *followers = await_healthy(servers)
+    for server in followers:
+        server.hang.touch()
+    wait("the end of the leadership", lambda: leader.ask("status/leader?stale") == "", 60)
+    for server in servers:
+        eventually(lambda: expect_in(server.nomad("status", status=None), "Only 1 of 3 servers store writes"))
+    expect_in(leader.nomad("operator", "quorum", status=None), "its disk hangs")
+    for server in followers:
+        server.hang.unlink()
+
+
+def with_a_blocked_follower(servers):
+    leader, witness, blocked = await_healthy(servers)
+    blocked.firewall("table ip wall { chain in { type filter hook input priority 0; "
+                     "tcp dport 4647 reject with tcp reset; }; }")
+    for server in (leader, witness):
+        eventually(lambda: expect_in(server.nomad("status", status=None), "Only 2 of 3 servers", "RPC port"))
+        expect_in(server.nomad("operator", "quorum", status=None), "does not answer the leader")
+    expect_in(witness.nomad("server", "leave", status=1), "would lose its leader")
+    blocked.firewall("")
+    for server in (leader, witness):
+        wait("the end of the verdict", lambda: "Only 2 of 3" not in server.nomad("status", status=None))
+
+
 def with_large_packets_dropped(servers):
     leader, follower, _ = await_healthy(servers)
     leader.drop_large_packets()
@@ -188,7 +213,8 @@ def main():
     subprocess.run([compiler, "-shared", "-fPIC", "-xc", "-", "-o", pathlib.Path(home, "hang.so")], input=HANGING_DISK,
                    text=True, check=True)
     servers = form(programs)
-    for check in (without_a_leader, with_a_hung_disk, with_large_packets_dropped, in_a_broken_restore):
+    for check in (without_a_leader, with_a_hung_disk, with_a_majority_of_hung_disks, with_a_blocked_follower,
+                  with_large_packets_dropped, in_a_broken_restore):
         check(servers)
         print(f"passed: {check.__name__.replace('_', ' ')}", flush=True)
     return 0

@@ -38,6 +38,21 @@ import Workload
     #expect(scene.verdict.summary == "The servers are electing a leader." && scene.verdict.severity == .warning)
   }
 
+  @Test mutating func `without a leader, hung disks are no election`() {
+    servers(.leaderless, 3, of: 3)
+    for position in 1...2 { scene.cluster.servers[position].isStalled = true }
+    scene.cluster.stalledVoters = 2
+    #expect(scene.verdict.summary == "Only 1 of 3 servers store writes, and 2 are needed.")
+    #expect(
+      scene.verdict.severity == .error && scene.verdict.cause.hasPrefix("Running, but storing nothing: s2 and s3"))
+  }
+
+  @Test mutating func `a server that has lost its data does not say that the cluster is new`() {
+    servers(.forming, 3, of: 3)
+    scene.cluster.hasFormed = true
+    #expect(scene.verdict.summary == "This server has neither a leader nor the cluster's data.")
+  }
+
   @Test mutating func `a missing server is told with what it costs`() {
     servers(.ready, 3, of: 3)
     #expect(scene.said == [])

@@ -24,6 +24,7 @@ public final class OutageScenario: Scenario {
   }
 
   /// A stall is noticed within two `stallTimeout`s, and a leader gives way after a third. An election follows.
+  private static let noticeTime = Interval.seconds(13)
   private static let reactionTime = Interval.seconds(25)
   private static let faultTime = Interval.seconds(70)
 
@@ -73,7 +74,12 @@ public final class OutageScenario: Scenario {
   private func hangDisk(of victim: VirtualAgent) {
     let end = simulation.now + Self.faultTime
     victim.diskHangsUntil = end
-    simulation.run(until: simulation.now + Self.reactionTime)
+    simulation.run(until: simulation.now + Self.noticeTime)
+    // This covers the first moments of a new leader, which knows nothing of its peers yet.
+    let cheerful = simulation.run(for: Self.reactionTime - Self.noticeTime) {
+      servers.contains { $0.server.map { $0.region.isEstablished && $0.region.autopilotSummary.isHealthy } == true }
+    }
+    if cheerful { fail("a leader calls a server with a hung disk healthy") }
     let witness = pick(servers.filter { $0 !== victim })
     if ask(victim, "GET", "/v1/agent/health")?.status == 200 { fail("a server with a hung disk is healthy") }
     if isHealthy(accordingTo: witness) { fail("autopilot sees no hung disk") }

@@ -61,6 +61,8 @@ extension Overview {
     public var servers: [Server] = []
     /// The agent's own account of why there is no leader, or no answer, and of what helps; empty for none.
     public var cause = "", remedy = ""
+    /// While `state` is `forming`: the cluster has had a leader before, and the answering server lacks its data.
+    public var hasFormed = false
 
     public init() {}
 
@@ -122,6 +124,13 @@ extension Overview {
     private static let subject = "Cluster"
 
     private var forming: Verdict {
+      if hasFormed {
+        var verdict = Verdict(
+          .noLeader, .error, Self.subject, "This server has neither a leader nor the cluster's data.")
+        verdict.cause = "It is new, or has lost or set aside its store, and waits for a leader to send the state."
+        verdict.remedy = remedy
+        return verdict
+      }
       let summary =
         present < expected
         ? "The cluster is forming: \(present) of \(expected) servers \(present == 1 ? "is" : "are") here."
@@ -147,6 +156,11 @@ extension Overview {
         verdict.remedy = "More than half of the servers must be running and reach each other."
         return verdict
       }
+      if reachableVoters >= needed, reachableVoters - stalledVoters < needed {
+        var verdict = stalled
+        verdict.cause = sentences(verdict.cause, "So there is no leader.", effect)
+        return verdict
+      }
       guard reachableVoters < needed else {
         var verdict = Verdict(.noLeader, .warning, Self.subject, "The servers are electing a leader.")
         verdict.cause = sentences(
@@ -164,8 +178,8 @@ extension Overview {
         whom = listed(names, with: lacking == 1 ? "or" : "and")
       }
       verdict.remedy =
-        "Start \(whom), or repair the network. If most servers have lost their data, use "
-        + "'nomadd operator raft recover'."
+        "Start \(whom), or repair the network. If they run, compare the clocks; after a 'nomadd rotate-ca' "
+        + "without this server, run 'nomadd join' here. If most servers have lost their data, use 'nomadd operator raft recover'."
       return verdict
     }
 
@@ -187,7 +201,10 @@ extension Overview {
       verdict.cause = sentences(
         missing { $0.isVoter || present < expected },
         spare > 0 ? "The cluster can lose \(spare) more." : "If one more fails, there will be no leader.")
-      verdict.remedy = "Start what is missing, or add a new server in its place."
+      let isGossiping = servers.contains { !$0.isReachable && $0.status == "alive" }
+      verdict.remedy = sentences(
+        "Start what is missing, or add a new server in its place.",
+        isGossiping ? "If it runs, check its RPC port, its certificate and its clock." : "")
       return verdict
     }
 

@@ -31,6 +31,11 @@ extension RaftNode {
   /// leader see it.
   public func stalledServers(at now: Instant) -> [String] { machine.stalledServers(at: now) }
 
+  /// On a leader, the IDs of the servers that have not answered it for `stallTimeout`; empty on other servers.
+  public func silentServers(at now: Instant) -> [String] {
+    machine.leadership.peers.filter { now - $0.lastContact >= machine.timings.stallTimeout }.map(\.server.id)
+  }
+
   /// Gives a leader's idle disk something to write, so that `diskStall` notices a hang before a caller does. Call it
   /// every few seconds. Followers do the same when they hear from their leader.
   public mutating func probeIdleDisk(at now: Instant, effects: inout Effects) {

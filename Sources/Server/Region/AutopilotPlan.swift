@@ -114,8 +114,9 @@ extension RegionMachine {
       health.isHealthy =
         entry?.status == .alive && behind <= settings.maxTrailingLogs && peer?.isStalled != true
         && health.lastContact <= settings.lastContactThreshold + .milliseconds(200)
-      // In a short log, even a new server that cannot read our snapshot is not far behind.
-      if !server.isVoter, health.lastIndex == .none { health.isHealthy = false }
+      // A new leader has no history of its peers, and in a short log even a server that stores nothing is not far
+      // behind. So a server is healthy only once it has stored an entry for this leader.
+      if health.lastIndex == .none || entry?.isDiskHanging == true { health.isHealthy = false }
       return health
     }
   }

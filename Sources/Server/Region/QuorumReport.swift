@@ -56,6 +56,7 @@ extension RegionMachine {
       leader: raft.leader?.address ?? "", term: raft.term.value, expected: self.configuration.bootstrapExpect,
       present: alive.count, voters: configuration.voterCount, needed: configuration.isEmpty ? 0 : configuration.quorum,
       servers: reportedServers, summary: "", remedy: "")
+    let storing = reachable.count - report.servers.count { $0.isVoter && $0.isReachable && $0.isStalled }
     if let leader = raft.leader {
       report.summary = "The leader is \(leader.address)."
       if duties?.isStopgap ?? false {
@@ -63,7 +64,8 @@ extension RegionMachine {
         report.remedy = "Start another voter."
       }
     } else if configuration.isEmpty {
-      report.summary = "There is no cluster yet: \(bootstrapText)."
+      let opening = self.configuration.hasFormed ? "This server lacks its cluster's data" : "There is no cluster yet"
+      report.summary = "\(opening): \(bootstrapText)."
       if let failure = joinFailure(orSilence: bootstrap.standing == .notJoined) {
         report.summary += " Joining fails: \(failure)."
       }
@@ -78,6 +80,10 @@ extension RegionMachine {
         report.remedy +=
           " A server that lost its data cannot vote; if a majority did, use 'nomadd operator raft recover'."
       }
+    } else if storing < configuration.quorum {
+      report.summary =
+        "There is no quorum: \(storing) of \(configuration.voterCount) voters can store writes, "
+        + "\(configuration.quorum) are needed."
     } else {
       report.summary =
         "An election is under way (term \(raft.term)); \(reachable.count) of "
@@ -99,7 +105,9 @@ extension RegionMachine {
   /// silent server failed.
   private func isReachable(_ server: RaftServer) -> Bool {
     if server.id == configuration.raftID { return true }
-    if isReplaced(server) { return false }
+    if isReplaced(server) || silentServers.contains(server.id) { return false }
+    // A vote waits for the disk, so such a server seems silent in an election.
+    if serversWithHangingDisks.contains(server.id) { return true }
     let contact = raft.contacts[server.id] ?? RaftContact()
     let answered = contact.answeredAt ?? .start
     let failed = contact.failedAt ?? .start
@@ -110,6 +118,7 @@ extension RegionMachine {
 
   /// What Raft says against a server that gossip believes alive.
   func raftNote(_ id: String) -> String {
+    if silentServers.contains(id) { return "does not answer the leader over Raft" }
     guard raft.leader == nil, let contact = raft.contacts[id], let failed = contact.failedAt,
       failed > contact.answeredAt ?? .start, now.instant - failed < Self.contactMemory
     else { return "" }
@@ -126,8 +135,9 @@ extension RegionMachine {
         + "there, run 'nomad server bootstrap' against this server."
     case .joinsCluster(let name): "If this lasts, see 'nomad operator quorum' on \(name)."
     case .waitsForLeader where configuration.hasFormed:
-      "If other servers run, run 'nomadd join' here with a token of theirs. If all are lost, run "
-        + "'nomadd init --from-backup'."
+      "If other servers have a leader, run 'nomadd join' here with a token of theirs. If a majority has lost or "
+        + "damaged its data, stop one that is intact, or else this one, and run 'nomadd operator raft recover' there. "
+        + "If no data is left, run 'nomadd init --from-backup'."
     case .waitsForLeader: "Set bootstrap_expect, or join a cluster that has a leader."
     case .leftToPeer, .ready, .finished: ""
     }
@@ -151,7 +161,7 @@ extension RegionMachine {
           name: "(unknown)", id: server.id, address: server.address, status: "unknown", isVoter: server.isVoter,
           expect: 0, note: "a Raft peer that gossip does not show"))
     }
-    let stalled = raft.stalledServers(at: now.instant)
+    let stalled = raft.stalledServers(at: now.instant) + serversWithHangingDisks
     for (position, server) in list.enumerated() where server.status != "left" {
       let member = raft.configuration.servers.first { $0.address == server.address }
       if let member, stalled.contains(member.id) {

@@ -23,7 +23,8 @@ extension RegionMachine {
     let build = configuration.deviations.isNomad ? self.build : directory.build(atLeast: configuration.build)
     let wanted = Announcement(
       cluster: cluster ?? announcement.cluster, build: build,
-      isFounder: announcement.isFounder || configuration.isFounder(of: raft.configuration), expiries: expiries)
+      isFounder: announcement.isFounder || configuration.isFounder(of: raft.configuration), expiries: expiries,
+      trouble: trouble)
     guard wanted != announcement else { return }
     if build != self.build {
       effects.log.log(.info, "nomad", "announcing the build of the region's Nomad servers", ["build": build])

@@ -13,8 +13,10 @@ extension RegionMachine {
       return "there is no leader that could remove this server from the cluster; " + quorumReport.summary
     }
     let others = servers.filter { $0.isVoter && $0.id != configuration.raftID }
+    let useless = silentServers + serversWithHangingDisks + raft.stalledServers(at: now.instant)
     let alive = others.count { server in
-      directory.localAlive.contains { $0.raftID == server.id || "\($0.address)" == server.address }
+      !useless.contains(server.id)
+        && directory.localAlive.contains { $0.raftID == server.id || "\($0.address)" == server.address }
     }
     let needed = others.count / 2 + 1
     guard alive < needed else { return nil }

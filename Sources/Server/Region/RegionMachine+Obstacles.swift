@@ -2,6 +2,16 @@ import Base
 import Membership
 import Raft
 
+/// What one server knows of Raft's troubles and the others cannot see. It travels in gossip tags, which need neither a
+/// leader, nor a disk, nor the RPC port.
+struct ReplicationTrouble: Hashable, Sendable {
+  var isDiskHanging = false
+  /// As `ServerEntry.silentServers`.
+  var silentServers: [String] = []
+
+  static let silentServersMax = 7
+}
+
 /// What stands in the way besides missing servers: a disk that hangs, a firewall that drops UDP, a name that two
 /// servers have.
 extension RegionMachine {
@@ -39,6 +49,40 @@ extension RegionMachine {
     return storing < raft.configuration.quorum ? "no majority of the servers stores the leader's writes" : nil
   }
 
+  mutating func announceTrouble(_ effects: inout Effects) {
+    var current = ReplicationTrouble(isDiskHanging: raft.diskStall(at: now.instant) != nil)
+    let silent = raft.silentServers(at: now.instant)
+    if !silent.isEmpty {
+      let alive = directory.localAlive.filter { silent.contains($0.raftID) }
+      current.silentServers = alive.prefix(ReplicationTrouble.silentServersMax).map(\.shortID)
+    }
+    guard current != trouble else { return }
+    trouble = current
+    announce(&effects)
+  }
+
+  /// The Raft IDs of the servers that gossip shows alive, and that do not answer the leader.
+  var silentServers: [String] {
+    guard let leader = raft.leader else { return [] }
+    let alive = directory.localAlive
+    if raft.role == .leader { return alive.map(\.raftID).filter(raft.silentServers(at: now.instant).contains) }
+    let announced = alive.first { "\($0.address)" == leader.address }?.silentServers ?? []
+    return alive.filter { announced.contains($0.shortID) && $0.raftID != configuration.raftID }.map(\.raftID)
+  }
+
+  /// The Raft IDs of the other servers that say that their disk hangs.
+  var serversWithHangingDisks: [String] {
+    directory.localAlive.filter { $0.isDiskHanging && $0.raftID != configuration.raftID }.map(\.raftID)
+  }
+
+  private func addSilence(to report: inout QuorumReport) {
+    let silent = silentServers
+    let names = directory.localAlive.filter { silent.contains($0.raftID) }.map(\.gossipName)
+    guard !names.isEmpty else { return }
+    report.summary += " The leader gets no answer from \(names.joined(separator: ", "))."
+    report.add(remedy: "Start the agent there. If it runs, check its RPC port, its certificate and its clock.")
+  }
+
   private func addStalls(to report: inout QuorumReport) {
     let diskStall = raft.diskStall(at: now.instant)
     if let diskStall {
@@ -55,6 +99,7 @@ extension RegionMachine {
 
   func addObstacles(to report: inout QuorumReport) {
     addStalls(to: &report)
+    addSilence(to: &report)
     let blocked = datagramBlocked
     if !blocked.isEmpty {
       report.summary +=
@@ -77,7 +122,11 @@ extension RegionMachine {
       return "its name is also claimed by the server at \(verdict.claimant)"
     }
     let isBlocked = datagramBlocked.contains(entry.gossipName)
-    let notes = [entry.isWitness ? "witness" : "", raftNote(entry.raftID), isBlocked ? "UDP blocked, TCP works" : ""]
+    let hangs = entry.isDiskHanging && entry.status == .alive
+    let notes = [
+      entry.isWitness ? "witness" : "", hangs ? "its disk hangs" : raftNote(entry.raftID),
+      isBlocked ? "UDP blocked, TCP works" : "",
+    ]
     return notes.filter { !$0.isEmpty }.joined(separator: "; ")
   }
 

@@ -56,6 +56,7 @@ public struct RegionMachine {
   var announcement: Announcement
   /// What `announce(expiries:)` was last given.
   var expiries = ""
+  var trouble = ReplicationTrouble()
   var complaints = Complaints()
   var activity = RegionActivity()
 
@@ -73,6 +74,7 @@ public struct RegionMachine {
     var build: String
     var isFounder: Bool
     var expiries = ""
+    var trouble = ReplicationTrouble()
   }
 
   /// `facts` come from the restored state.
@@ -212,6 +214,7 @@ public struct RegionMachine {
     if joins.loop.deadline.isDue(at: instant) { pollJoining(&effects) }
     continueLeaving(&effects)
     performDuties(&effects)
+    announceTrouble(&effects)
     // Without a leader, who is reachable over Raft changes without any other sign.
     if raft.leader == nil { status.isStale = true }
   }

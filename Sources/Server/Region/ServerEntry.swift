@@ -45,6 +45,10 @@ public struct ServerEntry: Hashable, Sendable {
   public var cluster: String
   /// The tag `expires`: which of its credentials are about to end, in the text form of `Expiry`; mostly empty.
   public var expiries: String
+  /// Whether the tag `disk_hangs` is present: its disk has not completed a write for some seconds.
+  public var isDiskHanging: Bool
+  /// The tag `silent` of a leader: the `shortID`s of the servers that gossip shows alive and that do not answer it.
+  public var silentServers: [String]
 
   /// Why a member is not a server; logged once, and the member is ignored everywhere else.
   public enum Refusal: Error, Hashable, Sendable {
@@ -79,6 +83,8 @@ public struct ServerEntry: Hashable, Sendable {
     nomaddVersion = try integer("nomadd", absent: 0)
     cluster = tags["cluster"] ?? ""
     expiries = tags["expires"] ?? ""
+    isDiskHanging = tags["disk_hangs"] != nil
+    silentServers = tags["silent"]?.split(separator: ",").map(String.init) ?? []
     bootstrapsAlone = tags["bootstrap"] != nil
     isVoter = tags["nonvoter"] == nil
     isWitness = tags["witness"] != nil
@@ -97,6 +103,9 @@ public struct ServerEntry: Hashable, Sendable {
 
   /// The ID in the Raft configuration: `id` from Raft protocol 3 on, and the address before that.
   public var raftID: String { raftVersion >= 3 ? id : "\(address)" }
+
+  /// Names the server among those of its region in few bytes, because all tags together may have only 512.
+  var shortID: String { String(id.prefix(8)) }
 
   /// Starts like a version: digits, then a dot or the end.
   private static func isVersion(_ text: String) -> Bool {
@@ -118,6 +127,8 @@ public struct ServerEntry: Hashable, Sendable {
     if !configuration.revision.isEmpty { tags["revision"] = configuration.revision }
     if configuration.bootstrapExpect != 0 { tags["expect"] = "\(configuration.bootstrapExpect)" }
     if !said.expiries.isEmpty { tags["expires"] = said.expiries }
+    if said.trouble.isDiskHanging { tags["disk_hangs"] = "1" }
+    if !said.trouble.silentServers.isEmpty { tags["silent"] = said.trouble.silentServers.joined(separator: ",") }
     if said.isFounder { tags["bootstrap"] = "1" }
     if !configuration.isVoter { tags["nonvoter"] = "1" }
     if configuration.isWitness { tags["witness"] = "1" }

@@ -83,6 +83,7 @@ extension RegionMachine {
     cluster.reachableVoters = cluster.servers.count { $0.isVoter && $0.isReachable }
     cluster.stalledVoters = cluster.servers.count { $0.isVoter && $0.isReachable && $0.isStalled }
     if cluster.state == .forming {
+      cluster.hasFormed = configuration.hasFormed
       (cluster.cause, cluster.remedy) = (String(report.summary.drop { $0 != ":" }.dropFirst(2)), report.remedy)
     }
     return cluster
