@@ -45,6 +45,18 @@ import Workload
     #expect(scene.said.map { $0.hasPrefix("error worker: " + words) } == [true], "\(scene.said)")
   }
 
+  @Test mutating func `an event from a clock that was ahead does not hide the later ones`() {
+    let day: Int64 = 24 * 3600
+    let earlier: [TaskEvent] = [.started(-day), .exited(-day, 3), .restarting(-day)]
+    scene.allocation(.pending, restarts: 2, earlier + [.started(6), .exited(5, 3), .restarting(5)])
+    let expected = scene.verdict.nextAt
+    #expect(expected == Scene.ago(-10).unixMilliseconds)
+    // The restart has not been announced yet, and the one from the wrong clock is not it.
+    scene.allocations = []
+    scene.allocation(.pending, restarts: 2, earlier + [.started(6), .exited(5, 3), .at(5, "Not Restarting", "")])
+    #expect(scene.verdict.nextAt == 0)
+  }
+
   @Test mutating func `a restart that somebody asked for is no crash`() {
     scene.allocation(
       .pending, restarts: 1, [.started(60), .at(2, "Restart Signaled"), .exited(1, 130), .restarting(1)])

@@ -76,22 +76,24 @@ struct TaskTrouble {
     let events = state.decodedEvents()
     let failures = Self.failures(in: events, hasFailed: state.hasFailed)
     guard let first = failures.first, let last = failures.last else { return nil }
+    // A node's clock may have been wrong for some of the events, so only their positions give the order.
+    let later = events.dropFirst(last.position + 1)
+    let startsSince = later.count { $0.type == "Started" }
     switch state.state {
     case .dead:
       // Stopped in the middle of its restarts, as when a failed deployment is rolled back.
-      let wasWaiting = !events.contains { $0.type == "Started" && $0.time > last.time }
+      let wasWaiting = startsSince == 0
       guard state.hasFailed || (allocation.desiredStatus != .run && wasWaiting) else { return nil }
       phase = .failed
     case .running:
       let needed = failures.count > 1 ? min(max(Self.probation, last.ran * 2), Self.longestProbation) : Self.probation
-      guard now - state.startedAt.wall < needed,
-        events.count(where: { $0.type == "Started" && $0.time > last.time }) <= 1
-      else { return nil }
+      let age = now - state.startedAt.wall
+      guard age + Self.longestProbation >= .zero, startsSince <= 1, age < needed else { return nil }
       phase = .probation
     case .pending, .unset:
       // After an operator's restart, an old failure says nothing.
-      guard !events.contains(where: { $0.type == "Started" && $0.time > last.time }) else { return nil }
-      let restart = events.last { $0.type == "Restarting" && $0.time >= last.time }
+      guard startsSince == 0 else { return nil }
+      let restart = later.last { $0.type == "Restarting" }
       phase = .restarting(at: restart.map { $0.time + .nanoseconds(Int64($0.details["start_delay"] ?? "") ?? 0) })
     }
     (self.allocation, self.task, problem, restarts) = (allocation, task, last.problem, state.restarts)
@@ -99,36 +101,40 @@ struct TaskTrouble {
     if case .cannotStart = last.problem { ranAt = nil } else { ranAt = last.time }
   }
 
+  /// `position` is that of the event among the task's.
+  private typealias Failure = (problem: Problem, time: WallTime, ran: Interval, position: Int)
+
   /// An end that somebody asked for is no failure, unless a check did.
-  private static func failures(in events: [TaskEvent], hasFailed: Bool) -> [(
-    problem: Problem, time: WallTime, ran: Interval
-  )] {
-    var found: [(problem: Problem, time: WallTime, ran: Interval)] = []
+  private static func failures(in events: [TaskEvent], hasFailed: Bool) -> [Failure] {
+    var found: [Failure] = []
     var startedAt: WallTime?
     var isAsked = false
     for (position, event) in events.enumerated() {
       let ran = startedAt.map { event.time - $0 } ?? .zero
+      func add(_ problem: Problem, ran: Interval) { found.append((problem, event.time, ran, position)) }
       switch event.type {
       case "Started": (startedAt, isAsked) = (event.time, false)
       case "Restart Signaled":
         isAsked = true
-        if event.message.hasPrefix("healthcheck") { found.append((.killed(event.message), event.time, ran)) }
+        if event.message.hasPrefix("healthcheck") { add(.killed(event.message), ran: ran) }
       case "Killing":
         isAsked = true
         guard event.details["fails_task"] == "true" else { continue }
-        found.append((startedAt == nil ? .cannotStart(event.message) : .killed(event.message), event.time, ran))
+        add(startedAt == nil ? .cannotStart(event.message) : .killed(event.message), ran: ran)
       case "Terminated" where !isAsked:
         // What followed tells, not the code: a service fails even with 0, and a task may declare others a success.
         let following = events.dropFirst(position + 1).first?.type
         let isRepeated = following == "Restarting" || following == "Not Restarting"
         if isRepeated || (hasFailed && event.details["exit_code"] ?? "0" != "0") {
-          found.append((.exit(event), event.time, ran))
+          add(.exit(event), ran: ran)
         }
-      case let type where startFailures.contains(type): found.append((.cannotStart(event.message), event.time, .zero))
+      case let type where startFailures.contains(type): add(.cannotStart(event.message), ran: .zero)
       default: break
       }
     }
-    if found.isEmpty, hasFailed, let last = events.last { found.append((.killed(last.message), last.time, .zero)) }
+    if found.isEmpty, hasFailed, let last = events.last {
+      found.append((.killed(last.message), last.time, .zero, events.count - 1))
+    }
     return found
   }
 
