@@ -122,7 +122,9 @@ extension GossipMachine {
     let record = nodes[id]
     if record.address != address {
       let reclaimTime = configuration.deadNodeReclaimTime
-      let isReclaimable = reclaimTime > .zero && now - record.stateChange >= reclaimTime
+      // The replacement of a lost server need not wait until the dead record is forgotten, which takes a minute more.
+      let isReplacement = record.kinship == .neighbour && above.kinship(of: alive.metadata) == .neighbour
+      let isReclaimable = isReplacement || reclaimTime > .zero && now - record.stateChange >= reclaimTime
       // A name stays with its address until that address goes silent. If two live nodes claim it, both must be told.
       let isReturn = id != localID && record.state != .alive && above.isReturn(of: record, alive)
       guard id != localID, isReturn || record.state == .left || (record.state == .dead && isReclaimable) else {

@@ -150,7 +150,8 @@ extension SerfLayer: GossipLayer {
       return "Member '\(name.text())' belongs to cluster \(other) of region \(tags["region"] ?? ""), but this server "
         + "to \(configuration.tags["cluster"] ?? ""): two established clusters of one region cannot be joined; both go "
         + "on unchanged. Remove the address from retry_join. If one was founded by mistake and has no job that you "
-        + "need, start its servers with new data directories and the bootstrap_expect of the others"
+        + "need, start its servers with new data directories and the bootstrap_expect of the others. If one was "
+        + "restored from a backup of the other, try again when the lost servers count as failed, within two minutes"
     }
     if let region = foreignRegion(in: tags), detachments.contains(region) {
       return "Member '\(name.text())' is in region \(region), which was detached from this region; to allow it again, "
