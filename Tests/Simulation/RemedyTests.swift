@@ -1,3 +1,5 @@
+import Base
+import Region
 import Simulator
 import Testing
 
@@ -12,12 +14,43 @@ import Testing
     #expect(ScenarioResult.run(MembershipScenario.self, seed: 11).violations == [])
   }
 
+  @Test func `a replacement with the name of a lost server is admitted as soon as that one has failed`() {
+    let simulation = Simulation(seed: 1)
+    let join = (0..<3).map { SocketAddress(AgentPlan.host($0), port: AgentPlan.gossipPort) }
+    let servers = (0..<3).map { number in
+      let plan = AgentPlan.ServerPlan(bootstrapExpect: 3, join: join)
+      return simulation.add(AgentPlan(name: "server-\(number)", host: AgentPlan.host(number), server: plan))
+    }
+    for server in servers { simulation.start(server) }
+    #expect(simulation.run(for: .seconds(30)) { simulation.defect(of: "global") == nil })
+    let lost = servers[2]
+    let formerID = lost.serverID
+    func isAlive(_ id: String) -> Bool {
+      servers[0].server?.region.directory.localAlive.contains { $0.id == id } == true
+    }
+    simulation.crash(lost, .power)
+    simulation.wipe(lost)
+    simulation.move(lost, to: AgentPlan.host(9))
+    simulation.start(lost)
+    #expect(simulation.run(for: .seconds(60), step: .milliseconds(200)) { !isAlive(formerID) })
+    #expect(simulation.run(for: .seconds(5)) { isAlive(lost.serverID) })
+  }
+
   @Test func `work that ended before a restore neither runs again nor stays running`() {
     Seeds.play(RestoreScenario.self, runs: 8, test: "work that ended before a restore")
   }
 
   @Test func `a copied machine runs none of the original's allocations`() {
     Seeds.play(CopyScenario.self, runs: 8, test: "a copied machine runs none")
+  }
+
+  @Test func `a secure cluster comes back by the guide's commands`() {
+    Seeds.play(SecureScenario.self, runs: 3, test: "a secure cluster comes back")
+  }
+
+  @Test func `a seed repeats its run although keys and signatures are real`() {
+    let runs = (0..<2).map { _ in ScenarioResult.run(SecureScenario(seed: 1, accidents: [.rotation])) }
+    #expect(runs[0].violations == [] && runs[0].statistics.events == runs[1].statistics.events)
   }
 
   @Test func `a time from a wrong clock holds nothing up`() {

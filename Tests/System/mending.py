@@ -2,7 +2,7 @@
 import itertools
 import shutil
 
-from harness import expect, expect_in, wait
+from harness import eventually, expect, expect_in, wait
 from harness.host import Host, form, printed_tokens, sleepers
 from harness.parts import run_parts
 
@@ -202,7 +202,113 @@ def wrong_clocks():
     wait("the task", lambda: sleepers(200000) == tasks)
 
 
+def a_restore_is_repeated():
+    """Nodes of a backup get no work until they are back, and `init --from-backup` again keeps the keys of today"""
+    cluster, new = form(1, 2), Host("new")
+    lost, (back, away) = cluster.servers[0], cluster.clients
+    lost.run("nomad operator backup && cp $(ls /var/lib/nomadd/backups/*.tar | tail -n 1) backup.tar")
+    lost.kill()
+    restore = f"nomadd init --from-backup {lost.root}/backup.tar"
+    token = printed_tokens(new.run(restore))["c"]
+    back.join(token)
+    expect_in(new.attempt("nomad status")[1], "has not found the restored cluster", away.address)
+    new.run_job("fresh", 200001, 1)
+    expect(len(new.api("/v1/job/fresh/allocations")), 1)
+    away.join(token)
+    wait("the new job on the second node", lambda: len(sleepers(200001)) == 2)
+    cluster.servers = [new]
+
+    new.run("nomadd rotate-ca --yes\nkey=$(nomad operator gossip keyring generate)\n"
+            "nomad operator gossip keyring install $key && nomad operator gossip keyring use $key")
+    files = [new.config / "tls/ca.pem", new.data / "server/ca-key.pem", new.data / "server/serf.keyring"]
+    before = [file.read_text() for file in files]
+    expect_in(new.run(restore), "keeps what it has written")
+    expect([file.read_text() for file in files], before)
+    cluster.check()
+
+    # The snapshot brings the first management token back, and ends the one that has replaced it.
+    new.run("nomad operator snapshot save before.snap\n"
+            "old=$(nomad acl token self | awk '/^Accessor ID/ { print $4 }')\n"
+            "nomad acl token create -type management -t '{{.SecretID}}' > token\n"
+            "cp token /etc/nomadd.d/management.token && nomad acl token delete $old")
+    expect_in(new.run("nomad operator snapshot restore before.snap"), "'nomadd init' puts a valid one")
+    new.run("nomad acl token list", 1)
+    new.run("nomadd init && nomad acl token list")
+
+
+def regions_are_connected_again():
+    """A region that has lost its replication token, its servers or the CA says so, and `--federate-with` mends it"""
+    home, west = form(1, 0).servers[0], Host("west")
+
+    def federate(host, other=home, options=""):
+        return host.run(f"nomadd init {options} --federate-with {other.token('server')}")
+
+    def replicates(host):
+        secret = home.ask("nomad acl token create -type management -global -t '{{.SecretID}}'").strip()
+        eventually(lambda: host.run(f"NOMAD_TOKEN={secret} nomad acl token list"), 120, 1)
+
+    home.run("nomad operator snapshot save before.snap")
+    federate(west, options="--region west")
+    replicates(west)
+    starts = west.journal.read_text().count("Log data will stream")
+    federate(west)
+    expect(west.journal.read_text().count("Log data will stream"), starts)
+
+    home.run("nomad operator snapshot restore before.snap")
+    wait("the verdict", lambda: "are not being replicated" in west.attempt("nomad status")[1], 150, 1)
+    federate(west)
+    replicates(west)
+    wait("its end", lambda: "are not being replicated" not in west.attempt("nomad status")[1], 60, 1)
+
+    for absent, present, region in ((west, home, "west"), (home, west, "global")):
+        absent.kill()
+        expect_in(present.run(f"nomadd rotate-ca --yes --without {region}"), "--federate-with")
+        token = present.token("server")
+        expect_in(absent.run(f"nomadd join {token}", 1), "--federate-with")
+        absent.run(f"nomadd init --federate-with {token}")
+        replicates(west)
+    home.await_state()
+
+    west.ask("nomad operator backup")
+    west.kill()
+    home.ask("nomad server force-leave -prune west.west")
+    new, backup = Host("west2"), sorted(west.data.glob("backups/*.tar"))[-1]
+    expect_in(new.run(f"nomadd init --from-backup {backup}"), "--federate-with")
+    federate(new, options=f"--from-backup {backup}")
+    replicates(new)
+
+
+def clients_are_copied_or_damaged():
+    """`join` makes a copied client a node with a key of its own, and a damaged `secure.hcl` opens no agent"""
+    cluster = form(1, 1)
+    server, original = cluster.servers[0], cluster.clients[0]
+    copy = Host("copy")
+    copy.run(f"cp -a {original.config}/. /etc/nomadd.d && cp -a {original.data} /var/lib\n"
+             f"cat {original.root.parent}/machine-id > /etc/machine-id")
+    # The copy's records name the original's processes, as they could not on another machine.
+    copy.run("rm -rf /var/lib/nomadd/client/tasks")
+    server.run("nomad job stop -detach steady")
+    expect_in(copy.join(server.token("client")), "becomes a new node")
+    server.await_cluster([server], [original, copy])
+    expect(len({(host.config / "tls/agent-key.pem").read_text() for host in (original, copy)}), 2)
+
+    for host, role, damage in ((copy, "client", ": > secure.hcl"), (copy, "client", "rm secure.hcl"),
+                               (server, "server", "sed -i '/^acl {/,/^}/d' secure.hcl")):
+        token = server.token(role)
+        host.kill()
+        host.run(f"cd /etc/nomadd.d && {damage}")
+        expect_in(host.run("timeout 20 nomadd --config /etc/nomadd.d", 1), "secure.hcl is missing or damaged")
+        host.run("nomadd init" if role == "server" else f"nomadd join {token}")
+        server.await_cluster([server], [original, copy])
+
+    copy.join(server.token("server"))
+    copy.kill()
+    copy.run("sed -i '/^server {/,/^}/d' /etc/nomadd.d/options.hcl")
+    expect_in(copy.run(f"nomadd join {server.token('client')}", 1), "must not keep the CA's key")
+
+
 def main():
     return run_parts(__doc__, [
-        servers_return, a_blocked_server, a_moving_server_is_killed, inits_are_killed, joins_are_killed,
-        the_data_is_lost, clients_change, wrong_clocks])
+        regions_are_connected_again, servers_return, a_blocked_server, a_moving_server_is_killed, inits_are_killed,
+        joins_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated, clients_are_copied_or_damaged,
+        wrong_clocks])

@@ -261,7 +261,9 @@ public final class SecureScenario: Scenario {
 
   /// Kills one of the servers that run now at a random moment, and starts it again a little later.
   private func restartServer(within window: Interval) {
-    let victim = simulation.draw(from: servers.filter(\.isRunning))
+    let running = servers.filter(\.isRunning)
+    guard !running.isEmpty else { return }
+    let victim = simulation.draw(from: running)
     let life = victim.life
     simulation.after(simulation.random.interval(.zero, window)) { [simulation] in
       guard victim.isRunning, victim.life == life else { return }

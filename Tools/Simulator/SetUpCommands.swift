@@ -4,6 +4,7 @@ import Crypto
 import Joining
 import Raft
 import Server
+import State
 
 /// `nomadd init`, `join` and `rotate-ca` on virtual machines.
 ///
@@ -34,13 +35,15 @@ final class SetUpCommands {
 
   /// `init --from-backup` on an empty machine.
   func initialise(_ server: VirtualAgent, from archive: [UInt8], with authority: ClusterAuthority) throws {
-    var state = Spool()
-    let saved = try SnapshotArchive.read(Spool(archive)) { state.append($0) }
+    var bytes = Spool()
+    let saved = try SnapshotArchive.read(Spool(archive)) { bytes.append($0) }
+    var state = try StateStore(snapshot: bytes, index: saved.index.value)
+    state.awaitNodes(in: server.plan.region, at: simulation.moment(server).wall)
     let alone = RaftConfiguration([RaftServer(id: server.serverID, address: "\(server.plan.rpcAddress)")])
     let metadata = SnapshotMetadata(
-      index: saved.index.next, term: saved.term, configuration: alone, configurationIndex: 1,
+      index: LogIndex(state.lastIndex).next, term: saved.term, configuration: alone, configurationIndex: 1,
       cluster: simulation.random.uuid())
-    server.disk.plant(metadata, state: state.inMemory)
+    server.disk.plant(metadata, state: state.encodedSnapshot())
     let credentials = try install(authority, key: .drawn(from: &simulation.random), on: server)
     credentials.hasFormed = true
     credentials.clientsAwaitedUntil = time(on: server, plus: ServerConfiguration.clientsAwaitedFor)

@@ -110,6 +110,9 @@ extension AgentMachine {
       found.append(
         Expiry.approaching(.replicationToken, from: life.start.unixSeconds, until: life.end.unixSeconds, at: wall))
     }
+    if readServer({ [now] in $0.isReplicationFailing(at: now.instant) }) == true {
+      found.append(Expiry(.failingReplication, end: 0))
+    }
     return found.compactMap { $0 }
   }
 }

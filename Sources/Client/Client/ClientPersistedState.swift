@@ -27,7 +27,7 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
   /// Name, HTTP address and machine ID with which the servers last accepted the node; empty if they never have.
   var acceptedAs = ""
   /// The servers have refused this agent because another one is its node, and have not accepted it since.
-  var isRefused = false
+  public internal(set) var isRefused = false
   var finished = FinishedAllocations()
 
   /// Without an identity; for reading.

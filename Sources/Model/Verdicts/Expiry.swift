@@ -20,9 +20,11 @@ public struct Expiry: Hashable, Sendable {
     case unfinishedRotation = "rotation"
     /// The agent cannot write its audit log. This has no time either.
     case failingAuditLog = "audit"
+    /// The leader of a further region cannot copy the ACLs, as when its token was deleted. It has no time.
+    case failingReplication = "replication"
 
     /// Whether it is a credential with an end, and not a state that lasts until it is mended.
-    public var hasEnd: Bool { self != .unfinishedRotation && self != .failingAuditLog }
+    public var hasEnd: Bool { ![.unfinishedRotation, .failingAuditLog, .failingReplication].contains(self) }
   }
 
   /// Which credential it is.
@@ -77,6 +79,7 @@ public struct Expiry: Hashable, Sendable {
     case .replicationToken: "The ACL replication token \(ending)."
     case .unfinishedRotation: "The replacement of the CA is not finished."
     case .failingAuditLog: "The audit log cannot be written."
+    case .failingReplication: "The ACLs of the authoritative region are not being replicated."
     }
   }
 
@@ -91,6 +94,9 @@ public struct Expiry: Hashable, Sendable {
     case .replicationToken: "Put a management token without an expiry into acl.replication_token, and restart."
     case .unfinishedRotation: "Run 'nomadd rotate-ca' again, on the server where it was begun if that is there."
     case .failingAuditLog: "The agent's log says why, under 'cannot write the audit log'. It keeps trying."
+    case .failingReplication:
+      "Check that the authoritative region has a leader and is among 'nomad server members'. If its replication token "
+        + "is gone, run 'nomadd init --federate-with' here with a server's token of that region."
     }
   }
 
@@ -103,6 +109,7 @@ public struct Expiry: Hashable, Sendable {
     case .unfinishedRotation: "Until it is, certificates of the former CA are still accepted."
     case .failingAuditLog:
       "Changes go on. Their lines wait in memory, and are lost when that is full or the agent stops."
+    case .failingReplication: "Global tokens that are deleted there stay valid here, and new ones do not work."
     }
   }
 
@@ -114,6 +121,7 @@ public struct Expiry: Hashable, Sendable {
     case .replicationToken: .tokenExpiring
     case .unfinishedRotation: .rotationUnfinished
     case .failingAuditLog: .auditLogFailing
+    case .failingReplication: .replicationFailing
     }
   }
 

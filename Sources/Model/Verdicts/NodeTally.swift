@@ -51,6 +51,7 @@ struct NodeTally {
       .compactMap(\.verdict)
     let kinds: [(Verdict.Kind, String)] = [
       (.nodeDown, "are down"), (.nodeDraining, "are draining"), (.nodeIneligible, "take no new work"),
+      (.nodeAwaited, "have not found the restored cluster"),
     ]
     return kinds.flatMap { kind, predicate in
       let alike = all.filter { $0.kind == kind }
@@ -58,7 +59,9 @@ struct NodeTally {
       let severity = alike.map(\.severity).min { $0.rank < $1.rank } ?? .warning
       var verdict = Verdict(kind, severity, "Nodes", "\(alike.count) of \(nodes.count) nodes \(predicate).")
       (verdict.cause, verdict.since) = ("They are \(listed(alike.map(\.subject))).", alike.map(\.since).min() ?? 0)
-      if kind == .nodeDown {
+      if kind == .nodeAwaited {
+        verdict.remedy = "Run 'nomadd join' on each, with a token from 'nomadd join-token client'."
+      } else if kind == .nodeDown {
         verdict.remedy = "Look for what they share: a network, power, or a change to their agents."
       }
       verdict.actions = [Verdict.Action(.node, "Nodes", "nomad node status")]
@@ -68,6 +71,11 @@ struct NodeTally {
 
   private var isDrained: Bool {
     !row.isEligible && row.allocations == 0 && (try? node.lastDrain.decoded())?.status == "complete"
+  }
+
+  private var isAwaited: Bool {
+    row.status == Node.initializing
+      && (try? node.events.decoded())?.contains { $0.message == NodeEvent.awaitedAfterRestore } == true
   }
 
   private var verdict: Verdict? {
@@ -85,6 +93,12 @@ struct NodeTally {
       verdict.remedy =
         "Check that the machine at \(row.address) is on, that its agent runs, and that it reaches a server."
       verdict.since = Interval.seconds(max(0, node.statusUpdatedAt)).nanoseconds / 1_000_000
+    } else if isAwaited {
+      verdict = Verdict(.nodeAwaited, .warning, row.name, "The node has not found the restored cluster.")
+      verdict.cause = "It gets no new work, and its instances count as lost if it stays away."
+      verdict.remedy =
+        "Run 'nomadd join' on the machine at \(row.address), with a token from 'nomadd join-token client'. If the "
+        + "machine is gone, drain the node with -force."
     } else if row.isDraining {
       verdict = Verdict(.nodeDraining, .notice, row.name, "The node is draining.")
       verdict.cause = "\(counted(row.allocations, "instance")) \(row.allocations == 1 ? "is" : "are") still on it."

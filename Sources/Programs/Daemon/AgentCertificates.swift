@@ -25,7 +25,7 @@ struct AgentCertificates {
     guard let credentials = TLSContext.Credentials(chain: chain, key: key) else {
       throw StartFailure(
         sentence: "tls.key_file \(tls.keyFile) is not the key of the first certificate in \(tls.certFile); "
-          + "name the two files that were made together")
+          + "name the two files that were made together" + Self.repair(of: tls.keyFile))
     }
     let suites = tls.cipherSuites.split(separator: ",").map { String($0.filter { !$0.isWhitespace }) }
     do throws(CryptoError) {
@@ -46,7 +46,8 @@ struct AgentCertificates {
     _ setting: String, _ path: String, _ content: String, _ parse: (String) throws(CryptoError) -> Value
   ) throws(StartFailure) -> Value {
     func failure(_ reason: String) -> StartFailure {
-      StartFailure(sentence: "tls.\(setting) \(path): \(reason); name a readable PEM file with \(content)")
+      StartFailure(
+        sentence: "tls.\(setting) \(path): \(reason); name a readable PEM file with \(content)" + repair(of: path))
     }
     let bytes: [UInt8]?
     do throws(DurableError) { bytes = try SmallFile(path).read() } catch { throw failure("\(error)") }
@@ -54,6 +55,12 @@ struct AgentCertificates {
     do throws(CryptoError) { return try parse(String(decoding: bytes, as: UTF8.self)) } catch {
       throw failure(error.description)
     }
+  }
+
+  /// The end of a sentence about a damaged file, if `nomadd init` or `nomadd join` has written it.
+  private static func repair(of path: String) -> String {
+    SmallFile.exists(path.parentDirectory.parentDirectory + "/" + SetUpDirectory.optionsName)
+      ? ", or let `nomadd join` with a new token write it again (`nomadd init` on the only server)" : ""
   }
 
   private static func flaw(

@@ -105,6 +105,7 @@ struct AgentStart {
     let cleared = try StartFailure.reporting { () throws(DurableError) in
       try DamagedFiles.clearPlaces(of: configuration)
     }
+    try SetUpDirectory.checkProtections(of: configuration)
     try ServerSecrets.checkAuthority(of: configuration)
     let membership = try StoredMembership(configuration, resolved, at: loop.moment)
     configuration.server.initialManagementSecret = membership.managementSecret

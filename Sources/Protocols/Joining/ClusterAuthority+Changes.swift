@@ -13,6 +13,9 @@ extension ClusterAuthority {
   /// Reads what `pem` has written. Throws unless it holds a key, and that key's certificate before any other.
   public init(pem text: String, region: String) throws(CryptoError) {
     let certificates = try Certificate.all(inPEM: text)
+    guard certificates.allSatisfy({ $0.isSigned(by: $0) }) else {
+      throw CryptoError("a certificate in it is damaged, or not that of a CA which has signed itself")
+    }
     self.init(try CertificateAuthority(certificate: certificates[0], key: PrivateKey(pem: text)), region: region)
     if certificates.count > 1 { trusted = Array(certificates.dropFirst()).distinct }
     guard trusted.contains(where: { $0.pin == pin }) else { throw CryptoError("its own CA is not among the trusted") }

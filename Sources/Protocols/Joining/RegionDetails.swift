@@ -57,6 +57,9 @@ public struct AgentIdentity: Record, Hashable, Sendable {
   public var id = ""
   /// A server's Raft address as `ip:port`; empty for a client.
   public var address = ""
+  /// A client's HTTP address as `ip:port`, and the ID of its machine's boot, which tell it from a copy with the same
+  /// node ID. Empty if they are not to be compared.
+  public var httpAddress = "", bootID = ""
 
   public init() {}
 
@@ -67,6 +70,8 @@ public struct AgentIdentity: Record, Hashable, Sendable {
 
   public mutating func declare(_ field: inout Fields) {
     field("Address", &address)
+    field("BootID", &bootID, .omitEmpty)
+    field("HTTPAddress", &httpAddress, .omitEmpty)
     field("ID", &id)
   }
 }

@@ -44,6 +44,8 @@ public struct NodeEvent: Record, Hashable, Sendable {
   public static let reregistered = "Node re-registered"
   /// The message for a node whose heartbeat did not come in time.
   public static let heartbeatMissed = "Node heartbeat missed"
+  /// The message for a node of a backup, which gets no new work until it has found the restored cluster.
+  public static let awaitedAfterRestore = "Node awaited after the cluster was restored from a backup"
   /// The message for a node that comes back with a heartbeat.
   public static let reregisteredByHeartbeat = "Node reregistered by heartbeat"
   /// The message for a node that takes new allocations again.

@@ -5,6 +5,7 @@ import Crypto
 import Durable
 import Joining
 import Raft
+import Reactor
 import Server
 import State
 import Wire
@@ -57,12 +58,21 @@ struct BackupSeed {
       bytes.append(piece)
       bytes.spill()
     }
-    let state: StateStore
+    var state: StateStore
     do { state = try StateStore(snapshot: bytes, index: saved.index.value) } catch {
       throw StartFailure(sentence: "the state in the backup \(path) cannot be decoded (\(error)); name another file")
     }
     guard saved.index.value < Int64.max, saved.term.value < Int64.max else {
       throw StartFailure(sentence: "the backup \(path) has an impossible index or term; name another file")
+    }
+    // A state with records that only Nomad can write out again stays as it is.
+    if state.canSnapshot {
+      state.awaitNodes(in: given.region, at: Loop.wallNow())
+      bytes = storage.snapshots.makeSpool()
+      try state.writeSnapshot { piece in
+        bytes.append(piece)
+        bytes.spill()
+      }
     }
     try beforeWriting()
 
@@ -75,7 +85,8 @@ struct BackupSeed {
     let identity = try given.serverIdentity() ?? AgentIdentity()
     let servers = RaftConfiguration([RaftServer(id: given.raftID(of: identity), address: identity.address)])
     let metadata = SnapshotMetadata(
-      index: saved.index.next, term: saved.term, configuration: servers, configurationIndex: 1, cluster: cluster)
+      index: max(saved.index, LogIndex(state.lastIndex)).next, term: saved.term, configuration: servers,
+      configurationIndex: 1, cluster: cluster)
     try storage.snapshots.save(metadata, bytes)
     return state
   }

@@ -10,16 +10,53 @@ struct Federation {
   let admission: ReceivedGrant
   /// The common CA, acting for the new region.
   let authority: ClusterAuthority
+  /// This is the region from which the others copy their ACLs, and it only returns to them.
+  let isAuthoritative: Bool
   private let replicationToken: String
   private let inquiry: JoinInquiry
 
-  /// Asks the other region, and puts what follows from its answer into the drafts.
-  init(_ token: JoinToken, region: String, _ setUp: inout SetUp) throws {
+  /// How a region stands that was federated before.
+  enum Condition {
+    case working
+    /// With the other region's answer, unless that takes the token.
+    case broken(ReceivedGrant?)
+    case unknown(StartFailure)
+  }
+
+  /// Asks the other region with the CA's key, which spends no token, whether this one can still copy its ACLs.
+  static func examine(with own: ClusterAuthority, at token: JoinToken, _ setUp: SetUp) throws -> Condition {
+    let given = try setUp.configuration()
+    let inquiry = JoinInquiry(servers: try JoinShell.addresses(in: token), given: given)
+    let credential = try ClusterAuthority(pem: own.pem, region: given.acl.authoritativeRegion).ownCredential()
+    let key = try setUp.directory.credentials?.key ?? .generate()
+    let dialer = try inquiry.ask(credential, key: key)
+    // A server of a third region does not take a credential of the authoritative one.
+    if dialer.isRefused { return .broken(nil) }
+    if case .failure(let failure) = dialer.outcome {
+      return .unknown(
+        StartFailure(
+          sentence: "this region was federated before, but the other one does not confirm that; run this command "
+            + "again when it answers\n\(failure)"))
+    }
+    let admission = try dialer.admission(for: key)
+    guard isValid(given.acl.replicationToken, in: admission.grant) else { return .broken(admission) }
+    guard try setUp.isAgentRunning(), let identity = try given.serverIdentity() else { return .working }
+    return try inquiry.absence(of: identity, credential, key: key) == nil ? .working : .broken(admission)
+  }
+
+  private static func isValid(_ secret: String, in grant: JoinGrant) -> Bool {
+    grant.details?.managementTokens.contains { $0.secret == secret } ?? false
+  }
+
+  /// Asks the other region unless its answer is `known`, and puts what follows from that into the drafts. `hasState`:
+  /// this server has the state of its region, or a backup of that.
+  init(_ token: JoinToken, known: ReceivedGrant?, region: String, hasState: Bool, _ setUp: inout SetUp) throws {
     guard token.terms.role == .server else {
       throw StartFailure(sentence: "--federate-with needs a token for a server; `nomadd join-token server` prints one")
     }
-    inquiry = JoinInquiry(servers: try JoinShell.addresses(in: token), given: try setUp.configuration())
-    admission = try inquiry.useToken(token, for: setUp)
+    let given = try setUp.configuration()
+    inquiry = JoinInquiry(servers: try JoinShell.addresses(in: token), given: given)
+    admission = try known ?? inquiry.useToken(token, for: setUp)
     let grant = admission.grant
     guard grant.region != region else {
       throw StartFailure(
@@ -30,18 +67,28 @@ struct Federation {
       throw StartFailure(sentence: "\(admission.server) is too old to admit a region; upgrade its servers first")
     }
     authority = try admission.authority(for: region)
-    guard details.authoritativeRegion != region else {
-      throw StartFailure(
-        sentence: "\(region.quoted) is the region from which the others copy their ACLs; remove --federate-with, and "
-          + "connect it to them afterwards with `nomad server join`")
+    isAuthoritative = details.authoritativeRegion == region
+    if isAuthoritative {
+      guard hasState else {
+        throw StartFailure(
+          sentence: "\(region.quoted) is the region from which the others copy their ACLs, and an empty one would "
+            + "delete theirs; add --from-backup, or name another region")
+      }
+      replicationToken = ""
+      return
     }
-    if details.authoritativeRegion.isEmpty {
+    if !details.authoritativeRegion.isEmpty {
+      replicationToken = details.replicationToken
+    } else if Self.isValid(given.acl.replicationToken, in: grant) {
+      replicationToken = given.acl.replicationToken
+    } else {
       replicationToken = try authority.replicationSecret()
       let request = NewRegion(name: region, replicationToken: replicationToken)
       let credential = try admission.authority(for: grant.region).ownCredential(uses: 1)
       _ = try inquiry.ask(credential, key: admission.key, for: .federation(request)).admission(for: admission.key)
-    } else {
-      replicationToken = details.replicationToken
+    }
+    if !given.acl.replicationToken.isEmpty, given.acl.replicationToken != replicationToken {
+      printNote("The replication token is a new one. Run `nomadd join` on the other servers of this region.")
     }
     try setUp.follow(
       authoritativeRegion: details.authoritativeRegion.isEmpty ? grant.region : details.authoritativeRegion,

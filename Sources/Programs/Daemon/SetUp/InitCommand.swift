@@ -20,10 +20,14 @@ struct InitCommand {
   private let secrets: ServerSecrets
   private let region: String
   private let wasComplete: Bool
-  /// The CA in the data directory; nil if there is none, or if a backup brings its own.
+  /// A server has run on the state of this backup here, so its keys may have been replaced since.
+  private let wasRestored: Bool
+  /// The CA in the data directory; nil if there is none, or if a backup replaces it.
   private let stored: ClusterAuthority?
   /// Set when this run has asked the first region to admit this one.
   private var federation: Federation?
+  /// Set when a region that was federated before could not ask the other one.
+  private var unconfirmed: StartFailure?
   /// What the log amounts to; nil unless this run had to read it.
   private var state: StateStore?
   /// How many servers have to join so that the region is whole again; nil if `bootstrap_expect` says that.
@@ -48,7 +52,8 @@ struct InitCommand {
     try setUp.checkBeforeChanging()
     region = try setUp.configuration().region
     secrets = try ServerSecrets(setUp.configuration())
-    stored = seed?.backup?.authority == nil ? try secrets.authority() : nil
+    wasRestored = seed != nil && secrets.origin?.backup == seed?.digest && secrets.hasCommitted
+    stored = seed?.backup?.authority == nil || wasRestored ? try secrets.authority() : nil
     self.setUp = setUp
   }
 
@@ -82,7 +87,9 @@ struct InitCommand {
     let isFirstStart = (founds || !wasComplete) && state?.bootstrapIndex ?? 0 == 0
     let text = try announcement(authority, founds: founds, signsIn: isFirstStart && !followsOtherRegion())
     let given = try setUp.configuration()
-    return try setUp.start(announcing: text, hidingArguments: flags.isGiven("federate-with")) { [federation] in
+    return try setUp.start(announcing: text, hidingArguments: flags.isGiven("federate-with")) {
+      [federation, unconfirmed] in
+      if let unconfirmed { throw unconfirmed }
       try federation?.confirm(given)
     }
   }
@@ -97,11 +104,21 @@ struct InitCommand {
   // MARK: Keys
 
   private mutating func chooseAuthority() throws -> ClusterAuthority {
-    let own = try seed?.authority(for: region) ?? stored
+    let own = try stored ?? seed?.authority(for: region)
     if let token = try flags.ifGiven("federate-with", flags.string).map({ try JoinToken(argument: $0) }) {
-      let isFederated = try wasComplete && seed == nil && !changesRegion && followsOtherRegion()
-      if let own, isFederated, own.authority.certificate.publicKey.fingerprint == token.pin { return own }
-      let federation = try Federation(token, region: region, &setUp)
+      let isFederated = try wasComplete && (seed == nil || wasRestored) && !changesRegion && followsOtherRegion()
+      var known: ReceivedGrant?
+      if let own, isFederated, own.authority.certificate.publicKey.fingerprint == token.pin {
+        switch try Federation.examine(with: own, at: token, setUp) {
+        case .working: return own
+        case .broken(let grant): known = grant
+        case .unknown(let failure):
+          unconfirmed = failure
+          return own
+        }
+      }
+      let hasState = seed != nil || secrets.hasCommitted && !changesRegion
+      let federation = try Federation(token, known: known, region: region, hasState: hasState, &setUp)
       self.federation = federation
       return federation.authority
     }
@@ -115,7 +132,7 @@ struct InitCommand {
       return try .create(region: region, at: Loop.wallNow())
     }
     guard flags.bool("new-ca") else {
-      try own.requireValidNow(in: seed?.backup?.authority == nil ? secrets.authorityFile.path : seed?.path ?? "")
+      try own.requireValidNow(in: stored == nil ? seed?.path ?? "" : secrets.authorityFile.path)
       return own
     }
     // A repeated command must keep the CA that it has made, or it would shut out the machines that have joined since.
@@ -126,7 +143,8 @@ struct InitCommand {
   }
 
   private mutating func chooseGossipKey() throws {
-    if let key = federation?.admission.grant.gossipKey ?? seed?.backup?.gossipKeys.first, !key.isEmpty {
+    let saved = wasRestored ? nil : seed?.backup?.gossipKeys.first
+    if let key = federation?.admission.grant.gossipKey ?? saved, !key.isEmpty {
       return try setUp.useGossipKey(key)
     }
     guard try setUp.configuration().gossipKey == nil else { return }
@@ -139,8 +157,9 @@ struct InitCommand {
   /// The secret for `management.token`: one that the state knows, or the one that the first leader will make.
   private mutating func managementSecret(_ authority: ClusterAuthority, hasLog: Bool, founds: Bool) throws -> String {
     let own = setUp.directory.managementSecret
-    if let federation { return federation.managementSecret(preferring: own) }
+    if let federation, !federation.isAuthoritative { return federation.managementSecret(preferring: own) }
     let isSame = setUp.directory.trusted.contains(authority.authority.certificate) && !changesRegion
+    if isSame, state == nil, let current = try currentManagementSecret(authority, preferring: own) { return current }
     if let own, own.utf8.count == 36, isSame, state == nil, seed == nil, try !founds || followsOtherRegion() {
       return own
     }
@@ -156,6 +175,22 @@ struct InitCommand {
       printNote("The state has no management token that lasts; see \"The first token\" in the guide to make one.")
     }
     return try authority.managementSecret()
+  }
+
+  /// Asks the running server, since a restore or a deletion may have ended the token in the file. Nil if there is no
+  /// such server, or it cannot know.
+  private func currentManagementSecret(_ authority: ClusterAuthority, preferring own: String?) throws -> String? {
+    guard setUp.lock == nil, try setUp.isAgentRunning() else { return nil }
+    let given = try setUp.configuration()
+    let bound = try ResolvedAddresses(given).bindRPC
+    let address = bound.host.isUnspecified ? SocketAddress(.loopback, port: bound.port) : bound
+    let inquiry = JoinInquiry(servers: [address], given: given)
+    let dialer = try inquiry.ask(authority.ownCredential(), key: .generate(), patience: .zero)
+    guard case .success(let grant) = dialer.outcome, let details = grant.details, details.hasLeader else { return nil }
+    let valid = details.managementTokens.map(\.secret)
+    // A full list may have had no room for this machine's token.
+    if let own, valid.contains(own) || valid.count == RegionDetails.tokensMax { return own }
+    return valid.first
   }
 
   // MARK: The data directory
@@ -194,12 +229,18 @@ struct InitCommand {
       try setUp.update(secrets.usesFile.path, to: [TokenUse]().packed, mode: 0o600, .agent)
     }
     if let servers, servers.count > 1, isNewAuthority { missingServers = servers.count - 1 }
-    if let key = federation?.admission.grant.gossipKey, !secrets.gossipKeys.isEmpty, !secrets.gossipKeys.contains(key) {
-      try setUp.update(secrets.keyringFile.path, to: KeyringFile.encode([key]), mode: 0o600, .agent)
-    }
+    try adoptFederationKey()
     // A running server notes by itself that its cluster has formed.
     if try !setUp.isAgentRunning() { try setUp.save(origin) }
     return founds
+  }
+
+  /// The keyring wins over the configuration, so it must have the key of the other regions.
+  private mutating func adoptFederationKey() throws {
+    guard let key = federation?.admission.grant.gossipKey, !secrets.gossipKeys.isEmpty,
+      !secrets.gossipKeys.contains(key)
+    else { return }
+    try setUp.update(secrets.keyringFile.path, to: KeyringFile.encode([key]), mode: 0o600, .agent)
   }
 
   private mutating func restore(_ seed: BackupSeed, hasLog: Bool) throws {
@@ -213,8 +254,11 @@ struct InitCommand {
     }
     var origin = ServerOrigin(hasFormed: true, region: region, backup: seed.digest)
     origin.clientsAwaitedUntil = Loop.wallNow().unixSeconds + Int64(ServerConfiguration.clientsAwaitedFor.seconds)
-    if !isRepeated || !wasComplete {
+    if isRepeated, let earlier = secrets.origin { origin = earlier }
+    if !isRepeated || !wasComplete || federation != nil {
       origin.servers = try setUp.useGossipAddresses(federation?.admission.grant.servers ?? [])
+    }
+    if !isRepeated || !wasComplete {
       try setUp.expectServers(max(1, seed.voters))
       if !flags.isGiven("servers") { try setUp.replaceAddresses(in: "client.servers", by: []) }
     }
@@ -222,8 +266,8 @@ struct InitCommand {
     missingServers = given.server.region.bootstrapExpect - 1
     if isRepeated {
       printNote("This server was restored from that backup before, and keeps what it has written since.")
-      if try !setUp.isAgentRunning() { try setUp.save(origin) }
-      return
+      try adoptFederationKey()
+      return try setUp.save(origin)
     }
     try setUp.prepareServerDirectory()
     state = try seed.plant(in: given) {
@@ -232,6 +276,7 @@ struct InitCommand {
       try setUp.saveOptions()
       try secrets.usesFile.remove()
     }
+    try adoptFederationKey()
     setUp.hasChanged = true
     if let state, state.bootstrapIndex == 0, state.access.tokens.count > 0, try !followsOtherRegion() {
       printNote(

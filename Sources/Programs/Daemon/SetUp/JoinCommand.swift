@@ -21,11 +21,18 @@ struct JoinCommand {
 
   private var role: PeerIdentity.Role { token.terms.role }
 
+  /// The agent has started, and the servers have told it that another machine is its node.
+  private struct RefusedAsCopy: Error {}
+
   init(_ flags: Flags) throws {
     guard flags.arguments.count == 1 else {
       throw FlagError.misuse("name one token; `nomadd join-token client` on a server prints one")
     }
-    token = try JoinToken(argument: flags.arguments[0])
+    try self.init(flags, token: JoinToken(argument: flags.arguments[0]))
+  }
+
+  private init(_ flags: Flags, token: JoinToken) throws {
+    self.token = token
     setUp = try SetUp(flags, as: token.terms.role)
     let given = try setUp.configuration()
     if token.terms.role == .client, given.isServer {
@@ -33,6 +40,7 @@ struct JoinCommand {
         sentence: "the token is for a client, but this machine is configured as a server; get a token with `nomadd "
           + "join-token server`, or remove --server, and the server block in \(setUp.directory.options)")
     }
+    if token.terms.role == .client { try setUp.checkForServerSecrets() }
     try setUp.checkBeforeChanging()
     let identity = setUp.directory.credentials?.certificate.identity
     formerRegion = identity?.region(as: .server) ?? identity?.region(as: .client)
@@ -45,6 +53,14 @@ struct JoinCommand {
 
   /// Returns the exit status.
   mutating func run() throws -> Int32 {
+    do { return try attempt() } catch is RefusedAsCopy {
+      // The client's state says so now, and the second attempt makes the machine a node of its own.
+      self = try JoinCommand(setUp.flags, token: token)
+      return try attempt()
+    }
+  }
+
+  private mutating func attempt() throws -> Int32 {
     guard let own = try ownCredential() else { return try adopt(inquiry.useToken(token, for: setUp), isMember: false) }
     let dialer = try inquiry.ask(own.credential, key: own.key)
     guard case .failure(let failure) = dialer.outcome else {
@@ -81,7 +97,7 @@ struct JoinCommand {
     }
     // A copy of another machine needs a key of its own, or a ban of one would hit both.
     let isCopy = clientState.map { !$0.machineID.isEmpty && $0.machineID != HostSystem.machineID } ?? false
-    guard let stored, !isCopy,
+    guard let stored, !isCopy, clientState?.isRefused != true,
       let root = setUp.directory.trusted.first(where: { $0.publicKey.fingerprint == token.pin })
     else { return nil }
     return (.certificate(stored.certificate, authority: root), stored.key)
@@ -105,6 +121,7 @@ struct JoinCommand {
   /// Writes the files, starts the agent and sees that it arrives. `isMember`: the token was not needed.
   private mutating func adopt(_ admission: ReceivedGrant, isMember: Bool) throws -> Int32 {
     let grant = admission.grant
+    if role == .server { try checkRegion(of: grant) }
     let root = try Certificate(der: grant.authority)
     let credential =
       role == .server
@@ -123,6 +140,7 @@ struct JoinCommand {
       try setUp.options.set("datacenter", grant.datacenter)
     }
     if !isPresent, inquiry.given.isClient { try checkTasks(before: grant, root: root) }
+    try forgetCopiedNode()
     if role == .server {
       try adoptAsServer(admission, credential, isPresent: isPresent)
     } else {
@@ -146,17 +164,40 @@ struct JoinCommand {
     let given = try setUp.configuration()
     return try setUp.start(announcing: text, hidingArguments: true) { [role] in
       guard grant.details != nil, !waitsForLeader else { return }
-      try inquiry.confirm(credential, key: admission.key) { try Self.identity(as: role, given) }
+      try inquiry.confirm(credential, key: admission.key) {
+        if Self.clientState(given)?.isRefused == true { throw RefusedAsCopy() }
+        return try Self.identity(as: role, given)
+      }
     }
   }
 
   private func identity() throws -> AgentIdentity? { try Self.identity(as: role, setUp.configuration()) }
 
   private static func identity(as role: PeerIdentity.Role, _ given: AgentConfiguration) throws -> AgentIdentity? {
-    role == .server ? try given.serverIdentity() : clientState(given).map { AgentIdentity(id: $0.nodeID) }
+    if role == .server { return try given.serverIdentity() }
+    guard let state = clientState(given) else { return nil }
+    var identity = AgentIdentity(id: state.nodeID)
+    identity.httpAddress = "\(try ResolvedAddresses(given).advertiseHTTP)"
+    identity.bootID = HostSystem.bootID ?? ""
+    return identity
   }
 
   // MARK: Servers
+
+  /// Throws if this is a server of a region that is federated with the token's. Its operator most likely wants the two
+  /// connected again, and would lose this one.
+  private func checkRegion(of grant: JoinGrant) throws {
+    let given = inquiry.given
+    guard let formerRegion, formerRegion != grant.region, !setUp.flags.isGiven("region"),
+      try ServerSecrets(given).hasCommitted
+    else { return }
+    let theirs = grant.details?.authoritativeRegion ?? ""
+    guard given.acl.authoritativeRegion == (theirs.isEmpty ? grant.region : theirs) else { return }
+    throw StartFailure(
+      sentence: "this is a server of the region \(formerRegion.quoted), and the token is of \(grant.region.quoted). To "
+        + "connect the two regions again, give the token to `nomadd init --federate-with` here. To give up this "
+        + "server's state and move it, repeat this command with --region \(grant.region.forShell)")
+  }
 
   private mutating func adoptAsServer(_ admission: ReceivedGrant, _ credential: JoinDialer.Credential, isPresent: Bool)
     throws
@@ -164,6 +205,7 @@ struct JoinCommand {
     let grant = admission.grant
     let authority = try admission.authority(for: grant.region)
     let secrets = try ServerSecrets(setUp.configuration())
+    var key = admission.key
     if let details = grant.details {
       try setUp.follow(authoritativeRegion: details.authoritativeRegion, replicationToken: details.replicationToken)
     }
@@ -180,7 +222,8 @@ struct JoinCommand {
       if !setUp.flags.isGiven("servers") { try setUp.replaceAddresses(in: "client.servers", by: []) }
       _ = try setUp.checkedConfiguration()
       try setUp.pauseAgent()
-      try settleFormerData(secrets, admission, credential)
+      // A copy needs a key of its own, or nothing could tell it from the original.
+      if try settleFormerData(secrets, admission, credential).isCopy { key = try .generate() }
       // Two servers must never both count uses.
       if (try? secrets.authority())?.pem != authority.pem, SmallFile.exists(secrets.usesFile.path) {
         try secrets.usesFile.remove()
@@ -197,15 +240,16 @@ struct JoinCommand {
       }
       try redirectClient(to: grant, servers: [], hasNewKey: false)
     }
-    try setUp.installServer(authority, key: admission.key, managementSecret: managementSecret(grant, authority))
+    try setUp.installServer(authority, key: key, managementSecret: managementSecret(grant, authority))
   }
 
-  /// Keeps the server's data if the cluster can use it, and otherwise sets it aside.
+  /// Keeps the server's data if the cluster can use it, and otherwise sets it aside. Returns what it has found.
   private mutating func settleFormerData(
     _ secrets: ServerSecrets, _ admission: ReceivedGrant, _ credential: JoinDialer.Credential
-  ) throws {
+  ) throws -> FormerServer {
     if SmallFile.exists(setUp.unfinishedAside(of: secrets)) {
-      return try setUp.setAside(secrets, because: "an earlier run of this command had begun to do so")
+      try setUp.setAside(secrets, because: "an earlier run of this command had begun to do so")
+      return FormerServer(id: nil, log: .empty)
     }
     let given = try setUp.configuration()
     let identity = try given.serverIdentity()
@@ -226,6 +270,7 @@ struct JoinCommand {
     case .setAside(let reason): try setUp.setAside(secrets, because: reason)
     case .refuse(let sentence): throw StartFailure(sentence: sentence)
     }
+    return former
   }
 
   /// The token that the machine has if that is valid, since the operator may have put it there, and otherwise one that
@@ -271,6 +316,15 @@ struct JoinCommand {
       sentence: "\(directory) holds allocations of another cluster than the token's, which would stop their tasks and "
         + "delete their data. If that cluster is being rebuilt, restore its state first. To move this machine, save "
         + "what you need and repeat this command with --abandon-tasks; the token stays valid for that")
+  }
+
+  /// Lets a client that the servers have refused as a copy start as a new node.
+  private mutating func forgetCopiedNode() throws {
+    guard clientState?.isRefused == true, let directory = inquiry.given.clientDirectory else { return }
+    try setUp.pauseAgent()
+    try SmallFile(directory + "/client-state").remove()
+    setUp.hasChanged = true
+    printNote("Another machine is the node that \(directory) names, so this one becomes a new node.")
   }
 
   /// Makes a client forget the servers and the cluster that it knew, which it would otherwise insist on. With a new key

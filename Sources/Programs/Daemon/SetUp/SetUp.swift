@@ -75,7 +75,10 @@ struct SetUp {
     }
     // All of that file can be made again, so a damaged one is replaced.
     secure = (try? SettingsDraft(continuing: directory.secure)) ?? SettingsDraft()
-    for path in ["tls.http", "tls.rpc", "tls.verify_server_hostname", "acl.enabled"] { try secure.set(path, "true") }
+    for path in SetUpDirectory.protections { try secure.set(path, "true") }
+    if !given.isServer {
+      for path in ["server.encrypt", "acl.replication_token"] { secure.remove(path) }
+    }
     try secure.set("tls.ca_file", directory.authority)
     try secure.set("tls.cert_file", directory.certificate)
     try secure.set("tls.key_file", directory.key)
@@ -133,6 +136,16 @@ struct SetUp {
             + "with --config and --data-dir")
       }
     }
+  }
+
+  /// Throws if a machine that is to be only a client still has what made it a server.
+  func checkForServerSecrets() throws(StartFailure) {
+    guard let data = try configuration().dataDirectory, SmallFile.exists(data + "/server/ca-key.pem") else { return }
+    let paths = [data + "/server", data + "/backups", directory.managementToken].filter(SmallFile.exists)
+    throw StartFailure(
+      sentence: "this machine was a server, and a client must not keep the CA's key or a management token. Stop its "
+        + "agent, run `nomad server remove` for it on another server, delete or move away "
+        + "\(paths.joined(separator: ", ")), and repeat this command")
   }
 
   // MARK: What a cluster decides

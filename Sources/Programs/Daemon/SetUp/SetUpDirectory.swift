@@ -15,6 +15,9 @@ struct SetUpDirectory {
   /// The role, the data directory, the other servers and the options that were given.
   static let optionsName = "options.hcl"
 
+  /// The settings that `secure.hcl` turns on.
+  static let protections = ["tls.http", "tls.rpc", "tls.verify_server_hostname", "acl.enabled"]
+
   /// Absolute.
   let path: String
 
@@ -29,6 +32,24 @@ struct SetUpDirectory {
     path = given.absolute
     if SmallFile.exists(path), !SmallFile.directoryExists(path) {
       throw StartFailure(sentence: "\(path) is a file; --config must name a directory here")
+    }
+  }
+
+  private init(path: String) { self.path = path }
+
+  /// Throws if the agent has loaded such a directory, and its `secure.hcl` is missing or has lost a part. What is left
+  /// would be a valid configuration of an agent that serves everybody.
+  static func checkProtections(of configuration: AgentConfiguration) throws(StartFailure) {
+    for file in configuration.loadedFiles where file.hasSuffix("/" + optionsName) {
+      let directory = SetUpDirectory(path: file.parentDirectory)
+      guard (try? SmallFile(directory.certificate).certificate())?.isRenewable == true else { continue }
+      // The agent has just parsed the file, so it fails here only if it is gone.
+      let secure = (try? SettingsDraft(continuing: directory.secure)) ?? SettingsDraft()
+      guard let lost = protections.first(where: { !secure.contains($0) }) else { continue }
+      throw StartFailure(
+        sentence: "\(directory.secure) is missing or damaged: it does not set \(lost), so this agent would not be "
+          + "secure. Run `nomadd join` here with a new token, or `nomadd init` on the only server. To open the agent "
+          + "on purpose, remove \(directory.tls)")
     }
   }
 

@@ -34,11 +34,16 @@ enum RemoveCommand {
       guard member != nil || peer != nil else {
         return call.fail("No server has the name, ID or address \"\(name)\"")
       }
-      if let member, let current = successor(of: member, in: members) {
+      if let member, let current = successor(of: member, in: members, peers) {
         call.console.print(
           "\(member.text("Name")) is a former name of \(current.text("Name")): both have the ID "
             + "\(ServerCommands.tag(member, "id")). It is the same server, and nothing is to be done.")
         return 0
+      }
+      if let member, living.count(where: { $0 == ServerCommands.tag(member, "id") }) > 1 {
+        return call.fail(
+          "\(member.text("Name")) has the same ID as another server that is alive, and was not removed. A former name "
+            + "of a server goes away by itself; on a copy of one, run 'nomadd join'")
       }
       if let member, member.text("Status") == "alive" {
         return call.fail(
@@ -56,10 +61,15 @@ enum RemoveCommand {
   }
 
   /// The living member that is the same server as `member` under another name.
-  private static func successor(of member: JSONValue, in members: [JSONValue]) -> JSONValue? {
+  private static func successor(of member: JSONValue, in members: [JSONValue], _ peers: [JSONValue]) -> JSONValue? {
     let id = ServerCommands.tag(member, "id")
-    guard !id.isEmpty, member.text("Status") != "alive" else { return nil }
-    return members.first { $0.text("Status") == "alive" && ServerCommands.tag($0, "id") == id }
+    guard !id.isEmpty else { return nil }
+    // Gossip takes a while to notice that a name is silent, and Raft's configuration has the current one meanwhile.
+    let current = peers.first { $0.text("ID") == id }?.text("Node") ?? ""
+    return members.first { other in
+      other.text("Name") != member.text("Name") && other.text("Status") == "alive"
+        && ServerCommands.tag(other, "id") == id && (member.text("Status") != "alive" || other.text("Name") == current)
+    }
   }
 
   private static func peer(_ name: String, _ member: JSONValue?, _ peers: [JSONValue]) -> JSONValue? {

@@ -141,11 +141,19 @@ enum SnapshotCommands {
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
       _ = try client.send("PUT", "/v1/operator/snapshot", [], upload: archive)
-      call.console.print("Snapshot Restored")
-      return 0
     } catch {
       return call.fail("Failed to get restore snapshot: \(error.text)")
     }
+    call.console.print("Snapshot Restored")
+    guard !client.token.isEmpty else { return 0 }
+    // Any management token may list the peers, with ACLs or without.
+    do throws(ClientError) { _ = try client.get("/v1/operator/raft/configuration") } catch {
+      call.console.error(
+        "Your token may not be valid in the restored state: \(error.text)\nThe tokens are those of the snapshot again. "
+          + "On a server that 'nomadd init' or 'nomadd join' has set up, 'nomadd init' puts a valid one into "
+          + "management.token.")
+    }
+    return 0
   }
 
   // MARK: Keys

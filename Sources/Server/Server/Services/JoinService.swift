@@ -176,8 +176,11 @@ extension ServerMachine {
         // Without a leader nobody can be added, and being seen by another server is all that a newcomer can achieve.
         return isCurrent ? members.server(id: entry.raftID)?.address == agent.address : entry.id != own.id
       }
-      guard agent.address.isEmpty, let node = try? NodeID(agent.id) else { return false }
-      return clients.session(of: node) != nil && state.status(ofNode: node) == Node.ready
+      guard agent.address.isEmpty, let id = try? NodeID(agent.id), let node = state.node(id) else { return false }
+      let isSameMachine =
+        (agent.httpAddress.isEmpty || agent.httpAddress == node.httpAddress)
+        && (agent.bootID.isEmpty || agent.bootID == node.attribute(NodeIDTaken.bootAttribute) ?? agent.bootID)
+      return isSameMachine && clients.session(of: id) != nil && node.status == Node.ready
     }
   }
 }

@@ -84,6 +84,12 @@ extension ServerMachine {
     !core.configuration.acl.replicationToken.isEmpty && !ACLAuthority.isHere(core)
   }
 
+  /// Whether this server leads, and has not been able to copy the authoritative region's ACLs for longer than an
+  /// election there takes.
+  public func isReplicationFailing(at now: Instant) -> Bool {
+    core.region.isEstablished && acl.replication.failingSince.map { now - $0 >= .seconds(20) } == true
+  }
+
   /// When `acl.replication_token` was made and when it ends, by the copy of it that has been replicated; nil if it
   /// does not end, or is not known.
   public var replicationTokenLife: (start: WallTime, end: WallTime)? {

@@ -40,6 +40,8 @@ struct ACLReplication {
   /// The token is known to be a management token. To another one a list of policies shows only its own, and we would
   /// delete the rest.
   private var isManagement = false
+  /// Since when the tokens cannot be listed; nil while they can.
+  private(set) var failingSince: Instant?
 
   var deadline: Instant? {
     followers.reduce(nil) { if case .resting(let until) = $1.step { earliest($0, until) } else { $0 } }
@@ -47,7 +49,9 @@ struct ACLReplication {
 
   /// Answers to the calls of an earlier start are ignored.
   mutating func start(_ core: inout ServerCore, _ effects: inout Effects) {
+    failingSince = nil
     guard !core.configuration.acl.replicationToken.isEmpty else {
+      failingSince = core.now.instant
       return effects.log.log(
         .error, "nomad.acl", "ACLs are not replicated: set acl.replication_token to a management token of the region",
         ["authoritative_region": core.configuration.acl.authoritativeRegion])
@@ -113,6 +117,7 @@ struct ACLReplication {
     follower.written = core.region.raft.lastLogIndex
     followers[position] = follower
     guard Object.table == .tokens, !isManagement else { return }
+    failingSince = nil
     isManagement = true
     for other in followers.indices where other != position {
       if case .resting = followers[other].step { followers[other].step = .resting(until: core.now.instant) }
@@ -176,7 +181,10 @@ struct ACLReplication {
   private mutating func failed(_ position: Int, _ text: String, _ core: borrowing ServerCore, _ effects: inout Effects)
   {
     let table = followers[position].table
-    if table == .tokens { isManagement = false }
+    if table == .tokens {
+      isManagement = false
+      failingSince = failingSince ?? core.now.instant
+    }
     followers[position].pause = min(followers[position].pause * 2, Self.pauseMax)
     followers[position].step = .resting(until: core.now.instant + followers[position].pause)
     followers[position].index = 0

@@ -1,0 +1,22 @@
+import Base
+import Wire
+import Workload
+
+extension StateStore {
+  /// Prepares a backup for servers at other addresses, which no client knows yet. Ready nodes become `initializing`:
+  /// they keep their allocations, and get no new ones until their first heartbeat. Each change takes an index.
+  public mutating func awaitNodes(in region: String, at now: WallTime) {
+    var ready: [NodeID] = []
+    forEachNode { node in
+      if node.status == Node.ready { ready.append(node.id) }
+    }
+    var watches = WatchTable()
+    for id in ready {
+      var update = NodeStatusUpdate(id.description, status: Node.initializing)
+      update.updatedAt = now.unixSeconds
+      update.event = Encoded(NodeEvent(NodeEvent.awaitedAfterRestore, at: now))
+      let entry = StateMessage.entry(.nodeUpdateStatus, update, WriteRequest(region: region))
+      _ = apply(index: lastIndex + 1, entry.bytes, waking: &watches)
+    }
+  }
+}
