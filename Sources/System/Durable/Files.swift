@@ -276,7 +276,8 @@ enum Files {
   /// with it the lock.
   static func unlock(_ descriptor: Int32) {
     flock(descriptor, LOCK_UN)
-    close(descriptor)
+    let wasOpen = close(descriptor) == 0 || errno != EBADF
+    assert(wasOpen, "a descriptor was closed twice, which may close a file of another thread")
   }
 }
 

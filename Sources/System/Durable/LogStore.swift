@@ -26,7 +26,7 @@ public final class LogStore: Sendable {
   public let lastUnreadableIndex: UInt64?
   private let limits: Limits
   private let database: Database
-  private let lock: Int32
+  private let lock: DirectoryLock
   private let writer = Mutex(WriterState())
   /// Data that is in the journal but not in the database; read by the loop's thread.
   private let recent = Mutex(RecentBatches())
@@ -63,54 +63,45 @@ public final class LogStore: Sendable {
   {
     self.directory = directory
     self.limits = limits
-    try Files.makeDirectory(directory)
-    lock = try Files.lock(directory)
-    do throws(DurableError) {
-      lastUnreadableIndex = try Self.checkDatabase(in: directory, reaching: known)
-      database = try Database(path: directory, mapBytes: limits.initialMapBytes)
-      let isSigned = try Self.checkSignature(database, directory)
-      let size = database.mapBytes
-      let sequence = try database.lastSequence(directory)
-      var batches = RecentBatches()
-      let stored = try database.read { (reader) throws(DurableError) in try reader.entryBounds() }
-      let journal = try Journal.open(
-        in: directory, fileBytes: Journal.headerBytes + limits.journalBytes, after: sequence ?? 0
-      ) { (payload) throws(DurableError) in
-        try batches.add(JournalBatch(decoding: payload, path: directory))
-      }
-      var defect: String?
-      let reached = journal?.lastSequence ?? sequence ?? 0
-      if journal == nil, max(reached, known.sequence) > 0 {
-        defect = "the file is missing"
-      } else if reached < known.sequence {
-        defect = "it ends with batch \(reached), but \(known.sequence) were written"
-      } else if let first = batches.entries.first, let last = stored?.upperBound, first.index != last &+ 1 {
-        defect = "its entry \(first.index) does not follow entry \(last) of \(DatabaseFile.name)"
-      }
-      if let defect {
-        journal?.close()
-        throw .damaged(path: directory + "/" + Journal.name, what: defect)
-      }
-      let transaction = database.transaction
-      recent.withLock { $0 = batches }
-      writer.withLock { state in
-        state.mapBytes = size
-        state.transaction = transaction
-        state.isSigned = isSigned
-        state.journal = journal
-        state.sequence = sequence
-        state.lastIndex = batches.entries.last?.index ?? stored?.upperBound
-      }
-    } catch {
-      Files.unlock(lock)
-      throw error
+    lock = try DirectoryLock(directory)
+    lastUnreadableIndex = try Self.checkDatabase(in: directory, reaching: known)
+    database = try Database(path: directory, mapBytes: limits.initialMapBytes)
+    let isSigned = try Self.checkSignature(database, directory)
+    let size = database.mapBytes
+    let sequence = try database.lastSequence(directory)
+    var batches = RecentBatches()
+    let stored = try database.read { (reader) throws(DurableError) in try reader.entryBounds() }
+    let journal = try Journal.open(
+      in: directory, fileBytes: Journal.headerBytes + limits.journalBytes, after: sequence ?? 0
+    ) { (payload) throws(DurableError) in
+      try batches.add(JournalBatch(decoding: payload, path: directory))
+    }
+    var defect: String?
+    let reached = journal?.lastSequence ?? sequence ?? 0
+    if journal == nil, max(reached, known.sequence) > 0 {
+      defect = "the file is missing"
+    } else if reached < known.sequence {
+      defect = "it ends with batch \(reached), but \(known.sequence) were written"
+    } else if let first = batches.entries.first, let last = stored?.upperBound, first.index != last &+ 1 {
+      defect = "its entry \(first.index) does not follow entry \(last) of \(DatabaseFile.name)"
+    }
+    if let defect {
+      journal?.close()
+      throw .damaged(path: directory + "/" + Journal.name, what: defect)
+    }
+    let transaction = database.transaction
+    recent.withLock { $0 = batches }
+    writer.withLock { state in
+      state.mapBytes = size
+      state.transaction = transaction
+      state.isSigned = isSigned
+      state.journal = journal
+      state.sequence = sequence
+      state.lastIndex = batches.entries.last?.index ?? stored?.upperBound
     }
   }
 
-  deinit {
-    writer.withLock { $0.journal?.close() }
-    Files.unlock(lock)
-  }
+  deinit { writer.withLock { $0.journal?.close() } }
 
   /// Makes sure that LMDB can trust the file. Returns the last entry that does not match its checksum.
   private static func checkDatabase(in directory: String, reaching known: LogPosition) throws(DurableError) -> UInt64? {
