@@ -179,7 +179,8 @@ extension Overview {
       }
       verdict.remedy =
         "Start \(whom), or repair the network. If they run, compare the clocks; after a 'nomadd rotate-ca' "
-        + "without this server, run 'nomadd join' here. If most servers have lost their data, use 'nomadd operator raft recover'."
+        + "without this server, run 'nomadd join' here. If most servers have lost their data, use "
+        + "'nomadd operator raft recover'."
       return verdict
     }
 

@@ -12,9 +12,14 @@ extension RegionMachine {
     for event in raised {
       activity.note(event, at: now.instant)
       switch event {
-      case .joined(let member), .updated(let member), .statusChanged(let member), .failed(let member),
-        .left(let member):
+      case .joined(let member), .updated(let member), .statusChanged(let member):
         changed = note(member, &effects) || changed
+      case .failed(let member), .left(let member):
+        changed = note(member, &effects) || changed
+        // The name is free now. Its claimant would learn that only at its next state exchange, in up to 30 seconds.
+        if let claimant = nameClaimants.removeValue(forKey: member.name) {
+          _ = membership.join([claimant], at: now.instant, effects: &effects)
+        }
       case .reaped(let member):
         if let entry = directory[member.name] { departed[entry.gossipName] = entry }
         changed = directory.remove(member.name) || changed
@@ -23,6 +28,9 @@ extension RegionMachine {
       case .snapshotLine(let line): events.append(.gossipSnapshotLine(line))
       case .nameConflict(let member, let claimant):
         if !bootstrap.isFinished, rivals.count < Self.maximumRivals { rivals.insert(claimant) }
+        if member.name != configuration.gossipName, nameClaimants.count < Self.maximumRivals {
+          nameClaimants[member.name] = claimant
+        }
         let text = "Name conflict for '\(member.name)' both \(member.address) and \(claimant) are claiming"
         guard complaints.names.count(text, at: now.instant) != nil else { continue }
         effects.log.log(.error, "nomad.serf", text)

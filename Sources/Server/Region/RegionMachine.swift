@@ -49,6 +49,8 @@ public struct RegionMachine {
   /// Other servers that claim a name which is taken.
   var rivals: Set<SocketAddress> = []
   static let maximumRivals = 64
+  /// For a member's name, the other address that has last claimed it in vain. At most `maximumRivals` are kept.
+  var nameClaimants: [String: SocketAddress] = [:]
   /// The pool's latest verdict about our own name, which another server claims as well.
   var nameVerdict: (verdict: NameVerdict, at: Instant)?
   /// Address of the leader that was known last.

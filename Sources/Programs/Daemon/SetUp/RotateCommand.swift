@@ -189,8 +189,8 @@ private struct RotateCommand {
     if list.leftOut.contains(where: { $0.region != configuration.region }) {
       say(
         "    A machine of another region takes its token from a server of that region. If all of those are shut out,\n"
-          + "    run `nomadd init --federate-with TOKEN` on one of them, with a token for a server from here, and then\n"
-          + "    the `nomadd join` lines that it prints.")
+          + "    run `nomadd init --federate-with TOKEN` on one of them, with a token for a server from here, and\n"
+          + "    then the `nomadd join` lines that it prints.")
     }
     guard !leftOutLate.isEmpty else { return }
     let names = leftOutLate.map(\.name).joined(separator: ", ")
