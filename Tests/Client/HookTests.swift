@@ -29,6 +29,7 @@ import Workload
 
   @Test(arguments: [
     ("http://u:hush@x/a?token=hush&checksum=md5:0", "http://REDACTED@x/a?token=REDACTED&checksum=md5:0"),
+    ("http://u:hush/hush@x:1/a", "http://REDACTED@x:1/a"), ("http://[::1]:8/a@1", "http://[::1]:8/a@1"),
     ("git::ssh://x/a?ref=v1&sshkey=hush", "git::ssh://x/a?ref=v1&sshkey=REDACTED"),
     ("git@x:a?sshkey=hush", "git@x:a?sshkey=REDACTED"), ("https://x/a@1?hush", "https://x/a@1?REDACTED"),
     ("http://x/a?checksum=file:http://u:hush@x/sum", "http://x/a?checksum=REDACTED"),

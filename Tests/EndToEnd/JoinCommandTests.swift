@@ -1,4 +1,5 @@
 import Base
+import Foundation
 import Harness
 import Testing
 
@@ -84,6 +85,20 @@ extension EndToEnd {
           "\t* Failed to join \(dead): dial tcp \(dead):4648: connect: connection refused; no server listens there: "
           + "start it, or correct the address"
         #expect(result.error == "Error joining: failed joining: 1 error occurred:\n\(line)\n\n\n")
+      }
+    }
+
+    @Test func `a caller cannot have the agent run a program or read a file`() async throws {
+      try await withCluster { cluster in
+        let server = try cluster.server("server1")
+        try server.start()
+        try await eventually("HTTP") { try await cluster.members(at: server).count == 1 }
+        let mark = "\(cluster.directory.path)/mark"
+        for entry in ["exec=/usr/bin/touch \(mark)", "file=/etc/hostname"] {
+          let result = try await cluster.nomad("server", "join", entry, at: server)
+          #expect(result.status == 1 && result.error.contains("allowed only in the agent's retry_join"), "\(result)")
+        }
+        #expect(!FileManager.default.fileExists(atPath: mark))
       }
     }
 

@@ -1,8 +1,8 @@
-import Client
 import JobFile
 import Testing
 import Workload
 
+@testable import Client
 @testable import Runner
 
 /// Holds the drivers to what `DriverKeys` declares about the operator's consent.
@@ -18,16 +18,20 @@ import Workload
   private static let hostMounts: [DriverValue] = [
     .map(["source": .text("/srv"), "target": .text("/a"), "type": .text("bind")]),
     .map(["source": .text("data"), "target": .text("/a")]), .map(["target": .text("/a,b"), "type": .text("tmpfs")]),
+    .map([
+      "bind_options": .map(["propagation": .text("rshared")]), "source": .text("local"), "target": .text("/a"),
+      "type": .text("bind"),
+    ]),
   ]
 
   /// For each key that needs consent, values that need it.
   private static let reaching: [String: [DriverValue]] = [
-    "volumes": [list("/srv:/a"), list("../..:/a"), list("local:/a:ro,unusual")], "mount": hostMounts,
-    "mounts": hostMounts, "tmpfs": [list("/a,b")], "volume_driver": [.text("local")],
+    "volumes": [list("/srv:/a"), list("../..:/a"), list("local:/a:ro,unusual"), list("local:/a:rshared")],
+    "mount": hostMounts, "mounts": hostMounts, "tmpfs": [list("/a,b")], "volume_driver": [.text("local")],
     "logging": [logging("path", "/srv/log"), logging("syslog-address", "unix:///srv/log")],
     "devices": [device("/dev/sda"), device("/dev/dri/../sda"), device("/dev"), device("/srv/link")],
     "privileged": [.bool(true)], "oom_score_adj": [.integer(-1)], "cap_add": [list("sys_admin"), list("ALL")],
-    "ulimit": [.map(["rtprio": .text("0:99")]), .map(["nice": .text("-1")])],
+    "ulimit": [.map(["rtprio": .text("0:99")]), .map(["nice": .text("-1")]), .map(["RTPRIO": .text("99")])],
     "runtime": [.text("other")], "security_opt": [list("seccomp=unconfined"), list("apparmor:unconfined")],
     "pid_mode": [.text("host")], "ipc_mode": [.text("host")], "uts_mode": [.text("host")],
     "userns_mode": [.text("host")], "userns": [.text("host")], "cgroupns": [.text("host")],
@@ -96,6 +100,17 @@ import Workload
         #expect(refusal(driver, key, value, with: Self.option(for: consent)) == nil, "\(key) = \(value)")
       }
     }
+  }
+
+  @Test func `a container's mounts reach the host only with consent`() throws {
+    func mount(_ propagation: String) -> [TaskMount] {
+      [TaskMount(source: "/srv", destination: "/v", isReadOnly: true, propagation: propagation)]
+    }
+    var settings = DockerSettings()
+    try settings.requireConsent(to: mount("rslave"))
+    #expect(throws: TaskFailure.self) { try settings.requireConsent(to: mount("rshared")) }
+    try settings.apply(["docker.volumes.enabled": "true"])
+    try settings.requireConsent(to: mount("rshared"))
   }
 
   @Test func `every key is declared once`() {

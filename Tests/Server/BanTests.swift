@@ -97,10 +97,15 @@ import Workload
     }
   }
 
-  @Test func `a node that comes back does not revive the identities of its lost tasks`() throws {
+  @Test(arguments: [false, true])
+  func `a node that comes back does not revive the identities of its lost tasks`(wasDown: Bool) throws {
     let allocation = JSONValue.string("\(try #require(server.allocation).id)")
     let pulled = try server.call(.allocationGetAllocations, ["AllocIDs": [allocation]], as: secret)
     let task = try #require(pulled["Allocs"]?.array?.first?["SignedIdentities"]?["t"]?.string)
+    if wasDown {
+      _ = try server.call(.nodeUpdateStatus, ["NodeID": LoneServer.nodeID, "Status": "down"], as: secret)
+      server.pass(.seconds(1))
+    }
     try ban()
     server.pass(.seconds(1))
     let fresh = ConnectionID(number: stolen.number + 1)

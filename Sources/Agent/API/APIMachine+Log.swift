@@ -9,8 +9,8 @@ extension APIMachine {
     if response.status >= 400 {
       // A refusal in JSON is an object, such as the variable that a write has conflicted with.
       let isObject = response.body.first == UInt8(ascii: "{")
-      // An error about a token may quote what the path has in the place of the accessor.
-      let showsError = !isObject && !request.namesToken
+      // An error about a token may quote what the path or the body has in the place of the accessor.
+      let showsError = !isObject && !request.namesToken && !request.postsToken
       log.log(
         .debug, "http", "request failed",
         [
@@ -44,6 +44,9 @@ extension HTTPRequest {
     path.hasPrefix(Self.tokenPath)
       && !["", "self", "onetime", "onetime/exchange"].contains(path.dropFirst(Self.tokenPath.count))
   }
+
+  /// Whether the body may have a token's accessor.
+  fileprivate var postsToken: Bool { !body.isEmpty && (path == Self.tokenPath || path + "/" == Self.tokenPath) }
 
   private static let tokenPath = "/v1/acl/token/"
 

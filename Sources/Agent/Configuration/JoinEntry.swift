@@ -39,6 +39,19 @@ public enum JoinEntry: Hashable, Sendable {
     }
   }
 
+  /// Parses an entry that comes from a caller of the API. A program or a file is refused, because the caller would get
+  /// the agent's rights on the machine with it.
+  public init(fromCaller text: String, defaultPort: UInt16) throws(EndpointError) {
+    try self.init(text, defaultPort: defaultPort)
+    switch self {
+    case .endpoint, .service: break
+    case .program, .file:
+      throw EndpointError(
+        description: "exec= and file= are allowed only in the agent's retry_join; give an address or a name, which "
+          + "`nomad operator discover` finds for such an entry")
+    }
+  }
+
   /// Whether a program, a file or DNS service records supply the addresses.
   public var isDiscovered: Bool {
     if case .endpoint = self { false } else { true }

@@ -10,7 +10,7 @@ extension AgentShell {
     var errors: [String] = []
     func read(_ texts: [String], defaultPort: UInt16) {
       for text in texts {
-        do throws(EndpointError) { entries.append(try JoinEntry(text, defaultPort: defaultPort)) } catch {
+        do throws(EndpointError) { entries.append(try JoinEntry(fromCaller: text, defaultPort: defaultPort)) } catch {
           errors.append("\(error)")
         }
       }

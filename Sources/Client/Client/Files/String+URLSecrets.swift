@@ -4,10 +4,15 @@ extension String {
   var withoutURLSecrets: String {
     var address = String(prefix { $0 != "?" })
     let query = dropFirst(address.count + 1)
-    if let scheme = address.firstRange(of: "://"),
-      let end = address[scheme.upperBound...].prefix(while: { $0 != "/" }).lastIndex(of: "@")
-    {
-      address.replaceSubrange(scheme.upperBound..<end, with: "REDACTED")
+    if let scheme = address.firstRange(of: "://") {
+      let rest = address[scheme.upperBound...]
+      let authority = rest.prefix { $0 != "/" }
+      // A password with a slash that is not escaped makes the user and its first part look like a host and a port.
+      let port = authority.split(separator: "]").last?.drop { $0 != ":" }.dropFirst() ?? ""
+      let isCutShort = !authority.contains("@") && !authority.hasSuffix("]") && !port.allSatisfy(\.isNumber)
+      if let end = (isCutShort ? rest : authority).lastIndex(of: "@") {
+        address.replaceSubrange(scheme.upperBound..<end, with: "REDACTED")
+      }
     }
     guard !query.isEmpty else { return address }
     let pairs = query.split(separator: "&").map { pair -> String in

@@ -22,8 +22,8 @@ extension DockerConfig {
     if let score = numbers["oom_score_adj"], score < 0 {
       throw .withoutConsent("the score \(score) is not allowed", key: "oom_score_adj")
     }
-    // With these a process can raise its priority until nothing else runs.
-    for (name, text) in limits where ["rtprio", "nice"].contains(name) {
+    // With these a process can raise its priority until nothing else runs. The engine ignores their case.
+    for (name, text) in limits where ["rtprio", "nice"].contains(where: name.lowercased().hasSuffix) {
       guard text.fields(separatedBy: ":").contains(where: { Int64($0) != 0 }) else { continue }
       throw .withoutConsent("the limit \(name.quoted) is not allowed", key: "ulimit")
     }
@@ -39,10 +39,12 @@ extension DockerConfig {
   }
 
   private static let tighteningOptions = ["no-new-privileges", "no-new-privileges[:=]true"]
-  private static let plainVolumeOptions: Set<String> = [
-    "", "ro", "rw", "z", "Z", "nocopy", "noexec", "nosuid", "nodev", "cached", "delegated", "consistent", "private",
-    "rprivate", "shared", "rshared", "slave", "rslave", "U",
-  ]
+  /// With `shared` or `rshared`, whatever else is mounted below that place appears on the host too. It stays there, and
+  /// is writable even if the container has it read-only.
+  fileprivate static let inwardPropagation: Set<String> = ["", "private", "rprivate", "slave", "rslave"]
+  private static let plainVolumeOptions = inwardPropagation.union([
+    "ro", "rw", "z", "Z", "nocopy", "noexec", "nosuid", "nodev", "cached", "delegated", "consistent", "U",
+  ])
 
   private func refuseHostFiles(in directory: TaskDirectory) throws(TaskFailure) {
     if hostArchive.isAbsolutePath, AllocationPath(host: hostArchive, allocation: directory.allocation) == nil {
@@ -60,6 +62,9 @@ extension DockerConfig {
     // Engines write the fields of a mount with commas between them.
     for text in mounts.flatMap({ [$0.source, $0.target, $0.propagation] }) where text.utf8.contains(UInt8(ascii: ",")) {
       throw .withoutConsent("the comma in \(text.quoted) is not allowed", key: "mount")
+    }
+    for mount in mounts where !Self.inwardPropagation.contains(mount.propagation) {
+      throw .withoutConsent("the propagation \(mount.propagation.quoted) is not allowed", key: "mount")
     }
   }
 
@@ -82,5 +87,18 @@ extension DockerConfig {
     guard path.isAbsolutePath, parts.count == 2, parts.first == "dev", let target = FoundFile(onHost: path)?.place
     else { return false }
     return DockerSettings.matches(target, settings.allowedDevices)
+  }
+}
+
+extension DockerSettings {
+  /// Refuses a `volume_mount` through which a container's other mounts would cover files of the host.
+  func requireConsent(to mounts: [TaskMount]) throws(TaskFailure) {
+    guard !allowsVolumes else { return }
+    for mount in mounts where !DockerConfig.inwardPropagation.contains(mount.propagation) {
+      throw TaskFailure(
+        .driver,
+        "the volume at \(mount.destination.quoted) may not be bidirectional; in volume_mount, that propagation_mode "
+          + "needs volumes.enabled in the client's plugin \"docker\"")
+    }
   }
 }

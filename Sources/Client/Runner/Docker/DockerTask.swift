@@ -146,6 +146,7 @@ final class DockerTask: DriverTask {
   }
 
   private func prepare() throws(TaskFailure) {
+    try settings.requireConsent(to: specification.mounts)
     try directory.build(specification.files)
     let config = try DockerConfig(of: specification)
     try config.requireConsent(of: settings, in: directory, of: specification.id.allocation)

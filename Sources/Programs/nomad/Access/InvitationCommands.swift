@@ -25,6 +25,10 @@ enum InvitationCommands {
         guard call.flags.isGiven("policy") else {
           return call.misuse("Say what the invited may do: -policy viewer, deployer, admin or a policy of your own")
         }
+        // An unset variable of the shell must not widen the invitation.
+        guard !call.flags.isGiven("namespace") || !call.flags.string("namespace").isEmpty else {
+          return call.misuse("-namespace is empty; name a namespace, or leave the option out for all")
+        }
         return call.withClient(invite)
       },
       Subcommand(

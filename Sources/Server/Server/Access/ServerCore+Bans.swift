@@ -69,6 +69,13 @@ extension StateStore {
     return [keyName(ofNode: node), key].contains { $0.map(JoinService.ban).flatMap(variable) != nil }
   }
 
+  /// Whether the node is banned and has not been declared down for that yet. One that was down already needs the event
+  /// too, since `isEndedByBan` goes by it.
+  func awaitsBanEvent(_ node: Node) -> Bool {
+    guard isBanned(node.id) else { return false }
+    return node.status != Node.down || (try? node.events.decoded())?.last?.message != Self.banEvent
+  }
+
   /// Whether the allocation's node is banned, or was while it ran there. A node that comes back with a new key reports
   /// its lost allocations as running until it has stopped them, which must not revive the identities of their tasks.
   func isEndedByBan(_ allocation: Allocation) -> Bool {

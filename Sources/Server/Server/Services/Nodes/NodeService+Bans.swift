@@ -23,7 +23,7 @@ extension NodeService {
     let (state, now) = (core.replica.state, core.now.instant)
     guard !state.bans.isEmpty else { return }
     state.forEachNode { node in
-      if node.status != Node.down, state.isBanned(node.id) { watch.timers.arm(node.id, at: now) }
+      if state.awaitsBanEvent(node) { watch.timers.arm(node.id, at: now) }
     }
   }
 

@@ -64,8 +64,9 @@ extension NodeService {
 
   private mutating func expireHeartbeat(_ id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
     let now = core.now.instant
-    guard let node = core.replica.state.node(id), node.status != Node.down else { return watch.settle(id) }
-    if core.replica.state.isBanned(id) { return declareBanned(id, &core, &effects) }
+    guard let node = core.replica.state.node(id) else { return watch.settle(id) }
+    if core.replica.state.awaitsBanEvent(node) { return declareBanned(id, &core, &effects) }
+    guard node.status != Node.down else { return watch.settle(id) }
     let since = watch.doubts[id]?.since ?? now
     guard now - since < Self.connectedGrace else { return declareDown(id, &core, &effects) }
     if core.connection(of: id) != nil { return keepConnected(id, since: since, at: now) }
