@@ -131,6 +131,17 @@ import Testing
   }
 
   @Test(arguments: [DatabaseFile.name, Journal.name])
+  func `a file that is replaced under an open store is noticed`(name: String) throws {
+    let bench = try Bench()
+    try bench.fill()
+    let store = try bench.open()
+    #expect(store.displacedFile == nil)
+    let path = bench.directory.path + "/" + name
+    try SmallFile(path).replace(Array(bench[name]))
+    #expect(store.displacedFile == path)
+  }
+
+  @Test(arguments: [DatabaseFile.name, Journal.name])
   func `an older copy of one file, or none, is refused`(name: String) throws {
     let bench = try Bench()
     try bench.fill()

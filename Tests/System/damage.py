@@ -110,8 +110,13 @@ class Subject:
 
     def play(self, role, way):
         """Returns what has become of the case."""
-        self.prepare()
-        older = eventually(lambda: files(self.agent)[role].read_bytes())
+
+        # A backup that the last case has damaged is set aside a moment after the start, and must then be made again.
+        def current():
+            self.prepare()
+            return files(self.agent)[role].read_bytes()
+
+        older = eventually(current)
         self.work()
         self.agent.kill()
         path = files(self.agent)[role]
@@ -271,7 +276,7 @@ class Accidents(Single):
         self.agent.kill()
         self.agent = SecureServer(self.options.nomadd, "alone", "127.0.4.1").start()
         server = self.agent.data / "server"
-        for case in (self.earlier_version, self.whole_store, self.cut_while_running):
+        for case in (self.earlier_version, self.whole_store, self.backup_elsewhere, self.cut_while_running):
             self.work()
             case(server)
             eventually(self.check)
@@ -296,6 +301,19 @@ class Accidents(Single):
         self.agent.kill()
         shutil.rmtree(server / "raft")
         self.follow(self.start(), None)
+        expect(self.start(), None)
+
+    def backup_elsewhere(self, server):
+        """a server that cannot find the backup which `recover` has planned with does not go on from an older one"""
+        self.agent.kill()
+        newest, elsewhere = files(self.agent)["backups/0"], server.parent.parent / "elsewhere"
+        elsewhere.mkdir()
+        moved = shutil.move(newest, elsewhere)
+        shutil.rmtree(server / "raft")
+        expect_in(self.start(), "raft recover")
+        self.follow(f"'nomadd operator raft recover -data-dir {server} -backup-dir {elsewhere}'", None)
+        expect_in(self.start(), "the recovery was planned with the state up to index", str(newest.parent))
+        shutil.move(moved, newest)
         expect(self.start(), None)
 
     def cut_while_running(self, server):

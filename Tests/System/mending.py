@@ -1,6 +1,7 @@
 """`init` and `join` on machines that were set up before, under wrong clocks, and killed at every write."""
 import itertools
 import shutil
+import ssl
 
 from harness import eventually, expect, expect_in, wait
 from harness.host import Host, form, printed_tokens, sleepers
@@ -215,6 +216,7 @@ def a_restore_is_repeated():
     new.run_job("fresh", 200001, 1)
     expect(len(new.api("/v1/job/fresh/allocations")), 1)
     away.join(token)
+    expect([lost.address in (each.config / "options.hcl").read_text() for each in (back, away)], [False, False])
     wait("the new job on the second node", lambda: len(sleepers(200001)) == 2)
     cluster.servers = [new]
 
@@ -288,6 +290,8 @@ def clients_are_copied_or_damaged():
     # The copy's records name the original's processes, as they could not on another machine.
     copy.run("rm -rf /var/lib/nomadd/client/tasks")
     server.run("nomad job stop -detach steady")
+    # After this the copy's certificate counts no more, so its `join` needs the one use of the token.
+    server.run("nomadd rotate-ca --yes")
     expect_in(copy.join(server.token("client")), "becomes a new node")
     server.await_cluster([server], [original, copy])
     expect(len({(host.config / "tls/agent-key.pem").read_text() for host in (original, copy)}), 2)
@@ -307,8 +311,71 @@ def clients_are_copied_or_damaged():
     expect_in(copy.run(f"nomadd join {server.token('client')}", 1), "must not keep the CA's key")
 
 
+def a_server_is_not_what_the_others_think():
+    """`join` looks at the server itself: its cluster, its certificate's signature, and whether the leader reaches it"""
+    cluster = form(3, 0)
+    first, _, third = cluster.servers
+    third.kill()
+    third.run("cp /var/lib/nomadd/server/ca-key.pem . && rm -r /var/lib/nomadd/server\n"
+              "mkdir /var/lib/nomadd/server && cp ca-key.pem /var/lib/nomadd/server && nomadd init")
+    expect_in(third.join(first.ask("nomadd join-token server").strip()), "set aside")
+    cluster.check()
+
+    certificate = third.config / "tls/agent.pem"
+    signed = bytearray(ssl.PEM_cert_to_DER_cert(certificate.read_text()))
+    signed[-2] ^= 1
+    third.kill()
+    certificate.write_text(ssl.DER_cert_to_PEM_cert(bytes(signed)))
+    third.start()
+    cluster.check()
+
+    third.kill()
+    third.run("nft add table ip wall\nnft add chain ip wall in '{ type filter hook input priority 0; }'\n"
+              "nft add rule ip wall in iif eth0 tcp dport 4647 drop")
+    expect_in(third.run(f"nomadd join {first.token('server')}", 1), "does not hear from the leader")
+
+
+def a_single_machine_is_copied():
+    """The copy of a server that is also the only client does not start, and `join` makes it a machine of its own"""
+    original, copy = Host("original"), Host("copy")
+    original.run("nomadd init --client")
+    original.await_cluster([original], [original])
+    original.kill()
+    copy.run(f"cp -a {original.config}/. /etc/nomadd.d && cp -a {original.data} /var/lib\n"
+             f"cat {original.root.parent}/machine-id > /etc/machine-id")
+    original.start()
+    start = "timeout 20 nomadd --config /etc/nomadd.d"
+    expect_in(copy.run(start, 1), f"is a copy of the server at {original.address}")
+    original.kill()
+    expect_in(copy.run(start, 1), "is a copy")
+
+    # Its options are lost meanwhile, and with them the only setting that makes it a client.
+    original.run("rm /etc/nomadd.d/options.hcl && nomadd init")
+    original.await_cluster([original], [original])
+    expect_in(copy.join(original.token("server")), "copy of a server", "becomes a new node")
+    original.await_cluster([original, copy], [original, copy])
+
+
+def a_majority_was_only_cut_off():
+    """A server that is recovered alone leaves the writes of a majority as they are, and `join` brings it back"""
+    cluster = form(3, 0)
+    first, second, third = cluster.servers
+    third.kill()
+    first.ask("nomad var put later value=acknowledged")
+    third.run("nomadd operator raft recover -data-dir /var/lib/nomadd -yes")
+    third.start()
+    wait("the refusal", lambda: any("belongs to cluster" in each.journal.read_text() for each in cluster.servers), 90)
+    eventually(lambda: expect(third.voters(), [third.address]))
+    for server in (first, second):
+        expect(server.api("/v1/var/later")["Items"], {"value": "acknowledged"})
+    expect_in(third.join(first.token("server")), "belongs to another cluster")
+    cluster.check()
+    expect(third.api("/v1/var/later")["Items"], {"value": "acknowledged"})
+
+
 def main():
     return run_parts(__doc__, [
+        a_server_is_not_what_the_others_think, a_single_machine_is_copied, a_majority_was_only_cut_off,
         regions_are_connected_again, servers_return, a_blocked_server, a_moving_server_is_killed, inits_are_killed,
         joins_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated, clients_are_copied_or_damaged,
         wrong_clocks])

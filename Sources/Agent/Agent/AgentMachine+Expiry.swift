@@ -113,6 +113,7 @@ extension AgentMachine {
     if readServer({ [now] in $0.isReplicationFailing(at: now.instant) }) == true {
       found.append(Expiry(.failingReplication, end: 0))
     }
+    if readServer({ $0.region.raft.hasFailedSnapshot }) == true { found.append(Expiry(.failingSnapshots, end: 0)) }
     return found.compactMap { $0 }
   }
 }

@@ -22,9 +22,13 @@ public struct Expiry: Hashable, Sendable {
     case failingAuditLog = "audit"
     /// The leader of a further region cannot copy the ACLs, as when its token was deleted. It has no time.
     case failingReplication = "replication"
+    /// A server cannot write Raft snapshots, so its log is not cut. It has no time.
+    case failingSnapshots = "snapshots"
 
     /// Whether it is a credential with an end, and not a state that lasts until it is mended.
-    public var hasEnd: Bool { ![.unfinishedRotation, .failingAuditLog, .failingReplication].contains(self) }
+    public var hasEnd: Bool {
+      ![.unfinishedRotation, .failingAuditLog, .failingReplication, .failingSnapshots].contains(self)
+    }
   }
 
   /// Which credential it is.
@@ -78,6 +82,7 @@ public struct Expiry: Hashable, Sendable {
     case .providedCertificate: "The TLS certificate \(ending)."
     case .replicationToken: "The ACL replication token \(ending)."
     case .unfinishedRotation: "The replacement of the CA is not finished."
+    case .failingSnapshots: "Raft snapshots cannot be written."
     case .failingAuditLog: "The audit log cannot be written."
     case .failingReplication: "The ACLs of the authoritative region are not being replicated."
     }
@@ -93,6 +98,7 @@ public struct Expiry: Hashable, Sendable {
     case .providedCertificate: "Replace tls.cert_file there, and reload the agent."
     case .replicationToken: "Put a management token without an expiry into acl.replication_token, and restart."
     case .unfinishedRotation: "Run 'nomadd rotate-ca' again, on the server where it was begun if that is there."
+    case .failingSnapshots: "The server's log says why, under 'failed to take snapshot'. It keeps trying."
     case .failingAuditLog: "The agent's log says why, under 'cannot write the audit log'. It keeps trying."
     case .failingReplication:
       "Check that the authoritative region has a leader and is among 'nomad server members'. If its replication token "
@@ -107,6 +113,7 @@ public struct Expiry: Hashable, Sendable {
     case .providedAuthority, .failingRenewal, .providedCertificate: "After that, no new connection succeeds there."
     case .replicationToken: "After that, changes to policies and global tokens no longer reach this region."
     case .unfinishedRotation: "Until it is, certificates of the former CA are still accepted."
+    case .failingSnapshots: "Nothing is lost, but the Raft log grows until the disk is full."
     case .failingAuditLog:
       "Changes go on. Their lines wait in memory, and are lost when that is full or the agent stops."
     case .failingReplication: "Global tokens that are deleted there stay valid here, and new ones do not work."
@@ -120,6 +127,7 @@ public struct Expiry: Hashable, Sendable {
     case .providedCertificate: .certificateExpiring
     case .replicationToken: .tokenExpiring
     case .unfinishedRotation: .rotationUnfinished
+    case .failingSnapshots: .snapshotsFailing
     case .failingAuditLog: .auditLogFailing
     case .failingReplication: .replicationFailing
     }

@@ -59,6 +59,8 @@ extension Overview {
     public var voters = 0, reachableVoters = 0, needed = 0
     /// One row for each server that gossip or Raft knows.
     public var servers: [Server] = []
+    /// The names of the running servers that have the same ID as another one.
+    public var copies: [String] = []
     /// The agent's own account of why there is no leader, or no answer, and of what helps; empty for none.
     public var cause = "", remedy = ""
     /// While `state` is `forming`: the cluster has had a leader before, and the answering server lacks its data.
@@ -79,6 +81,7 @@ extension Overview {
       field("StalledVoters", &stalledVoters)
       field("Needed", &needed)
       field("Servers", &servers)
+      field("Copies", &copies, .omitEmpty)
     }
 
     /// A server's name without the region that gossip appends.
@@ -92,6 +95,7 @@ extension Overview {
     public var anonymous: Cluster {
       var copy = self
       (copy.leader, copy.servers, copy.cause, copy.remedy) = ("", [], "", "")
+      copy.copies = []
       guard state == .leaderless else { return copy }
       copy.servers = servers.filter(\.isVoter).map { known in
         var server = known
@@ -106,6 +110,7 @@ extension Overview {
       var verdict: Verdict
       switch state {
       case .forming: verdict = forming
+      case .leaderless where !copies.isEmpty && reachableVoters > voters: verdict = copied
       case .leaderless: verdict = leaderless
       case .unreachable:
         verdict = Verdict(.unreachable, .error, Self.subject, "No server answers this agent.")
@@ -113,6 +118,7 @@ extension Overview {
         verdict.remedy = "Start the servers, or check the network between them and this machine."
         return verdict
       case .ready where stalledVoters > 0: verdict = stalled
+      case .ready where !copies.isEmpty && present > max(voters, expected): verdict = copied
       case .ready:
         guard reachableVoters < voters || present < expected else { return nil }
         verdict = shortHanded
@@ -122,6 +128,19 @@ extension Overview {
     }
 
     private static let subject = "Cluster"
+
+    private var copied: Verdict {
+      let hasLeader = state == .ready
+      let summary = "The servers \(listed(copies)) have the same ID."
+      var verdict = Verdict(.serverCopied, hasLeader ? .warning : .error, Self.subject, summary)
+      verdict.cause = sentences(
+        "One was made from the other's disk, and only one of them takes part.",
+        hasLeader ? "" : "The server that answers hears from no leader.")
+      verdict.remedy =
+        "Switch the copy off, or make it a server of its own with 'nomadd join' or a new data_dir. If a machine was "
+        + "only renamed and moved, this ends within a minute."
+      return verdict
+    }
 
     private var forming: Verdict {
       if hasFormed {

@@ -10,6 +10,7 @@ public struct Verdict: Record, Hashable, Sendable {
     case noLeader = "no-leader"
     case serverDown = "server-down"
     case serverStalled = "server-stalled"
+    case serverCopied = "server-copied"
     case authorityExpiring = "ca-expiring"
     case certificateExpiring = "certificate-expiring"
     case renewalFailing = "renewal-failing"
@@ -17,6 +18,7 @@ public struct Verdict: Record, Hashable, Sendable {
     case rotationUnfinished = "rotation-unfinished"
     case auditLogFailing = "audit-log-failing"
     case replicationFailing = "replication-failing"
+    case snapshotsFailing = "snapshots-failing"
     case noNodes = "no-nodes"
     case nodeDown = "node-down"
     case nodeAwaited = "node-awaited"
@@ -29,7 +31,9 @@ public struct Verdict: Record, Hashable, Sendable {
     case deploymentStuck = "deployment-stuck"
     case deploymentPaused = "deployment-paused"
 
-    var isAboutServers: Bool { [.forming, .unreachable, .noLeader, .serverDown, .serverStalled].contains(self) }
+    var isAboutServers: Bool {
+      [.forming, .unreachable, .noLeader, .serverDown, .serverStalled, .serverCopied].contains(self)
+    }
   }
 
   /// An error keeps something from running, a warning may soon, and a notice waits for a decision or for time to pass.

@@ -30,6 +30,7 @@ public func runAgent(arguments: [String], announcing announcement: String? = nil
     return status
   case .run(let configuration, let warnings):
     do throws(StartFailure) {
+      try ServerSecrets.refuseCopy(configuration)
       var start = AgentStart(
         configuration: configuration, warnings: warnings, arguments: arguments, announcement: announcement,
         reread: resolve)

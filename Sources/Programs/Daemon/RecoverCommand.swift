@@ -236,6 +236,9 @@ struct RecoverPlan {
       if own.id != own.address, try ServerStorage.storedID(in: directory) != own.id {
         try SmallFile(directory + "/node-id").replaceForOwner(Array(own.id.utf8))
       }
+      if case .damaged(_, let salvage) = store {
+        try Salvage.agreementFile(in: directory).replaceForOwner(Array("\(salvage.summary.lastIndex.value)".utf8))
+      }
       try file.replaceForOwner(after.recoveryText(legacy: isLegacy))
     } catch {
       throw StartFailure(sentence: "\(error)")

@@ -65,6 +65,21 @@ struct Salvage {
     }
   }
 
+  /// Where `nomadd operator raft recover` notes the last index of the state that the operator has agreed to. That
+  /// command may see backups which the server cannot, since it runs as another user and without the configuration.
+  static func agreementFile(in directory: String) -> SmallFile { SmallFile(directory + "/raft/peers.index") }
+
+  /// Throws if this state has less than the one that the operator has agreed to.
+  func requireAgreedState(in directory: String, backups: String?) throws {
+    let file = Self.agreementFile(in: directory)
+    guard let text = try file.text(), let agreed = UInt64(text), summary.lastIndex.value < agreed else { return }
+    throw StartFailure(
+      sentence: "the recovery was planned with the state up to index \(agreed), but this server finds it only up to "
+        + "index \(summary.lastIndex), in \(origin). Put the backup that the plan has named into "
+        + "\(backups ?? "the backup directory"), readable for the agent's user; to accept the loss, remove \(file.path)"
+    )
+  }
+
   /// What is lost, as a sentence.
   var loss: String {
     guard hasMark else { return "All changes after index \(summary.lastIndex) are lost; how many is not known." }

@@ -225,6 +225,7 @@ struct ServerRepair {
     let members = try ServerStorage.configuration(peers, file.path, identity(id))
     let found = try Salvage(
       directory: directory, id: identity(id).raftID, mark: mark, backups: configuration.server.backup.directory)
+    try found.requireAgreedState(in: directory, backups: configuration.server.backup.directory)
     guard found.state.canSnapshot else {
       throw StartFailure(
         sentence: "\(directory)/raft: the log holds work that this version does not model, and a recovery would lose "
@@ -232,7 +233,7 @@ struct ServerRepair {
     }
     let metadata = SnapshotMetadata(
       index: found.formerIndex.next, term: Term(found.formerTerm.value + 1), configuration: members,
-      configurationIndex: 1, cluster: found.summary.cluster)
+      configurationIndex: 1, cluster: try found.summary.cluster(recoveredAs: members))
     let snapshots = try SnapshotStore(directory: directory + "/raft/snapshots")
     var bytes = snapshots.makeSpool()
     try found.state.writeSnapshot { piece in
@@ -244,6 +245,7 @@ struct ServerRepair {
     try LogStore(directory: directory + "/raft").perform([.hardState(StoredHardState(term: metadata.term.value))])
     try restart(HighWaterMark.Content(owner: id), snapshotIndex: metadata.index.value)
     try file.remove()
+    try Salvage.agreementFile(in: directory).remove()
     warnings.append(
       "\(damage). As peers.json asks, this server goes on alone, with the state from \(found.origin) up to index "
         + "\(found.summary.lastIndex). \(found.loss) The former log is in \(folder)")

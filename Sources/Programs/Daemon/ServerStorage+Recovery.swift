@@ -1,5 +1,6 @@
 import Base
 import Configuration
+import Crypto
 import Durable
 import Raft
 import Server
@@ -54,7 +55,7 @@ extension ServerStorage {
     let state = try replay(restored, through: summary.lastIndex)
     let metadata = SnapshotMetadata(
       index: summary.lastIndex, term: summary.lastTerm, configuration: after, configurationIndex: 1,
-      cluster: summary.cluster)
+      cluster: try summary.cluster(recoveredAs: after))
     let hasLog = restored.region.raft.bounds != nil
     try StartFailure.reporting { () throws(DurableError) in
       try snapshots.save(metadata, state.bytes, beside: log)
@@ -160,6 +161,19 @@ struct RaftSummary {
     } catch {
       throw StartFailure(sentence: "\(place): \(error.text)")
     }
+  }
+
+  /// The ID of the cluster once it has only these servers.
+  ///
+  /// Servers that are left out may only be cut off, and have gone on as a majority. Under the same ID the recovered
+  /// server would depose their leader and overwrite what they have acknowledged; under a new one both sides stay as
+  /// they are. Several survivors keep the ID, since their logs may differ on whether a majority is left out.
+  func cluster(recoveredAs after: RaftConfiguration) throws(StartFailure) -> String? {
+    guard cluster != nil, after.servers.count == 1, configuration.voterCount > configuration.quorum else {
+      return cluster
+    }
+    guard let id = SecureRandom.uuid() else { throw StartFailure(sentence: "the system gives no random bytes") }
+    return id
   }
 }
 

@@ -56,10 +56,8 @@ final class ServerStorage {
   func makeCheck() -> @Sendable () -> String? {
     let lock = lock
     let directory = directory
-    return {
-      guard lock.isInPlace else { return directory }
-      return SmallFile.exists(directory + "/raft/data.mdb") ? nil : directory + "/raft"
-    }
+    let log = log
+    return { lock.isInPlace ? log.displacedFile : directory }
   }
 
   /// The content of `node-id`, which is made at the first start; nil if it is missing or holds no UUID.

@@ -97,7 +97,19 @@ extension RegionMachine {
         + "packets get through from the leader (the MTU).")
   }
 
+  /// The gossip names of the live servers that share their ID with one at another address, sorted.
+  public var copiedServers: [String] {
+    let alive = directory.localAlive.filter { $0.id != "unknown" }
+    return alive.filter { one in alive.contains { $0.id == one.id && $0.gossipAddress != one.gossipAddress } }
+      .map(\.gossipName).sorted()
+  }
+
   func addObstacles(to report: inout QuorumReport) {
+    let copies = copiedServers
+    if !copies.isEmpty {
+      report.summary += " A data directory was copied: \(copies.joined(separator: ", ")) have the same ID."
+      report.add(remedy: "Switch the copy off, or make it a server of its own with 'nomadd join' or a new data_dir.")
+    }
     addStalls(to: &report)
     addSilence(to: &report)
     let blocked = datagramBlocked

@@ -264,6 +264,12 @@ enum Files {
 
   static func exists(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }
 
+  /// Nil if there is no such file.
+  static func inode(of path: String) -> UInt64? {
+    var status = stat()
+    return unsafe stat(path, &status) == 0 ? UInt64(status.st_ino) : nil
+  }
+
   /// True if the locked file is still the one at the directory's path.
   static func isLock(_ descriptor: Int32, of directory: String) -> Bool {
     var held = stat()

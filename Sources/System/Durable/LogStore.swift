@@ -31,6 +31,9 @@ public final class LogStore: Sendable {
   /// Data that is in the journal but not in the database; read by the loop's thread.
   private let recent = Mutex(RecentBatches())
 
+  /// The inodes of the files that are open for writing, by their paths.
+  private let inodes = Mutex<[String: UInt64]>([:])
+
   private struct WriterState {
     var mapBytes = 0
     var isPoisoned = false
@@ -89,6 +92,8 @@ public final class LogStore: Sendable {
       journal?.close()
       throw .damaged(path: directory + "/" + Journal.name, what: defect)
     }
+    noteInode(of: DatabaseFile.name)
+    if journal != nil { noteInode(of: Journal.name) }
     let transaction = database.transaction
     recent.withLock { $0 = batches }
     writer.withLock { state in
@@ -102,6 +107,18 @@ public final class LogStore: Sendable {
   }
 
   deinit { writer.withLock { $0.journal?.close() } }
+
+  /// A file of the store that was removed or replaced while it was open; nil if there is none. Writes to it would
+  /// still succeed, but nobody would find them again. This blocks while the disk hangs.
+  public var displacedFile: String? {
+    inodes.withLock { $0 }.sorted { $0.key < $1.key }.first { Files.inode(of: $0.key) != $0.value }?.key
+  }
+
+  private func noteInode(of name: String) {
+    let path = directory + "/" + name
+    let inode = Files.inode(of: path)
+    inodes.withLock { $0[path] = inode }
+  }
 
   /// Makes sure that LMDB can trust the file. Returns the last entry that does not match its checksum.
   private static func checkDatabase(in directory: String, reaching known: LogPosition) throws(DurableError) -> UInt64? {
@@ -222,6 +239,7 @@ public final class LogStore: Sendable {
     if state.journal == nil {
       state.journal = try Journal.create(
         in: directory, fileBytes: Journal.headerBytes + limits.journalBytes, after: state.sequence ?? 0)
+      noteInode(of: Journal.name)
     }
     return state.journal?.hasRoom(for: bytes) ?? false
   }

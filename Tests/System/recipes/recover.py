@@ -39,7 +39,7 @@ def a_lost_majority(looking, recovering, joining):
     recovering.run(first)
     cluster.servers[2] = Host("server4")
     output = joining.play({"server1": first, "server2": second, "server3": cluster.servers[2]})
-    expect_in(output, "set aside", "removed from the cluster")
+    expect_in(output, "set aside", "belongs to another cluster")
     cluster.check()
 
 

@@ -69,7 +69,9 @@ struct ServerFailure: Hashable, Sendable {
     case .refusal(let text) where Self.isLeaderless(text):
       return "the client keeps trying and its tasks keep running; `nomad operator quorum` on a server says why"
     case .refusal(let text) where text.contains(ServerFailure.secretMismatch):
-      return "the servers know this node ID with another secret; `nomad node status` shows which machine has it"
+      return "the servers know this node ID with another secret; `nomad node status` shows which machine has it. If "
+        + "this disk is a copy or was put back to an earlier state, stop the agent, remove client/client-state from "
+        + "its data directory, and start it as a new node"
     case .refusal: return ""
     }
   }

@@ -16,8 +16,8 @@ struct StoredMembership {
   var origin: ServerOrigin?
   var acceptsJoiners: Bool { managementSecret != nil }
 
-  /// A server whose certificate is due, lacks one of its addresses or is not of the CA that signs now, signs a new one
-  /// here, before it is first shown.
+  /// A server whose certificate is due, damaged, lacks one of its addresses or is not of the CA that signs now, signs a
+  /// new one here, before it is first shown.
   init(_ configuration: AgentConfiguration, _ resolved: ResolvedAddresses, at now: Moment) throws(StartFailure) {
     let tls = configuration.tls
     if configuration.serverDirectory != nil, configuration.isServer, !tls.rpc, !configuration.acl.isEnabled {
@@ -59,7 +59,7 @@ struct StoredMembership {
         signedBy: authority, stored: authority, key: key.publicKey, hosts: names.hosts, addresses: names.addresses,
         at: now.wall)
       // The renewal tries again if this fails, and says why.
-      if update.isNeeded(having: certificate, trusting: trusted, at: now.wall),
+      if update.isNeeded(having: certificate, trusting: trusted, at: now.wall) || !certificate.isSigned(by: issuer),
         configuration.store(update, trusting: trusted) == nil
       {
         certificate = update.certificate

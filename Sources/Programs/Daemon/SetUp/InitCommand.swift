@@ -182,9 +182,7 @@ struct InitCommand {
   private func currentManagementSecret(_ authority: ClusterAuthority, preferring own: String?) throws -> String? {
     guard setUp.lock == nil, try setUp.isAgentRunning() else { return nil }
     let given = try setUp.configuration()
-    let bound = try ResolvedAddresses(given).bindRPC
-    let address = bound.host.isUnspecified ? SocketAddress(.loopback, port: bound.port) : bound
-    let inquiry = JoinInquiry(servers: [address], given: given)
+    let inquiry = JoinInquiry(servers: [try JoinInquiry.ownServer(given)], given: given)
     let dialer = try inquiry.ask(authority.ownCredential(), key: .generate(), patience: .zero)
     guard case .success(let grant) = dialer.outcome, let details = grant.details, details.hasLeader else { return nil }
     let valid = details.managementTokens.map(\.secret)

@@ -19,6 +19,9 @@ struct JoinCommand {
   /// The region for which the machine has a certificate from before.
   private let formerRegion: String?
 
+  /// This run has spent the token on the key that the machine has now, so no other machine has that key.
+  private var hasNewKey = false
+
   private var role: PeerIdentity.Role { token.terms.role }
 
   /// The agent has started, and the servers have told it that another machine is its node.
@@ -55,7 +58,9 @@ struct JoinCommand {
   mutating func run() throws -> Int32 {
     do { return try attempt() } catch is RefusedAsCopy {
       // The client's state says so now, and the second attempt makes the machine a node of its own.
+      let keepsKey = hasNewKey
       self = try JoinCommand(setUp.flags, token: token)
+      hasNewKey = keepsKey
       return try attempt()
     }
   }
@@ -97,7 +102,7 @@ struct JoinCommand {
     }
     // A copy of another machine needs a key of its own, or a ban of one would hit both.
     let isCopy = clientState.map { !$0.machineID.isEmpty && $0.machineID != HostSystem.machineID } ?? false
-    guard let stored, !isCopy, clientState?.isRefused != true,
+    guard let stored, hasNewKey || !isCopy && clientState?.isRefused != true,
       let root = setUp.directory.trusted.first(where: { $0.publicKey.fingerprint == token.pin })
     else { return nil }
     return (.certificate(stored.certificate, authority: root), stored.key)
@@ -121,6 +126,7 @@ struct JoinCommand {
   /// Writes the files, starts the agent and sees that it arrives. `isMember`: the token was not needed.
   private mutating func adopt(_ admission: ReceivedGrant, isMember: Bool) throws -> Int32 {
     let grant = admission.grant
+    if admission.key.publicKey != setUp.directory.credentials?.key.publicKey { hasNewKey = true }
     if role == .server { try checkRegion(of: grant) }
     let root = try Certificate(der: grant.authority)
     let credential =
@@ -130,8 +136,13 @@ struct JoinCommand {
     let inquiry = JoinInquiry(servers: [admission.server], given: inquiry.given)
     // An agent that is in the cluster has current addresses and keys, so it is left alone.
     var isPresent = false
-    if isMember, grant.details != nil, try setUp.isAgentRunning(), let agent = try identity() {
+    if isMember, let details = grant.details, try setUp.isAgentRunning(), let agent = try identity() {
       isPresent = try inquiry.absence(of: agent, credential, key: admission.key) == nil
+      if isPresent {
+        isPresent =
+          role == .server
+          ? try inquiry.dissent(from: details, credential, key: admission.key) == nil : !hasStaleServers(admission)
+      }
     }
     try setUp.options.set("region", grant.region)
     if !setUp.options.contains("datacenter"), !setUp.isComplete,
@@ -140,7 +151,7 @@ struct JoinCommand {
       try setUp.options.set("datacenter", grant.datacenter)
     }
     if !isPresent, inquiry.given.isClient { try checkTasks(before: grant, root: root) }
-    try forgetCopiedNode()
+    if clientState?.isRefused == true { try forgetCopiedNode() }
     if role == .server {
       try adoptAsServer(admission, credential, isPresent: isPresent)
     } else {
@@ -164,7 +175,8 @@ struct JoinCommand {
     let given = try setUp.configuration()
     return try setUp.start(announcing: text, hidingArguments: true) { [role] in
       guard grant.details != nil, !waitsForLeader else { return }
-      try inquiry.confirm(credential, key: admission.key) {
+      let inquiry = JoinInquiry(servers: inquiry.servers, given: given)
+      try inquiry.confirm(credential, key: admission.key, in: role == .server ? grant.details : nil) {
         if Self.clientState(given)?.isRefused == true { throw RefusedAsCopy() }
         return try Self.identity(as: role, given)
       }
@@ -223,7 +235,10 @@ struct JoinCommand {
       _ = try setUp.checkedConfiguration()
       try setUp.pauseAgent()
       // A copy needs a key of its own, or nothing could tell it from the original.
-      if try settleFormerData(secrets, admission, credential).isCopy { key = try .generate() }
+      if try settleFormerData(secrets, admission, credential).isCopy {
+        key = try .generate()
+        try forgetCopiedNode()
+      }
       // Two servers must never both count uses.
       if (try? secrets.authority())?.pem != authority.pem, SmallFile.exists(secrets.usesFile.path) {
         try secrets.usesFile.remove()
@@ -265,6 +280,7 @@ struct JoinCommand {
     {
       former.isCopy = answer.details?.serverID == identity?.id
     }
+    if SmallFile.exists(secrets.copyFile.path) { former.isCopy = true }
     switch former.fate(in: admission.grant.details) {
     case .keep: break
     case .setAside(let reason): try setUp.setAside(secrets, because: reason)
@@ -289,6 +305,14 @@ struct JoinCommand {
   // MARK: Clients
 
   private var clientState: ClientPersistedState? { Self.clientState(inquiry.given) }
+
+  /// Whether `options.hcl` has the address of a server that the cluster no longer has. The client would go there when
+  /// the others are away, and a lost server that is switched on again would stop its tasks.
+  private func hasStaleServers(_ admission: ReceivedGrant) -> Bool {
+    guard !setUp.flags.isGiven("servers") else { return false }
+    let current = [admission.server] + admission.grant.servers.compactMap { SocketAddress($0) }
+    return !setUp.options.list("client.servers").compactMap { SocketAddress($0) }.allSatisfy(current.contains)
+  }
 
   /// Nil if the client has never started. The agent reports a file that it cannot read when it starts.
   private static func clientState(_ given: AgentConfiguration) -> ClientPersistedState? {
@@ -318,9 +342,9 @@ struct JoinCommand {
         + "what you need and repeat this command with --abandon-tasks; the token stays valid for that")
   }
 
-  /// Lets a client that the servers have refused as a copy start as a new node.
+  /// Lets a client that is a copy of another machine's start as a new node.
   private mutating func forgetCopiedNode() throws {
-    guard clientState?.isRefused == true, let directory = inquiry.given.clientDirectory else { return }
+    guard clientState != nil, let directory = inquiry.given.clientDirectory else { return }
     try setUp.pauseAgent()
     try SmallFile(directory + "/client-state").remove()
     setUp.hasChanged = true

@@ -75,20 +75,51 @@ struct JoinInquiry {
     return nil
   }
 
+  /// Why the server on this machine is not part of the region that `region` describes; nil if it is.
+  ///
+  /// The others may list a server that does not follow them: it may lead a cluster of its own, be closed to them by a
+  /// firewall, or have a certificate that they refuse. So it has to say the same itself.
+  func dissent(from region: RegionDetails, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> String? {
+    switch try ask(credential, key: key, patience: .zero, at: [Self.ownServer(given)]).outcome {
+    case nil: return "this machine's server does not answer"
+    case .failure(let failure): return "this machine's server does not answer: \(failure)"
+    case .success(let grant):
+      // An agent of an earlier version, which has not been restarted yet, tells nothing.
+      guard let own = grant.details else { return nil }
+      if !own.raftCluster.isEmpty, !region.raftCluster.isEmpty, own.raftCluster != region.raftCluster {
+        return "this machine's server belongs to another cluster"
+      }
+      return region.hasLeader && !own.hasLeader ? "this machine's server does not hear from the leader" : nil
+    }
+  }
+
+  /// Where the server on this machine listens.
+  static func ownServer(_ given: AgentConfiguration) throws -> SocketAddress {
+    let bound = try ResolvedAddresses(given).bindRPC
+    return bound.host.isUnspecified ? SocketAddress(.loopback, port: bound.port) : bound
+  }
+
   /// Returns when a server sees the agent in the cluster, and throws if none does in time. `identity` is nil until the
-  /// agent has made its own.
-  func confirm(_ credential: JoinDialer.Credential, key: PrivateKey, identity: () throws -> AgentIdentity?) throws {
-    var failure: JoinFailure?
+  /// agent has made its own. With `region`, the agent is a server, and has to agree that it is part of that.
+  func confirm(
+    _ credential: JoinDialer.Credential, key: PrivateKey, in region: RegionDetails? = nil,
+    identity: () throws -> AgentIdentity?
+  ) throws {
+    var failure: String?
     let isConfirmed = try waitUntil(within: Self.confirmationTime) {
       guard let agent = try identity() else { return false }
-      failure = try absence(of: agent, credential, key: key)
+      failure = try absence(of: agent, credential, key: key).map { "\($0)" }
+      if failure == nil, let region { failure = try dissent(from: region, credential, key: key) }
       return failure == nil
     }
     guard !isConfirmed else { return }
+    let needs =
+      given.isServer
+      ? "Servers need ports 4647 and 4648 between each other, and names of their own"
+      : "A client needs port 4647 of the servers, and the secret that they know its node by"
     throw StartFailure(
       sentence: "the files are written, but after \(Int(Self.confirmationTime.seconds)) s the agent is not in the "
-        + "cluster; its log says why. Servers need ports 4647 and 4648 between each other, and names of their own. "
-        + "This command can be repeated" + (failure.map { "\n\($0)" } ?? ""))
+        + "cluster; its log says why. \(needs). This command can be repeated" + (failure.map { "\n\($0)" } ?? ""))
   }
 }
 

@@ -18,7 +18,7 @@ extension SetUp {
     let secrets = try ServerSecrets(given)
     let root = authority.authority.certificate
     var certificate = directory.credentials?.certificate
-    if certificate?.publicKey != key.publicKey || certificate?.issuer != root.subject
+    if certificate?.publicKey != key.publicKey || certificate?.isSigned(by: root) != true
       || certificate?.identity.isNamed(.server, of: authority.region) != true
     {
       let names = try given.certificateNames(ResolvedAddresses(given))
@@ -47,7 +47,7 @@ extension SetUp {
     let granted = try Certificate(der: grant.certificate)
     _ = try checkedConfiguration()
     var certificate = granted
-    if let own = directory.credentials?.certificate, own.publicKey == granted.publicKey, own.issuer == granted.issuer,
+    if let own = directory.credentials?.certificate, own.publicKey == granted.publicKey, own.isSigned(by: root),
       own.dnsNames == granted.dnsNames, own.addresses == granted.addresses, !own.isDue(at: Loop.wallNow())
     {
       certificate = own
@@ -68,7 +68,8 @@ extension SetUp {
       try update(directory.authority, to: roots.map(\.pem).joined(), mode: 0o644, .operator)
     }
     try saveCommandEnvironment()
-    if (try? SettingsDraft(continuing: directory.secure))?.text != secure.text {
+    let isReadable = try writer().isHandedOver(directory.secure, to: .both)
+    if (try? SettingsDraft(continuing: directory.secure))?.text != secure.text || !isReadable {
       let head = "# Written by `nomadd init` or `nomadd join`. The agent renews its certificate by itself.\n"
       try update(directory.secure, to: head + secure.text, mode: 0o600, .both)
     }
@@ -78,7 +79,8 @@ extension SetUp {
   /// Writes `options.hcl` if its settings have changed.
   mutating func saveOptions() throws {
     _ = try checkedConfiguration()
-    guard try SettingsDraft(continuing: directory.options).text != options.text else { return }
+    let isReadable = try writer().isHandedOver(directory.options, to: .both)
+    guard try SettingsDraft(continuing: directory.options).text != options.text || !isReadable else { return }
     try makeConfigurationDirectories()
     let head =
       "# Rewritten by `nomadd init` and `nomadd join`. Other settings belong in other files of this directory.\n"
@@ -103,9 +105,9 @@ extension SetUp {
     try writer().handOver(secrets.originFile.path)
   }
 
-  /// Replaces a file that the agent reads when it starts, unless the file has this content.
+  /// Replaces a file that the agent reads when it starts, unless it has this content and the agent can read it.
   mutating func update(_ path: String, to bytes: [UInt8], mode: UInt32, _ reader: SetUpWriter.Reader) throws {
-    guard try SmallFile(path).read() != bytes else { return }
+    guard try SmallFile(path).read() != bytes || !writer().isHandedOver(path, to: reader) else { return }
     try pauseAgent()
     try writer().write(bytes, to: path, mode: mode, reader)
     hasChanged = true

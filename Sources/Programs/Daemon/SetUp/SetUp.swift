@@ -56,9 +56,17 @@ struct SetUp {
     do throws(ConfigurationError) { options = try SettingsDraft(continuing: directory.options) } catch {
       throw StartFailure(sentence: "\(error); correct that file, or remove it and give its options again")
     }
+    let hasLostOptions = !options.contains("data_dir")
     try options.set(role.rawValue + ".enabled", "true")
     try options.add(flags)
     if let data = flags.ifGiven("data-dir", flags.string) { try options.set("data_dir", data.absolute) }
+    // A server that was a client too must stay one, or its tasks would run on without anybody to watch them.
+    if hasLostOptions, role == .server, let data = try configuration().dataDirectory,
+      SmallFile.exists(data + "/client/client-state"), SmallFile.directoryExists(data + "/server"),
+      !options.contains("client.enabled")
+    {
+      try options.set("client.enabled", "true")
+    }
     // Its default depends on the user and the environment, and the agent must stay the same.
     let given = try configuration()
     if let data = given.dataDirectory { try options.set("data_dir", data) }

@@ -29,6 +29,18 @@ struct SetUpWriter {
     }
   }
 
+  /// Whether the file has the owner and the mode that `write` would give it for this reader. It lacks them when the
+  /// machine had a role before whose agent runs as root.
+  func isHandedOver(_ path: String, to reader: Reader) -> Bool {
+    var status = stat()
+    guard let service, service.user != 0, unsafe stat(path, &status) == 0 else { return true }
+    switch reader {
+    case .operator: return true
+    case .agent: return status.st_uid == service.user
+    case .both: return status.st_gid == service.group && status.st_mode & 0o040 != 0 || status.st_mode & 0o004 != 0
+    }
+  }
+
   /// A directory that exists keeps its mode.
   func makeDirectory(_ path: String, mode: UInt32, _ reader: Reader) throws(StartFailure) {
     if !SmallFile.directoryExists(path) {

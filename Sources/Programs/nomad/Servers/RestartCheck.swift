@@ -43,12 +43,11 @@ enum RestartCheck {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 2 }
     let wait = call.flags.duration("wait")
+    // Without a leader one check takes seconds, so the time cannot be told from the number of checks.
+    let end = ContinuousClock.now + .nanoseconds(wait.nanoseconds)
     var verdict = check(client)
-    // Each check takes at least a tenth of a second with its pause.
-    var rounds = max(0, wait.nanoseconds / 100_000_000)
-    while verdict.status != 0, rounds > 0 {
+    while verdict.status != 0, ContinuousClock.now < end {
       sleepBriefly()
-      rounds -= 1
       verdict = check(client)
     }
     if call.wantsData {

@@ -82,6 +82,7 @@ extension RegionMachine {
     cluster.present = cluster.servers.count(where: \.isReachable)
     cluster.reachableVoters = cluster.servers.count { $0.isVoter && $0.isReachable }
     cluster.stalledVoters = cluster.servers.count { $0.isVoter && $0.isReachable && $0.isStalled }
+    cluster.copies = copiedServers.map { Overview.Cluster.name($0, in: cluster.region) }
     if cluster.state == .forming {
       cluster.hasFormed = configuration.hasFormed
       (cluster.cause, cluster.remedy) = (String(report.summary.drop { $0 != ":" }.dropFirst(2)), report.remedy)

@@ -47,13 +47,18 @@ struct BackupSeries: Sendable {
   private func receipt(for name: String) -> String { "." + name + ".copied" }
 
   /// The newest backup whose checksums are right. Newer ones get the suffix `.damaged`, so that they do not count among
-  /// those that are kept, and a sentence in `damaged`.
+  /// those that are kept, and a sentence in `damaged`. One that cannot be opened may be intact, and keeps its name.
   func newest() throws -> (member: Member?, damaged: [String]) {
     let names = try store.names()
     var damaged: [String] = []
     for name in backups(among: names) {
+      let content: Spool
+      do { content = try store.read(name) } catch {
+        damaged.append("\(error)")
+        continue
+      }
       do {
-        let manifest = try ClusterBackup(reading: store.read(name)).manifest
+        let manifest = try ClusterBackup(reading: content).manifest
         return (Member(name: name, manifest: manifest, isCopied: names.contains(receipt(for: name))), damaged)
       } catch {
         try store.rename(name, to: name + ".damaged")

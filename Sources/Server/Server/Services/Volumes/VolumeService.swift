@@ -98,9 +98,16 @@ struct VolumeService: Service {
   private func place(_ volume: HostVolume, in fleet: Fleet, _ state: StateStore) throws(RequestError) -> String {
     let (fit, taken, unfit) = fleet.nodes(for: volume)
     if let node = fit.first(where: { obstacle(to: volume, on: NodeID($0), state) == nil }) { return "\(node)" }
+    var stray = ""
+    state.forEachNode { node in
+      guard let id = node.volumeIDs[volume.site.name], !state.hostVolumes.contains(where: { $0.site.id == id })
+      else { return }
+      stray = ". The servers do not know the volume on \(node.id), as after a restore; "
+      stray += "'nomad volume delete -type host \(id)' frees its name and keeps its data"
+    }
     throw .refused(
       "could not place volume \(volume.site.name.quoted): no node meets constraints: \(taken + fit.count) nodes had "
-        + "existing volume, 0 nodes filtered by node pool governance, \(unfit) nodes were infeasible")
+        + "existing volume, 0 nodes filtered by node pool governance, \(unfit) nodes were infeasible" + stray)
   }
 
   /// Why the node cannot have a new volume of this name. Nomad's clients would let it hide a static one.

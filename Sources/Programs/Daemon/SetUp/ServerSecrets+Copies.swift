@@ -1,0 +1,47 @@
+import Base
+import Configuration
+import Crypto
+import Durable
+import Joining
+
+/// Keeps a server whose disk was copied from a running one from starting.
+///
+/// Gossip cannot tell such a copy from a server that has just moved, and the copy of a single server has nobody to
+/// gossip with: it would lead a cluster of its own, and run the original's allocations a second time.
+extension ServerSecrets {
+  /// Holds the address at which the original has answered. It keeps the copy from starting while that one restarts.
+  var copyFile: SmallFile { SmallFile(directory + "/copy-of") }
+
+  /// Throws if a server with this one's ID answers at the address that this one had, or has done so at an earlier
+  /// start. It asks only if the address has changed, which takes up to five seconds, and only in a secure cluster.
+  static func refuseCopy(_ given: AgentConfiguration) throws(StartFailure) {
+    guard given.isServer, let data = given.dataDirectory, !DataDirectory.isInUse(data) else { return }
+    let secrets = try ServerSecrets(given)
+    do {
+      if !SmallFile.exists(secrets.copyFile.path), let original = try secrets.runningOriginal(given) {
+        try secrets.copyFile.replace(Array("\(original)".utf8))
+      }
+      guard let original = try secrets.copyFile.text() else { return }
+      throw StartFailure(
+        sentence: "\(secrets.directory) is a copy of the server at \(original), and would do that one's work a second "
+          + "time. Run `nomadd join` with a token to make this machine a server of its own. If it is to replace the "
+          + "original, switch that off and remove \(secrets.copyFile.path)")
+    } catch {
+      throw StartFailure(sentence: "\(error)")
+    }
+  }
+
+  private func runningOriginal(_ given: AgentConfiguration) throws -> SocketAddress? {
+    // The start itself reports or mends these files if they are damaged.
+    let file = ServerStorage.currentPeersFile(in: directory)
+    guard let authority = try? authority(), let bytes = try? file.read(),
+      let peers = try? RecoveryPeers.parse(bytes, path: file.path), let identity = try given.serverIdentity(),
+      let listed = peers.first(where: { $0.id == identity.id }), listed.address != identity.address,
+      let former = SocketAddress(listed.address)
+    else { return nil }
+    let inquiry = JoinInquiry(servers: [former], given: given)
+    let dialer = try inquiry.ask(authority.ownCredential(), key: .generate(), patience: .zero)
+    guard case .success(let grant) = dialer.outcome, grant.details?.serverID == identity.id else { return nil }
+    return former
+  }
+}
