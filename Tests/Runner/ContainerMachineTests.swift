@@ -19,6 +19,9 @@ private struct ContainerWorld {
   var faults = 0.0
   var container: Container?
   var record: TaskExit?
+  var isPodman = false
+  /// The engine answers every `create` with 500.
+  var refuses = false
   var starts = 0
   var calls: [ContainerMachine.Call] = []
   var outcomes: [TaskReport] = []
@@ -27,6 +30,7 @@ private struct ContainerWorld {
   init(seed: UInt64 = 1) {
     machine = ContainerMachine(RunnerHost.task("t", ""), wantsProcess: seed % 2 == 0)
     random = RandomSource(seed: seed)
+    isPodman = seed % 3 == 0
   }
 
   /// Answers one call, in any order; time passes if none can be.
@@ -56,21 +60,22 @@ private struct ContainerWorld {
 
   private mutating func perform(_ directive: ContainerMachine.Directive) {
     switch directive {
-    case .prepare: machine.handleImage()
+    case .prepare: machine.handleImage(isPodman: isPodman)
     case .ask(let call): (pending, calls) = (pending + [call], calls + [call])
     case .drainLogs: machine.handleLogsDrained()
     case .store(let exit):
       if !random.chance(faults) { record = exit }
       machine.handleExitStored(record != nil)
-    case .end(let outcome, _): outcomes.append(outcome)
-    case .followLogs, .resumeLogs, .report: break
+    case .end(let outcome): outcomes.append(outcome)
+    case .followLogs, .noteVolumes, .report: break
     }
   }
 
   private mutating func carryOut(_ call: ContainerMachine.Call) -> Result<JSONValue, EngineFailure> {
     switch (call, container) {
+    case (.create, _) where refuses: return .failure(EngineFailure(status: 500, text: "no such runtime"))
     case (.create, nil): container = .created
-    case (.create, _): return .failure(EngineFailure(status: 409, text: "name in use"))
+    case (.create, _): return .failure(EngineFailure(status: isPodman ? 500 : 409, text: "name in use"))
     case (_, nil): return .failure(EngineFailure(status: 404, text: "no such container"))
     case (.start, .running), (.interrupt, _), (.signal, _): break
     case (.start, _): (container, starts) = (.running, starts + 1)
@@ -94,8 +99,46 @@ private struct ContainerWorld {
     world.run()
     world.container = .exited(0)
     world.run()
-    #expect(world.calls == [.create, .remove, .create, .start, .wait, .inspect, .remove])
+    #expect(world.calls == [.create, .remove, .create, .start, .inspect, .wait, .inspect, .remove])
     #expect(world.outcomes == [.exited(TaskExit(code: 0))] && world.record == TaskExit(code: 0))
+  }
+
+  @Test func `on Podman a leftover container is replaced too, and other refusals stand`() {
+    var world = ContainerWorld(seed: 3)
+    world.container = .exited(1)
+    world.machine.start()
+    world.run()
+    #expect(world.calls == [.create, .remove, .create, .inspect, .start, .inspect, .wait])
+    world = ContainerWorld(seed: 3)
+    world.refuses = true
+    world.machine.start()
+    world.run()
+    #expect(world.calls == [.create, .remove])
+    #expect(world.outcomes == [.failed(TaskFailure(.driver, "failed to create container: no such runtime"))])
+  }
+
+  @Test func `a container that has vanished has not succeeded, whatever the wait says`() {
+    var world = ContainerWorld()
+    world.machine.start()
+    world.run()
+    world.container = .exited(0)
+    world.step()
+    world.container = nil
+    world.run()
+    #expect(world.outcomes == [.exited(TaskExit(code: -1, message: "the container was removed"))])
+  }
+
+  @Test func `an exited container can be kept, also by the next agent`() {
+    var world = ContainerWorld()
+    world.machine = ContainerMachine(RunnerHost.task("t", ""), wantsProcess: false, keepsExited: true)
+    world.machine.start()
+    world.run()
+    world.container = .exited(3)
+    world.run()
+    world.machine = ContainerMachine(RunnerHost.task("t", ""), wantsProcess: false, keepsExited: true)
+    world.machine.recover(exit: world.record)
+    world.run()
+    #expect(world.container == .exited(3) && world.outcomes.count == 2)
   }
 
   @Test func `a container that ignores its signal is killed when its time is up`() {
@@ -115,7 +158,7 @@ private struct ContainerWorld {
     machine.stop(signal: "", within: .seconds(5), at: .start)
     machine.handleImage()
     let directives = (0..<3).map { _ in machine.nextDirective() }
-    #expect(directives == [.prepare, .end(.lost, isRemoved: false), nil])
+    #expect(directives == [.prepare, .end(.lost), nil])
   }
 
   /// Calls fail before or after they have worked, the container exits, and the agent restarts or stops the task, all

@@ -15,6 +15,7 @@ import Workload
       "args-node-and-job-meta": "conditions inside of texts are not evaluated",
       "config-block-twice": "we do not say where the first block stands",
       "config-several-mistakes": "we tell the first mistake only",
+      "cpuset-cpus": "on purpose: the cores are passed on, where Nomad drops them",
       "volumes-escape": "the path leads to a directory of the machine where it was recorded",
     ]
     for name in [
@@ -103,6 +104,8 @@ import Workload
       "job_id": job, "job_name": job, "namespace": "default", "node_id": "NODE", "node_name": "c",
       "parent_job_id": parent, "task_group_name": "g", "task_name": task.id.task,
     ]
+    // For output that is collected, nomadd asks the engine to keep more of it than Nomad does.
+    task.keepsLogs = false
     task.user = line["user"]?.string ?? ""
     task.cpu = line["resources"]?["cpu"]?.integer ?? 100
     task.memoryMB = line["resources"]?["memory"]?.integer ?? 300
@@ -166,12 +169,12 @@ import Workload
 
   private static let empty: [JSONValue] = [nil, "", 0, false, [], [:]]
 
-  /// Without empty members, like the recording.
+  /// Without empty members, like the recording, and without the second `MacAddress`, which is for older engines.
   private static func strip(_ value: JSONValue) -> JSONValue {
     switch value {
     case .object(let object):
       var result = JSONObject()
-      for member in object.members {
+      for member in object.members where member.name != "MacAddress" || object["Image"] == .none {
         let inner = strip(member.value)
         let isKept = ["BindOptions", "TmpfsOptions", "VolumeOptions", "Entrypoint", "MemorySwappiness"]
           .contains(member.name)

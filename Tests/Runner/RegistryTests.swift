@@ -1,5 +1,6 @@
 import Base
 import Foundation
+import Reactor
 import Testing
 
 @testable import Runner
@@ -35,6 +36,29 @@ import Testing
     #expect(try find("r.test:5000/x:1") == RegistryCredentials(user: "u", password: "p"))
     #expect(try find("r.test/x").headers.isEmpty)
     #expect(throws: (any Error).self) { try find("h.test/x") }
+  }
+
+  @Test func `a helper comes before a stored login, and is asked for Docker Hub by its URL`() throws {
+    let directory = NSTemporaryDirectory() + "/helper-\(UUID())"
+    try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+    defer { try? FileManager.default.removeItem(atPath: directory) }
+    var settings = DockerSettings()
+    settings.credentialsFile = directory + "/config.json"
+    let find = { (file: String, image: String) in
+      FileBytes.replace(settings.credentialsFile, with: Array(file.utf8))
+      return try RegistryCredentials.find(for: DockerImage(image), settings) { command, input in
+        ProgramCall(["sh", "-c", #"printf '{"Username": "%s", "Secret": "%s"}' "$0" "$(cat)""#, command], input: input)
+      }
+    }
+    let hub = #"{"auths": {"https://index.docker.io/v1/": {}}, "credsStore": "store"}"#
+    #expect(try find(hub, "busybox") == .init(user: "docker-credential-store", password: "https://index.docker.io/v1/"))
+    let both = """
+      {"auths": {"a.test": {"auth": "YTpi"}, "b.test": {"auth": "YTpi"}, "c.test": {"auth": "YTpi"}},
+       "credHelpers": {"a.test": "own", "c.test": ""}, "credsStore": "store"}
+      """
+    #expect(try find(both, "a.test/x") == .init(user: "docker-credential-own", password: "a.test"))
+    #expect(try find(both, "b.test/x") == .init(user: "docker-credential-store", password: "b.test"))
+    #expect(try find(both, "c.test/x") == .init(user: "a", password: "b"))
   }
 
   @Test func `an image name cannot change a request to the engine`() {

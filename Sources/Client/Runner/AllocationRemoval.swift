@@ -65,7 +65,7 @@ final class AllocationRemoval {
       var left = containers.count
       if left == 0 { finish() }
       for container in containers {
-        engine.ask("DELETE", "/containers/\(container)?force=1", within: .seconds(30)) { _ in
+        engine.remove(container: container, within: .seconds(30)) { _ in
           left -= 1
           if left == 0 { finish() }
         }

@@ -15,6 +15,8 @@ final class DriverProbe {
   private var details: [NodeAttribute] = []
   private var health = ""
   private var isPodman = false
+  /// From the last ping.
+  private var podmanVersion: String?
   private let settings: DockerSettings
   private var timer: DelayedCall?
   private var request: EngineRequest?
@@ -40,20 +42,37 @@ final class DriverProbe {
     fingerprint()
   }
 
+  /// To tell its version, Podman 4.3.1 and 5.8.2 search the host's packages, which takes a busy machine many seconds.
+  /// So a Podman that is known is only pinged, and the answer's header shows whether it is still the same.
   private func fingerprint() {
     guard let engine else { return }
-    request = engine.ask("GET", "/version", within: .seconds(10)) { [weak self] version in
+    timer = DelayedCall(on: loop, after: Self.interval) { [weak self] in self?.fingerprint() }
+    guard request == nil else { return }
+    request = engine.ask("GET", "/_ping", within: .seconds(10)) { [weak self] ping in
       guard let self else { return }
+      request = nil
+      guard case .success(let response) = ping else { return found(ping) }
+      let podman = response.headers.first(named: DockerEngine.podmanHeader)
+      if podman != nil, podman == podmanVersion, docker?.isHealthy == true { return }
+      podmanVersion = podman
+      identify(engine, within: podman == nil ? .seconds(10) : .minutes(2))
+    }
+  }
+
+  private func identify(_ engine: DockerEngine, within limit: Interval) {
+    request = engine.ask("GET", "/version", within: limit) { [weak self] version in
+      guard let self else { return }
+      request = nil
       // The other answers only change when the engine restarts.
       guard version.failure == nil, docker?.isHealthy != true else { return found(version) }
-      request = engine.ask("GET", "/info", within: .seconds(10)) { [self] info in
+      request = engine.ask("GET", "/info", within: limit) { [self] info in
         self.request = engine.ask("GET", "/networks/bridge", within: .seconds(10)) { [self] bridge in
+          self.request = nil
           self.describe(info.json ?? JSONValue.null, bridge: bridge.json ?? JSONValue.null)
           self.found(version)
         }
       }
     }
-    timer = DelayedCall(on: loop, after: Self.interval) { [weak self] in self?.fingerprint() }
   }
 
   private func describe(_ info: JSONValue, bridge: JSONValue) {

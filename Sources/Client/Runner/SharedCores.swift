@@ -17,6 +17,8 @@ final class SharedCores {
   private var reserved: [TaskID: [UInt16]] = [:]
   /// The cores that each of the other tasks has now; empty if unknown.
   private var placed: [TaskID: [UInt16]] = [:]
+  /// The `cpuset_cpus` of containers that have that key.
+  private var wanted: [TaskID: [UInt16]] = [:]
   private var hasSeenReservation = false
   private var timer: DelayedCall?
   /// Requests that are under way. A later one must not overtake them.
@@ -44,12 +46,14 @@ final class SharedCores {
       return task.cores
     }
     let cores = shared
+    wanted[task.id] = (try? task.config["cpuset_cpus"]?.text("cpuset_cpus")).flatMap { [UInt16](coreList: $0) }
     placed[task.id] = !isRecovered ? cores : hasSeenReservation ? [] : all
     return cores == all ? [] : cores
   }
 
   func remove(_ id: TaskID) {
     placed[id] = nil
+    wanted[id] = nil
     if reserved.removeValue(forKey: id) != nil { update() }
   }
 
@@ -78,7 +82,9 @@ final class SharedCores {
       }
       pendingCount += 1
       let engine = DockerEngine(on: loop, socket: settings.docker.socket)
-      engine.ask("POST", "/containers/\(container)/update", ["CpusetCpus": .string(cores.coreList)]) { [weak self] in
+      let own = cores.filter { wanted[id]?.contains($0) == true }
+      let list = (own.isEmpty ? cores : own).coreList
+      engine.ask("POST", "/containers/\(container)/update", ["CpusetCpus": .string(list)]) { [weak self] in
         self?.finish($0.failure.map { [id: $0.text] } ?? [:])
       }
     }
@@ -119,4 +125,17 @@ final class SharedCores {
 extension [UInt16] {
   /// As `taskset`, cgroups and the engine read it.
   var coreList: String { map { "\($0)" }.joined(separator: ",") }
+
+  /// Reads numbers and ranges, such as `0-2,5`; nil for anything else.
+  init?(coreList text: String) {
+    guard text.utf8.count <= 1024 else { return nil }
+    var cores: Set<UInt16> = []
+    for part in text.fields(separatedBy: ",") {
+      let ends = part.fields(separatedBy: "-").map { UInt16($0.filter { $0 != " " }) }
+      guard ends.count <= 2, let first = ends[0], let last = ends[ends.count - 1], first <= last, last < 8192
+      else { return nil }
+      cores.formUnion(first...last)
+    }
+    self = cores.sorted()
+  }
 }

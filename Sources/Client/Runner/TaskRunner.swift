@@ -129,7 +129,6 @@ public final class TaskRunner {
     records = AllocationRecords(settings.allocationRecords, on: loop)
     removal = AllocationRemoval(settings, on: loop)
     cores = SharedCores(settings, on: loop)
-    standby = StandbyLogger(settings, on: loop)
     hooks = HookRunner(on: loop, settings: settings, removal: removal) { report($0, .hook($1)) }
     // Task users can traverse it but not list it.
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
@@ -139,6 +138,7 @@ public final class TaskRunner {
         throw TaskDirectory.failure("create \(path)")
       }
     }
+    standby = StandbyLogger(settings, on: loop)
     networks = GroupNetworks(settings, on: loop)
     images = ImageStore(settings, on: loop)
     images.sweeper.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
@@ -219,6 +219,7 @@ public final class TaskRunner {
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
     case .removeDirectory(let id):
       networks.disconnect(id)
+      standby.remove(allocation: id)
       removing[id] = []
       removal.remove(id, isUnclaimed: unclaimed.remove(id) != nil) { [unowned self] in
         for directive in removing.removeValue(forKey: id) ?? [] { perform(directive) }

@@ -86,7 +86,9 @@ struct DriverOption: Sendable {
       plugin("docker.gc.image_delay", as: ["docker.cleanup.image.delay"], "After this time."),
       plugin("docker.gc.dangling_containers.enabled", "Remove containers of unknown allocations."),
       plugin("docker.gc.dangling_containers.dry_run", "With it they are not removed."),
-      plugin("docker.gc.container", as: ["docker.cleanup.container"], nil),
+      plugin(
+        "docker.gc.container", as: ["docker.cleanup.container"],
+        "With `false`, a container that has exited stays until its task runs again or its allocation is collected."),
     ]
     + [
       "gc.dangling_containers.period", "gc.dangling_containers.creation_grace", "tls.cert", "tls.key", "tls.ca",

@@ -23,31 +23,36 @@ struct ContainerMachine {
     case prepare
     /// `handle(_:to:)`; for `create` also `handleFailure`, if no request can be made of the task.
     case ask(Call)
-    case followLogs(resuming: Bool)
-    /// The engine was away, and has ended the response.
-    case resumeLogs
+    /// Copy its output from now on; a second one changes nothing. `path` is the engine's log file, or empty.
+    case followLogs(path: String)
+    /// The names of the volumes that the container has.
+    case noteVolumes([String])
     /// `handleLogsDrained`
     case drainLogs
     /// Write the exit to the run's record: `handleExitStored`.
     case store(TaskExit)
     case report(TaskReport)
-    /// The last directive. `isRemoved`: the engine was told to forget the container and its logs.
-    case end(TaskReport, isRemoved: Bool)
+    /// The last directive.
+    case end(TaskReport)
   }
 
   private enum State: Hashable {
     /// -> creating, ended
     case preparing
-    /// -> creating, clearing, starting, removing, ended
+    /// -> creating, clearing, locating, starting, removing, ended
     case creating(attempt: Int)
-    /// Removes a container of the same name, left by an agent that died while starting it. -> creating, removing
-    case clearing(attempt: Int)
-    /// -> verifying, describing, running, removing
+    /// Removes a container of the same name, left by an earlier run or agent. `refusal` stands if there is none.
+    /// -> creating, removing, ended
+    case clearing(attempt: Int, refusal: TaskFailure?)
+    /// Asks Podman for the log file before anything is written to it, since Podman keeps no file that it has rotated.
+    /// -> starting, removing
+    case locating
+    /// -> verifying, describing, removing
     case starting(attempt: Int)
     /// A start that failed may have worked, and another would run the task twice. -> verifying, starting, running,
     /// removing
     case verifying(attempt: Int, error: String)
-    /// Asks for its address and its process. -> running
+    /// Asks for its log file, its address and its process. -> describing, running
     case describing
     /// Looks for the container of an earlier agent. -> recovering, running, removing, ended
     case recovering
@@ -78,6 +83,8 @@ struct ContainerMachine {
   private(set) var process: Int32?
   private let task: TaskSpecification
   private let wantsProcess: Bool
+  private let keepsExited: Bool
+  private var isPodman = false
   private var state = State.ended
   /// Until then the state's call is not made.
   private var pausedUntil: Instant?
@@ -87,8 +94,9 @@ struct ContainerMachine {
   private static let attemptsMax = 6
   private static let stopPauses: [Interval] = [.seconds(5), .seconds(20), .seconds(80), .seconds(120)]
 
-  /// Call `start` or `recover` next.
-  init(_ task: TaskSpecification, wantsProcess: Bool) {
+  /// Call `start` or `recover` next. With `keepsExited`, a container that has run is not removed.
+  init(_ task: TaskSpecification, wantsProcess: Bool, keepsExited: Bool = false) {
+    self.keepsExited = keepsExited
     self.task = task
     self.wantsProcess = wantsProcess
     container = ContainerRequest.name(task.id).percentEncoded()
@@ -109,7 +117,11 @@ struct ContainerMachine {
   mutating func start() { enter(.preparing) }
 
   /// `exit` is what the run's record holds.
-  mutating func recover(exit: TaskExit?) { enter(exit.map { .removing(.exited($0)) } ?? .recovering) }
+  mutating func recover(exit: TaskExit?) {
+    guard let exit else { return enter(.recovering) }
+    state = .storing(exit)
+    handleExitStored(true)
+  }
 
   /// An empty signal is the image's.
   mutating func stop(signal: String, within limit: Interval, at now: Instant) {
@@ -126,7 +138,10 @@ struct ContainerMachine {
 
   // MARK: Input
 
-  mutating func handleImage() { if state == .preparing { enter(.creating(attempt: 1)) } }
+  mutating func handleImage(isPodman: Bool = false) {
+    self.isPodman = isPodman
+    if state == .preparing { enter(.creating(attempt: 1)) }
+  }
 
   mutating func handleFailure(_ failure: TaskFailure) { end(stop == nil ? .failed(failure) : .lost) }
 
@@ -135,14 +150,11 @@ struct ContainerMachine {
   /// If it could not be stored, the container keeps it, and is left to the sweeper or to the next run.
   mutating func handleExitStored(_ isStored: Bool) {
     guard case .storing(let exit) = state else { return }
-    if isStored { enter(.removing(.exited(exit))) } else { end(.exited(exit)) }
+    if isStored, !keepsExited { enter(.removing(.exited(exit))) } else { end(.exited(exit)) }
   }
 
   mutating func handleTimeout(at now: Instant) {
-    if let due = pausedUntil, now >= due {
-      if isRunning { directives.append(.resumeLogs) }
-      enter(state)
-    }
+    if let due = pausedUntil, now >= due { enter(state) }
     if isRunning, case .enforcing(let seconds, let due?, let failures) = stop, now >= due {
       stop = .enforcing(seconds: seconds, dueAt: nil, failures: failures)
       directives.append(.ask(.stop(seconds: seconds)))
@@ -172,19 +184,25 @@ struct ContainerMachine {
     switch state {
     case .creating:
       container = body["Id"]?.string ?? container
+      enter(isPodman ? .locating : .starting(attempt: 1))
+    case .clearing(let attempt, _): retry(.creating(attempt: attempt + 1), after: attempt, at: now)
+    case .locating:
+      let path = Self.logPath(body)
+      if !path.isEmpty { directives.append(.followLogs(path: path)) }
       enter(.starting(attempt: 1))
-    case .clearing(let attempt): retry(.creating(attempt: attempt + 1), after: attempt, at: now)
-    case .starting where task.wantsAddress || wantsProcess: enter(.describing)
+    case .starting: enter(.describing)
     case .verifying(let attempt, let error) where status == "created":
       if attempt < Self.attemptsMax { enter(.starting(attempt: attempt + 1)) } else { failStart(error, isFinal: false) }
-    case .starting, .verifying, .describing: run(body, .started, at: now)
+    case .verifying, .describing: run(body, .started, at: now)
     case .recovering:
       container = body["Id"]?.string ?? container
       if status == "created" { return enter(.removing(.lost)) }
       run(body, body["State"]?["Running"]?.bool == true ? .recovered : nil, at: now)
     case .running: enter(.inspecting(code: body["StatusCode"]?.integer.map { Int($0) }))
+    // Podman 4.3.1 can answer a wait with 0 for a container that somebody is removing, which is no success.
+    case .inspecting(0) where ["removing", "stopping"].contains(status): enter(.draining(Self.exit(code: nil, .none)))
     case .inspecting(let code): enter(.draining(Self.exit(code: code, body["State"])))
-    case .removing(let outcome): end(outcome, isRemoved: true)
+    case .removing(let outcome): end(outcome)
     case .preparing, .draining, .storing, .ended: break
     }
   }
@@ -193,12 +211,16 @@ struct ContainerMachine {
     let isGone = failure.status == 404
     switch state {
     case .creating(let attempt) where attempt < Self.attemptsMax && failure.status == 409:
-      enter(.clearing(attempt: attempt))
+      enter(.clearing(attempt: attempt, refusal: nil))
     case .creating(let attempt) where attempt < Self.attemptsMax && failure.isTransient:
       retry(.creating(attempt: attempt + 1), after: attempt, at: now)
-    case .creating:
+    case .creating(let attempt):
       let mayPass = failure.isTransient || isGone || failure.text.contains("Duplicate mount point")
-      handleFailure(TaskFailure(.driver, "failed to create container: \(failure.text)", isFinal: !mayPass))
+      let refusal = TaskFailure(.driver, "failed to create container: \(failure.text)", isFinal: !mayPass)
+      // Where Docker answers 409 to a name that is taken, Podman 4.3.1 and 5.8.2 answer 500, as to most mistakes.
+      guard isPodman, failure.status == 500, attempt < Self.attemptsMax else { return handleFailure(refusal) }
+      enter(.clearing(attempt: attempt, refusal: refusal))
+    case .clearing(_, let refusal?) where isGone: handleFailure(refusal)
     case .starting(let attempt) where failure.status != 409:
       if failure.isTransient {
         return retry(.verifying(attempt: attempt, error: failure.text), after: attempt, at: now)
@@ -207,12 +229,14 @@ struct ContainerMachine {
     case .verifying where isGone: failStart(failure.text, isFinal: false)
     case .recovering where isGone: end(.lost)
     case .running where isGone: enter(.inspecting(code: nil))
+    case .inspecting(0) where isGone: enter(.draining(Self.exit(code: nil, .none)))
     // The engine is gone, not the container.
     case .verifying, .running: pausedUntil = now + .seconds(1)
     case .recovering: pausedUntil = now + .seconds(2)
-    case .inspecting where failure.isUnanswered: pausedUntil = now + .seconds(1)
+    case .describing where failure.isUnanswered, .inspecting where failure.isUnanswered:
+      pausedUntil = now + .seconds(1)
     // These go on without what the engine would have said.
-    case .clearing, .starting, .describing, .inspecting, .removing: succeeded(.null, at: now)
+    case .clearing, .locating, .starting, .describing, .inspecting, .removing: succeeded(.null, at: now)
     case .preparing, .draining, .storing, .ended: break
     }
   }
@@ -226,7 +250,7 @@ struct ContainerMachine {
     case .preparing: directives.append(.prepare)
     case .creating: directives.append(.ask(.create))
     case .starting: directives.append(.ask(.start))
-    case .verifying, .describing, .recovering, .inspecting: directives.append(.ask(.inspect))
+    case .locating, .verifying, .describing, .recovering, .inspecting: directives.append(.ask(.inspect))
     case .running: directives.append(.ask(.wait))
     case .draining: directives.append(.drainLogs)
     case .storing(let exit): directives.append(.store(exit))
@@ -251,7 +275,9 @@ struct ContainerMachine {
       directives.append(.report(.network(.container(address))))
     }
     if let report { directives.append(.report(report)) }
-    directives.append(.followLogs(resuming: state == .recovering))
+    directives.append(.followLogs(path: Self.logPath(description)))
+    let volumes = (description["Mounts"]?.array ?? []).filter { $0["Type"]?.string == "volume" }
+    if !volumes.isEmpty { directives.append(.noteVolumes(volumes.compactMap { $0["Name"]?.string })) }
     enter(.running)
     beginStop(at: now)
   }
@@ -267,10 +293,16 @@ struct ContainerMachine {
     }
   }
 
-  private mutating func end(_ outcome: TaskReport, isRemoved: Bool = false) {
+  private mutating func end(_ outcome: TaskReport) {
     guard state != .ended else { return }
     enter(.ended)
-    directives.append(.end(outcome, isRemoved: isRemoved))
+    directives.append(.end(outcome))
+  }
+
+  /// Empty unless the log driver writes a file that `EngineLogRecord` can read.
+  private static func logPath(_ description: JSONValue) -> String {
+    let driver = description["HostConfig"]?["LogConfig"]?["Type"]?.string ?? ""
+    return ["json-file", "k8s-file"].contains(driver) ? description["LogPath"]?.string ?? "" : ""
   }
 
   private static func exit(code: Int?, _ state: JSONValue?) -> TaskExit {

@@ -1,3 +1,4 @@
+import Base
 import Client
 import HTTP
 import Workload
@@ -17,7 +18,7 @@ extension ContainerRequest {
       host.add("VolumeDriver", config.volumeDriver)
     }
     for volume in config.volumes { binds.append(try bind(volume)) }
-    if let hosts = try hostsFile() { binds.append("\(directory.task)/\(hosts.path):/etc/hosts") }
+    if try hosts() != nil { binds.append("\(directory.allocation)/\(GroupHosts.name):/etc/hosts") }
     if !settings.selinuxLabel.isEmpty {
       binds = binds.map { "\($0)\($0.fields(separatedBy: ":").count > 2 ? "," : ":")\(settings.selinuxLabel)" }
     }
@@ -27,7 +28,7 @@ extension ContainerRequest {
     let ownTargets = binds.map { $0.fields(separatedBy: ":")[1] } + config.mounts.map(\.target)
     let targets = ownTargets + specification.mounts.map(\.destination)
     for volume in specification.mounts { mounts += self.mounts(of: volume, beside: targets) }
-    if specification.hasResolver {
+    if hasResolver {
       mounts.append([
         "BindOptions": ["Propagation": "private"], "ReadOnly": true,
         "Source": .string("\(directory.task)/\(TaskSpecification.resolverPath)"), "Target": "/etc/resolv.conf",
@@ -38,6 +39,24 @@ extension ContainerRequest {
     var devices: [JSONValue] = []
     for device in config.devices { devices.append(try self.device(device)) }
     host.add("Devices", devices)
+  }
+
+  /// Bodies of `POST /volumes/create`. Podman 4.3.1 and 5.8.2 drop a container's volume options and volume driver, and
+  /// would make a plain directory in place of, say, a network share.
+  var volumesToCreate: [JSONValue] {
+    guard isPodman else { return [] }
+    var wanted = config.mounts.filter { $0.type == "volume" && !$0.source.isEmpty && $0.hasVolumeSettings }
+    for volume in config.volumes where !config.volumeDriver.isEmpty && !volume.isAbsolutePath {
+      wanted.append(DockerConfig.Mount(source: volume.fields(separatedBy: ":")[0], driver: config.volumeDriver))
+    }
+    return wanted.map { mount in
+      var body = Members()
+      body.add("Name", mount.source)
+      body.add("Driver", mount.driver)
+      body.add("DriverOpts", mount.driverOptions)
+      body.add("Labels", mount.labels)
+      return .object(body.object)
+    }
   }
 
   /// The engine makes only the top of a mount read-only. So a read-only volume is mounted without the file systems in
@@ -98,7 +117,8 @@ extension ContainerRequest {
     case "tmpfs":
       guard mount.source.isEmpty else { throw TaskFailure(.driver, "invalid source, must be \"\" for tmpfs") }
       options.add("SizeBytes", mount.tmpfsSize)
-      options.add("Mode", mount.tmpfsMode)
+      // Podman 4.3.1 and 5.8.2 take a missing mode for 0, where Docker gives 1777.
+      options.add("Mode", mount.tmpfsMode == 0 && isPodman ? 0o1777 : mount.tmpfsMode)
       result.object["TmpfsOptions"] = .object(options.object)
     case "volume":
       guard settings.allowsVolumes else {
@@ -154,6 +174,13 @@ extension ContainerRequest {
     }
     if let runtime = config.texts["runtime"], !runtime.isEmpty, !settings.allowedRuntimes.contains(runtime) {
       throw .withoutConsent("requested runtime \"\(runtime)\" is not allowed", key: "runtime")
+    }
+    // Podman 4.3.1 and 5.8.2 would use their default without a word, although the job may rely on a sandbox.
+    if isPodman, let runtime = config.texts["runtime"], !["", "runc", "crun"].contains(runtime) {
+      throw TaskFailure(
+        .driver,
+        "Podman's API cannot choose the runtime \(runtime.quoted); set it in containers.conf, and remove the key"
+      )
     }
     if let isolation = config.texts["isolation"], !isolation.isEmpty {
       throw TaskFailure(

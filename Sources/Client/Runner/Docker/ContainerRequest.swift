@@ -13,6 +13,10 @@ struct ContainerRequest {
   let readFile: (String) -> String?
   /// Finds what is mounted inside a directory of the host.
   var submounts: (String) -> Submounts = { _ in Submounts() }
+  /// The major version; nil for Docker.
+  var podmanVersion: Int?
+
+  var isPodman: Bool { podmanVersion != nil }
 
   static let label = "com.hashicorp.nomad.alloc_id"
 
@@ -29,7 +33,9 @@ struct ContainerRequest {
     if let entrypoint = config.entrypoint { body.object["Entrypoint"] = .array(entrypoint.map { .string($0) }) }
     body.add("Env", specification.environment.map { "\($0.name)=\($0.value)" })
     body.add("User", specification.user)
-    body.add("Hostname", config.texts["hostname"])
+    body.add("Hostname", hostname)
+    // Docker 20.10.24 ignores the address in the network's endpoint, where later versions and Podman look for it.
+    if !isPodman { body.add("MacAddress", config.texts["mac_address"]?.lowercased()) }
     body.add("WorkingDir", config.texts["work_dir"])
     body.add("Tty", config.flags.contains("tty"))
     body.add("OpenStdin", config.flags.contains("interactive"))
@@ -129,7 +135,7 @@ struct ContainerRequest {
 
   private func addLimits(to host: inout Members) throws(TaskFailure) {
     host.add("CpuShares", max(2, specification.cpu))
-    host.add("CpusetCpus", specification.cores.coreList)
+    host.add("CpusetCpus", try cores().coreList)
     let reserved = specification.memoryMB << 20
     var limit = specification.memoryMaxMB << 20
     if let hard = config.numbers["memory_hard_limit"], hard > 0 {
@@ -169,6 +175,22 @@ struct ContainerRequest {
     host.add("Ulimits", limits)
   }
 
+  /// Those of `cpuset_cpus` that the task may use: neither reserved for others nor outside its own `cores`.
+  private func cores() throws(TaskFailure) -> [UInt16] {
+    guard let text = config.texts["cpuset_cpus"], !text.isEmpty else { return specification.cores }
+    guard let wanted = [UInt16](coreList: text) else {
+      throw TaskFailure(.driver, "cpuset_cpus is \(text.quoted), which is no list of cores; write it like \"0-2,5\"")
+    }
+    let usable = specification.cores.isEmpty ? Array(0..<UInt16(clamping: settings.coreCount)) : specification.cores
+    let cores = usable.filter(wanted.contains)
+    guard !cores.isEmpty else {
+      throw TaskFailure(
+        .driver, "cpuset_cpus names none of the cores that this task may use here, which are \(usable.coreList)",
+        isFinal: false)
+    }
+    return cores
+  }
+
   /// `soft:hard`, or one number for both.
   private static func limit(_ name: String, _ text: String) throws(TaskFailure) -> JSONValue {
     let prefix = "failed to parse ulimit configuration: Malformed"
@@ -187,7 +209,7 @@ struct ContainerRequest {
 
   private func addRest(to host: inout Members) {
     host.add("NetworkMode", networkMode)
-    if !specification.hasResolver {
+    if !hasResolver {
       // Invalid addresses are skipped, as in Nomad.
       host.add("Dns", config.dnsServers.filter { IPAddress($0) != nil })
       host.add("DnsSearch", config.dnsSearches)
@@ -203,12 +225,23 @@ struct ContainerRequest {
     host.add("Init", config.flags.contains("init"))
     host.add("Runtime", config.texts["runtime"])
     host.add("CgroupnsMode", config.texts["cgroupns"])
-    var log: JSONObject = JSONObject()
+    host.object["LogConfig"] = logConfig
+  }
+
+  /// What the engine keeps is all that can be copied after the agent and its standby were both away, or slower than the
+  /// container. So by default it keeps about as much as the task's `logs` block, and no more than 100 MB.
+  private var logConfig: JSONValue {
     let isDefault = config.logType == nil && config.logOptions.isEmpty
-    log["Type"] = .string(isDefault ? settings.logType : config.logType ?? "")
-    let options: NameMap<String> = isDefault ? settings.logOptions : config.logOptions
-    log["Config"] = .object(Members.object(options))
-    host.object["LogConfig"] = .object(log)
+    let type = isDefault ? settings.logType : config.logType ?? ""
+    let isCollected = settings.collectsLogs(of: specification)
+    let megabytes = isCollected ? max(10, min(specification.logFiles, 100) * min(specification.logFileMB, 100) / 2) : 2
+    var options = config.logOptions
+    if isDefault { options = settings.logOptions ?? ["max-file": "2", "max-size": "\(min(megabytes, 50))m"] }
+    // Without a second file, Docker truncates the first, whatever has been read of it.
+    if isCollected, type == "json-file", options["max-size"] != nil, options["max-file"] == nil {
+      options["max-file"] = "2"
+    }
+    return ["Type": .string(type), "Config": .object(Members.object(options))]
   }
 }
 

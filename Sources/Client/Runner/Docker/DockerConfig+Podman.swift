@@ -11,6 +11,7 @@ extension DockerConfig {
     }
     var config = NameMap<DriverValue>()
     var (archive, security, sizes) = ("", [String](), NameMap<Int64>())
+    var unused: [String] = []
     for (name, value) in task.config {
       switch (name, value) {
       case ("image", .text(let image)):
@@ -22,7 +23,8 @@ extension DockerConfig {
       case ("working_dir", _): config["work_dir"] = value
       case ("userns", _): config["userns_mode"] = value
       case ("tmpfs", .list(let paths)):
-        config["mounts"] = .list(paths.map { .map(["type": .text("tmpfs"), "target": $0]) })
+        let others = try config["mounts"]?.blocks("mounts").map(DriverValue.map) ?? []
+        config["mounts"] = .list(others + paths.map { .map(["type": .text("tmpfs"), "target": $0]) })
       case ("devices", _):
         let keys = ["host_path", "container_path", "cgroup_permissions"]
         config[name] = .list(
@@ -39,6 +41,7 @@ extension DockerConfig {
           try value.blocks(name).map { block in
             // The engine's `registries.conf` decides about certificates.
             var block = block
+            if block["tls_verify"] == .bool(false) { unused.append("auth.tls_verify") }
             block["tls_verify"] = nil
             return .map(block)
           })
@@ -47,6 +50,7 @@ extension DockerConfig {
     }
     try self.init(config)
     hostArchive = archive
+    unusedKeys += unused
     securityOptions += security
     for (name, size) in sizes { numbers[name] = size }
   }

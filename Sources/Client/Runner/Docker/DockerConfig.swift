@@ -16,6 +16,9 @@ struct DockerConfig {
     var labels: NameMap<String> = [:]
     var driver = ""
     var driverOptions: NameMap<String> = [:]
+
+    /// Whether it says how its volume is to be made.
+    var hasVolumeSettings: Bool { !driver.isEmpty || !driverOptions.isEmpty || !labels.isEmpty }
   }
 
   struct Device {
@@ -55,11 +58,12 @@ struct DockerConfig {
   var numbers: NameMap<Int64> = [:]
   var user = ""
   var password = ""
-  var server = ""
   var hasNoHealthCheck = false
   var pullTimeout: Interval?
   /// Podman's `docker-archive:PATH`: the file that has the image, which is named only once it is loaded.
   var hostArchive = ""
+  /// Keys that the job sets and that nomadd has no use for.
+  var unusedKeys: [String] = []
 
   private static let textKeys: Set<String> = [
     "cgroupns", "cpuset_cpus", "hostname", "image_pull_timeout", "ipc_mode", "ipv4_address", "ipv6_address",
@@ -75,6 +79,7 @@ struct DockerConfig {
 
   init(_ config: NameMap<DriverValue>) throws(TaskFailure) {
     for (name, value) in config { try read(name, value) }
+    if numbers["container_exists_attempts"] != nil { unusedKeys.append("container_exists_attempts") }
     guard config["image"] != nil else {
       throw TaskFailure.config(
         "Missing required argument: The argument \"image\" is required, but no definition was found.")
@@ -90,6 +95,12 @@ struct DockerConfig {
       }
       pullTimeout = max(.zero, min(limit, .hours(24)))
     }
+  }
+
+  /// The sources of its bind mounts, as the job gives them: absolute, or relative to the task's directory.
+  var hostSources: [String] {
+    (volumeDriver.isEmpty ? volumes.map { $0.fields(separatedBy: ":")[0] } : [])
+      + mounts.filter { $0.type == "bind" }.map(\.source)
   }
 
   /// The file that a `security_opt` names, if any.
@@ -152,8 +163,9 @@ struct DockerConfig {
       case ("logging", "config"): logOptions = try value.textMap(name)
       case ("auth", "username"): user = try value.text(name)
       case ("auth", "password"): password = try value.text(name)
-      case ("auth", "server_address"): server = try value.text(name)
-      case ("auth", "email"): break
+      // The login goes to the registry of the image, and no registry asks for more than the name and the password.
+      case ("auth", "server_address"), ("auth", "email"):
+        if try !value.text(name).isEmpty { unusedKeys.append("auth.\(name)") }
       case ("healthchecks", "disable"): hasNoHealthCheck = try value.flag(name)
       default: throw DriverValue.unknown(name)
       }

@@ -26,6 +26,9 @@ final class DockerEngine {
     self.socket = socket
   }
 
+  /// Podman 4.3.1 and 5.8.2 put their version into this header of every response.
+  static let podmanHeader = "libpod-api-version"
+
   /// Timeout for requests that the engine answers by itself.
   static let limit = Interval.minutes(5)
 
@@ -46,6 +49,14 @@ final class DockerEngine {
     request.begin(
       socket, HTTPClient.request(method, path, host: "docker", headers: headers, body: content), within: limit)
     return request
+  }
+
+  /// Removes a container, whether or not it runs, together with the volumes that have no name of a user's choice.
+  func remove(
+    container: String, within limit: Interval = DockerEngine.limit,
+    completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
+  ) {
+    ask("DELETE", "/containers/\(container)?force=1&v=1", within: limit, completion: completion)
   }
 
   /// Posts a tar file of any size, which is read piece by piece on another thread.
@@ -198,5 +209,10 @@ extension JSONValue {
 extension Result<HTTPResponse, EngineFailure> {
   /// The body of a successful response.
   var json: JSONValue? { if case .success(let response) = self { EngineRequest.json(response.body) } else { .none } }
+  /// Podman's major version, if a successful response is Podman's.
+  var podmanVersion: Int? {
+    guard case .success(let response) = self else { return nil }
+    return response.headers.first(named: DockerEngine.podmanHeader).flatMap { Int($0.prefix { $0 != "." }) }
+  }
   var failure: EngineFailure? { if case .failure(let failure) = self { failure } else { nil } }
 }

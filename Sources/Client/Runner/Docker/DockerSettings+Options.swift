@@ -39,12 +39,13 @@ extension DockerSettings {
       case "auth.helper": credentialsHelper = text
       case "image_pull_timeout": pullTimeout = try duration()
       case "pull_activity_timeout": pullActivityTimeout = try duration()
+      case "cleanup.container": removesExitedContainers = isOn
       case "cleanup.image": if !isOn { imageDelay = nil }
       case "cleanup.image.delay": if imageDelay != nil { imageDelay = try duration() }
       case "gc.dangling_containers.enabled": if !isOn { removesDanglingContainers = false }
       case "gc.dangling_containers.dry_run": if isOn { removesDanglingContainers = false }
       case "logging.type": logType = text
-      case let name where name.hasPrefix("logging."): logOptions[String(name.trimmingPrefix("logging."))] = text
+      case let name where name.hasPrefix("logging."): logOptions?[String(name.trimmingPrefix("logging."))] = text
       case let name where name.hasPrefix("allowed_modes."):
         allowedModes[String(name.trimmingPrefix("allowed_modes."))] = list
       default: break

@@ -1,4 +1,5 @@
 import Base
+import Client
 import Workload
 
 /// The operator's settings for containers, and the inputs for computing their limits.
@@ -32,7 +33,8 @@ public struct DockerSettings: Sendable {
   /// The drivers whose plugin has `disable_log_collection`.
   var driversWithoutLogs: Set<String> = []
   var logType = "json-file"
-  var logOptions: NameMap<String> = ["max-file": "2", "max-size": "2m"]
+  /// Nil: as `ContainerRequest` finds fit for each task.
+  var logOptions: NameMap<String>?
   /// Docker's `config.json`, and the name of a credential helper.
   var credentialsFile = ""
   var credentialsHelper = ""
@@ -41,6 +43,8 @@ public struct DockerSettings: Sendable {
   /// How long to keep an unused image; nil: forever.
   var imageDelay: Interval? = .minutes(3)
   var removesDanglingContainers = true
+  /// False: a container that has exited stays until its task runs again or its allocation is collected.
+  var removesExitedContainers = true
   /// Total MHz of all cores.
   public var cpuTotal: Int64 = 0
   /// The number of this machine's cores.
@@ -49,6 +53,8 @@ public struct DockerSettings: Sendable {
   public var hasSwappiness = false
 
   public init() {}
+
+  func collectsLogs(of task: TaskSpecification) -> Bool { task.keepsLogs && !driversWithoutLogs.contains(task.driver) }
 
   func allows(mode: String, of namespace: String) -> Bool { Self.matches(mode, allowedModes[namespace] ?? []) }
 

@@ -14,7 +14,6 @@ final class DockerTask: DriverTask {
   private let directory: TaskDirectory
   private let pins: PinnedMounts
   private let record: ContainerRecord
-  private let mark: String
   private let loop: Loop
   private let engine: DockerEngine
   private let images: ImageStore
@@ -26,7 +25,8 @@ final class DockerTask: DriverTask {
   /// What `prepare` has found, and the image's ID.
   private var prepared: (request: ContainerRequest, image: String)?
   private var wait: EngineRequest?
-  private var logs: ContainerLogs?
+  /// Known once the engine has answered.
+  private var isPodman = false
   private var timer: DelayedCall?
 
   init(
@@ -36,7 +36,6 @@ final class DockerTask: DriverTask {
     self.specification = specification
     self.settings = settings.docker
     let records = TaskRecords(settings, specification.id)
-    mark = records.logMark
     record = ContainerRecord(path: records.path(specification.run))
     self.images = images
     self.standby = standby
@@ -48,13 +47,20 @@ final class DockerTask: DriverTask {
     let isExposed = settings.confinesTasks && specification.hasExposedPaths && !settings.docker.allowsVolumes
     pins = PinnedMounts(settings.allocations, specification.id, pins: isExposed)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
-    machine = ContainerMachine(specification, wantsProcess: getuid() != 0)
+    machine = ContainerMachine(
+      specification, wantsProcess: getuid() != 0, keepsExited: !settings.docker.removesExitedContainers)
   }
 
   // MARK: Commands
 
   func start() { step { $0.start() } }
-  func recover() { step { $0.recover(exit: record.exit) } }
+
+  func recover() {
+    // An earlier version may have started it.
+    if let config = try? DockerConfig(of: specification) { directory.noteMounts(of: config.hostSources) }
+    step { $0.recover(exit: record.exit) }
+  }
+
   func stop(signal: String, within limit: Interval) { step { $0.stop(signal: signal, within: limit, at: now) } }
   func signal(_ name: String) { step { $0.signal(name) } }
 
@@ -74,13 +80,13 @@ final class DockerTask: DriverTask {
   /// The engine completes the removal even after the agent has exited.
   func kill() {
     pins.release()
+    standby.remove(specification.id)
     ask(.remove)
   }
 
   func leave() {
     machine.leave()
     wait?.cancel()
-    logs?.close()
     timer?.cancel()
   }
 
@@ -107,16 +113,14 @@ final class DockerTask: DriverTask {
     switch directive {
     case .prepare: do throws(TaskFailure) { try prepare() } catch { machine.handleFailure(error) }
     case .ask(let call): ask(call)
-    case .followLogs(let resuming): followLogs(resuming: resuming)
-    case .resumeLogs: logs?.resume(machine.container, engine)
-    case .drainLogs:
-      guard let logs else { return machine.handleLogsDrained() }
-      logs.drain(machine.container, engine, on: loop) { [self] in step { $0.handleLogsDrained() } }
+    case .followLogs(let path): followLogs(at: path)
+    case .noteVolumes(let names): images.sweeper.adopt(volumes: names.filter(isAnonymous(volume:)))
+    case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
     case .store(let exit): machine.handleExitStored(record.store(exit))
     case .report(let news): report(news)
-    case .end(let outcome, let isRemoved):
+    case .end(let outcome):
       leave()
-      if isRemoved { unsafe unlink(mark) }
+      images.sweeper.heldImages[specification.id] = nil
       standby.remove(specification.id)
       pins.release()
       report(outcome)
@@ -126,22 +130,37 @@ final class DockerTask: DriverTask {
   private func ask(_ call: ContainerMachine.Call) {
     let path = "/containers/\(machine.container)"
     let finish = { [self] (result: Result<HTTPResponse, EngineFailure>) in
+      if result.podmanVersion != nil { isPodman = true }
       step { $0.handle(result.map { EngineRequest.json($0.body) ?? .null }, to: call, at: now) }
     }
     switch call {
     case .create:
       do throws(TaskFailure) {
-        engine.ask("POST", "/containers/create?name=\(machine.container)", try creation(), completion: finish)
+        let body = try creation()
+        create(volumes: (prepared?.request.volumesToCreate ?? [])[...], failed: finish) { [self] in
+          engine.ask("POST", "/containers/create?name=\(machine.container)", body, completion: finish)
+        }
       } catch {
         machine.handleFailure(error)
       }
     case .start: engine.ask("POST", path + "/start", completion: finish)
     case .inspect: engine.ask("GET", path + "/json", completion: finish)
     case .wait: wait = engine.ask("POST", path + "/wait?condition=not-running", within: nil, completion: finish)
-    case .remove: engine.ask("DELETE", path + "?force=1", completion: finish)
+    case .remove: engine.remove(container: machine.container, completion: finish)
     case .stop(let seconds): engine.ask("POST", path + "/stop?t=\(seconds)", completion: finish)
     case .interrupt(let name), .signal(let name):
       engine.ask("POST", path + "/kill?signal=\(name.percentEncoded())", completion: finish)
+    }
+  }
+
+  /// The engine leaves a volume that exists as it is.
+  private func create(
+    volumes: ArraySlice<JSONValue>, failed: @escaping (Result<HTTPResponse, EngineFailure>) -> Void,
+    then next: @escaping () -> Void
+  ) {
+    guard let volume = volumes.first else { return next() }
+    engine.ask("POST", "/volumes/create", volume) { [self] in
+      if $0.failure == nil { create(volumes: volumes.dropFirst(), failed: failed, then: next) } else { failed($0) }
     }
   }
 
@@ -177,9 +196,12 @@ final class DockerTask: DriverTask {
         if !config.hostArchive.isEmpty { config.image = image }
         let request = ContainerRequest(
           specification: specification, config: config, settings: settings, directory: directory,
-          readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) })
+          readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },
+          podmanVersion: images.podmanVersion)
         prepared = (request, image)
-        step { $0.handleImage() }
+        if machine.isPreparing { images.sweeper.heldImages[specification.id] = image }
+        if machine.isPreparing, let warning = request.warning { report(.message(warning, details: [:])) }
+        step { $0.handleImage(isPodman: request.isPodman) }
       case .failure(let failure): step { $0.handleFailure(failure) }
       }
     }
@@ -190,7 +212,9 @@ final class DockerTask: DriverTask {
     guard let (request, image) = prepared else { preconditionFailure("the machine creates only what is prepared") }
     do throws(TaskFailure) {
       let body = try request.body()
-      if let hosts = try request.hostsFile() { try directory.write(hosts) }
+      if let hosts = try request.hosts() { try directory.share(hosts) }
+      if let resolver = request.resolverFile(host: { FileBytes.read($0) }) { try directory.write(resolver) }
+      directory.noteMounts(of: request.config.hostSources)
       return try pins.pinSources(in: body, allowsVolumes: settings.allowsVolumes)
     } catch {
       guard error.step == .driver else { throw error }
@@ -200,11 +224,17 @@ final class DockerTask: DriverTask {
     }
   }
 
-  private func followLogs(resuming: Bool) {
-    guard specification.keepsLogs, !settings.driversWithoutLogs.contains(specification.driver) else { return }
-    let hasTerminal = prepared?.request.config.flags.contains("tty") ?? (specification.config["tty"] == .bool(true))
-    logs = ContainerLogs(specification, in: directory, mark: mark, hasTerminal: hasTerminal)
-    logs?.follow(machine.container, resuming: resuming, engine)
-    if !hasTerminal { standby.add(specification, container: machine.container) }
+  private func followLogs(at path: String) {
+    guard settings.collectsLogs(of: specification) else { return }
+    let hasTerminal = (try? specification.config["tty"]?.flag("tty")) == true
+    standby.follow(
+      specification, LogSource(container: machine.container, path: path, isPodman: isPodman, hasTerminal: hasTerminal))
+  }
+
+  /// The engine makes up 64 hexadecimal digits for a volume that an image or a job asks for without naming it.
+  private func isAnonymous(volume name: String) -> Bool {
+    guard name.utf8.count == 64, name.allSatisfy(\.isHexDigit), let config = try? DockerConfig(of: specification)
+    else { return false }
+    return !config.mounts.contains { $0.source == name } && !config.volumes.contains { $0.hasPrefix(name) }
   }
 }

@@ -11,6 +11,8 @@ final class ImageStore {
   typealias Completion = (Result<String, TaskFailure>) -> Void
 
   let sweeper: EngineSweeper
+  /// The major version of the engine that last told an image's ID, if that was Podman.
+  private(set) var podmanVersion: Int?
   private let loop: Loop
   private let settings: DockerSettings
   private let allocations: String
@@ -48,7 +50,7 @@ final class ImageStore {
           }
           // An unreachable registry must not prevent using a local image.
           if let error { note("Image could not be updated; using the local one: \(error)") }
-          if fresh != id { sweeper.adopt(fresh) }
+          if fresh != id { sweeper.adopt(image: fresh, named: image.name) }
           completion(.success(fresh))
         }
       }
@@ -69,7 +71,10 @@ final class ImageStore {
     engine.ask("GET", "/images/\(image.name)/json") { [self] result in
       guard !isClosed else { return }
       let id = result.json?["Id"]?.string
-      if let id { sweeper.noteUse(of: id) }
+      if let id {
+        sweeper.noteUse(of: id)
+        podmanVersion = result.podmanVersion
+      }
       next(id, result.failure)
     }
   }
@@ -99,8 +104,17 @@ final class ImageStore {
     }
   }
 
-  /// The image is whichever the engine finds in the archive.
+  /// The image is whichever the engine finds in the archive. Only what the engine lacked before is removed later.
   private func provide(archive path: String, _ directory: TaskDirectory, _ completion: @escaping Completion) {
+    engine.ask("GET", "/images/json") { [self] result in
+      guard !isClosed else { return }
+      provide(archive: path, besides: result.json?.array?.compactMap { $0["Id"]?.string }, directory, completion)
+    }
+  }
+
+  private func provide(
+    archive path: String, besides known: [String]?, _ directory: TaskDirectory, _ completion: @escaping Completion
+  ) {
     let fail = { (text: String) in completion(.failure(TaskFailure(.driver, text))) }
     load(path, directory, fail) { [self] result in
       if let failure = result.failure { return fail("cannot load the image archive \(path): \(failure.text)") }
@@ -108,8 +122,10 @@ final class ImageStore {
       let line = lines.compactMap { $0["stream"]?.string }.first { $0.hasPrefix("Loaded image") } ?? ""
       let image = DockerImage(String(line.split(whereSeparator: \.isWhitespace).last?.prefix { $0 != "," } ?? ""))
       guard image.isValid else { return fail("the engine found no image in the archive \(path)") }
-      identify(image) { id, _ in
-        if let id { completion(.success(id)) } else { fail("the engine has lost the image of the archive \(path)") }
+      identify(image) { [self] id, _ in
+        guard let id else { return fail("the engine has lost the image of the archive \(path)") }
+        if known?.contains(id) == false { sweeper.adopt(image: id, named: image.name) }
+        completion(.success(id))
       }
     }
   }

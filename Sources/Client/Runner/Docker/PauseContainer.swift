@@ -19,14 +19,22 @@ struct PauseContainer {
   /// Holds the ID of the image that this agent has imported. Its name would not do, because any job can `load` an
   /// image of that name.
   private let imageRecord: String
+  private let allocations: String
+
+  /// The label that has the agent's directory of allocations. Other agents may share the engine, and this container has
+  /// no mount that would show whose it is.
+  static let ownerLabel = "nomadd.alloc_dir"
 
   init(_ allocation: AllocationID, _ engine: DockerEngine, _ settings: RunnerSettings) {
     imageRecord = settings.records + "/pause-image"
+    allocations = settings.allocations
     self.allocation = allocation
     self.engine = engine
   }
 
-  private var name: String { "nomad_init_\(allocation)" }
+  static func name(_ allocation: AllocationID) -> String { "nomad_init_\(allocation)" }
+
+  private var name: String { Self.name(allocation) }
 
   /// Finds the container, or starts a new one.
   func run(hostname: String, completion: @escaping Completion) {
@@ -42,7 +50,7 @@ struct PauseContainer {
   }
 
   func remove(completion: @escaping (_ isGone: Bool) -> Void) {
-    engine.ask("DELETE", "/containers/\(name)?force=1") { completion(($0.failure?.status ?? 404) == 404) }
+    engine.remove(container: name) { completion(($0.failure?.status ?? 404) == 404) }
   }
 
   private func importImage(hostname: String, _ completion: @escaping Completion) {
@@ -65,7 +73,7 @@ struct PauseContainer {
   private func create(from image: String, hostname: String, mayImport: Bool, _ completion: @escaping Completion) {
     let body: JSONValue = [
       "Image": .string(image), "Cmd": ["/pause"], "Hostname": .string(hostname), "StopSignal": "SIGKILL",
-      "Labels": [ContainerRequest.label: .string("\(allocation)")],
+      "Labels": [ContainerRequest.label: .string("\(allocation)"), Self.ownerLabel: .string(allocations)],
       "HostConfig": ["NetworkMode": "none", "CapDrop": ["ALL"]],
     ]
     engine.ask("POST", "/containers/create?name=\(name)", body) { result in

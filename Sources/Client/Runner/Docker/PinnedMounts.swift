@@ -16,7 +16,7 @@ final class PinnedMounts {
 
   private static let prefix = ".mounts."
   /// Each one is opened on the loop.
-  private static let sourcesMax = 256
+  static let sourcesMax = 256
 
   /// Without `pins`, sources are only checked.
   init(_ allocations: String, _ id: TaskID, pins: Bool) {

@@ -41,6 +41,14 @@ final class FoundFile: Sendable {
     return FoundFile(descriptor: unsafe open(link, O_RDONLY | O_NONBLOCK | O_CLOEXEC), path: path)
   }
 
+  /// A new descriptor, which the caller closes. Nil unless it is a regular file with one name: a task could have made
+  /// a second name for a file of the host.
+  func openForWriting() -> Int32? {
+    guard kind == S_IFREG, status?.st_nlink == 1 else { return nil }
+    let descriptor = withLink { unsafe open($0, O_WRONLY | O_NONBLOCK | O_CLOEXEC) }
+    return descriptor >= 0 ? descriptor : nil
+  }
+
   /// Calls `body` with a path that names exactly this file, for calls that take no descriptor.
   func withLink<Value>(_ body: (String) -> Value) -> Value {
     defer { withExtendedLifetime(self) {} }

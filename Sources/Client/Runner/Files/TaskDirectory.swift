@@ -127,7 +127,7 @@ struct TaskDirectory: Sendable {
     _ = file.withLink { unsafe chmod($0, mode & 0o777 | 0o555) }
   }
 
-  /// Replaces a file atomically.
+  /// Replaces a file atomically, unless a container has mounted that very file and would keep the old one.
   func write(_ file: TaskSpecification.File) throws(TaskFailure) {
     // A user that the host lacks is reported when the task starts.
     let owner = file.owner.isEmpty ? nil : HostUser(named: file.owner).map { (user: $0.id, group: $0.group) }
@@ -143,7 +143,8 @@ struct TaskDirectory: Sendable {
     if !file.overwrites, unsafe faccessat(directory, name, F_OK, AT_SYMLINK_NOFOLLOW) == 0 { return }
     let draft = ".nomad-draft"
     unsafe unlinkat(directory, draft, 0)
-    let descriptor = unsafe openat(directory, draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+    let mounted = isMounted(try path(file.path)) ? FoundFile(name, in: directory)?.openForWriting() : nil
+    let descriptor = unsafe mounted ?? openat(directory, draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw Self.failure(operation) }
     defer { close(descriptor) }
     if let owner, fchown(descriptor, owner.user, owner.group) != 0 { throw Self.failure(operation) }
@@ -154,7 +155,8 @@ struct TaskDirectory: Sendable {
     }
     guard FileBytes.write(file.bytes, to: descriptor), fchmod(descriptor, permissions) == 0,
       (file.user ?? file.group) == nil || fchown(descriptor, file.user ?? .max, file.group ?? .max) == 0,
-      unsafe renameat(directory, draft, directory, name) == 0
+      unsafe mounted == nil
+        ? renameat(directory, draft, directory, name) == 0 : ftruncate(descriptor, off_t(file.bytes.count)) == 0
     else { throw Self.failure(operation) }
   }
 

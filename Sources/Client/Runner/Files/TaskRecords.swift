@@ -16,8 +16,11 @@ struct TaskRecords {
   /// Also that of the task's other files here.
   var prefix: String { "\(directory)/\(name)" }
 
-  /// The file with the time of the last line that was copied from a container.
-  var logMark: String { prefix + ".log" }
+  /// The file that says how much of a container's output has been copied.
+  var logCheckpoint: String { prefix + ".copied" }
+
+  /// Where earlier versions kept the time of the last line that was copied from a container.
+  var formerLogMark: String { prefix + ".log" }
 
   func path(_ run: UInt64) -> String { "\(prefix).\(run)" }
 

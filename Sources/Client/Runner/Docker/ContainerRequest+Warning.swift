@@ -1,0 +1,50 @@
+import Base
+import Client
+
+extension ContainerRequest {
+  /// The text of an event that names the keys of the task's `config` that have no effect; nil if all have.
+  var warning: String? {
+    let sentences = ignoredKeys.filter { !$0.keys.isEmpty }.map { "\($0.keys.joined(separator: ", ")) (\($0.reason))" }
+    return sentences.isEmpty ? nil : "Ignored in config: " + sentences.joined(separator: "; ")
+  }
+
+  private var ignoredKeys: [(keys: [String], reason: String)] {
+    let mode = config.texts["network_mode"] ?? ""
+    let resolver = resolverKeys.map(\.key)
+    let hasOwnPeriod = config.numbers["cpu_cfs_period"] != nil && !config.flags.contains("cpu_hard_limit")
+    let hasInvalidServer = config.dnsServers.contains { IPAddress($0) == nil }
+    return [
+      (config.unusedKeys, "nomadd has no use for it"),
+      (specification.hasResolver ? resolver : [], "the group's network names the resolver"),
+      (!specification.hasResolver && mode.hasPrefix("container:") ? resolver : [], "the other container's counts"),
+      (hasInvalidServer ? ["dns_servers"] : [], "its entries that are no IP addresses"),
+      (hasOwnPeriod ? ["cpu_cfs_period"] : [], "it needs cpu_hard_limit"),
+      (optionsOfOtherMounts, "it is for another type of mount"),
+      (keysThatPodmanDrops, "this Podman drops it"),
+    ]
+  }
+
+  private var optionsOfOtherMounts: [String] {
+    let uses = config.mounts.flatMap { mount -> [(key: String, isIgnored: Bool)] in
+      [
+        ("bind_options", mount.type != "bind" && !mount.propagation.isEmpty),
+        ("tmpfs_options", mount.type != "tmpfs" && (mount.tmpfsSize != 0 || mount.tmpfsMode != 0)),
+        ("volume_options", mount.type != "volume" && (mount.isNotCopied || mount.hasVolumeSettings)),
+      ]
+    }
+    return Set(uses.filter(\.isIgnored).map(\.key)).sorted()
+  }
+
+  /// Seen with 4.3.1 and 5.8.2, which accept these without a word.
+  private var keysThatPodmanDrops: [String] {
+    guard let version = podmanVersion else { return [] }
+    let volumes = config.mounts.filter { $0.type == "volume" }
+    let uses = [
+      ("no_copy", volumes.contains(where: \.isNotCopied)),
+      ("volume_options without a source", volumes.contains { $0.source.isEmpty && $0.hasVolumeSettings }),
+      ("runtime", config.texts["runtime"]?.isEmpty == false),
+      ("cgroupns", version < 5 && config.texts["cgroupns"]?.isEmpty == false),
+    ]
+    return uses.filter(\.1).map(\.0)
+  }
+}

@@ -1,0 +1,186 @@
+import Base
+import Client
+import Glibc
+import HTTP
+import Reactor
+import Workload
+
+/// Copies one container's output into the task's log files, beginning where an earlier process has stopped.
+protocol ContainerLogs: AnyObject {
+  /// The container has exited. Calls back, possibly at once, when its last output has been copied.
+  func drain(then next: @escaping () -> Void)
+  /// No callback follows.
+  func close()
+}
+
+/// Follows the engine's log files. It needs no answer from the engine, which may be down meanwhile.
+final class LogFileFollower: ContainerLogs {
+  private let files: EngineLogFiles
+  private let changes: DirectoryChanges
+  private let loop: Loop
+  private var watch: Int32?
+  private var timer: DelayedCall?
+  private var drained: (() -> Void)?
+
+  /// After this pause, a container that keeps writing has a batch worth the system calls.
+  private static let batchPause = Interval.milliseconds(10)
+  /// For a host that has no inotify watches left.
+  private static let pollPause = Interval.milliseconds(200)
+
+  init(_ files: EngineLogFiles, _ changes: DirectoryChanges, on loop: Loop) {
+    self.files = files
+    self.changes = changes
+    self.loop = loop
+    copy()
+  }
+
+  func drain(then next: @escaping () -> Void) {
+    drained = next
+    copy()
+  }
+
+  func close() {
+    timer?.cancel()
+    drained = nil
+    if let watch = watch.take() { changes.cancel(watch) }
+  }
+
+  /// One batch in each turn of the loop. `isBehind`: the last turn has copied one too.
+  private func copy(isBehind: Bool = false) {
+    timer?.cancel()
+    if files.copy() { return copy(after: .zero, isBehind: true) }
+    if let next = drained {
+      close()
+      return next()
+    }
+    if isBehind { return copy(after: Self.batchPause) }
+    guard watch == nil else { return }
+    watch = changes.awaitChange(in: files.directory) { [weak self] in
+      self?.watch = nil
+      self?.copy()
+    }
+    // Something may have been written before the watch began. Without its directory, the container is gone.
+    if watch != nil {
+      copy()
+    } else if FileTree.isDirectory(files.directory) {
+      copy(after: Self.pollPause)
+    }
+  }
+
+  private func copy(after pause: Interval, isBehind: Bool = false) {
+    timer = DelayedCall(on: loop, after: pause) { [weak self] in self?.copy(isBehind: isBehind) }
+  }
+}
+
+/// Follows a log through the engine's API, for a log driver without files, and for files out of the agent's reach.
+///
+/// What the engine rotates away before it has sent it is lost without a sign.
+final class LogAPIFollower: ContainerLogs {
+  private let source: LogSource
+  private let output: ContainerOutput
+  private let engine: DockerEngine
+  private let loop: Loop
+  private var frames: EngineLogFrames
+  /// Nil between two responses.
+  private var request: EngineRequest?
+  private var timer: DelayedCall?
+  private var drained: (() -> Void)?
+  private var hasReceived = false
+  private var isRefused = false
+  /// How often the engine has not answered since the container has exited.
+  private var failureCount = 0
+
+  private static let retryPause = Interval.seconds(1)
+  private static let failuresMax = 30
+  /// For how long a response may be silent after the container has exited.
+  private static let silenceMax = Interval.seconds(5)
+
+  /// `copiedUntil` is the time of the last line that an earlier version has copied, in nanoseconds since 1970.
+  init(_ source: LogSource, to output: ContainerOutput, copiedUntil: Int64?, _ engine: DockerEngine, on loop: Loop) {
+    self.source = source
+    self.output = output
+    self.engine = engine
+    self.loop = loop
+    if let copiedUntil { output.write(ContainerOutput.Batch(), upTo: EngineLogFrames.position(after: copiedUntil)) }
+    frames = EngineLogFrames(position: output.position, isDocker: !source.isPodman)
+    ask(follows: true)
+  }
+
+  /// When a container exits, Docker 20.10.24 may end the response without the last lines. So it is asked once more.
+  func drain(then next: @escaping () -> Void) {
+    drained = next
+    if isRefused { return finish() }
+    if request == nil { ask(follows: false) } else { watchSilence(follows: true) }
+  }
+
+  func close() {
+    request?.cancel()
+    timer?.cancel()
+    drained = nil
+  }
+
+  private func ask(follows: Bool) {
+    timer?.cancel()
+    // The output of a terminal has no frames. The time of its arrival stands in, since the engine has the same clock.
+    let arrival = WallTime(unixNanoseconds: output.position.first ?? 0)
+    let since =
+      source.hasTerminal
+      ? "\(arrival.unixSeconds).\(arrival.nanosecondOfSecond.digits(9))" : "\(frames.beginResponse())&timestamps=1"
+    let path = "/containers/\(source.container)/logs?follow=\(follows ? 1 : 0)&stderr=1&stdout=1&since=\(since)"
+    request = engine.ask("GET", path, within: nil, stream: { [weak self] in self?.take($0) }) { [weak self] in
+      self?.ended($0.failure, follows: follows)
+    }
+    if drained != nil { watchSilence(follows: follows) }
+  }
+
+  private func take(_ bytes: [UInt8]) {
+    hasReceived = true
+    guard source.hasTerminal else {
+      let batch = frames.take(bytes)
+      return output.write(batch, upTo: frames.position)
+    }
+    let now = loop.moment.wall.unixNanoseconds
+    output.write(ContainerOutput.Batch(output: bytes), upTo: EngineLogFrames.position(after: now))
+  }
+
+  private func ended(_ failure: EngineFailure?, follows: Bool) {
+    request = nil
+    timer?.cancel()
+    if let failure, !failure.isUnanswered {
+      isRefused = true
+      // With these the container is gone, or going.
+      if ![404, 409].contains(failure.status) {
+        output.note("the engine does not give this container's output: \(failure.text)", upTo: output.position)
+      }
+      return finish()
+    }
+    if drained != nil {
+      if failure == nil { return follows ? ask(follows: false) : finish() }
+      failureCount += 1
+      guard failureCount < Self.failuresMax else {
+        output.note("output may be missing here: the engine did not answer", upTo: output.position)
+        return finish()
+      }
+    }
+    timer = DelayedCall(on: loop, after: Self.retryPause) { [weak self] in
+      if let self { ask(follows: drained == nil) }
+    }
+  }
+
+  private func watchSilence(follows: Bool) {
+    hasReceived = false
+    timer = DelayedCall(on: loop, after: follows ? Self.silenceMax : Self.silenceMax * 12) { [weak self] in
+      guard let self else { return }
+      if hasReceived { return watchSilence(follows: follows) }
+      request?.cancel()
+      if !follows { failureCount = Self.failuresMax }
+      ended(follows ? nil : EngineFailure(status: 0, text: "context deadline exceeded"), follows: follows)
+    }
+  }
+
+  private func finish() {
+    let next = drained
+    close()
+    next?()
+  }
+}

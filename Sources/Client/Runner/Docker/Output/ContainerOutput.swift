@@ -1,0 +1,126 @@
+import Base
+import Client
+import Glibc
+import Reactor
+
+/// Writes a container's output to the task's log files, each byte once, at whatever moment its process is killed.
+///
+/// A checkpoint is stored before each write. It has the place in the engine's log that the bytes come from, and how
+/// long the task's files were. The next process reads from that place again, and leaves out what the files have gained.
+final class ContainerOutput {
+  /// What has been read from the engine's log in one go.
+  struct Batch: Equatable {
+    var output: [UInt8] = []
+    var errors: [UInt8] = []
+  }
+
+  /// The place in the engine's log up to which everything is written; what the numbers mean is up to its reader.
+  /// Empty at the beginning.
+  private(set) var position: [Int64] = []
+  private let source: String
+  private let checkpoint: String
+  private let output: GrowingLog
+  private let errors: GrowingLog
+
+  /// Checkpoints have one length, so that each overwrites the last, which works on a full disk.
+  private static let checkpointBytes = 512
+
+  /// Continues at the checkpoint in the file `checkpoint`, if that is about `source`, a word that names the engine's
+  /// log.
+  init(_ task: TaskSpecification, in directory: TaskDirectory, source: String, checkpoint: String) {
+    self.source = source
+    self.checkpoint = checkpoint
+    // Without its directory the output is dropped.
+    let logs = try? directory.open(TaskDirectory.logs)
+    output = GrowingLog("stdout", of: task, in: logs)
+    errors = GrowingLog("stderr", of: task, in: logs)
+    let lines = (FileBytes.read(checkpoint) ?? "").split(separator: "\n", omittingEmptySubsequences: false)
+    guard lines.count > 3, lines[0] == source else { return }
+    let numbers = lines[1...3].map { $0.split(separator: " ").compactMap { Int64($0) } }
+    position = numbers[0]
+    output.resume(after: numbers[1])
+    errors.resume(after: numbers[2])
+  }
+
+  /// Appends what lies between `position` and `next` in the engine's log.
+  func write(_ batch: Batch, upTo next: [Int64]) {
+    if !batch.output.isEmpty || !batch.errors.isEmpty {
+      store(output.intent(toAppend: batch.output.count), errors.intent(toAppend: batch.errors.count))
+      output.append(batch.output)
+      errors.append(batch.errors)
+    }
+    position = next
+    store(output.intent(toAppend: 0), errors.intent(toAppend: 0))
+  }
+
+  /// Tells the reader of the task's log something about the log itself, in both streams.
+  func note(_ text: String, upTo next: [Int64]) {
+    let line = Array("\n[nomadd: \(text)]\n".utf8)
+    write(Batch(output: line, errors: line), upTo: next)
+  }
+
+  private func store(_ outputIntent: [Int64], _ errorsIntent: [Int64]) {
+    let lines = [position, outputIntent, errorsIntent].map { $0.map { "\($0)" }.joined(separator: " ") }
+    let text = Array(([source] + lines).joined(separator: "\n").utf8)
+    let padding = [UInt8](repeating: UInt8(ascii: "\n"), count: max(1, Self.checkpointBytes - text.count))
+    FileBytes.overwrite(checkpoint, with: text + padding)
+  }
+}
+
+/// One of a task's two logs, and how far it has grown.
+private final class GrowingLog {
+  private let log: TaskLog
+  private let directory: FoundFile?
+  private let prefix: String
+  /// The number of the newest file, when that was last looked for.
+  private var newest: Int64
+  /// So many of the next bytes are in the files already.
+  private var skipCount: Int64 = 0
+
+  init(_ stream: String, of task: TaskSpecification, in directory: FoundFile?) {
+    let prefix = "\(task.id.task).\(stream)."
+    self.prefix = prefix
+    self.directory = directory
+    log = TaskLog(task.logLayout(stream), in: directory?.descriptor ?? -1)
+    newest = Int64(directory?.withLink { FileTree.numbers(in: $0, after: prefix).last } ?? 0)
+  }
+
+  /// For a checkpoint: the bytes to be skipped, those to be written, and the number and size of the newest file.
+  func intent(toAppend count: Int) -> [Int64] {
+    let fresh = max(0, Int64(count) - skipCount)
+    guard fresh > 0 else { return [skipCount, 0, 0, 0] }
+    // With `max_files = 1`, two rotations leave neither the known file nor its successor.
+    if size(of: newest) == nil {
+      newest = Int64(directory?.withLink { FileTree.numbers(in: $0, after: prefix).last } ?? 0)
+    }
+    while size(of: newest + 1) != nil { newest += 1 }
+    return [skipCount, fresh, newest, size(of: newest) ?? 0]
+  }
+
+  /// Finds out how much of an `intent` was carried out.
+  func resume(after intent: [Int64]) {
+    guard intent.count == 4, intent.allSatisfy({ (0..<1 << 48).contains($0) }) else { return }
+    let count = intent[1]
+    var written = count
+    // If the file of that time has been deleted, so has the beginning of what was written.
+    if let first = size(of: intent[2]) {
+      written = first - intent[3]
+      var number = intent[2] + 1
+      while written < count, let size = size(of: number) {
+        written += size
+        number += 1
+      }
+    }
+    skipCount = intent[0] + max(0, min(written, count))
+  }
+
+  func append(_ bytes: [UInt8]) {
+    let skipped = Int(min(skipCount, Int64(bytes.count)))
+    skipCount -= Int64(skipped)
+    log.append(skipped == 0 ? bytes : Array(bytes[skipped...]))
+  }
+
+  private func size(of number: Int64) -> Int64? {
+    directory?.withLink { FileTree.status("\($0)/\(prefix)\(number)") }.map { Int64($0.st_size) }
+  }
+}

@@ -1,0 +1,64 @@
+import Base
+import Glibc
+import Reactor
+
+/// Tells when something is written or renamed in a directory. All watches share one inotify instance, because a user
+/// has few of those.
+final class DirectoryChanges {
+  private let loop: Loop
+  private var descriptor: Int32 = -1
+  private var events: PipeEndpoint?
+  private var waiters: [Int32: () -> Void] = [:]
+
+  /// The size of `struct inotify_event` without the name. Its first field is the watch, its last the name's length.
+  private static let eventBytes = 16
+
+  init(on loop: Loop) { self.loop = loop }
+
+  /// Calls back once. Returns the watch, or nil if there can be none. A directory can have one at a time.
+  func awaitChange(in directory: String, then changed: @escaping () -> Void) -> Int32? {
+    if events == nil { open() }
+    let mask = UInt32(IN_MODIFY | IN_CREATE | IN_MOVED_TO) | UInt32(IN_ONESHOT)
+    let watch = unsafe inotify_add_watch(descriptor, directory, mask)
+    guard watch >= 0 else { return nil }
+    waiters[watch] = changed
+    return watch
+  }
+
+  func cancel(_ watch: Int32) {
+    if waiters.removeValue(forKey: watch) != nil { inotify_rm_watch(descriptor, watch) }
+  }
+
+  /// No callback follows.
+  func close() {
+    events?.close()
+    events = nil
+    descriptor = -1
+    waiters = [:]
+  }
+
+  private func open() {
+    descriptor = inotify_init1(O_NONBLOCK | O_CLOEXEC)
+    guard descriptor >= 0 else { return }
+    events = PipeEndpoint(on: loop) { [weak self] in
+      self?.take($0)
+    } ended: { [weak self] _ in
+      guard let self else { return }
+      let all = waiters.values
+      close()
+      for changed in all { changed() }
+    }
+    if events?.adopt(descriptor) != true { close() }
+  }
+
+  /// The kernel returns whole events, in the byte order of the machine, which is little-endian wherever nomadd runs.
+  private func take(_ bytes: [UInt8]) {
+    var offset = 0
+    while offset + Self.eventBytes <= bytes.count {
+      let watch = Int32(bitPattern: bytes.bytes.uint32(at: offset).byteSwapped)
+      offset += Self.eventBytes + Int(bytes.bytes.uint32(at: offset + 12).byteSwapped)
+      // -1 says that events were dropped.
+      for each in watch == -1 ? Array(waiters.keys) : [watch] { waiters.removeValue(forKey: each)?() }
+    }
+  }
+}

@@ -1,0 +1,179 @@
+import Base
+import Glibc
+
+/// Reads a container's log from the engine's own files, where a byte offset says exactly what has been copied.
+///
+/// The engine rotates its log without regard to readers. So each file gets a second name beside it, `.nomadd-log.N`,
+/// which keeps it until it has been read, also between two processes. The engine deletes these with the container.
+///
+/// - Docker 20.10.24 renames `LOG` to `LOG.1`, that to `LOG.2`, and so on. With `max-file = 1` it truncates `LOG`.
+/// - conmon 2.1.6 and 2.2.1, which write Podman's logs, rename an empty file over `LOG`, and ignore `max-file`.
+final class EngineLogFiles {
+  private let path: String
+  /// The container's directory in the engine's store.
+  let directory: String
+  private let output: ContainerOutput
+  private var position: Position
+  /// The numbers of the files that have a second name. A number is left out where files may have been missed.
+  private var kept: [Int]
+  /// The file that `position` is in.
+  private var file: FoundFile?
+
+  private struct Position {
+    var number: Int64 = 0
+    var offset: Int64 = 0
+    /// A hash of the bytes before `offset`, which shows whether the file has been begun afresh.
+    var seal: Int64 = 0
+    /// Lines up to this time were copied by a version of nomadd that knew no offsets; 0 once they are past.
+    var copiedUntil: Int64 = 0
+
+    var numbers: [Int64] { [number, offset, seal, copiedUntil] }
+  }
+
+  private static let prefix = ".nomadd-log."
+  /// A container that writes faster than its output can be copied must not fill the disk.
+  static let keptMax = 8
+  /// Larger than any record: the engines split lines at 16 KB, and an escape takes six bytes.
+  private static let batchBytes = 256 << 10
+  private static let sealBytes: Int64 = 64
+  /// The times of files come from a clock that lags by a tick of the kernel.
+  private static let tickNanos: Int64 = 20_000_000
+  private static let gapNote = "output may be missing here: the engine rotated its log before it was copied"
+
+  /// Whether this process can keep and read the log at `path`. It cannot if the engine is another user's, or has
+  /// another root directory. Creates the file if the container has yet to start.
+  static func isReachable(_ path: String, of container: String) -> Bool {
+    // A job can name a path of its own, which no removal of the container would clean up.
+    let directory = Self.directory(of: path)
+    guard path.isAbsolutePath, directory.pathParts.contains(container) else { return false }
+    let descriptor = unsafe open(path, O_RDONLY | O_CREAT | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC, 0o640)
+    guard descriptor >= 0 else { return false }
+    close(descriptor)
+    let trial = "\(directory)/\(prefix)trial"
+    unsafe unlink(trial)
+    defer { unsafe unlink(trial) }
+    // The file is missing for a moment while Docker rotates it.
+    return unsafe link(path, trial) == 0 || errno == ENOENT
+  }
+
+  /// `copiedUntil` is the time of the last line that an earlier version has copied, in nanoseconds since 1970.
+  init(_ path: String, to output: ContainerOutput, copiedUntil: Int64?) {
+    self.path = path
+    self.output = output
+    directory = Self.directory(of: path)
+    kept = FileTree.numbers(in: directory, after: Self.prefix)
+    let stored = output.position
+    if copiedUntil == nil, stored.count == 4, stored[1] >= 0 {
+      position = Position(number: stored[0], offset: stored[1], seal: stored[2], copiedUntil: stored[3])
+    } else {
+      position = Position(number: Int64(kept.first ?? 0), copiedUntil: copiedUntil ?? 0)
+      output.write(ContainerOutput.Batch(), upTo: position.numbers)
+    }
+    while let first = kept.first, first < position.number, kept.count > 1 { releaseOldest() }
+  }
+
+  /// Copies one batch. Returns false if there was nothing to copy.
+  func copy() -> Bool {
+    // A file is complete once the next exists, so that is looked for before the file is read.
+    keepNewFiles()
+    if file == nil, kept.contains(where: { $0 == position.number }) {
+      file = FoundFile(name(Int(position.number)), in: AT_FDCWD)?.readable()
+    }
+    if let file, copy(from: file) { return true }
+    guard let next = kept.first(where: { $0 > position.number }) else { return false }
+    let isSuccessor = file != nil && next == position.number + 1
+    file = nil
+    begin(at: Int64(next), afterGap: !isSuccessor)
+    while kept.first != next { releaseOldest() }
+    return true
+  }
+
+  private func copy(from file: FoundFile) -> Bool {
+    let overlap = Int(min(position.offset, Self.sealBytes))
+    let bytes = file.read(at: position.offset - Int64(overlap), overlap + Self.batchBytes)
+    guard bytes.count >= overlap, Self.seal(bytes[..<overlap]) == position.seal else {
+      begin(at: position.number, afterGap: true)
+      return true
+    }
+    var batch = ContainerOutput.Batch()
+    var end = overlap
+    while let lineEnd = bytes[end...].firstIndex(of: 0x0A) {
+      let line = bytes[end..<lineEnd]
+      end = lineEnd + 1
+      if position.copiedUntil > 0, (EngineLogRecord.time(of: line) ?? 0) <= position.copiedUntil { continue }
+      position.copiedUntil = 0
+      EngineLogRecord.decode(line, into: &batch)
+    }
+    // So many bytes without a line break are no record, but the hole that a power cut or a truncation leaves.
+    if end == overlap, bytes.count == overlap + Self.batchBytes { end = bytes.count }
+    guard end > overlap else { return false }
+    position.offset += Int64(end - overlap)
+    position.seal = Self.seal(bytes[..<end].suffix(Int(Self.sealBytes)))
+    output.write(batch, upTo: position.numbers)
+    return true
+  }
+
+  private func begin(at number: Int64, afterGap: Bool) {
+    position = Position(number: number, copiedUntil: position.copiedUntil)
+    if afterGap {
+      output.note(Self.gapNote, upTo: position.numbers)
+    } else {
+      output.write(ContainerOutput.Batch(), upTo: position.numbers)
+    }
+  }
+
+  // MARK: Keeping
+
+  /// Gives a second name to each file that is newer than the last one kept.
+  private func keepNewFiles() {
+    let last = kept.last.flatMap { FoundFile(name($0), in: AT_FDCWD) }
+    let lastInode = last?.status?.st_ino
+    // Rotation moves files to higher numbers, so a search from the newest may meet one twice, but misses none.
+    var found: [FoundFile] = []
+    var hasMetLast = false
+    var absentCount = 0
+    for age in 0... {
+      guard let file = FoundFile(age == 0 ? path : "\(path).\(age)", in: AT_FDCWD), let status = file.status else {
+        absentCount += 1
+        if absentCount == 2 { break }
+        continue
+      }
+      absentCount = 0
+      hasMetLast = status.st_ino == lastInode
+      if hasMetLast { break }
+      if !found.contains(where: { $0.status?.st_ino == status.st_ino }) { found.append(file) }
+    }
+    guard let oldest = found.last else { return }
+    var number = kept.last.map { $0 + 1 } ?? Int(clamping: position.number)
+    if let last, !hasMetLast, found.count > 1 || Self.wasBegun(oldest, afterRemovalOf: last) { number += 1 }
+    for file in found.reversed() {
+      // A failure, as on a full disk, is tried again with the next batch.
+      guard file.withLink({ unsafe linkat(AT_FDCWD, $0, AT_FDCWD, name(number), AT_SYMLINK_FOLLOW) }) == 0 else {
+        break
+      }
+      kept.append(number)
+      number += 1
+    }
+    while kept.count > Self.keptMax { releaseOldest() }
+  }
+
+  /// The first line of a file's successor is the one that made the engine remove that file, so it is not younger than
+  /// the removal, which is the file's last change of status.
+  private static func wasBegun(_ new: FoundFile, afterRemovalOf old: FoundFile) -> Bool {
+    guard let removal = old.status?.st_ctim, let head = new.readable()?.read(at: 0, batchBytes),
+      let end = head.firstIndex(of: 0x0A), let first = EngineLogRecord.time(of: head[..<end])
+    else { return false }
+    return first > Int64(removal.tv_sec) &* 1_000_000_000 &+ Int64(removal.tv_nsec) &+ tickNanos
+  }
+
+  private func releaseOldest() { unsafe unlink(name(kept.removeFirst())) }
+
+  private func name(_ number: Int) -> String { "\(directory)/\(Self.prefix)\(number)" }
+
+  private static func directory(of path: String) -> String { "/" + path.pathParts.dropLast().joined(separator: "/") }
+
+  /// 0 for no bytes.
+  private static func seal(_ bytes: ArraySlice<UInt8>) -> Int64 {
+    bytes.reduce(0) { ($0 ^ Int64($1)) &* 0x100_0000_01B3 }
+  }
+}

@@ -1,0 +1,113 @@
+import Base
+import Client
+import Glibc
+import HTTP
+import Reactor
+import Workload
+
+/// Where a container's output is to be had.
+struct LogSource: Hashable {
+  /// The container's ID.
+  var container: String
+  /// The engine's log file; empty: its API.
+  var path = ""
+  var isPodman = false
+  var hasTerminal = false
+}
+
+/// Copies the output of all containers of a client, in the agent or else in its `StandbyLogger`.
+///
+/// Each container has a record, so the other process goes on at once, without a word from the servers or the engine.
+final class LogCollector {
+  private let settings: RunnerSettings
+  private let loop: Loop
+  private let engine: DockerEngine
+  private let changes: DirectoryChanges
+  private var logs: [TaskID: (container: String, follower: any ContainerLogs)] = [:]
+
+  /// The name of a record ends with this.
+  private static let suffix = ".follow"
+
+  /// Takes over from the last process, which must have ended.
+  init(_ settings: RunnerSettings, on loop: Loop) {
+    self.settings = settings
+    self.loop = loop
+    engine = DockerEngine(on: loop, socket: settings.docker.socket)
+    changes = DirectoryChanges(on: loop)
+    for name in FileTree.names(in: settings.records) where name.hasSuffix(Self.suffix) {
+      // A record without a path is from an earlier version. Its task is followed when it has been recovered.
+      guard let entry = FileBytes.readAll("\(settings.records)/\(name)").flatMap(EngineRequest.json),
+        let allocation = AllocationID(entry["allocation"]?.string ?? ""), let container = entry["container"]?.string,
+        let path = entry["path"]?.string
+      else { continue }
+      var task = TaskSpecification(id: TaskID(allocation: allocation, task: entry["task"]?.string ?? ""))
+      task.logFiles = Int(entry["files"]?.integer ?? 1)
+      task.logFileMB = Int(entry["megabytes"]?.integer ?? 1)
+      let source = LogSource(
+        container: container, path: path, isPodman: entry["podman"]?.bool == true,
+        hasTerminal: entry["terminal"]?.bool == true)
+      begin(task, source)
+    }
+  }
+
+  /// The ID of each task's container.
+  var containers: [TaskID: String] { logs.mapValues(\.container) }
+
+  var isEmpty: Bool { logs.isEmpty }
+
+  /// Does nothing if that container is being followed already.
+  func follow(_ task: TaskSpecification, _ given: LogSource) {
+    guard logs[task.id]?.container != given.container else { return }
+    logs[task.id]?.follower.close()
+    var source = given
+    if !EngineLogFiles.isReachable(source.path, of: source.container) { source.path = "" }
+    let entry: JSONValue = [
+      "allocation": .string("\(task.id.allocation)"), "task": .string(task.id.task),
+      "container": .string(source.container), "path": .string(source.path), "podman": .bool(source.isPodman),
+      "terminal": .bool(source.hasTerminal), "files": .integer(Int64(task.logFiles)),
+      "megabytes": .integer(Int64(task.logFileMB)),
+    ]
+    FileBytes.replace(record(task.id), with: entry.serialized)
+    begin(task, source)
+  }
+
+  /// The task's container has exited. Calls back, possibly at once, when its last output has been copied.
+  func drain(_ id: TaskID, then next: @escaping () -> Void) {
+    guard let follower = logs[id]?.follower else { return next() }
+    follower.drain(then: next)
+  }
+
+  /// Stops copying. With `forGood`, the next process does not take it up either.
+  func stop(_ id: TaskID, forGood: Bool) {
+    logs.removeValue(forKey: id)?.follower.close()
+    if forGood { unsafe unlink(record(id)) }
+  }
+
+  /// Leaves all containers to the next process.
+  func close() {
+    for id in Array(logs.keys) { stop(id, forGood: false) }
+    changes.close()
+  }
+
+  private func record(_ id: TaskID) -> String { TaskRecords(settings, id).prefix + Self.suffix }
+
+  private func begin(_ task: TaskSpecification, _ source: LogSource) {
+    let records = TaskRecords(settings, task.id)
+    let output = ContainerOutput(
+      task, in: TaskDirectory(settings.allocations, task.id),
+      source: (source.path.isEmpty ? "api:" : "file:") + source.container, checkpoint: records.logCheckpoint)
+    let copiedUntil = FileBytes.read(records.formerLogMark).flatMap(Self.time(ofFormerMark:))
+    let follower: any ContainerLogs =
+      source.path.isEmpty
+      ? LogAPIFollower(source, to: output, copiedUntil: copiedUntil, engine, on: loop)
+      : LogFileFollower(EngineLogFiles(source.path, to: output, copiedUntil: copiedUntil), changes, on: loop)
+    // The checkpoint has that time now.
+    unsafe unlink(records.formerLogMark)
+    logs[task.id] = (source.container, follower)
+  }
+
+  /// An earlier version kept the engine's last timestamp, or for a terminal `SECONDS.NANOSECONDS`.
+  private static func time(ofFormerMark text: String) -> Int64? {
+    EngineLogRecord.time(ArraySlice(text.utf8)) ?? Int64(text.filter { $0 != "." })
+  }
+}

@@ -1,0 +1,182 @@
+import Base
+import Client
+import Glibc
+import HTTP
+import Reactor
+import Workload
+
+/// The engine keeps only the end of a container's output. So while the agent copies logs, one process stands by. When
+/// the agent has gone, that process copies them until the next agent ends it.
+public final class StandbyLogger {
+  /// The agent runs itself with this subcommand, the engine's socket, and the directories of allocations and records.
+  public static let word = "container-logs"
+
+  private let settings: RunnerSettings
+  private let loop: Loop
+  private let collector: LogCollector
+  /// The process waits for this to close. After a byte it has nothing to do.
+  private var lifeline: PipeEndpoint?
+  private var retry: DelayedCall?
+
+  private static func record(_ settings: RunnerSettings) -> String { "\(settings.records)/\(word)" }
+
+  /// Ends the process of the previous agent, and takes over its containers.
+  init(_ settings: RunnerSettings, on loop: Loop) {
+    self.settings = settings
+    self.loop = loop
+    let record = Self.record(settings)
+    if case .running(let process, let start, _, _) = ProcessRecord(FileBytes.read(record) ?? "") {
+      // Two writers would repeat lines, so it is waited for: a second after each signal.
+      for attempt in 0..<1000 {
+        guard HostSystem.signal(process, start: start, attempt == 0 ? SIGTERM : attempt == 500 ? SIGKILL : 0) else {
+          break
+        }
+        usleep(2000)
+      }
+      ProgramRun.kill(record)
+    }
+    collector = LogCollector(settings, on: loop)
+    if !collector.isEmpty { start() }
+  }
+
+  /// Copies the output of a task's container from now on, here or in the other process.
+  func follow(_ task: TaskSpecification, _ source: LogSource) {
+    collector.follow(task, source)
+    if lifeline == nil { start() }
+  }
+
+  /// The task's container has exited. Calls back, possibly at once, when its last output has been copied.
+  func drain(_ id: TaskID, then next: @escaping () -> Void) { collector.drain(id, then: next) }
+
+  func remove(_ id: TaskID) {
+    collector.stop(id, forGood: true)
+    if collector.isEmpty { release(isNeeded: false) }
+  }
+
+  /// For an allocation whose tasks were never recovered.
+  func remove(allocation: AllocationID) {
+    for id in collector.containers.keys where id.allocation == allocation { remove(id) }
+  }
+
+  /// With `isNeeded`, the other process takes over now.
+  func close(isNeeded: Bool) {
+    collector.close()
+    release(isNeeded: isNeeded)
+  }
+
+  private func release(isNeeded: Bool) {
+    if !isNeeded { lifeline?.write([0]) }
+    lifeline?.close()
+    retry?.cancel()
+    lifeline = nil
+  }
+
+  private func start() {
+    guard let (own, other) = ProgramRun.makePipe() else { return startLater() }
+    let program = settings.supervisor.first ?? ""
+    let request = ProcessRequest(
+      record: Self.record(settings), program: program,
+      arguments: [program, Self.word, settings.docker.socket, settings.allocations, settings.records], output: other,
+      errors: unsafe open("/dev/null", O_WRONLY | O_CLOEXEC))
+    lifeline = PipeEndpoint(on: loop) { _ in
+    } ended: { [weak self] _ in
+      self?.startLater()
+    }
+    let isAdopted = lifeline?.adopt(own) == true
+    do throws(LoopError) { try loop.start(request, supervisor: settings.supervisor) { _ in } } catch {
+      return startLater()
+    }
+    if !isAdopted { startLater() }
+  }
+
+  private func startLater() {
+    release(isNeeded: false)
+    retry = DelayedCall(on: loop, after: .seconds(5)) { [weak self] in
+      if self?.lifeline == nil { self?.start() }
+    }
+  }
+
+  /// The process itself. Returns its exit status.
+  public static func run(_ arguments: [String]) -> Int32 {
+    guard arguments.count == 3 else { return 2 }
+    var byte: UInt8 = 0
+    guard unsafe read(STDOUT_FILENO, &byte, 1) == 0 else { return 0 }
+    var settings = RunnerSettings(allocations: arguments[1], records: arguments[2])
+    settings.docker.socket = arguments[0]
+    do throws(LoopError) {
+      let loop = try Loop()
+      defer { _ = loop.shutDown() }
+      try loop.watchSignals([.terminate])
+      StandbyCopy(settings, on: loop).run()
+      return 0
+    } catch {
+      return 1
+    }
+  }
+}
+
+/// Copies the logs of all containers until they have exited, or until SIGTERM.
+private final class StandbyCopy: LoopDelegate {
+  private let loop: Loop
+  private let engine: DockerEngine
+  private let collector: LogCollector
+  private var requests: [TaskID: EngineRequest] = [:]
+  private var timer: DelayedCall?
+
+  /// How often the engine is asked which containers still run.
+  private static let interval = Interval.seconds(5)
+
+  init(_ settings: RunnerSettings, on loop: Loop) {
+    self.loop = loop
+    engine = DockerEngine(on: loop, socket: settings.docker.socket)
+    collector = LogCollector(settings, on: loop)
+  }
+
+  func run() {
+    guard !collector.isEmpty else { return }
+    schedule()
+    loop.run(self)
+    timer?.cancel()
+    for request in requests.values { request.cancel() }
+    collector.close()
+  }
+
+  func signal(_ signal: LoopSignal) { loop.stop() }
+
+  func turnEnded() {
+    if collector.isEmpty { loop.stop() }
+  }
+
+  private func schedule() {
+    timer = DelayedCall(on: loop, after: Self.interval) { [weak self] in
+      guard let self else { return }
+      for (id, container) in collector.containers where requests[id] == nil { inspect(container, of: id) }
+      schedule()
+    }
+  }
+
+  /// An engine that does not answer may still have running containers.
+  private func inspect(_ container: String, of id: TaskID) {
+    requests[id] = engine.ask("GET", "/containers/\(container)/json") { [self] result in
+      guard result.failure?.status == 404 || result.json?["State"]?["Running"]?.bool == false else {
+        requests[id] = nil
+        return
+      }
+      collector.drain(id) { [self] in collector.stop(id, forGood: false) }
+    }
+  }
+
+  // MARK: Events that do not occur here
+
+  func received(datagram: RawSpan, from: SocketAddress, on: ListenerTag) {}
+  func accepted(_ id: ConnectionID, from: SocketAddress, on: ListenerTag) {}
+  func connected(_ id: ConnectionID) {}
+  func received(_ id: ConnectionID, _ bytes: RawSpan) {}
+  func disconnected(_ id: ConnectionID, _ end: StreamEnd) {}
+  func deadlineReached() {}
+
+  func makeConnectionID() -> ConnectionID {
+    var outbox = Outbox()
+    return outbox.makeConnectionID()
+  }
+}

@@ -1,0 +1,66 @@
+import Base
+import Client
+import Glibc
+
+/// A container's part of the `/etc/hosts` that all containers in a group's network share.
+struct GroupHosts {
+  /// The line with the group's address and host name.
+  var own: String
+  /// The lines for the task's `extra_hosts`.
+  var extra: [String] = []
+
+  /// The file is directly in the allocation's directory, where no task can replace it.
+  static let name = ".hosts"
+
+  fileprivate static let standard = [
+    "127.0.0.1 localhost", "::1 localhost", "::1 ip6-localhost ip6-loopback", "fe00::0 ip6-localnet",
+    "ff00::0 ip6-mcastprefix", "ff02::1 ip6-allnodes", "ff02::2 ip6-allrouters", "ff02::3 ip6-allhosts", "",
+  ]
+}
+
+/// Single files that containers mount. A mount stays with the file that it was made of, so these are never replaced.
+extension TaskDirectory {
+  /// Lists the files of the allocation that are mounted by themselves, with a NUL after each path.
+  private var mountedFiles: String { allocation + "/.mounted-files" }
+
+  /// From now on, `write` changes those of `sources` that are files in place. Relative ones are in the task's
+  /// directory.
+  func noteMounts(of sources: [String]) {
+    let known = mountedPaths
+    var paths = known
+    for source in sources.prefix(PinnedMounts.sourcesMax) {
+      let full = (source.isAbsolutePath ? source : "\(task)/\(source)").canonicalPath
+      guard let path = AllocationPath(host: full, allocation: allocation),
+        let file = try? tree.resolve(path, links: .followed), file.kind == S_IFREG,
+        !paths.contains(file.path.description)
+      else { continue }
+      paths.append(file.path.description)
+    }
+    // The list only grows, so it is whole at every moment.
+    if paths != known { FileBytes.overwrite(mountedFiles, with: paths.flatMap { Array($0.utf8) + [0] }) }
+  }
+
+  func isMounted(_ path: AllocationPath) -> Bool { mountedPaths.contains(path.description) }
+
+  private var mountedPaths: [String] {
+    guard FileTree.status(mountedFiles) != nil else { return [] }
+    return (FileBytes.read(mountedFiles, maximum: 4 << 20) ?? "").fields(separatedBy: "\0").filter { !$0.isEmpty }
+  }
+
+  /// Adds what the group's `/etc/hosts` lacks. What containers have written there stays, unless the group's address
+  /// has changed.
+  func share(_ hosts: GroupHosts) throws(TaskFailure) {
+    let path = "\(allocation)/\(GroupHosts.name)"
+    let present = FileBytes.read(path, maximum: 1 << 20) ?? ""
+    let lines = present.fields(separatedBy: "\n")
+    let isCurrent = lines.contains(hosts.own)
+    var added = isCurrent ? hosts.extra.filter { !lines.contains($0) } : GroupHosts.standard + [hosts.own] + hosts.extra
+    if isCurrent, !added.isEmpty, lines.last != "" { added.insert("", at: 0) }
+    let flags = O_WRONLY | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC | (isCurrent ? O_APPEND : O_TRUNC)
+    let descriptor = unsafe Glibc.open(path, flags, 0o644)
+    guard descriptor >= 0 else { throw Self.failure("write \(path)") }
+    defer { close(descriptor) }
+    guard fchmod(descriptor, 0o644) == 0, FileBytes.write(added.flatMap { Array($0.utf8) + [0x0A] }, to: descriptor)
+    else { throw Self.failure("write \(path)") }
+  }
+}
