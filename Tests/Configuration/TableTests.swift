@@ -31,6 +31,19 @@ import Testing
     #expect(config.object?.members.map(\.name) == config.object?.sorted.members.map(\.name))
   }
 
+  /// The system suite `engines` runs its checks on real engines, and each declares its keys with `@shows`. The keys
+  /// without a description are warned about.
+  @Test func `every setting of the container drivers has a check on real engines`() throws {
+    let suite = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../System/engines")
+    let files = try FileManager.default.contentsOfDirectory(at: suite, includingPropertiesForKeys: nil)
+    let code = try files.filter { $0.pathExtension == "py" }.map { try String(contentsOf: $0, encoding: .utf8) }
+    let shown = code.joined().matches(of: /@shows\([^)]*\)/).map(\.output).joined()
+    let paths = DriverOption.all.filter { $0.help != nil }.compactMap(\.pluginPath)
+    for path in paths where path.hasPrefix("docker.") || path.hasPrefix("nomad-driver-podman.") {
+      #expect(String(shown).contains("\"\(path)\""), "no check in Tests/System/engines shows \(path)")
+    }
+  }
+
   @Test func `the agent shows no secret`() throws {
     let text = try answer(
       """

@@ -23,6 +23,24 @@ import Workload
     for word in words.sorted() { #expect(accepts(driver, word) == keys.names.contains(word), "\(word)") }
   }
 
+  /// The system suite `engines` runs its checks on real engines, and each declares its keys with `@shows`.
+  @Test(arguments: ["docker", "podman"]) func `every key of a container has a check on real engines`(driver: String)
+    throws
+  {
+    let suite = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../System/engines").path()
+    let code = FileTree.names(in: suite).compactMap { FileBytes.read("\(suite)/\($0)") }.joined()
+    let shown = Set(code.matches(of: /@shows\([^)]*\)/).flatMap { $0.output.matches(of: /"([^"]+)"/) }.map(\.output.1))
+    func inner(_ keys: DriverKeys) -> [String] { keys.names + keys.blocks.values.flatMap(inner) }
+    let keys = try #require(DriverKeys.all[driver])
+    // `mounts` is an older name of `mount`.
+    let nested = keys.blocks.filter { $0.key != "mounts" }.flatMap { block in
+      inner(block.value).map { "\(block.key).\($0)" }
+    }
+    for key in keys.names + nested {
+      #expect(shown.contains(key[...]), "no check in Tests/System/engines shows \(key)")
+    }
+  }
+
   private func accepts(_ driver: String, _ key: String) -> Bool {
     let config = NameMap([(name: key, value: DriverValue.list([]))])
     var task = TaskSpecification(id: TaskID(allocation: AllocationID(high: 1, low: 1), task: "t"))

@@ -15,6 +15,7 @@ def main():
     parser = argparse.ArgumentParser(prog="confinement", description=__doc__)
     parser.add_argument("--bin", default=str(sandbox.ROOT / ".build/debug"), help="directory of nomadd and nomad")
     parser.add_argument("--client", help="the words that start the clients that are sent requests; by default nomadd")
+    parser.add_argument("--engine", default="dockerd", help="the program dockerd or podman")
     parser.add_argument("--only", default="", help="a regular expression for the checks")
     options = parser.parse_args()
     options.bin = os.path.abspath(options.bin)

@@ -7,6 +7,7 @@ import ssl
 import subprocess
 
 from harness import Agent, eventually, expect, expect_in, sandbox, shell, wait
+from harness.engines import Engine
 
 NUMBERS = itertools.count()
 # Both lie in directories that exec tasks see.
@@ -56,7 +57,7 @@ def prepare_host():
 
 class Secured(Cluster):
     def __init__(self, options):
-        sandbox.start_docker()
+        Engine(options.engine)
         prepare_host()
         inside = sandbox.add_machine("secured", "10.0.0.1")
         shell(f"""mkdir -p {CONFIGURATION} '{DISKS}/second disk' && chmod 777 {DISKS}

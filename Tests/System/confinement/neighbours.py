@@ -54,7 +54,8 @@ def the_pause_container_runs_the_agents_own_image(cluster):
         run.start()
         name = wait("the container", lambda: shell("docker ps --filter name=^t- --format {{.Names}}").strip(), 120, 0.3)
         found = shell(f"docker inspect --format {{{{.Image}}}} nomad_init_{name[2:]}")
-        shell(f"docker exec {name} touch /alloc/data/seen")
+        # The container may exit, and kill the command, before that has ended.
+        shell(f"docker exec {name} touch /alloc/data/seen || [ $? = 137 ]")
         run.join()
         return found.strip()
 

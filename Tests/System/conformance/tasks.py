@@ -23,6 +23,7 @@ def options():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("corpus", type=pathlib.Path, help="directory of the corpus")
     parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad")
+    parser.add_argument("--engine", default="dockerd", help="the program dockerd or podman")
     parser.add_argument("--only", metavar="NAME", action="append",
                         help=f"one of {', '.join(PARTS)}, or the name of a case (with wildcards); can be repeated")
     return parser.parse_args()
@@ -56,7 +57,7 @@ def main():
     vault = shutil.which("vault")
     os.environ.clear()
     os.environ["PATH"] = "/usr/sbin:/usr/bin:/sbin:/bin" + (f":{os.path.dirname(vault)}" if vault else "")
-    machine = Machine([os.path.abspath(f"{wanted.bin}/nomadd")])
+    machine = Machine([os.path.abspath(f"{wanted.bin}/nomadd")], engine=wanted.engine)
     counts = []
     for name, part in PARTS.items():
         cases = [case for case in part.cases(wanted.corpus / name)

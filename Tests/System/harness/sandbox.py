@@ -3,14 +3,13 @@
 A suite calls `enter`, or `start` for several at once; both run the suite again, inside. There `HOME` is its directory.
 """
 import contextlib
+import importlib
 import os
 import pathlib
 import shutil
 import subprocess
 import sys
 import tempfile
-
-from .expectations import wait
 
 # The words that start the current suite.
 COMMAND = []
@@ -79,11 +78,8 @@ def log(name):
 
 
 def start_docker():
-    """Starts an engine that has the image busybox:1, made from `HOME/image`."""
-    os.environ.pop("DOCKER_HOST", None)
-    subprocess.Popen(["dockerd", "--data-root", f"{HOME}/docker", "--storage-driver", "vfs"], **log("docker"))
-    wait("the engine", lambda: subprocess.call(["docker", "version"], **log("docker")) == 0)
-    shell(f"tar -cC {make_image()} . | docker import - busybox:1")
+    """Starts Docker with the image busybox:1, made from `HOME/image`. `engines.Engine` starts any engine."""
+    return importlib.import_module(".engines", __package__).Engine()
 
 
 def make_image():

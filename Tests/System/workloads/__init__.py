@@ -16,6 +16,7 @@ from .machine import Machine
 def options():
     parser = argparse.ArgumentParser(prog="workloads", description=__doc__.splitlines()[0])
     parser.add_argument("--bin", default=".build/dist", help="directory of nomadd")
+    parser.add_argument("--engine", default="dockerd", help="the program dockerd or podman")
     parser.add_argument("--daily", action="store_true", help="run everyday scenarios instead")
     parser.add_argument("--command", metavar="PATH", help="the nomad command for those scenarios")
     parser.add_argument("--measure", action="store_true", help="measure speed and size instead")
@@ -31,7 +32,7 @@ def main():
     wanted = options()
     sandbox.enter()
     program = [wanted.nomad, "agent"] if wanted.nomad else [os.path.join(wanted.bin, "nomadd")]
-    machine = Machine(program, has_engine=not (wanted.rootless or wanted.cgroups2))
+    machine = Machine(program, has_engine=not (wanted.rootless or wanted.cgroups2), engine=wanted.engine)
     if wanted.rootless:
         hosts.rootless(machine)
     elif wanted.cgroups2:

@@ -120,7 +120,7 @@ def memory_limit(desk, driver):
 
 def log_rotation(desk, driver):
     padding = "." * 100
-    # Docker rotates a log of its own, and loses lines if that happens several times a second.
+    # The engine rotates a log of its own, and Nomad loses lines if that happens several times a second.
     script = f"for n in $(seq 0 1000 34000); do seq $((n + 1)) $((n + 1000)); sleep 0.2; done | sed 's/$/{padding}/'"
     desk.run(task(script, driver=driver, more="logs {\nmax_files = 2\nmax_file_size = 1\n}"), "batch")
     [done] = desk.find("complete")

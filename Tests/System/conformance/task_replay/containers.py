@@ -2,7 +2,7 @@
 
 Compared: the name and body of the container, the image that is pulled and its credentials, the driver's events, the
 text of a failure and whether the task is restarted. Not compared: the cpuset of containers without `cores`, which
-Nomad keeps off the cores of others and nomadd does not.
+Nomad keeps off the cores of others and nomadd does not; and the size of the engine's log, which nomadd makes larger.
 """
 import json
 import pathlib
@@ -69,8 +69,10 @@ def summary(requests, has_cores):
             found.setdefault("pull", {**query, **credentials(headers)})
         elif "/containers/create" in path:
             found.setdefault("create", {**query, **body})
+    # nomadd sends the address a second time, for Docker 20.10.
+    found.get("create", {}).pop("MacAddress", None)
     return [re.sub(r"dispatch-\d+-\w+", "dispatch", line) for line in flatten(found)
-            if has_cores or "CpusetCpus" not in line]
+            if (has_cores or "CpusetCpus" not in line) and "LogConfig.Config.max-" not in line]
 
 
 class RecordedEngine:

@@ -1,0 +1,57 @@
+"""Containers on one real engine, Docker or Podman: output, surroundings, logins, leftovers and every key.
+
+The same checks run on every engine. Needs root, and Debian's packages docker.io, containernetworking-plugins and
+busybox-static. `workloads`, `confinement` and `conformance tasks` take `--engine` too.
+"""
+import argparse
+import concurrent.futures
+import os
+import re
+import time
+
+from harness import Failure, sandbox
+
+from . import keys, leftovers, logins, output, surroundings
+from .site import Site
+
+# These keep to their own jobs. The others kill programs or count what the engine has.
+SIDE_BY_SIDE = output.SIDE_BY_SIDE + surroundings.ALL
+ALONE = leftovers.ALL + output.ALONE
+# These run side by side too, and start more containers than all the others together.
+LONG = keys.ALL + logins.ALL
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="engines", description=__doc__)
+    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad")
+    parser.add_argument("--engine", default="dockerd", help="the program dockerd or podman")
+    parser.add_argument("--lines", type=int, default=200_000, help="how many lines the long output has")
+    parser.add_argument("--former", help="directory of an earlier nomadd, whose containers are taken over")
+    parser.add_argument("--nomad", metavar="PATH", help="HashiCorp's program, whose rate of lines is printed too")
+    parser.add_argument("--short", action="store_true", help="leave out the checks of keys and logins")
+    parser.add_argument("--only", default="", help="a regular expression for the checks")
+    options = parser.parse_args()
+    options.bin = os.path.abspath(options.bin)
+    sandbox.enter()
+    site = Site(options)
+    print(f"{os.path.basename(options.engine)} {site.engine.version}", flush=True)
+
+    def play(check):
+        start = time.monotonic()
+        try:
+            check(site)
+        except (Failure, OSError) as failure:
+            print(f"FAILED  {check.__name__}: {str(failure)[:2000]}", flush=True)
+            return False
+        print(f"ok      {check.__name__} ({time.monotonic() - start:.0f} s)", flush=True)
+        return True
+
+    def chosen(checks):
+        return [check for check in checks if re.search(options.only, check.__name__)]
+
+    optional = [output.an_upgrade_keeps_the_output] * bool(options.former) + [output.rates] * bool(options.nomad)
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        results = list(pool.map(play, chosen(SIDE_BY_SIDE + ([] if options.short else LONG))))
+    results += [play(check) for check in chosen(ALONE + optional)]
+    print(f"{sum(results)} of {len(results)} checks passed")
+    return 0 if results and all(results) else 1

@@ -1,0 +1,283 @@
+"""Each key of a task's `config` and of the plugins has its effect, or is refused or warned about by name.
+
+Other modules of this suite show further keys; `shows` declares them all.
+"""
+import os
+import re
+import subprocess
+
+from harness import Failure, eventually, expect, expect_in, fetch, sandbox, shell, wait
+
+from .site import BRIDGE, HOLD, shows
+
+MEGABYTE = 1 << 20
+
+
+def group_file(first, second):
+    """A command that prints a file of the container's control group, by its names in cgroups v1 and v2."""
+    return f"cat /sys/fs/cgroup/{first} 2>&- || cat /sys/fs/cgroup/{second}"
+
+
+def probe(site, probes, agent="plain", ignored="", **more):
+    """Runs one container with the config of all `probes`, each of which is that, a command, and its output.
+
+    `ignored` is the keys that the task must be warned about. Returns the engine's description of the container.
+    """
+    config = {key: value for each in probes for key, value in each[0].items()}
+    script = "".join(f'echo $({each[1]})\n' for each in probes)
+    job = site.start(f"exec 2>&1; {script}{HOLD}", agent, **config, **more).reach()
+    description = job.inspect()
+    lines = job.finish().output().splitlines()
+    wrong = [f"{', '.join(each[0])}: {line!r} instead of {each[2]!r}"
+             for each, line in zip(probes, lines) if line != each[2]]
+    if wrong or len(lines) != len(probes):
+        raise Failure("; ".join(wrong) + f"; of {len(probes)} probes, {len(lines)} lines")
+    expect("".join(re.findall(r"Ignored in config: (.*?) \(", job.events())), ignored)
+    return description
+
+
+def namespace(kind):
+    return os.readlink(f"/proc/self/ns/{kind}")
+
+
+@shows("command", "args", "entrypoint", "hostname", "work_dir", "labels", "sysctl", "cap_drop", "group_add", "init",
+       "interactive", "readonly_rootfs", "shm_size", "pids_limit", "ulimit", "oom_score_adj", "security_opt",
+       "mac_address", "healthchecks", "healthchecks.disable")
+def keys_about_the_process(site):
+    site.engine.ask("/containers/create?name=checked", {
+        "Image": "busybox:1", "Cmd": ["true"], "Healthcheck": {"Test": ["CMD-SHELL", "true"]}})
+    site.engine.ask("/commit?container=checked&repo=localhost/checked&tag=1&format=docker", {})
+    site.engine.ask("/containers/checked", method="DELETE")
+    description = probe(site, [
+        ({"entrypoint": ["/bin/env", "ENTERED=yes"]}, "echo $ENTERED", "yes"),
+        ({"hostname": "named"}, "hostname", "named"),
+        ({"work_dir": "/tmp"}, "pwd", "/tmp"),
+        ({"sysctl": [{"net.core.somaxconn": "777"}]}, "cat /proc/sys/net/core/somaxconn", "777"),
+        ({"cap_drop": ["all"]}, "grep CapBnd /proc/self/status", "CapBnd: 0000000000000000"),
+        ({"group_add": ["4200"]}, "id -G | grep -o 4200", "4200"),
+        ({"init": True}, "[ $$ != 1 ] && echo second", "second"),
+        ({"interactive": True}, "readlink /proc/$$/fd/0 | cut -c 1-4", "pipe"),
+        ({"readonly_rootfs": True}, "touch /bin/f 2>&1", "touch: /bin/f: Read-only file system"),
+        ({"shm_size": 3 * MEGABYTE}, "grep /dev/shm /proc/mounts | grep -o 'size=[0-9]*k'", "size=3072k"),
+        ({"pids_limit": 40}, group_file("pids/pids.max", "pids.max"), "40"),
+        ({"ulimit": [{"nofile": "500:600"}]}, "ulimit -Sn; ulimit -Hn", "500 600"),
+        ({"oom_score_adj": 900}, "cat /proc/self/oom_score_adj", "900"),
+        ({"security_opt": ["no-new-privileges"]}, "grep NoNewPrivs /proc/self/status", "NoNewPrivs: 1"),
+        ({"mac_address": "02:00:00:00:00:42"}, "cat /sys/class/net/eth0/address", "02:00:00:00:00:42"),
+        ({"extra_hosts": ["db.example:192.0.2.5"]}, "grep db.example /etc/hosts", "192.0.2.5 db.example"),
+    ], image="localhost/checked:1", labels=[{"team": "blue"}], healthchecks=[{"disable": True}])
+    expect(description["Config"]["Labels"]["team"], "blue")
+    expect((description["State"].get("Health") or {}).get("Status") or "none", "none")
+
+
+@shows("tty")
+def a_terminal_is_given_on_request(site):
+    expect([site.run("[ -t 1 ]; echo $?", tty=tty) for tty in (True, False)], ["0", "1"])
+
+
+@shows("cpuset_cpus", "cpu_hard_limit", "cpu_cfs_period", "memory_hard_limit")
+def keys_about_limits(site):
+    last = str(os.cpu_count() - 1)
+    quota = group_file("cpu/cpu.cfs_quota_us /sys/fs/cgroup/cpu/cpu.cfs_period_us", "cpu.max")
+    probe(site, [
+        ({"cpuset_cpus": last}, "grep Cpus_allowed_list /proc/self/status", f"Cpus_allowed_list: {last}"),
+        ({"cpu_hard_limit": True, "cpu_cfs_period": 50_000}, quota, f"{12_500 * os.cpu_count()} 50000"),
+        ({"memory_hard_limit": 96}, group_file("memory/memory.limit_in_bytes", "memory.max"), str(96 * MEGABYTE)),
+    ], task={"Resources": {"CPU": 1000, "MemoryMB": 64}})
+    expect_in(site.refusal(cpuset_cpus="8000"), "cpuset_cpus names none of the cores")
+
+
+@shows("isolation", "container_exists_attempts", "storage_opt", "volume_driver", "runtime", "docker.allow_runtimes")
+def what_cannot_be_done_is_named(site):
+    expect_in(site.refusal(isolation="hyperv"), "isolation")
+    mount = {"type": "tmpfs", "target": "/x", "bind_options": [{"propagation": "rslave"}]}
+    events = site.start("true", container_exists_attempts=3, cpu_cfs_period=50_000, mount=[mount]).finish().events()
+    expect_in(events, "Ignored in config: container_exists_attempts", "cpu_cfs_period (it needs cpu_hard_limit)",
+              "bind_options (it is for another type of mount)")
+    expect_in(site.refusal(runtime="absent"), "allow_runtimes")
+    # The engine has no such runtime, option or plugin, so each refusal shows that the value is not dropped.
+    expect_in(site.refusal("open", runtime="absent").lower(), "runtime", "absent")
+    expect_in(site.refusal("open", storage_opt=[{"absent": "1"}]), "storage-opt" if site.engine.is_podman else "absent")
+    # Docker looks for a missing plugin for 15 seconds.
+    if site.engine.is_podman:
+        expect_in(site.refusal("open", volume_driver="absent", volumes=["name:/x"]), "volume plugin absent")
+    site.run("true", "open", volume_driver="local", volumes=["driven:/x"])
+    expect(site.engine.ask("/volumes/driven")["Driver"], "local")
+
+
+@shows("volumes", "mount", "mounts", "mount.type", "mount.source", "mount.target", "mount.readonly",
+       "mount.bind_options", "mount.propagation", "mount.tmpfs_options", "mount.size", "mount.mode",
+       "mount.volume_options", "mount.no_copy", "mount.labels", "mount.driver_config", "docker.volumes.enabled",
+       "devices", "devices.host_path", "devices.container_path", "devices.cgroup_permissions")
+def keys_about_mounts(site):
+    host = site.home / "offered"
+    shell(f"mkdir {host} && mount -t tmpfs offered {host} && mount --make-shared {host} && echo hello >{host}/f")
+    bind = {"type": "bind", "source": str(host), "target": "/bound", "readonly": True,
+            "bind_options": [{"propagation": "rslave"}]}
+    memory = {"type": "tmpfs", "target": "/memory", "tmpfs_options": [{"size": 2 * MEGABYTE, "mode": 0o750}]}
+    driver = {"name": "local", "options": [{"type": "tmpfs", "device": "tmpfs", "o": "nr_inodes=777"}]}
+    volume = {"type": "volume", "source": "made", "target": "/filled",
+              "volume_options": [{"no_copy": True, "labels": [{"team": "blue"}], "driver_config": [driver]}]}
+    site.engine.ask("/containers/create?name=filled",
+                    {"Image": "busybox:1", "Cmd": ["sh", "-c", "mkdir /filled; touch /filled/f"]})
+    site.engine.ask("/containers/filled/start", method="POST")
+    site.engine.ask("/containers/filled/wait", method="POST")
+    site.engine.ask("/commit?container=filled&repo=localhost/filled&tag=1", {})
+    site.engine.ask("/containers/filled?force=1", method="DELETE")
+    device = {"host_path": "/dev/zero", "container_path": "/dev/other", "cgroup_permissions": "r"}
+    description = probe(site, [
+        ({"volumes": [f"{host}:/host:ro"]}, "cat /host/f; touch /host/f 2>&1 | grep -c Read-only", "hello 1"),
+        ({"mount": [bind, volume]}, "cat /bound/f; touch /bound/f 2>&1 | grep -c Read-only", "hello 1"),
+        ({}, "grep ' /bound ' /proc/self/mountinfo | grep -c master:", "1"),
+        ({}, "grep ' /filled ' /proc/mounts | grep -o 'nr_inodes=[0-9]*'", "nr_inodes=777"),
+        ({}, "ls /filled", "f" if site.engine.is_podman else ""),
+        ({"mounts": [memory]}, "stat -c %a /memory; grep /memory.tmpfs /proc/mounts | grep -o 'size=[0-9]*k'",
+         "750 size=2048k"),
+        ({"devices": [device]}, "head -c 3 /dev/other | wc -c", "3"),
+    ], "open", image="localhost/filled:1", ignored="no_copy" if site.engine.is_podman else "")
+    expect(site.engine.ask("/volumes/made")["Labels"], {"team": "blue"})
+    if not site.engine.is_podman:
+        expect(description["HostConfig"]["Devices"][0]["CgroupPermissions"], "r")
+    expect_in(site.refusal(volumes=[f"{host}:/host"]), "volumes.enabled")
+
+
+@shows("ports", "port_map")
+def ports_are_published(site):
+    port = {"Networks": [{"DynamicPorts": [{"Label": "web", "To": 80}]}]}
+    legacy = {"Resources": {"CPU": 100, "MemoryMB": 64, "Networks": [{"DynamicPorts": [{"Label": "web"}]}]}}
+    script = f"echo hello >/tmp/index.html; httpd -p 80 -h /tmp; echo $NOMAD_IP_web:$NOMAD_HOST_PORT_web; {HOLD}"
+    for more in ({"group": port, "ports": ["web"]}, {"task": legacy, "port_map": [{"web": 80}]}):
+        job = site.start(script, **more).reach()
+        eventually(lambda: expect(fetch(f"http://{job.output().strip()}/"), "hello\n"))
+        job.finish()
+
+
+@shows("network_mode", "network_aliases", "ipv4_address", "ipv6_address", "advertise_ipv6_address")
+def keys_about_a_network_of_the_engine(site):
+    ranges = [{"Subnet": "10.91.0.0/24"}, {"Subnet": "fd00:91::/64"}]
+    site.engine.ask("/networks/create", {"Name": "own", "EnableIPv6": True, "IPAM": {"Config": ranges}})
+    service = {"Name": "six", "Provider": "nomad", "PortLabel": "80", "AddressMode": "driver"}
+    job = site.start(f"ip -o address show eth0; {HOLD}", task={"Services": [service]}, network_mode="own",
+                     ipv4_address="10.91.0.42", ipv6_address="fd00:91::42", network_aliases=["alias"],
+                     advertise_ipv6_address=True).reach()
+    expect_in(job.inspect()["NetworkSettings"]["Networks"]["own"]["Aliases"], "alias")
+    expect(wait("the service", lambda: job.agent.ask("service/six"))[0]["Address"], "fd00:91::42")
+    expect_in(job.finish().output(), " 10.91.0.42/", " fd00:91::42/")
+    expect(site.run("readlink /proc/self/ns/net", network_mode="host"), namespace("net"))
+
+
+@shows("pid_mode", "ipc_mode", "uts_mode", "userns_mode", "cgroupns", "cap_add", "docker.allow_caps",
+       "docker.allow_devices", "docker.allow_security_opts", "docker.allowed_modes.pid", "docker.allowed_modes.ipc",
+       "docker.allowed_modes.uts", "docker.allowed_modes.userns", "docker.allowed_modes.cgroupns",
+       "docker.allowed_modes.network", "docker.pids_limit", "docker.extra_labels", "docker.volumes.selinuxlabel",
+       "docker.logging.*")
+def what_the_operator_allows_is_given_and_nothing_else(site):
+    site.engine.ask("/containers/create?name=shared", {"Image": "busybox:1", "Cmd": ["sleep", "900"]})
+    site.engine.ask("/containers/shared/start", method="POST")
+    shared = os.readlink(f"/proc/{site.engine.ask('/containers/shared/json')['State']['Pid']}/ns/net")
+    probes = [
+        ({"pid_mode": "host"}, "readlink /proc/self/ns/pid", namespace("pid")),
+        ({"ipc_mode": "host"}, "readlink /proc/self/ns/ipc", namespace("ipc")),
+        ({"uts_mode": "host"}, "readlink /proc/self/ns/uts", namespace("uts")),
+        ({"userns_mode": "host"}, "readlink /proc/self/ns/user", namespace("user")),
+        ({"cgroupns": "host"}, "readlink /proc/self/ns/cgroup", namespace("cgroup")),
+        ({"network_mode": "container:shared"}, "readlink /proc/self/ns/net", shared),
+        ({"cap_add": ["net_admin"]}, "grep CapBnd /proc/self/status", "CapBnd: 0000000000001001"),
+        ({"devices": [{"host_path": "/dev/kmsg"}]}, "ls /dev/kmsg", "/dev/kmsg"),
+        ({"security_opt": ["seccomp=unconfined"]}, "grep Seccomp: /proc/self/status", "Seccomp: 0"),
+    ]
+    description = probe(site, [*probes, ({}, group_file("pids/pids.max", "pids.max"), "50")], "particular",
+                        ignored="cgroupns" if site.engine.version.startswith("4.") else "")
+    site.engine.ask("/containers/shared/kill", method="POST")
+    expect_in(description["Config"]["Labels"]["com.hashicorp.nomad.job_name"], "job")
+    if not site.engine.is_podman:
+        expect(description["HostConfig"]["LogConfig"]["Config"]["max-size"], "3m")
+        expect({each["Mode"].split(",")[-1] for each in description["Mounts"]}, {"z"})
+    for job, key in [(site.start("true", **config), *config) for config, _, _ in probes]:
+        expect_in(job.end("failed").events(), f"in {key}, ", "in the client's plugin")
+
+
+def by_default_a_container_is_confined(site):
+    # Docker's 14 capabilities without net_raw. Podman 5.8.2 gives fewer.
+    probes = [({}, "echo $((0x$(grep CapBnd /proc/self/status | cut -f 2) & ~0xa80405fb))", "0"),
+              ({}, "grep Seccomp: /proc/self/status", "Seccomp: 2"),
+              ({}, group_file("memory/memory.limit_in_bytes", "memory.max"), str(64 * MEGABYTE))]
+    if not site.engine.version.startswith("4."):
+        probes.append(({"cgroupns": "private"}, f"readlink /proc/self/ns/cgroup | grep -cF {namespace('cgroup')}", "0"))
+    probe(site, probes, group=BRIDGE)
+
+
+@shows("privileged", "docker.allow_privileged")
+def privileges_need_consent(site):
+    expect_in(site.refusal(privileged=True), "allow_privileged")
+    job = site.start("mount -t tmpfs x /tmp", "open", privileged=True)
+    try:
+        job.end()
+    except Failure:
+        # Docker asks for all capabilities, even if this test runs without some of them.
+        expect_in(job.events(), "unable to apply caps")
+
+
+@shows("load")
+def an_image_is_loaded_from_an_archive(site):
+    site.engine.add_image("packed:1", "ENV PACKED=yes")
+    folder = site.home / "www"
+    folder.mkdir()
+    (folder / "image.bin").write_bytes(site.engine.request("/images/packed:1/get")[1])
+    site.engine.ask("/images/packed:1", method="DELETE")
+    with subprocess.Popen(["busybox", "httpd", "-f", "-p", "127.0.0.1:8000", "-h", folder]) as server:
+        try:
+            artifact = {"Artifacts": [{"GetterSource": "http://127.0.0.1:8000/image.bin", "RelativeDest": "local/"}]}
+            forms = [{"image": "packed:1", "load": "image.bin"}]
+            forms += [{"driver": "podman", "image": "docker-archive:local/image.bin"}] * site.engine.is_podman
+            for config in forms:
+                expect(site.run("echo $PACKED", task=artifact, **config), "yes")
+                wait("the image's removal", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
+        finally:
+            server.kill()
+
+
+@shows("working_dir", "tmpfs", "memory_reservation", "memory_swap", "memory_swappiness", "userns", "selinux_opts",
+       "apparmor_profile", "logging.driver", "logging.options", "auth.tls_verify")
+def keys_of_the_podman_driver(site):
+    if not site.engine.is_podman:
+        expect("podman" in site.agent().ask("nodes")[0]["Drivers"], False)
+        return
+    is_unified = os.path.exists("/sys/fs/cgroup/cgroup.controllers")
+    description = probe(site, [
+        ({"working_dir": "/tmp"}, "pwd", "/tmp"),
+        ({"tmpfs": ["/scratch"]}, "stat -c %a /scratch", "1777"),
+        ({"mounts": [{"type": "tmpfs", "target": "/other"}]}, "stat -c %a /other", "1777"),
+        ({"userns": "host"}, "readlink /proc/self/ns/user", namespace("user")),
+        ({"logging": [{"driver": "k8s-file", "options": [{"max-size": "100k"}]}]}, "true", ""),
+        *[({"memory_swappiness": 30}, "cat /sys/fs/cgroup/memory/memory.swappiness", "30")] * (not is_unified),
+    ], "open", driver="podman", memory_reservation="32m", memory_swap="128m", selinux_opts=["disable"],
+        apparmor_profile="unconfined")
+    host = description["HostConfig"]
+    expect([host["MemoryReservation"], host["MemorySwap"]], [32 * MEGABYTE, 128 * MEGABYTE])
+    expect_in(" ".join(host["SecurityOpt"]), "label=disable", "apparmor=unconfined")
+    job = site.start("true", driver="podman", auth=[{"tls_verify": False}])
+    expect_in(job.finish().events(), "Ignored in config: auth.tls_verify")
+
+
+@shows("docker.endpoint", "nomad-driver-podman.socket_path", "nomad-driver-podman.volumes.enabled")
+def settings_that_name_the_engine_count(site):
+    for name, plugin, key in (("first", "docker", "endpoint"), ("second", "nomad-driver-podman", "socket_path")):
+        setting = f'plugin "{plugin}" {{ config {{ {key} = "unix://{site.home}/absent.sock" }} }}'
+        agent = site.start_agent(name, setting, is_healthy=False)
+        expect_in(agent.ask("nodes")[0]["Drivers"]["docker"]["HealthDescription"], "absent.sock")
+        agent.kill()
+    file = site.home / "contrary.hcl"
+    file.write_text(f"""data_dir = "{sandbox.HOME}/unused"
+        client {{ enabled = true }}
+        plugin "docker" {{ config {{ volumes {{ enabled = true }} }} }}
+        plugin "nomad-driver-podman" {{ config {{ volumes {{ enabled = false }} }} }}""")
+    result = subprocess.run([f"{site.options.bin}/nomadd", "config", "validate", file], capture_output=True, text=True)
+    expect_in(result.stdout + result.stderr, "volumes.enabled is false")
+
+
+ALL = [keys_about_the_process, a_terminal_is_given_on_request, keys_about_limits, what_cannot_be_done_is_named,
+       keys_about_mounts, ports_are_published, keys_about_a_network_of_the_engine,
+       what_the_operator_allows_is_given_and_nothing_else, by_default_a_container_is_confined,
+       privileges_need_consent, an_image_is_loaded_from_an_archive, keys_of_the_podman_driver,
+       settings_that_name_the_engine_count]

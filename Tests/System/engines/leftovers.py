@@ -1,0 +1,90 @@
+"""Nothing is left in the engine, what others have left is cleared, and what belongs to others stays."""
+import shutil
+
+from harness import eventually, expect, expect_in, wait
+
+from .registry import ADDRESS
+from .site import BRIDGE, HOLD, container_task, shows
+
+RESTARTS = {"RestartPolicy": {"Attempts": 1, "Delay": 10**8, "Interval": 600 * 10**9, "Mode": "fail"}}
+
+
+def has_image(site, name):
+    return site.engine.request(f"/images/{name}/json")[0] == 200
+
+
+def containers_of(site, job):
+    return [name for name in site.engine.containers() if job.id in name]
+
+
+def anonymous_volumes_go_with_their_container(site):
+    site.engine.add_image("database:1", "VOLUME /data")
+    before = site.engine.volumes()
+    named = [{"type": "volume", "source": "kept", "target": "/kept"}]
+    site.start("touch /data/f; exit 1", "open", image="database:1", mount=named, group=RESTARTS).end("failed")
+    expect(site.engine.volumes(), sorted([*before, "kept"]))
+    # Somebody removes the container without its volume.
+    job = site.start(HOLD, image="database:1").reach()
+    wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
+    site.engine.ask(f"/containers/{job.container}?force=1", method="DELETE")
+    job.end("failed")
+    eventually(lambda: expect(site.engine.volumes(), sorted([*before, "kept"])))
+
+
+def a_container_that_has_the_tasks_name_is_replaced(site):
+    job = site.start("echo ran", beside=[container_task(HOLD, "first") | {"Lifecycle": {"Hook": "prestart"}}]).reach()
+    site.engine.ask(f"/containers/create?name={job.container}", {"Image": "busybox:1", "Cmd": ["true"]})
+    expect(job.finish().output(), "ran\n")
+    expect(containers_of(site, job), [])
+
+
+@shows("docker.gc.container")
+def an_exited_container_stays_if_the_operator_wants_it(site):
+    job = site.start("echo ran; exit 3", "particular", group=RESTARTS).end("failed")
+    # When this image has gone, sweeps have seen the exited container.
+    marker = site.start("true", "particular", image=f"{ADDRESS}/marker:1").finish()
+    marker.collect()
+    wait("the sweeps", lambda: not has_image(site, f"{ADDRESS}/marker:1"))
+    expect([job.inspect()["State"]["ExitCode"], job.output()], [3, "ran\nran\n"])
+    job.collect()
+    eventually(lambda: expect(containers_of(site, job), []))
+
+
+@shows("docker.gc.image", "docker.gc.image_delay")
+def only_the_images_that_the_client_has_pulled_are_removed(site):
+    names = [f"{ADDRESS}/twice:1", f"{ADDRESS}/twice:2", f"{ADDRESS}/shared:1"]
+    (site.home / "logins.json").write_text("{}")
+    site.run("true", "open", image=f"{ADDRESS}/spared:1")
+    jobs = [site.start("until [ -e /alloc/data/go ]; do busybox sleep 0.1; done", image=name) for name in names]
+    for job in jobs:
+        wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
+    site.engine.ask(f"/images/{names[2]}/tag?repo=localhost/operators&tag=1", method="POST")
+    for job in jobs:
+        job.finish()
+    eventually(lambda: expect([name for name in names if has_image(site, name)], []))
+    others = ["localhost/operators:1", "busybox:1", f"{ADDRESS}/spared:1"]
+    expect([name for name in others if has_image(site, name)], others)
+
+
+@shows("docker.gc.dangling_containers.enabled", "docker.gc.dangling_containers.dry_run")
+def containers_of_a_lost_data_directory_are_removed_at_the_start(site):
+    site.engine.add_image("forgotten:1", "VOLUME /data")
+    before = site.engine.volumes()
+    bystander = site.start(HOLD, group=BRIDGE).reach()
+    spared = site.start(HOLD, "idle").reach()
+    lost = site.start(HOLD, "open", group=BRIDGE, image="forgotten:1").reach()
+    for job in (spared, lost):
+        job.agent.kill()
+        shutil.move(job.agent.data, f"{job.agent.data}-lost")
+        job.agent.start()
+        site.await_driver(job.agent)
+    eventually(lambda: expect([containers_of(site, lost), site.engine.volumes()], [[], before]))
+    expect([len(containers_of(site, job)) for job in (bystander, spared)], [2, 1])
+    site.engine.ask(f"/containers/{spared.container}?force=1", method="DELETE")
+    expect_in(bystander.finish().events(), "Exit Code: 0")
+    eventually(lambda: expect(containers_of(site, bystander), []))
+
+
+ALL = [anonymous_volumes_go_with_their_container, a_container_that_has_the_tasks_name_is_replaced,
+       an_exited_container_stays_if_the_operator_wants_it, only_the_images_that_the_client_has_pulled_are_removed,
+       containers_of_a_lost_data_directory_are_removed_at_the_start]

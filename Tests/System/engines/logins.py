@@ -1,0 +1,67 @@
+"""Images from a registry: logins, fresh pulls and time limits."""
+import base64
+import json
+
+from harness import expect, expect_in
+
+from .registry import ADDRESS, PASSWORD, PRIVATE, USER
+from .site import shows
+
+
+def pull(site, repository, agent="plain", **config):
+    registry = PRIVATE if repository.startswith("private/") else ADDRESS
+    return site.run("cat /origin", agent, image=f"{registry}/{repository}:1", **config)
+
+
+@shows("auth", "auth.username", "auth.password", "auth.server_address", "auth.email", "docker.auth.helper")
+def a_login_of_the_job_or_of_a_helper_is_used(site):
+    expect_in(site.refusal(image=f"{PRIVATE}/private/none:1"), "Failed to pull")
+    login = {"username": USER, "password": PASSWORD, "server_address": "elsewhere.example", "email": "a@example.com"}
+    job = site.start("cat /origin", image=f"{PRIVATE}/private/job:1", auth=[login]).finish()
+    expect(job.output(), "private/job 1\n")
+    expect_in(job.events(), "Ignored in config: auth.email, auth.server_address")
+    expect(pull(site, "private/helper", "particular"), "private/helper 1")
+
+
+@shows("docker.auth.config", "auth_soft_fail")
+def the_file_of_logins_is_read_by_dockers_rules(site):
+    def stored(password):
+        return {"auths": {PRIVATE: {"auth": base64.b64encode(f"{USER}:{password}".encode()).decode()}}}
+
+    file = site.home / "logins.json"
+    for name, logins in (("stored", stored(PASSWORD)), ("own", stored("old") | {"credHelpers": {PRIVATE: "ours"}}),
+                         ("store", stored("old") | {"credsStore": "ours"})):
+        file.write_text(json.dumps(logins))
+        expect(pull(site, f"private/{name}", "open"), f"private/{name} 1")
+    file.write_text(json.dumps({"credHelpers": {ADDRESS: "broken"}}))
+    expect_in(site.refusal("open", image=f"{ADDRESS}/soft:1"), "docker-credential-broken", "locked")
+    expect(pull(site, "soft", "open", auth_soft_fail=True), "soft 1")
+
+
+@shows("image", "force_pull")
+def a_tag_is_pulled_again_only_on_request(site):
+    agent = site.agent("idle")
+
+    def edition(**config):
+        job = site.start("cat /origin >/local/origin", agent, image=f"{ADDRESS}/moving:1", **config).finish()
+        return (job.directory / "t/local/origin").read_text().split()[1]
+
+    expect(edition(), "1")
+    site.registry.editions["moving"] = 2
+    expect([edition(), edition(force_pull=True)], ["1", "2"])
+
+
+@shows("image_pull_timeout", "docker.image_pull_timeout", "docker.pull_activity_timeout")
+def a_pull_that_stalls_is_given_up(site):
+    def hasty(name, key):
+        return site.start_agent(name, f'plugin "docker" {{ config {{ {key} = "2s" }} }}')
+
+    agents = [hasty("hasty", "image_pull_timeout"), hasty("restless", "pull_activity_timeout")]
+    expect_in(site.refusal(image=f"{ADDRESS}/stalled/job:1", image_pull_timeout="2s"), "deadline exceeded")
+    for agent, words in zip(agents, ("deadline exceeded", "context canceled")):
+        expect_in(site.refusal(agent, image=f"{ADDRESS}/stalled/{agent.name}:1"), words)
+        agent.kill()
+
+
+ALL = [a_login_of_the_job_or_of_a_helper_is_used, the_file_of_logins_is_read_by_dockers_rules,
+       a_tag_is_pulled_again_only_on_request, a_pull_that_stalls_is_given_up]

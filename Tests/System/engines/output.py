@@ -1,0 +1,216 @@
+"""A container's output arrives whole and once."""
+import contextlib
+import os
+import pathlib
+import signal
+import time
+
+from harness import Failure, eventually, expect, expect_in, processes, wait
+
+from .site import HOLD, shows
+
+LARGE_LOGS = {"LogConfig": {"MaxFiles": 30, "MaxFileSizeMB": 10}}
+GAP = "[nomadd: output may be missing here"
+
+
+def after(name):
+    return f"until [ -e /alloc/data/{name} ]; do sleep 0.05; done"
+
+
+def ending(site):
+    """The end of a script that writes while the engine is down.
+
+    Docker 20.10.24 drops what a container has written meanwhile if that container exits before the engine is back.
+    """
+    return "true" if site.engine.is_podman else after("go")
+
+
+def expect_numbers(data, count):
+    """The lines must be the numbers from 1 to `count`."""
+    lines = data.splitlines()
+    for number, line in enumerate(lines, 1):
+        if line != b"%d" % number:
+            raise Failure(f"line {number} of {len(lines)} is {line[:100]!r}; {len(set(lines))} lines are distinct")
+    expect(len(lines), count)
+
+
+def size_of_log(job):
+    """The size of the engine's current file."""
+    return os.path.getsize(job.inspect()["LogPath"])
+
+
+def kill_standby(agent):
+    for number, line in processes().items():
+        if " container-logs " in line and f"{agent.data}/" in line:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(number, signal.SIGKILL)
+
+
+def output_arrives_byte_for_byte(site):
+    script = r"""seq 1 2000; yes same | head -n 500; printf '\n\n"\\<\t\001\r\né€😀\n'; seq 1 300 >&2
+        head -c 40000 /dev/zero | tr '\0' x; echo; printf half; sleep 0.2; printf 'way\nno end'; printf nor >&2"""
+    numbers = "".join(f"{number}\n" for number in range(1, 2001))
+    job = site.start(script).finish()
+    expect(job.output(), numbers + "same\n" * 500 + '\n\n"\\<\t\001\r\né€😀\n' + "x" * 40000 + "\nhalfway\nno end")
+    expect(job.output("stderr"), numbers[:numbers.index("301\n")] + "nor")
+
+
+def each_run_of_a_task_adds_its_output(site):
+    policy = {"RestartPolicy": {"Attempts": 2, "Delay": 10**8, "Interval": 600 * 10**9, "Mode": "fail"}}
+    expect(site.start("echo a; echo a; exit 1", group=policy).end("failed").output(), "a\n" * 6)
+
+
+@shows("logging", "logging.type", "logging.config")
+def a_small_log_of_the_engine_rotates_without_loss(site):
+    # Each thousand lines are 50 to 80 KB there. The script goes on when the task's own log has the last of them.
+    script = """for n in $(seq 0 1000 19000); do
+        seq $((n + 1)) $((n + 1000))
+        until [ "$(tail -n 1 /alloc/logs/t.stdout.0)" = $((n + 1000)) ]; do sleep 0.02; done
+        done; """
+    job = site.start(script + HOLD, logging=[{"type": "json-file", "config": [{"max-size": "100k"}]}]).reach()
+    expect(size_of_log(job) < 110_000, True)
+    expect(len(list(pathlib.Path(job.inspect()["LogPath"]).parent.glob(".nomadd-log.*"))), 1)
+    expect_numbers(job.finish().bytes(), 20_000)
+
+
+@shows("docker.disable_log_collection", "nomad-driver-podman.disable_log_collection")
+def output_is_not_collected_where_the_operator_says_so(site):
+    expect(site.run("echo hello", "idle"), "")
+    if site.engine.is_podman:
+        expect([site.run("echo hello", "particular", driver=driver) for driver in ("docker", "podman")], ["hello", ""])
+
+
+def a_log_out_of_reach_is_followed_through_the_api(site):
+    # Neither Docker's driver `local` nor a file of the job's own choice is read directly.
+    logging = ({"type": "k8s-file", "config": [{"path": f"{site.home}/own.log"}]} if site.engine.is_podman
+               else {"type": "local"})
+    script = f"yes a | head -n 3; echo e >&2; {after('second')}; yes a | head -n 2; {after('third')}; seq 1 3"
+    job = site.start(f"{script}; {ending(site)}", "open", logging=[logging])
+    eventually(lambda: expect(job.output(), "a\n" * 3))
+    job.agent.kill()
+    job.signal("second")
+    eventually(lambda: expect(job.output(), "a\n" * 5))
+    job.agent.start()
+    site.await_driver(job.agent)
+    site.engine.kill()
+    job.signal("third")
+    site.engine.start()
+    job.finish()
+    expect([job.output(), job.output("stderr")], ["a\n" * 5 + "1\n2\n3\n", "e\n"])
+
+
+def numbered_lines_survive_the_death_of_agent_and_engine(site):
+    count = site.options.lines
+    part = count // 5
+    steps = [f"{after(f'go{n}')}; seq {n * part + 1} {(n + 1) * part}" for n in range(5)]
+    # The engine's log rotates twice or three times, whatever the number of lines.
+    logging = [{"type": "json-file", "config": [{"max-size": f"{count * 25 // 1000}k"}]}]
+    job = site.start("; ".join(["touch /alloc/data/held", *steps, ending(site)]), task=LARGE_LOGS, logging=logging)
+    job.reach()
+    terminal = site.start(f"echo before; {after('second')}; echo after; {ending(site)}", tty=True)
+    agent = job.agent
+
+    def await_part(number):
+        wait(f"part {number}", lambda: job.bytes().endswith(b"\n%d\n" % ((number + 1) * part)), 300)
+
+    def restart_agent():
+        agent.start()
+        site.await_driver(agent)
+
+    eventually(lambda: expect(terminal.output(), "before\r\n"))
+    # The agent dies while it copies, and then its standby does.
+    job.signal("go0")
+    wait("the first lines", job.bytes, pause=0.001)
+    agent.kill()
+    await_part(0)
+    size = len(job.bytes())
+    job.signal("go1")
+    wait("further lines", lambda: len(job.bytes()) > size, pause=0.001)
+    kill_standby(agent)
+    restart_agent()
+    await_part(1)
+    # What dockerd has read and not yet stored dies with it, so it is killed between two parts. The next part is written
+    # while it is down. Podman's service has no part in the output.
+    if site.engine.is_podman:
+        job.signal("go2")
+    site.engine.kill()
+    job.signal("go2")
+    agent.kill()
+    agent.start()
+    site.engine.start()
+    await_part(2)
+    job.signal("go3")
+    await_part(3)
+    # The last part is written while all of them are down, and on Podman the container exits then.
+    agent.kill()
+    kill_standby(agent)
+    site.engine.kill()
+    job.signal("go4")
+    terminal.signal("second")
+    if site.engine.is_podman:
+        wait("the exit", lambda: not [line for line in processes().values() if "/alloc/data/go4" in line], 300)
+    site.engine.start()
+    restart_agent()
+    expect_numbers(job.finish().bytes(), 5 * part)
+    expect(terminal.finish().output(), "before\r\nafter\r\n")
+
+
+def output_that_the_engine_has_dropped_is_marked(site):
+    steps = "for n in 1 2 3 4; do yes lost | head -n 3000; sleep 0.1; done"
+    job = site.start(f"echo first; {after('second')}; {steps}; echo last; {HOLD}",
+                     logging=[{"type": "json-file", "config": [{"max-size": "100k"}]}])
+    eventually(lambda: expect(job.output(), "first\n"))
+    wait("the standby", lambda: [line for line in processes().values() if f"{job.agent.data}/" in line
+                                 and " container-logs " in line])
+    job.agent.kill()
+    kill_standby(job.agent)
+    job.signal("second")
+    wait("the last line", (job.directory / "alloc/data/held").exists)
+    job.agent.start()
+    site.await_driver(job.agent)
+    expect_in(job.finish().output(), "first\n", GAP, "lost\nlast\n")
+
+
+def an_upgrade_keeps_the_output(site):
+    agent = site.start_agent("former", program=[os.path.abspath(f"{site.options.former}/nomadd")])
+    job = site.start(f"echo old; {after('second')}; seq 1 5000; {HOLD}", agent)
+    eventually(lambda: expect(job.output(), "old\n"))
+    started = job.inspect()["State"]["StartedAt"]
+    agent.kill()
+    agent.program[-1] = f"{site.options.bin}/nomadd"
+    agent.start()
+    site.await_driver(agent)
+    job.signal("second")
+    expect(job.reach().inspect()["State"]["StartedAt"], started)
+    data = job.finish().bytes()
+    # On Podman, the earlier version's standby writes everything again, and has kept only the second of the last line.
+    expect_numbers(data.replace(b"old\n", b"", -1 if site.engine.is_podman else 1), 5000)
+    agent.kill()
+
+
+def rates(site):
+    count = site.options.lines
+    script = f"touch /alloc/data/held; {after('now')}; seq 1 {count}; {after('go')}"
+    agents = {"nomadd": site.agent(), "Nomad": site.start_agent("nomad", "", [site.options.nomad, "agent"])}
+    for name, agent in agents.items():
+        job = site.start(script, agent, task=LARGE_LOGS).reach()
+        wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
+        start = last = time.monotonic()
+        job.signal("now")
+        size = 0
+        # Lines may be lost, so the end is when nothing has come for ten seconds.
+        while time.monotonic() < last + 10:
+            time.sleep(0.02)
+            if (new := sum(file.stat().st_size for file in job.directory.glob("alloc/logs/t.stdout.[0-9]*"))) > size:
+                size, last = new, time.monotonic()
+        lines = job.finish().bytes().splitlines()
+        print(f"        {name}: {len(set(lines))} of {count} lines, {len(lines) - len(set(lines))} twice, "
+              f"in {last - start:.1f} s: {len(set(lines)) / (last - start):,.0f} lines/s", flush=True)
+        if name == "nomadd":
+            expect_numbers(job.bytes(), count)
+
+
+SIDE_BY_SIDE = [output_arrives_byte_for_byte, each_run_of_a_task_adds_its_output,
+                a_small_log_of_the_engine_rotates_without_loss, output_is_not_collected_where_the_operator_says_so]
+ALONE = [output_that_the_engine_has_dropped_is_marked, numbered_lines_survive_the_death_of_agent_and_engine,
+         a_log_out_of_reach_is_followed_through_the_api]

@@ -1,0 +1,73 @@
+"""What a container finds around it: name servers, host names, files and mounts."""
+from harness import eventually, expect, expect_in
+
+from .site import BRIDGE, HOLD, container_task, shows
+
+RESOLVER = "grep -v -e '^#' -e '^$' /etc/resolv.conf | sort"
+PRESTART = {"Lifecycle": {"Hook": "prestart"}}
+
+
+def containers_of_a_group_have_a_name_server_and_one_host_name(site):
+    group = {"Networks": [{"Mode": "bridge", "Hostname": "together"}]}
+    output = site.run(f"{RESOLVER}; hostname; grep -c ' together$' /etc/hosts", group=group)
+    expect(output.splitlines(), ["nameserver 192.0.2.53", "search lan.example", "together", "1"])
+
+
+@shows("dns_servers", "dns_search_domains", "dns_options")
+def the_tasks_name_servers_count_in_any_network(site):
+    keys = {"dns_servers": ["192.0.2.1"], "dns_search_domains": ["svc.example"], "dns_options": ["ndots:2"]}
+    for group in ({}, BRIDGE):
+        expect(site.run(RESOLVER, group=group, **keys), "nameserver 192.0.2.1\noptions ndots:2\nsearch svc.example")
+    expect(site.run(RESOLVER, group=BRIDGE, dns_search_domains=["svc.example"]),
+           "nameserver 192.0.2.53\nsearch svc.example")
+    job = site.start(RESOLVER, group={"Networks": [{"Mode": "bridge", "DNS": {"Servers": ["192.0.2.2"]}}]}, **keys)
+    expect_in(job.finish().output(), "nameserver 192.0.2.2\n")
+    expect_in(job.events(), "Ignored in config: dns_servers, dns_search_domains, dns_options")
+
+
+@shows("extra_hosts")
+def containers_of_a_group_share_their_hosts_file(site):
+    first = container_task("echo 192.0.2.6 added.example >>/etc/hosts", "first", extra_hosts=["db.example:192.0.2.5"])
+    output = site.run("grep example /etc/hosts", group=BRIDGE, beside=[first | PRESTART],
+                      extra_hosts=["db.example:192.0.2.5", "own.example:192.0.2.7"])
+    expect(output.splitlines(), ["192.0.2.5 db.example", "192.0.2.6 added.example", "192.0.2.7 own.example"])
+
+
+def a_file_that_is_mounted_by_itself_follows_its_template(site):
+    agent = site.agent()
+
+    def put(word):
+        agent.ask("var/mounted", {"Items": {"word": word}}, "PUT")
+
+    put("the first")
+    text = '{{ with nomadVar "mounted" }}{{ .word }}{{ end }}\n'
+    templates = [{"DestPath": path, "EmbeddedTmpl": text, "ChangeMode": "signal", "ChangeSignal": "SIGHUP", "Splay": 0}
+                 for path in ("local/a", "secrets/b")]
+    job = site.start(f"trap 'cat /a /b >/local/seen' HUP; {HOLD}", task={"Templates": templates},
+                     volumes=["local/a:/a"], mount=[{"type": "bind", "source": "secrets/b", "target": "/b"}]).reach()
+    for word in ("two", "a longer third"):
+        put(word)
+        eventually(lambda: expect((job.directory / "t/local/seen").read_text(), f"{word}\n" * 2))
+    job.finish()
+
+
+def a_tmpfs_is_open_to_any_user(site):
+    script = "touch /scratch/f && stat -c %a /scratch"
+    for options in ({}, {"tmpfs_options": [{"size": 1 << 20}]}):
+        mount = {"type": "tmpfs", "target": "/scratch"} | options
+        expect(site.run(script, task={"User": "1234"}, mount=[mount]), "1777")
+
+
+def a_sibling_cannot_turn_a_mount_into_a_path_of_the_host(site):
+    link = container_task("ln -s /etc /alloc/data/link; mkdir /alloc/data/real; echo here >/alloc/data/real/f", "link")
+    expect_in(site.refusal(beside=[link | PRESTART], volumes=["../alloc/data/link:/x"]), "escapes")
+    # Beside a running sibling, the engine gets the checked directory as a mount.
+    sidecar = container_task("trap exit TERM; while :; do sleep 0.2; done", "sidecar")
+    beside = [link | PRESTART, sidecar | {"Lifecycle": {"Hook": "prestart", "Sidecar": True}}]
+    output = site.run("cat /x/f; touch /alloc/logs/f; true", beside=beside, volumes=["../alloc/data/real:/x"])
+    expect(output.splitlines(), ["here", "touch: /alloc/logs/f: Read-only file system"])
+
+
+ALL = [containers_of_a_group_have_a_name_server_and_one_host_name, the_tasks_name_servers_count_in_any_network,
+       containers_of_a_group_share_their_hosts_file, a_file_that_is_mounted_by_itself_follows_its_template,
+       a_tmpfs_is_open_to_any_user, a_sibling_cannot_turn_a_mount_into_a_path_of_the_host]

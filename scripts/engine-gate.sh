@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# engine-gate.sh PROGRAM: what the gates `engines`, `podman-4` and `podman-5` run on their engine. FULL=1 adds every key
+# and the logins, a million lines, Nomad's rate beside ours, the daily scenarios and the promises of SECURITY.md.
+# Exits with 77 if the engine cannot be run.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+if [[ $EUID != 0 ]] || ! engine=$(command -v "$1"); then
+  echo "skipped: this gate needs root and $1"
+  exit 77
+fi
+suite() { python3 Tests/System "$@" --bin "${BIN:-.build/dist}" --engine "$engine"; }
+
+if [[ -z ${FULL:-} ]]; then
+  suite engines --short
+  exit
+fi
+options=(--lines 1000000)
+if command -v micromamba >/dev/null; then
+  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/nomadd/nomad-1.11.3
+  [[ -x $prefix/bin/nomad ]] || micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge nomad=1.11.3
+  options+=(--nomad "$prefix/bin/nomad")
+fi
+suite engines "${options[@]}"
+# On Docker, other gates run these.
+if [[ $1 != dockerd ]]; then
+  suite workloads --daily
+  suite confinement
+fi
