@@ -60,7 +60,8 @@ def keys_about_the_process(site):
         ({"readonly_rootfs": True}, "touch /bin/f 2>&1", "touch: /bin/f: Read-only file system"),
         ({"shm_size": 3 * MEGABYTE}, "grep /dev/shm /proc/mounts | grep -o 'size=[0-9]*k'", "size=3072k"),
         ({"pids_limit": 40}, group_file("pids/pids.max", "pids.max"), "40"),
-        ({"ulimit": [{"nofile": "500:600"}]}, "ulimit -Sn; ulimit -Hn", "500 600"),
+        # Without the second limit, Podman 4.3.1 asks for a higher one than a test in a container may set.
+        ({"ulimit": [{"nofile": "500:600", "nproc": "5000"}]}, "ulimit -Sn; ulimit -Hn", "500 600"),
         ({"oom_score_adj": 900}, "cat /proc/self/oom_score_adj", "900"),
         ({"security_opt": ["no-new-privileges"]}, "grep NoNewPrivs /proc/self/status", "NoNewPrivs: 1"),
         ({"mac_address": "02:00:00:00:00:42"}, "cat /sys/class/net/eth0/address", "02:00:00:00:00:42"),

@@ -57,10 +57,14 @@ def a_pull_that_stalls_is_given_up(site):
         return site.start_agent(name, f'plugin "docker" {{ config {{ {key} = "2s" }} }}')
 
     agents = [hasty("hasty", "image_pull_timeout"), hasty("restless", "pull_activity_timeout")]
-    expect_in(site.refusal(image=f"{ADDRESS}/stalled/job:1", image_pull_timeout="2s"), "deadline exceeded")
-    for agent, words in zip(agents, ("deadline exceeded", "context canceled")):
-        expect_in(site.refusal(agent, image=f"{ADDRESS}/stalled/{agent.name}:1"), words)
-        agent.kill()
+    try:
+        expect_in(site.refusal(image=f"{ADDRESS}/stalled/job:1", image_pull_timeout="2s"), "deadline exceeded")
+        for agent, words in zip(agents, ("deadline exceeded", "context canceled")):
+            expect_in(site.refusal(agent, image=f"{ADDRESS}/stalled/{agent.name}:1"), words)
+            agent.kill()
+    finally:
+        # Docker goes on with these downloads, and makes only three at a time.
+        site.registry.resumption.set()
 
 
 ALL = [a_login_of_the_job_or_of_a_helper_is_used, the_file_of_logins_is_read_by_dockers_rules,

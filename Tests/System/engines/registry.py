@@ -1,7 +1,7 @@
 """Stand-ins for two registries, from which the real engines pull, and credential helpers for the private one.
 
 Every repository has busybox with the file /origin, which holds the repository's name and its edition. Those below
-`stalled/` never send their layer.
+`stalled/` send their layer only when `Registry.resumption` is set.
 """
 import base64
 import gzip
@@ -27,6 +27,7 @@ def digest(data):
 class Registry:
     def __init__(self, home):
         self.home, self.blobs, self.editions = home, {}, {}
+        self.resumption = threading.Event()
         registry = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -72,12 +73,13 @@ class Registry:
         if kind == "manifests":
             return 200, MANIFEST, self.blobs.get(name) or self.manifest(repository)
         if repository.startswith("stalled/"):
-            threading.Event().wait(240)
+            self.resumption.wait()
         return (200, "application/octet-stream", self.blobs[name]) if name in self.blobs else (404, "text/plain", b"")
 
     def manifest(self, repository):
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w") as tar:
+            tar.add(f"{self.home}/image/bin", "bin", recursive=False)
             for name in ("busybox", "sh", "cat"):
                 tar.add(f"{self.home}/image/bin/{name}", f"bin/{name}")
             origin = f"{repository} {self.editions.get(repository, 1)}\n".encode()

@@ -1,7 +1,6 @@
 """An engine, agents with different settings that share it, and jobs with one container."""
 import functools
 import itertools
-import json
 import pathlib
 import threading
 
@@ -215,6 +214,5 @@ class Job:
 
         def is_gone():
             self.agent.request(f"/v1/client/allocation/{self.id}/gc")
-            self.agent.request("/v1/system/gc", json.dumps({}), "PUT")
             return not self.directory.exists()
         wait(f"the removal of {self.directory}", is_gone, 90, 0.5)
