@@ -9,7 +9,7 @@ from harness import Failure, eventually, expect, expect_in, processes, wait
 
 from .site import HOLD, shows
 
-LARGE_LOGS = {"LogConfig": {"MaxFiles": 30, "MaxFileSizeMB": 10}}
+LARGE_LOGS = {"LogConfig": {"MaxFiles": 10, "MaxFileSizeMB": 10}}
 GAP = "[nomadd: output may be missing here"
 
 
