@@ -31,6 +31,9 @@ enum WebInterface {
         return call.fail("Error querying search with id: \(error.text.goQuoted)")
       }
     }
+    guard !client.address.isSocket else {
+      return call.fail("A browser cannot open \(client.address.text); set NOMAD_ADDR or -address to an HTTP address.")
+    }
     if call.flags.bool("authenticate") {
       do throws(ClientError) {
         let token = try client.json(client.put("/v1/acl/token/onetime"))["OneTimeToken"]
@@ -68,6 +71,7 @@ extension Invocation {
   /// Prints a link to the matching UI page, if the agent has the UI and CLI hints enabled.
   func hint(_ text: String, page: String, _ client: APIClient, endsParagraph: Bool = false) {
     if ["0", "f", "false"].contains(environment("NOMAD_CLI_SHOW_HINTS")?.lowercased() ?? "") { return }
+    guard !client.address.isSocket else { return }
     var agent = client
     agent.namespace = ""
     // The command already succeeded, so a failed request only drops the hint.

@@ -16,6 +16,10 @@ extension JobDecoder {
     change { (task: inout JobTask) in task.expand() }
     change { (network: inout NetworkBlock) in network.expand() }
     change { (constraint: inout Constraint) in constraint.expand() }
+    if schema === ConstraintFields.schema {
+      let ignored = ["set_contains_any", "set_contains_all", "is_set", "is_not_set"]
+      ignoredKeys.formUnion(ignored.filter { object[$0]?.isNull == false })
+    }
     change { (affinity: inout Affinity) in affinity.expand() }
     change { (periodic: inout PeriodicBlock) in
       if periodic.has(\.expression) || periodic.has(\.expressions) { periodic.expressionType = "cron" }

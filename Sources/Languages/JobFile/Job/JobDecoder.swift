@@ -7,6 +7,8 @@ struct JobDecoder {
   /// The errors of the first free-form block that has any. Nomad checks these blocks only when everything else is
   /// valid, and shows only one error.
   var freeFormErrors: [Diagnostic] = []
+  /// The keys of `constraint` blocks that were set, and are accepted only because Nomad accepts them.
+  var ignoredKeys: Set<String> = []
 
   var diagnostics: [Diagnostic] { evaluator.diagnostics }
 

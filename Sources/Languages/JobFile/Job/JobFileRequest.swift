@@ -38,15 +38,19 @@ public struct JobFileRequest: Sendable {
   }
 
   /// The job as it is posted to the API: fields that the file omits are null or empty, for the server to fill in.
-  public func parse() -> Result<JSONObject, JobFileError> {
+  public func parse() -> Result<JSONObject, JobFileError> { parseWithIgnoredKeys().map(\.job) }
+
+  /// The same job, and the keys of its `constraint` blocks that leave no trace in it, as with Nomad 1.11.3.
+  public func parseWithIgnoredKeys() -> Result<(job: JSONObject, ignoredKeys: [String]), JobFileError> {
     do {
-      return .success(format == .api ? try APIJob.object(bytes) : try job())
+      guard format == .api else { return .success(try job()) }
+      return .success((job: try APIJob.object(bytes), ignoredKeys: []))
     } catch {
       return .failure(error)
     }
   }
 
-  private func job() throws(JobFileError) -> JSONObject {
+  private func job() throws(JobFileError) -> (job: JSONObject, ignoredKeys: [String]) {
     let source = SourceText(name: name, bytes: bytes)
     let (body, errors) = Body.document(source)
     guard errors.isEmpty else { throw JobFileError(errors, showsFirstOnly: true) }
@@ -80,7 +84,7 @@ public struct JobFileRequest: Sendable {
     let job = decoder.object(JobFields.schema, from: block)
     try stop(decoder)
     if !decoder.freeFormErrors.isEmpty { throw JobFileError(decoder.freeFormErrors, showsFirstOnly: true) }
-    return job
+    return (job, decoder.ignoredKeys.sorted())
   }
 
   private static let schema = BodySchema(

@@ -255,8 +255,8 @@ struct NodeClient {
     }
     let address = (info.flag("TLSEnabled") ? "https://" : "http://") + info.text("HTTPAddr")
     var client = server
-    // A request that was meant for HTTPS must not travel without it.
-    if let parsed = try? Address(address), info.text("Status") != "down",
+    // A request that was meant for HTTPS must not travel without it, nor one for a socket over the network.
+    if let parsed = try? Address(address), info.text("Status") != "down", !server.address.isSocket,
       parsed.scheme == "https" || server.address.scheme != "https"
     {
       client.address = parsed

@@ -1,6 +1,7 @@
 /// The address of an agent: a parsed URL.
 struct Address: Equatable {
   var scheme: String
+  /// For `unix://`, the path of the socket.
   var host: String
   var port: UInt16
   /// `user:password` from the URL.
@@ -10,7 +11,10 @@ struct Address: Equatable {
 
   static let `default` = "http://127.0.0.1:4646"
 
-  var text: String { scheme + "://" + authority }
+  var text: String { scheme + "://" + (isSocket ? host : authority) }
+
+  /// A Unix socket that speaks plain HTTP, such as a task's `secrets/api.sock`.
+  var isSocket: Bool { scheme == "unix" }
 
   /// A URL parsing error, worded like Go's.
   struct Failure: Error {
@@ -23,6 +27,13 @@ struct Address: Equatable {
     let separator = rest.firstRange(of: "://")
     scheme = separator.map { rest[..<$0.lowerBound].lowercased() } ?? "http"
     if let separator { rest = rest[separator.upperBound...] }
+    if scheme == "unix" {
+      guard !rest.isEmpty else { throw Failure(text: "it has no path; write it like unix:///secrets/api.sock") }
+      host = String(rest)
+      port = 0
+      authority = "localhost"
+      return
+    }
     rest = rest.prefix { $0 != "/" && $0 != "?" }
     if let at = rest.lastIndex(of: "@") {
       userInfo = String(rest[..<at])

@@ -11,11 +11,12 @@ final class AgentConnection {
   /// Connects, and shakes hands.
   init(for request: OutgoingRequest) throws(TransportError) {
     let (address, timeouts) = (request.address, request.timeouts)
-    guard ["http", "https"].contains(address.scheme) else {
+    guard ["http", "https", "unix"].contains(address.scheme) else {
       throw TransportError(text: "unsupported protocol scheme \"\(address.scheme)\"")
     }
     tls = address.scheme == "https" ? try request.tls.makeSession(with: address) : nil
-    descriptor = try connect(address, within: timeouts.connect * 1000)
+    descriptor =
+      address.isSocket ? try connect(toSocket: address.host) : try connect(address, within: timeouts.connect * 1000)
     if let tls {
       limitReads(toSeconds: timeouts.connect)
       _ = try decrypt([], tls)
@@ -103,6 +104,30 @@ private func connect(_ address: Address, within milliseconds: Int32) throws(Tran
     unsafe candidate = current.pointee.ai_next
   }
   throw failure
+}
+
+private func connect(toSocket path: String) throws(TransportError) -> Int32 {
+  let failure = { TransportError(text: "dial unix \(path): connect: \(systemMessage(errno))") }
+  // The path of a `raw_exec` task's socket is often longer than an address can be, and that of a descriptor is not.
+  let pathOnly: Int32 = 0o10_000_000
+  let file = unsafe open(path, pathOnly | O_CLOEXEC)
+  guard file >= 0 else { throw failure() }
+  defer { close(file) }
+  let link = "/proc/self/fd/\(file)"
+  var address = sockaddr_un()
+  address.sun_family = sa_family_t(AF_UNIX)
+  let name = path.utf8.count < MemoryLayout.size(ofValue: address.sun_path) ? path : link
+  unsafe withUnsafeMutableBytes(of: &address.sun_path) { unsafe $0.copyBytes(from: name.utf8) }
+  let descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+  guard descriptor >= 0 else { throw failure() }
+  let result = unsafe withUnsafeBytes(of: address) {
+    unsafe connect(descriptor, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), socklen_t($0.count))
+  }
+  guard result == 0 else {
+    defer { close(descriptor) }
+    throw failure()
+  }
+  return descriptor
 }
 
 /// `EAI_NODATA`, which Glibc does not export.

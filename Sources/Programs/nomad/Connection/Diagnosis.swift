@@ -78,6 +78,10 @@ final class Diagnosis {
 
   private static func advice(on address: Address, _ error: String) -> String {
     let setting = "NOMAD_ADDR or -address"
+    if address.isSocket {
+      return "No agent answers at the socket \(address.host). A task has one at secrets/api.sock while it and its "
+        + "client's agent run; check \(setting)."
+    }
     let host = address.host.contains(":") ? "[\(address.host)]" : address.host
     let usual = "\(address.scheme == "https" ? "https" : "http")://\(host):4646"
     if !["http", "https"].contains(address.scheme) {

@@ -7,8 +7,13 @@ import JobFile
 struct SubmittedJob {
   var job: JSONObject
   var submission: JSONValue
+  /// The keys of the file's `constraint` blocks that are not in `job`.
+  var ignoredKeys: [String] = []
 
   var id: String { JSONValue.object(job).text("ID") }
+
+  /// What the command has to say about the job, besides the servers' warnings. One sentence each.
+  var warnings: [String] { JobWarnings.all(in: .object(job)) + UnusedKeys(in: self).sentences }
 
   /// A client for the job's namespace and region. As in Nomad, the file's own win over options and environment.
   func client(_ call: Invocation) -> APIClient? {
@@ -64,9 +69,10 @@ struct SubmittedJob {
         return refuse(JobFileError.unreadableVariableFile(name, reason: error.text).commandText(file: path))
       }
     }
-    switch request.parse() {
+    switch request.parseWithIgnoredKeys() {
     case .failure(let error): return refuse(error.commandText(file: path))
-    case .success(let job): return SubmittedJob(job: job, submission: submission(request))
+    case .success(let parsed):
+      return SubmittedJob(job: parsed.job, submission: submission(request), ignoredKeys: parsed.ignoredKeys)
     }
   }
 

@@ -66,7 +66,7 @@ enum JobPlanCommand {
       call.console.print("- If submitted now, next periodic launch would be at \(time) (\(age)).")
     }
     call.console.print("")
-    RegistrationOutput.printWarnings(plan, about: submitted.job, call)
+    RegistrationOutput.printWarnings(plan, about: submitted, call)
     let index = plan.text("JobModifyIndex")
     call.console.print(
       """

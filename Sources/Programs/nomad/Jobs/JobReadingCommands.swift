@@ -17,27 +17,27 @@ enum JobValidateCommand {
     guard let submitted = SubmittedJob.read(call), let client = submitted.client(call) else { return 1 }
     do throws(ClientError) {
       let answer = try client.json(client.put("/v1/validate/job", [], ["Job": .object(submitted.job)]))
-      return show(errors: answer.text("Error"), warnings: answer, of: submitted.job, call)
+      return show(errors: answer.text("Error"), warnings: answer, of: submitted, call)
     } catch {
       guard error.text.contains("dial tcp") else { return call.fail("Error validating job: \(error.text)") }
       call.console.print(
         "Driver configuration not validated since connection to Nomad agent couldn't be established.\n")
-      return validateLocally(submitted.job, call)
+      return validateLocally(submitted, call)
     }
   }
 
-  private static func validateLocally(_ posted: JSONObject, _ call: Invocation) -> Int32 {
+  private static func validateLocally(_ submitted: SubmittedJob, _ call: Invocation) -> Int32 {
     var admission = Admission()
     // Only the servers know their limits; assume the most permissive ones.
     (admission.settings.priorityMax, admission.settings.countMax) = (32_766, 0)
     admission.settings.totalBytesMax = 0
     do {
       let verdict = admission.verdict(
-        on: try admission.canonicalize(posted),
+        on: try admission.canonicalize(submitted.job),
         in: JobRules.ValidationContext(
           hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: LaunchTime.timeZones,
           regularExpressionError: syntaxError(inPattern:)))
-      return show(errors: verdict.errorText, warnings: ["Warnings": .string(verdict.warningText)], of: posted, call)
+      return show(errors: verdict.errorText, warnings: ["Warnings": .string(verdict.warningText)], of: submitted, call)
     } catch {
       return call.fail("Error validating job: \(error.text)")
     }
@@ -52,7 +52,7 @@ enum JobValidateCommand {
     }
   }
 
-  private static func show(errors: String, warnings: JSONValue, of job: JSONObject, _ call: Invocation) -> Int32 {
+  private static func show(errors: String, warnings: JSONValue, of job: SubmittedJob, _ call: Invocation) -> Int32 {
     guard errors.isEmpty else { return call.fail("Job validation errors:\n\(errors)") }
     RegistrationOutput.printWarnings(warnings, about: job, call)
     call.console.print("Job validation successful")

@@ -47,7 +47,7 @@ enum JobRunCommand {
     guard let client = submitted.client(call) else { return 1 }
     do throws(ClientError) {
       let answer = try client.json(client.put("/v1/jobs", [], .object(body)))
-      RegistrationOutput.printWarnings(answer, about: submitted.job, call)
+      RegistrationOutput.printWarnings(answer, about: submitted, call)
       let page = WebInterface.page(ofJob: submitted.id, in: submitted.job["Namespace"]?.string ?? client.namespace)
       call.hint("View this job", page: page, client, endsParagraph: true)
       return RegistrationOutput.finish(answer, of: .object(submitted.job), verb: "registration", client, call)
@@ -64,8 +64,8 @@ enum JobRunCommand {
 
 /// Output shared by all commands that register a job.
 enum RegistrationOutput {
-  static func printWarnings(_ answer: JSONValue, about job: JSONObject = [:], _ call: Invocation) {
-    let warnings = JobWarnings.merging(JobWarnings.all(in: .object(job)), into: answer.text("Warnings"))
+  static func printWarnings(_ answer: JSONValue, about job: SubmittedJob? = nil, _ call: Invocation) {
+    let warnings = JobWarnings.merging(job?.warnings ?? [], into: answer.text("Warnings"))
     if !warnings.isEmpty { call.console.print(call.console.styled("Job Warnings:\n\(warnings)\n", .bold, .yellow)) }
   }
 

@@ -36,7 +36,7 @@ enum QuorumReportLookup {
     let host = server.text("Addr")
     var tls = first.tls
     tls.serverName = PeerIdentity.Role.server.name(in: ServerCommands.tag(server, "region"))
-    guard let port = UInt16(ServerCommands.tag(server, "port")), port > 1,
+    guard let port = UInt16(ServerCommands.tag(server, "port")), port > 1, !first.address.isSocket,
       let address = try? Address("\(first.address.scheme)://\(host.contains(":") ? "[\(host)]" : host):\(port - 1)"),
       let report = try? APIClient(address: address, transport: first.transport, tls: tls).impatient.get(path)
     else { return nil }

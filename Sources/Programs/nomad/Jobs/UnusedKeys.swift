@@ -1,0 +1,152 @@
+import Base
+import HTTP
+import JobSchema
+
+/// The keys that a job sets and that do nothing, at all or in that place. They are accepted, because Nomad 1.11.3
+/// accepts most of them, and named, so that nobody relies on them.
+///
+/// This works on the job as it is posted, since servers drop some of these keys before they validate it. A value that
+/// servers fill in is no reason to warn: a stored job may be posted again.
+struct UnusedKeys {
+  /// One for each key and place.
+  private(set) var sentences: [String] = []
+
+  /// The directories of the host that an `exec` task has unless its client's `chroot_env` says otherwise.
+  private static let hostDirectories = ["bin", "etc", "lib", "lib32", "lib64", "sbin", "usr"]
+
+  init(in submitted: SubmittedJob) {
+    let job = JobDefinition(submitted.job)
+    for key in submitted.ignoredKeys { note("constraint.\(key)", "job", "write operator = \(key.quoted)") }
+    if job.isAllAtOnce { note("job.all_at_once", "job", "what fits is placed, and the rest waits") }
+    if job.has(\.userInterface) { note("job.ui", "job", "only Nomad's web page shows it") }
+    check(job.update, "job")
+    let ranksNodes = job.typeName != "sysbatch"
+    if !ranksNodes { checkRanking(affinities: job.affinities, spreads: job.spreads, "job") }
+    for group in job.groups {
+      let place = "group \(group.name.quoted)"
+      check(group, place)
+      if !ranksNodes {
+        checkRanking(
+          affinities: group.affinities + group.tasks.flatMap { $0.affinities }, spreads: group.spreads, place)
+      }
+      for task in group.tasks {
+        let place = "task \(task.name.quoted) in \(place)"
+        check(task, place)
+        checkFiles(of: task, place)
+        checkIdentities(of: task, place)
+        if task.has(\.dispatchPayload), !job.has(\.parameterized) {
+          note("task.dispatch_payload", place, "only a parameterized job gets a payload")
+        }
+      }
+    }
+  }
+
+  private mutating func note(_ key: String, _ place: String, _ advice: String) {
+    sentences.append("\(place): \(key) has no effect; \(advice)")
+  }
+
+  private mutating func check(_ update: UpdateStrategy, _ place: String) {
+    guard ![.zero, .seconds(30)].contains(update.stagger) else { return }
+    note("update.stagger", place, "min_healthy_time sets the pace of an update")
+  }
+
+  private mutating func checkRanking(affinities: [Affinity], spreads: [Spread], _ place: String) {
+    let advice = "a sysbatch job runs on every node that its constraints allow"
+    if !affinities.isEmpty { note("affinity", place, advice) }
+    if !spreads.isEmpty { note("spread", place, advice) }
+  }
+
+  // MARK: Groups
+
+  private mutating func check(_ group: JobGroup, _ place: String) {
+    if let update = group.update { check(update, place) }
+    if group.has(\.legacyStopAfter) {
+      note("group.stop_after_client_disconnect", place, "use disconnect { stop_on_client_after }")
+    }
+    if group.has(\.legacyLostAfter) { note("group.max_client_disconnect", place, "use disconnect { lost_after }") }
+    if group.legacyPreventsReplacement {
+      note("group.prevent_reschedule_on_lost", place, "use disconnect { replace = false }")
+    }
+    for volume in group.volumes.values where !["host", "csi"].contains(volume.type) {
+      note("volume \(volume.name.quoted)", place, "give it type = \"host\"")
+    }
+    if group.networks.count > 1 { note("a second network block", place, "put all ports into the first") }
+    guard let network = group.networks.first else { return }
+    if !network.device.isEmpty { note("network.device", place, "give each port a host_network") }
+    if !network.cidr.isEmpty { note("network.cidr", place, "give each port a host_network") }
+    if network.has(\.cni), ["", "host", "none"].contains(network.mode) {
+      note("network.cni", place, "only the modes \"bridge\" and \"cni/NAME\" call plugins")
+    }
+    let drivers = group.tasks.map { $0.driver }
+    if !network.hostname.isEmpty, drivers.allSatisfy({ $0 == "exec" || $0 == "raw_exec" }) {
+      note("network.hostname", place, "tasks of exec and raw_exec have the name of their host")
+    }
+    if network.has(\.dns), drivers.allSatisfy({ $0 == "raw_exec" }) {
+      note("network.dns", place, "a raw_exec task reads the host's /etc/resolv.conf")
+    }
+  }
+
+  // MARK: Tasks
+
+  private mutating func check(_ task: JobTask, _ place: String) {
+    let resources = task.resources
+    if resources.diskMB != 0 { note("resources.disk", place, "use the group's ephemeral_disk { size }") }
+    if resources.iops != 0 { note("resources.iops", place, "remove it") }
+    if resources.numa?.devices.isEmpty == false { note("numa.devices", place, "it needs Nomad Enterprise") }
+    if resources.networks.contains(where: { !["", "host"].contains($0.mode) || $0.has(\.dns) || $0.has(\.cni) }) {
+      note("all but the ports of resources.network", place, "move the block into the group")
+    }
+    if task.logs.has(\.isEnabled), task.logs.isEnabled == task.logs.isDisabled {
+      note("logs.enabled", place, "use logs { disabled }")
+    }
+    if task.vault?.policies.isEmpty == false { note("vault.policies", place, "the role in Vault has the policies") }
+    if task.lifecycle?.hook == .poststop, task.lifecycle?.isSidecar == true {
+      note("lifecycle.sidecar", place, "a poststop task runs once, after all others")
+    }
+    // Servers give a kind such as `connect-proxy:web` to the tasks of Consul Connect.
+    if !task.kind.isEmpty, !task.kind.hasPrefix("connect-") { note("task.kind", place, "remove it") }
+    for secret in task.secrets {
+      guard let known = ["nomad": "namespace", "vault": "engine"][secret.provider] else { continue }
+      for member in secret.config.object?.members ?? [] where member.name != known {
+        note("secret.config.\(member.name)", place, "the provider \(secret.provider.quoted) has only \(known)")
+      }
+    }
+  }
+
+  private mutating func checkFiles(of task: JobTask, _ place: String) {
+    for artifact in task.artifacts where !artifact.headers.isEmpty {
+      guard ["git::", "git@", "git:"].contains(where: artifact.source.hasPrefix) else { continue }
+      note("artifact.headers", place, "git is not given them; use options { sshkey }, or a user in the address")
+    }
+    if task.driver == "raw_exec", !task.volumeMounts.isEmpty {
+      sentences.append("\(place): the driver \"raw_exec\" has no volume_mount, so the task will fail; use exec")
+    }
+    guard task.driver == "exec" else { return }
+    if task.volumeMounts.contains(where: { !$0.selinuxLabel.isEmpty }) {
+      note("volume_mount.selinux_label", place, "the driver \"exec\" relabels no files")
+    }
+    if task.volumeMounts.contains(where: { $0.propagation == "bidirectional" }) {
+      note("volume_mount.propagation_mode = \"bidirectional\"", place, "no mount of an exec task reaches the host")
+    }
+    for path in task.templates.map({ $0.destination }) + task.artifacts.map({ $0.destination }) {
+      guard let top = path.split(separator: "/").first(where: { $0 != "." }), Self.hostDirectories.contains("\(top)")
+      else { continue }
+      note("the destination \(path.quoted)", place, "an exec task sees the host's /\(top) there; use local/")
+    }
+  }
+
+  private mutating func checkIdentities(of task: JobTask, _ place: String) {
+    let own = task.identity
+    let advice = "the default identity is not renewed; give the block a name"
+    if own.lifetime != .zero { note("identity.ttl", place, advice) }
+    if !["", "noop"].contains(own.changeMode) { note("identity.change_mode", place, advice) }
+    for identity in [own] + task.identities {
+      if !identity.path.isEmpty, !identity.isInFile { note("identity.filepath", place, "set file = true") }
+      if !identity.serviceName.isEmpty { note("identity.service_name", place, "a task's identity names no service") }
+      // Nomad's servers copy their own claims into the identities for Vault.
+      if !identity.extraClaims.isEmpty, !identity.name.hasPrefix("vault_") {
+        note("identity.extra_claims", place, "only the servers' vault { default_identity } adds claims")
+      }
+    }
+  }
+}
