@@ -1,5 +1,6 @@
 import Base
 import Testing
+import Workload
 
 @testable import Client
 
@@ -41,6 +42,39 @@ import Testing
     var player = try AllocationPlayer(restoring: first.machine.encoded(), at: first.now)
     #expect(player.take() == ["recover main"])
     #expect(player.machine.services.listed.map { "\($0.address):\($0.port)" } == ["172.26.64.2:80"])
+  }
+
+  @Test func `the name servers of a network are reported, and survive the agent`() throws {
+    var network = GroupNetwork(path: "/ns", address: "10.53.0.2", container: "", hostname: "")
+    network.resolver = ResolverSettings(file: "nameserver 10.53.0.1")
+    var first = try running()
+    first.report("", .network(.ready(network)))
+    let player = try AllocationPlayer(restoring: first.machine.encoded(), at: first.now)
+    #expect(player.machine.report(nodeID: "").network.resolver?.servers == ["10.53.0.1"])
+  }
+
+  @Test(arguments: [
+    ("exec", true, "nameserver 127.0.0.53", "nameserver 192.0.2.53\n"),
+    ("exec", true, "nameserver ::1\nnameserver 10.0.0.1\ndomain a", "nameserver 10.0.0.1\nsearch a\n"),
+    ("exec", true, "nameserver 10.0.0.1", nil), ("exec", false, "nameserver 127.0.0.53", nil),
+    ("raw_exec", true, "nameserver 127.0.0.53", nil), ("docker", true, "nameserver 127.0.0.53", nil),
+  ])
+  func `a task gets a resolver of its own where the host's is of no use`(
+    driver: String, hasNetwork: Bool, host: String, expected: String?
+  ) {
+    var task = TaskSpecification(id: TaskID(allocation: .zero, task: "t"))
+    task.driver = driver
+    if hasNetwork { task.network = GroupNetwork(path: "/ns", address: "172.26.64.2", container: "", hostname: "") }
+    let upstreams = ["nameserver 127.0.0.1", "nameserver 192.0.2.53"].map(ResolverSettings.init(file:))
+    task.completeResolver(host: ResolverSettings(file: host), upstreams: upstreams)
+    #expect(task.resolver?.file == expected)
+  }
+
+  @Test func `the host name of a group is interpolated for its network`() throws {
+    let network: Tree = ["Mode": "bridge", "Hostname": "web-${NOMAD_ALLOC_INDEX}"]
+    let player = try AllocationPlayer(TestAllocation(group: [("Networks", [network])]))
+    let names = player.directives.compactMap { if case .connect(let request) = $0 { request.hostname } else { nil } }
+    #expect(names == ["web-0"])
   }
 
   @Test func `a restart waits until the network is confirmed`() throws {

@@ -122,8 +122,9 @@ import Workload
 
   @Test func `a dns block is interpolated, and the host fills in what it omits`() throws {
     var task = try prepare([], group: [("Networks", [["DNS": ["Searches": ["${node.datacenter}.example"]]]])])
-    task.completeResolver(from: "# nameserver no\nsearch host.example\nnameserver\t10.0.0.1\n")
-    #expect(task.files.map(\.bytes) == [Array("search dc1.example\nnameserver\t10.0.0.1\n".utf8)])
+    let host = ResolverSettings(file: "# nameserver no\nsearch host.example\nnameserver\t10.0.0.1\n")
+    task.completeResolver(host: host, upstreams: [])
+    #expect(task.files.map(\.bytes) == [Array("nameserver 10.0.0.1\nsearch dc1.example\n".utf8)])
   }
 
   @Test func `an unknown variable in the driver's options fails the task`() {

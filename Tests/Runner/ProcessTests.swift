@@ -28,7 +28,9 @@ import Workload
     let outside = host.directory + "/outside"
     FileBytes.replace(outside, with: [])
     try FileManager.default.createSymbolicLink(atPath: directory.task + "/local/link", withDestinationPath: outside)
-    for name in ["own", "link"] { _ = try ExecConfig(["command": .text(name)]).program(in: directory) }
+    let tree = try TaskTree(directory)
+    #expect(try ExecConfig(["command": .text("own")]).program(in: directory, tree) == "/local/own")
+    #expect(throws: TaskFailure.self) { try ExecConfig(["command": .text("link")]).program(in: directory, tree) }
     #expect(FileManager.default.isExecutableFile(atPath: directory.task + "/local/own"))
     #expect(!FileManager.default.isExecutableFile(atPath: outside))
   }

@@ -7,6 +7,17 @@ extension AgentMachine {
   /// A signal that ends the agent: SIGINT or SIGTERM.
   public enum StopSignal: Hashable, Sendable {
     case interrupt, terminate
+    /// SIGTERM while the host shuts down, which no task survives.
+    case hostShutdown
+  }
+
+  /// How far the agent has got with a shutdown of its host.
+  enum HostShutdown {
+    /// -> announced
+    case none
+    /// -> stoppingTasks
+    case announced
+    case stoppingTasks
   }
 
   /// Notifies the service manager. The first message signals readiness.
@@ -21,22 +32,35 @@ extension AgentMachine {
     let leaves = signal == .interrupt ? settings.leavesOnInterrupt : settings.leavesOnTerminate
     effects.log.log(.info, "agent", "caught signal", ["signal": signal == .interrupt ? "interrupt" : "terminated"])
     let isRepeated = isLeaving || client?.isDraining == true
+    if signal == .hostShutdown, hostShutdown == .none { hostShutdown = .announced }
     if leaves, !isRepeated, client?.beginDrain(at: now.instant, effects: &effects) == true {
       return events.append(.stopping("draining the node"))
     }
+    if !isRepeated, stopTasks() { return }
     shutDown(leaves: leaves, isRepeated: isRepeated)
   }
 
-  /// The node's own drain is over.
+  /// The node's own drain is over, or its tasks have stopped for a shutdown of the host.
   mutating func drained(failure: String?) {
     if let failure {
       effects.log.log(.error, "agent", failure)
-      if server == nil { return end(status: 1, words: failure) }
-    } else {
+    } else if hostShutdown != .stoppingTasks {
       effects.log.log(
         .info, "agent", "the node is drained, and stays ineligible until `nomad node eligibility -enable`")
     }
-    shutDown(leaves: true, isRepeated: false)
+    // A drain may have left tasks, such as those of system jobs.
+    if stopTasks() { return }
+    if let failure, server == nil { return end(status: 1, words: failure) }
+    shutDown(leaves: hostShutdown != .stoppingTasks || settings.leavesOnTerminate, isRepeated: false)
+  }
+
+  /// Begins to stop the tasks if the host shuts down and any is running. Then `drained` follows.
+  private mutating func stopTasks() -> Bool {
+    guard hostShutdown == .announced, client?.stopTasks(at: now.instant) == true else { return false }
+    hostShutdown = .stoppingTasks
+    effects.log.log(.info, "agent", "stopping all tasks, because the host is shutting down")
+    events.append(.stopping("stopping the tasks"))
+    return true
   }
 
   private mutating func shutDown(leaves: Bool, isRepeated: Bool) {

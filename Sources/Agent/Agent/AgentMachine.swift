@@ -72,6 +72,7 @@ public struct AgentMachine: ~Copyable {
   var audit = AuditTrail()
   var isReady = false
   var isLeaving = false
+  var hostShutdown = HostShutdown.none
   /// True once the agent has finished shutting down.
   public internal(set) var hasEnded = false
 

@@ -198,24 +198,25 @@ public struct ClientMachine: Sendable {
     heartbeats.setServers(list, &core, &effects)
   }
 
-  /// The longest time that `beginDrain` can take; nil if the node is not drained at shutdown.
+  /// The longest time that `beginDrain`, or `stopTasks` once it is called, can take; nil if neither applies.
   public var drainTimeMax: Interval? {
-    configuration.shutdownDrain.map { DrainProgress.requestTime + $0.timeMax(configuration.rules) }
+    let draining = configuration.shutdownDrain.map { DrainProgress.requestTime + $0.timeMax(configuration.rules) }
+    return drain?.shutdownTimeMax ?? draining
   }
 
-  /// Between `beginDrain` and `.drained`.
+  /// Between `beginDrain` or `stopTasks` and `.drained`.
   public var isDraining: Bool { drain != nil }
 
   /// Drains the node if that is configured and this agent is the node; then `.drained` follows. Otherwise false.
   public mutating func beginDrain(at now: Instant, effects: inout Effects) -> Bool {
-    guard let settings = configuration.shutdownDrain, drain == nil, !core.isStopped, status.refusal.isEmpty else {
-      return false
-    }
-    effects.log.log(
-      .info, ClientCore.logModule, "draining this node before shutting down; a second signal exits at once",
-      ["deadline": "\(settings.deadline.seconds)s"])
-    drain = DrainProgress(settings, at: now)
-    return true
+    drain = drain ?? DrainProgress(draining: core, at: now, &effects)
+    return isDraining
+  }
+
+  /// Stops all tasks, for the next agent to start them again; then `.drained` follows. False if no task runs.
+  public mutating func stopTasks(at now: Instant) -> Bool {
+    if drain == nil { drain = DrainProgress(stoppingTasksOf: &core, at: now) }
+    return isDraining
   }
 
   /// Stops all activity; no event follows. The node record stays and goes down when heartbeats are missed, as with
@@ -334,11 +335,7 @@ public struct ClientMachine: Sendable {
   // MARK: Streams
 
   /// Whether a streaming RPC is about this node or one of its allocations, so that `openStream` needs no server.
-  public func serves(_ method: RPCMethod, request: [UInt8]) -> Bool {
-    guard method.isStreamOfClient, let request = try? AllocationRequest(decoding: request.bytes) else { return false }
-    if method == .agentMonitor { return request.node == persisted.nodeID }
-    return AllocationID(request.allocation).flatMap(core.allocations.namespace) != nil
-  }
+  public func serves(_ method: RPCMethod, request: [UInt8]) -> Bool { core.servesStream(method, request: request) }
 
   /// Opens a streaming RPC here, if this client `serves` it, or else at the first reachable server. `.streamBytes`
   /// events and one `.streamEnded` follow.

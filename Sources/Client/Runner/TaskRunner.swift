@@ -139,7 +139,7 @@ public final class TaskRunner {
       }
     }
     standby = StandbyLogger(settings, on: loop)
-    networks = GroupNetworks(settings, on: loop)
+    networks = GroupNetworks(settings, on: loop) { report(TaskID(allocation: $0, task: ""), .network($1)) }
     images = ImageStore(settings, on: loop)
     images.sweeper.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
     cores.processes = { [weak self] in self?.processes(of: $0) }
@@ -161,8 +161,8 @@ public final class TaskRunner {
       if let failure = records.failure(of: specification.id.allocation) {
         return report(specification.id, .failed(failure))
       }
-      if specification.hasResolver {
-        specification.completeResolver(from: FileBytes.read("/etc/resolv.conf", maximum: 64 << 10) ?? "")
+      if let warning = HostResolver.complete(&specification) {
+        report(specification.id, .message(warning, details: [:]))
       }
       do throws(TaskFailure) {
         try settings.restrictions.check(specification)
@@ -186,8 +186,7 @@ public final class TaskRunner {
       guard let task = tasks[id] else { return report(id, .lost) }
       task.stop(signal: signal, within: limit)
     case .signal(let id, let name): tasks[id]?.signal(name)
-    case .connect(let request):
-      networks.connect(request) { [report] in report(TaskID(allocation: request.allocation, task: ""), .network($0)) }
+    case .connect(let request): networks.connect(request)
     case .disconnect(let id): networks.disconnect(id)
     case .announce(let services): consul?.announce(services)
     case .check(let id, let number, let request):

@@ -4,11 +4,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/magic.h>
+#include <linux/rtnetlink.h>
 #include <net/if.h>
 #include <pthread.h>
 #include <sched.h>
 #include <sys/ioctl.h>
 #include <sys/mount.h>
+#include <sys/socket.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -51,4 +53,33 @@ int csystem_network_enter(const char *path) {
   int result = setns(file, CLONE_NEWNET) == 0 ? 0 : -errno;
   close(file);
   return result;
+}
+
+// sysfs has the same facts, but shows the devices of the namespace in which it was mounted.
+int csystem_link_find(const char *name, struct csystem_link *link) {
+  int index = (int)if_nametoindex(name);
+  if (index == 0) return -errno;
+  int handle = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
+  if (handle < 0) return -errno;
+  struct {
+    struct nlmsghdr head;
+    struct ifinfomsg device;
+    char attributes[16 << 10];
+  } message = {
+      .head.nlmsg_len = NLMSG_LENGTH(sizeof message.device),
+      .head.nlmsg_type = RTM_GETLINK,
+      .head.nlmsg_flags = NLM_F_REQUEST,
+      .device.ifi_index = index};
+  ssize_t count = send(handle, &message, message.head.nlmsg_len, 0);
+  if (count >= 0) count = recv(handle, &message, sizeof message, 0);
+  int error = errno;
+  close(handle);
+  if (count < 0) return -error;
+  if (count < (ssize_t)NLMSG_LENGTH(sizeof message.device) || message.head.nlmsg_type != RTM_NEWLINK) return -ENODEV;
+  *link = (struct csystem_link){.index = index, .is_up = (message.device.ifi_flags & IFF_UP) != 0};
+  int left = (int)count - (int)NLMSG_LENGTH(sizeof message.device);
+  for (struct rtattr *each = (struct rtattr *)message.attributes; RTA_OK(each, left); each = RTA_NEXT(each, left)) {
+    if (each->rta_type == IFLA_MASTER) link->master = *(int *)RTA_DATA(each);
+  }
+  return 0;
 }

@@ -127,13 +127,20 @@ final class AgentShell: LoopDelegate {
   func signal(_ signal: LoopSignal) {
     switch signal {
     case .interrupt: agent.stop(.interrupt, at: loop.moment)
-    case .terminate: agent.stop(.terminate, at: loop.moment)
+    case .terminate: agent.stop(isHostShuttingDown ? .hostShutdown : .terminate, at: loop.moment)
     case .hangUp:
       agent.effects.log.log(.info, "agent", "caught signal", ["signal": "hangup"])
       reopenLog()
       reloadDue = max(loop.now, reloadAllowedNext)
     case .userOne: agent.logQuorum()
     }
+  }
+
+  /// systemd sends the same signal for a restart of the unit as for a shutdown, so it has to be asked. Version 252
+  /// answers `stopping` from the moment at which a shutdown, reboot or kexec is queued.
+  private var isHostShuttingDown: Bool {
+    guard configuration.isClient, agent.settings.isManaged else { return false }
+    return ProgramCall(["systemctl", "is-system-running"], within: .seconds(5)).output == Array("stopping\n".utf8)
   }
 
   func turnEnded() {

@@ -74,7 +74,7 @@ public struct ProgramCall: Sendable {
   public private(set) var isSuccess = false
   /// Its exit code, or 128 plus the signal; nil unless it has ended by itself.
   public private(set) var exitCode: Int32?
-  /// Its standard output; 64 KiB at most.
+  /// Its standard output; 64 KiB at most, unless the caller allows more.
   public private(set) var output: [UInt8] = []
   /// Its standard error, or why it did not run to its end.
   public private(set) var errors = ""
@@ -85,7 +85,8 @@ public struct ProgramCall: Sendable {
   /// The program is killed after `limit`, or when it prints too much. The other arguments are `Subprocess`'s.
   @discardableResult
   public init(
-    _ command: [String], input: [UInt8] = [], environment: [String] = [], within limit: Interval = .minutes(1)
+    _ command: [String], input: [UInt8] = [], environment: [String] = [], within limit: Interval = .minutes(1),
+    outputBytesMax: Int = 64 << 10
   ) {
     let files = [input, [], []].map { (bytes: [UInt8]) in unsafe csystem_memory_file(bytes, bytes.count) }
     defer { for file in files where file >= 0 { close(file) } }
@@ -94,14 +95,14 @@ public struct ProgramCall: Sendable {
       let child = try Subprocess(
         command, environment: environment, input: files[0], output: files[1], errors: files[2])
       var (code, left) = (Int32?.none, limit)
-      var isNoisy: Bool { lseek(files[1], 0, SEEK_CUR) > Self.maximumBytes || lseek(files[2], 0, SEEK_CUR) > 1 << 20 }
+      var isNoisy: Bool { lseek(files[1], 0, SEEK_CUR) > outputBytesMax || lseek(files[2], 0, SEEK_CUR) > 1 << 20 }
       while code == nil, left > .zero, !isNoisy { (code, left) = (child.wait(within: Self.pause), left - Self.pause) }
       if code == nil { child.kill() }
       if isNoisy { throw LoopError(-EFBIG, "it has printed too much") }
       if code == nil { throw LoopError(-ETIMEDOUT, "it has not ended within \(Int(limit.seconds)) seconds") }
       exitCode = code
       isSuccess = code == 0
-      output = Self.content(files[1])
+      output = Self.content(files[1], count: max(0, min(lseek(files[1], 0, SEEK_END), outputBytesMax)))
       errors = String(decoding: Self.content(files[2]), as: UTF8.self)
     } catch {
       errors = "\(error)"
@@ -135,9 +136,9 @@ public struct ProgramCall: Sendable {
     }
   }
 
-  private static func content(_ file: Int32, from offset: Int = 0) -> [UInt8] {
-    var bytes = [UInt8](repeating: 0, count: maximumBytes)
-    let count = unsafe pread(file, &bytes, maximumBytes, offset)
-    return Array(bytes.prefix(max(0, count)))
+  private static func content(_ file: Int32, from offset: Int = 0, count: Int = maximumBytes) -> [UInt8] {
+    var bytes = [UInt8](repeating: 0, count: count)
+    let read = unsafe pread(file, &bytes, count, offset)
+    return Array(bytes.prefix(max(0, read)))
   }
 }

@@ -15,15 +15,30 @@ struct AllocationNetwork: Record, Sendable {
   }
 
   var phase = Phase.unknown
-  var group: GroupNetwork?
+  private var namespace: GroupNetwork?
+  /// Stored apart from the rest of `group`, because earlier versions read only a list of four texts.
+  private var resolver: ResolverSettings?
   var failure: TaskFailure?
   var containers: NameMap<ContainerAddress> = [:]
 
+  var group: GroupNetwork? {
+    get {
+      var result = namespace
+      result?.resolver = resolver
+      return result
+    }
+    set {
+      namespace = newValue
+      resolver = newValue?.resolver
+    }
+  }
+
   mutating func declare(_ field: inout Fields) {
-    field.converted("Group", group.map { [$0.path, $0.address, $0.container, $0.hostname] } ?? [String]()) {
-      if $0.count == 4 { group = GroupNetwork(path: $0[0], address: $0[1], container: $0[2], hostname: $0[3]) }
+    field.converted("Group", namespace.map { [$0.path, $0.address, $0.container, $0.hostname] } ?? [String]()) {
+      if $0.count == 4 { namespace = GroupNetwork(path: $0[0], address: $0[1], container: $0[2], hostname: $0[3]) }
     }
     field("Containers", &containers)
+    field("Resolver", &resolver)
   }
 }
 

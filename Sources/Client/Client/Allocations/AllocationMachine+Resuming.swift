@@ -10,7 +10,7 @@ extension AllocationMachine {
   /// A task killed by a shutdown has not failed. A run-to-completion task that succeeded stays complete.
   func wasKilledByReboot(_ report: TaskReport, _ run: TaskRun) -> Bool {
     guard hasRebooted, run.phase == .recovering, case .exited(let exit) = report else { return false }
-    return !run.succeeds(with: exit) || (run.kind == .main ? !job.type.ends : run.isSidecar)
+    return !run.succeeds(with: exit) || run.repeats(in: job.type)
   }
 
   /// A short task can start and exit while the agent is down. Its logs are served only if it has a start.
@@ -74,6 +74,37 @@ extension AllocationMachine {
   mutating func giveWay(at now: Moment, into out: inout [TaskDirective]) {
     for run in tasks {
       _ = restart(run.task.name, reason: "Another machine has registered as this node", at: now, into: &out)
+    }
+  }
+
+  /// The host shuts down. The tasks stop as for a restart, so that no exit counts as a failure or as finished work.
+  mutating func stopForShutdown(at now: Moment, into out: inout [TaskDirective]) {
+    // The group's `shutdown_delay` passes once, before the first tasks stop.
+    isRestartingAll = !isStoppingForShutdown
+    isStoppingForShutdown = true
+    let first = tasks.filter(\.isHeld).map(\.stopRank).min()
+    for run in tasks where run.stopRank == first {
+      _ = restart(run.task.name, reason: "The host is shutting down", at: now, into: &out)
+    }
+  }
+
+  /// The longest time that `stopForShutdown` takes; nil if no task runs.
+  var shutdownTimeMax: Interval? {
+    var longest: [Int: Interval] = [:]
+    for run in tasks where run.isHeld {
+      let time = run.task.shutdownDelay.bounded + killTimeout(of: run.task).bounded
+      longest[run.stopRank] = max(longest[run.stopRank] ?? .zero, time)
+    }
+    return longest.isEmpty ? nil : longest.values.reduce(group.shutdownDelay?.bounded ?? .zero, +)
+  }
+
+  /// After a reboot, tasks that were between two runs start like those that it has killed: in the order of their
+  /// lifecycle, and only once the servers have had their say.
+  mutating func resumeInOrder(at now: Instant) {
+    for index in tasks.indices {
+      guard case .delayed = tasks[index].phase else { continue }
+      tasks[index].phase = .lost
+      resumesAt = now + Self.resumeDelay
     }
   }
 

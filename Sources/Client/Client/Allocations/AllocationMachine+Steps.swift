@@ -12,7 +12,7 @@ extension AllocationMachine {
     }
     isPostponed = false
     let needsAnswer = context.isIdentityInDoubt || (hasRebooted && job.type.ends)
-    isAwaitingServers = isForeign || (needsAnswer && !context.hasServerAnswered)
+    isAwaitingServers = isForeign || context.isHostShuttingDown || (needsAnswer && !context.hasServerAnswered)
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
     defineServices(context.host)
     abandonedAt = group.disconnect?.stopOnClientAfter.map { max(context.lastContact + $0, context.nextContact) }
@@ -32,6 +32,7 @@ extension AllocationMachine {
       startTasks(context, at: now, &effects, into: &out)
     } while before != tasks.map(\.phase)
     if context.isDisplaced { giveWay(at: now, into: &out) }
+    if context.isHostShuttingDown { stopForShutdown(at: now, into: &out) }
     restartUnhealthy(at: now, into: &out)
     continueRestarts(at: now.instant, into: &out)
     if !tasks.contains(where: \.isRestartWanted) { isRestartingAll = false }
@@ -93,14 +94,12 @@ extension AllocationMachine {
     isChanged = true
   }
 
-  /// First the leader, alone; then all others; then sidecars, which the others may still need.
   private mutating func endTasks(at now: Moment, into out: inout [TaskDirective]) {
     guard let ending, ending.isDeregistered, now.instant >= ending.startsAt || skipsDelays else { return }
     self.ending?.hasBegun = true
     let live = tasks.indices.filter { !tasks[$0].isDead && tasks[$0].kind != .poststop }
-    let rank = { (task: TaskRun) in task.task.isLeader ? 0 : task.isSidecar ? 2 : 1 }
-    guard let first = live.map({ rank(tasks[$0]) }).min() else { return }
-    for index in live where rank(tasks[index]) == first { endTask(index, ending, at: now, into: &out) }
+    guard let first = live.map({ tasks[$0].stopRank }).min() else { return }
+    for index in live where tasks[index].stopRank == first { endTask(index, ending, at: now, into: &out) }
   }
 
   private mutating func endTask(_ index: Int, _ ending: Ending, at now: Moment, into out: inout [TaskDirective]) {
@@ -227,6 +226,7 @@ extension AllocationMachine {
       if !mustStop, !hasEnded { _ = prepareNetwork(context.host, into: &out) }
     }
     hasRebooted = !bootID.isEmpty && bootID != context.host.bootID
+    if hasRebooted { resumeInOrder(at: now.instant) }
     var host = context.host
     host.isFingerprinted = false
     for index in tasks.indices where tasks[index].phase == .recovering {

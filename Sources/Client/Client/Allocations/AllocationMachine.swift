@@ -25,6 +25,7 @@ struct AllocationMachine: Sendable {
     /// As in `AllocationTable`.
     var isIdentityInDoubt = false
     var isDisplaced = false
+    var isHostShuttingDown = false
   }
 
   /// Why all tasks must stop.
@@ -83,6 +84,8 @@ struct AllocationMachine: Sendable {
   var isStartingOver = false
   /// The whole allocation is restarting, so the group's services are deregistered first.
   var isRestartingAll = false
+  /// The host shuts down, so the tasks are stopped, and the next agent starts them again.
+  var isStoppingForShutdown = false
   var rules = AllocationRules()
   /// What it may spend in this turn (`WorkMeter`), and whether a step is waiting for the next.
   var workLeft = Int.max
@@ -182,6 +185,7 @@ struct AllocationMachine: Sendable {
     }
     if allocation.health?.isHealthy != nil { report.health = allocation.health }
     report.network.address = network.group?.address ?? ""
+    report.network.resolver = network.group?.resolver
     if !report.network.address.isEmpty { report.network.interfaceName = GroupNetwork.interface }
     return report
   }
@@ -294,15 +298,16 @@ struct AllocationMachine: Sendable {
     recheckNetwork()
     if tasks[index].state.hasFailed { return tasks[index].end(at: now) }
     let ending = tasks[index].isUnhealthy ? .failure : ending
-    let isFree = tasks[index].isRestartWanted && !tasks[index].isUnhealthy
+    // At a shutdown the service manager ends containers too, perhaps before their turn.
+    let isCutShort = isStoppingForShutdown && (ending != .success || tasks[index].repeats(in: job.type))
+    let isFree = isCutShort || (tasks[index].isRestartWanted && !tasks[index].isUnhealthy)
     tasks[index].isRestartWanted = false
     tasks[index].isUnhealthy = false
     if isFree { return tasks[index].restart(after: .zero, reason: "", at: now) }
     let run = tasks[index]
-    let isRepeated = run.kind == .main ? !job.type.ends : run.isSidecar
     let policy = RestartTracker.policy(of: run.task, in: group, job.type)
     let decision = tasks[index].tracker.next(
-      ending, policy, isRepeated: isRepeated, at: now.instant, using: &effects.random)
+      ending, policy, isRepeated: run.repeats(in: job.type), at: now.instant, using: &effects.random)
     switch decision {
     case .restart(let delay, let reason): tasks[index].restart(after: delay, reason: reason, at: now)
     case .done: tasks[index].end(at: now)
@@ -314,8 +319,8 @@ struct AllocationMachine: Sendable {
 
   // MARK: Commands
 
-  /// Restarts a task once its services have had `shutdown_delay` to drain, ignoring the restart policy. Returns
-  /// false if it is not running.
+  /// Restarts a task once its services and those of its group have had `shutdown_delay` to drain, ignoring the restart
+  /// policy. Returns false if it is not running.
   mutating func restart(_ name: String, reason: String, at now: Moment, into out: inout [TaskDirective]) -> Bool {
     guard ending == nil, let index = tasks.firstIndex(where: { $0.task.name == name }),
       tasks[index].phase == .running, tasks[index].stop == nil
@@ -323,7 +328,7 @@ struct AllocationMachine: Sendable {
     isChanged = true
     tasks[index].isRestartWanted = true
     tasks[index].note("Restart Signaled", reason, ["restart_reason": reason], at: now)
-    let hasServices = services.defined.contains { $0.owner.task == name }
+    let hasServices = services.defined.contains { $0.owner.task == name || $0.owner.task.isEmpty }
     let delay =
       (hasServices ? tasks[index].task.shutdownDelay : .zero) + (isRestartingAll ? group.shutdownDelay ?? .zero : .zero)
     if delay > .zero { tasks[index].stop = .delayed(until: now.instant + delay) } else { sendStop(index, into: &out) }

@@ -44,6 +44,8 @@ struct AllocationTable: Sendable {
   var isIdentityInDoubt = false
   /// Another agent has become this node, so the tasks here are stopped.
   var isDisplaced = false
+  /// The host shuts down, so all tasks are stopped and none starts.
+  var isHostShuttingDown = false
   /// The next garbage collection; nil while no allocation is terminal.
   var collectsAt: Instant?
   var isDiskFull = false
@@ -286,7 +288,7 @@ struct AllocationTable: Sendable {
       isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine),
       isPreviousHere: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
       isInCatalogue: inCatalogue.contains(machine.id), nextContact: nextContact,
-      isIdentityInDoubt: isIdentityInDoubt, isDisplaced: isDisplaced)
+      isIdentityInDoubt: isIdentityInDoubt, isDisplaced: isDisplaced, isHostShuttingDown: isHostShuttingDown)
   }
 
   /// After a job is stopped or purged, the servers reassign its ports while its tasks are still shutting down. The

@@ -28,6 +28,8 @@ public struct GroupNetwork: Hashable, Sendable {
   public var container: String
   /// The host name that tasks see inside the namespace.
   public var hostname: String
+  /// The resolver that the network's CNI plugins name; nil if they name none.
+  public var resolver: ResolverSettings?
 
   /// The name of the network device inside the namespace.
   public static let interface = "eth0"

@@ -20,7 +20,8 @@ public struct ShutdownDrain: Hashable, Sendable {
   func timeMax(_ rules: AllocationRules) -> Interval { deadline + rules.killTimeoutMax + ClientTiming.callTimeout }
 }
 
-/// A drain that the client has begun.
+/// What the client does with its tasks before its agent exits: it drains the node, or stops them for a shutdown of the
+/// host.
 struct DrainProgress: Sendable {
   enum Step {
     case underWay
@@ -28,15 +29,19 @@ struct DrainProgress: Sendable {
     case over(failure: String?)
   }
 
-  private enum Stage {
+  private enum Stage: Hashable {
     /// No server has accepted it yet.
     case requesting
     case draining
     /// The servers have told every allocation to stop.
     case stopping
+    /// The client stops the tasks by itself. Until the instant, it also waits for their services to be deregistered.
+    case shuttingDown(Instant)
   }
 
-  private let settings: ShutdownDrain
+  private var settings = ShutdownDrain(deadline: .zero, isForced: true, ignoresSystemJobs: false)
+  /// For a shutdown of the host: how long the tasks may take.
+  private(set) var shutdownTimeMax: Interval?
   private var stage = Stage.requesting
   private(set) var call: CallID?
   /// Nil while a call is in flight.
@@ -49,14 +54,45 @@ struct DrainProgress: Sendable {
   static let requestTime = Interval.seconds(15)
   private static let spacing = Interval.milliseconds(250)
 
-  init(_ settings: ShutdownDrain, at now: Instant) {
-    (self.settings, nextAt, endsAt) = (settings, now, now + Self.requestTime)
+  /// Nil unless a drain is configured and this agent is the node.
+  init?(draining core: ClientCore, at now: Instant, _ effects: inout Effects) {
+    guard let settings = core.configuration.shutdownDrain, !core.isStopped, core.status.refusal.isEmpty else {
+      return nil
+    }
+    effects.log.log(
+      .info, ClientCore.logModule, "draining this node before shutting down; a second signal exits at once",
+      ["deadline": "\(settings.deadline.seconds)s"])
+    self.settings = settings
+    nextAt = now
+    endsAt = now + Self.requestTime
+  }
+
+  /// Has the allocations stop their tasks at their next step. Nil if no task runs.
+  init?(stoppingTasksOf core: inout ClientCore, at now: Instant) {
+    guard !core.isStopped, let longest = core.allocations.machines.values.compactMap(\.shutdownTimeMax).max() else {
+      return nil
+    }
+    core.allocations.isHostShuttingDown = true
+    core.allocations.settlesAt = now
+    // Drivers clean up after a task before they report its exit.
+    let time = longest + .seconds(15)
+    shutdownTimeMax = time
+    stage = .shuttingDown(now + AllocationServices.deregistrationTimeout)
+    nextAt = now
+    endsAt = now + time
   }
 
   var deadline: Instant { min(nextAt ?? endsAt, endsAt) }
 
   /// `isReporting`: a report about allocations is on its way to the servers.
   mutating func advance(isReporting: Bool, _ core: inout ClientCore, _ effects: inout Effects) -> Step {
+    if case .shuttingDown(let deregisteredBy) = stage {
+      nextAt = core.now + Self.spacing
+      if core.allocations.machines.values.contains(where: { $0.tasks.contains(where: \.isHeld) }) {
+        return core.now < endsAt ? .underWay : .over(failure: "some tasks have not exited after their kill_timeout")
+      }
+      return core.allocations.inCatalogue.isEmpty || core.now >= deregisteredBy ? .over(failure: nil) : .underWay
+    }
     guard core.now < endsAt else {
       return .over(
         failure: stage == .requesting

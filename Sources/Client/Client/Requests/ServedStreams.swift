@@ -251,3 +251,12 @@ struct ServedStreams: Sendable {
 extension RPCMethod {
   var isStreamOfClient: Bool { [.agentMonitor, .fileSystemLogs, .fileSystemStream, .allocationsExec].contains(self) }
 }
+
+extension ClientCore {
+  /// Whether a streaming RPC is about this node or one of its allocations.
+  func servesStream(_ method: RPCMethod, request: [UInt8]) -> Bool {
+    guard method.isStreamOfClient, let request = try? AllocationRequest(decoding: request.bytes) else { return false }
+    if method == .agentMonitor { return request.node == persisted.nodeID }
+    return AllocationID(request.allocation).flatMap(allocations.namespace) != nil
+  }
+}

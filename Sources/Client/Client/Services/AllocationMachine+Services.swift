@@ -138,7 +138,9 @@ extension AllocationMachine {
 
   private func isOffering(_ task: String) -> Bool {
     guard let run = tasks.first(where: { $0.task.name == task }) else {
-      return ending == nil && !isRestartingAll
+      // A task's `shutdown_delay` is the time for the group's services to drain too.
+      let isDraining = tasks.contains { $0.isRestartWanted && $0.task.shutdownDelay > .zero }
+      return ending == nil && !isRestartingAll && !isStoppingForShutdown && !isDraining
         && tasks.contains { $0.kind != .poststop && $0.phase != .waiting && !$0.isDead }
     }
     return run.state.state == .running && run.stop == nil && (ending == nil || run.kind == .poststop)

@@ -90,7 +90,7 @@ struct TaskPreparation {
       payload.owner = fileOwner
       result.files.append(payload)
     }
-    if let resolver = resolver() { result.files.append(resolver) }
+    result.resolver = resolver()
     let rendersAtRestart = !written.isEmpty && task.restartPolicy?.rendersTemplates == true
     for (position, template) in TemplateDefinition.all(of: task).enumerated() {
       for var file in rendered[position].map({ files(of: template, $0) }) ?? [] {
@@ -250,15 +250,17 @@ struct TaskPreparation {
     String(text.map { $0 == "." || $0 == "_" || ($0.isASCII && ($0.isLetter || $0.isNumber)) ? $0 : "_" })
   }
 
-  /// The group's own `dns` block as a file for its containers.
-  private func resolver() -> TaskSpecification.File? {
-    guard let block = group.networks.first?.dns else { return nil }
-    let replacing = interpolation().replacing
-    var text = block.servers.map { "nameserver \(replacing($0))\n" }.joined()
-    for (word, values) in [("search", block.searches), ("options", block.options)] where !values.isEmpty {
-      text += "\(word) \(values.map(replacing).joined(separator: " "))\n"
+  /// The group's `dns` block, and for what that omits the resolver of its network; nil if neither sets anything.
+  private func resolver() -> ResolverSettings? {
+    var settings = ResolverSettings()
+    if let block = group.networks.first?.dns {
+      let replacing = interpolation().replacing
+      settings.servers = block.servers.map(replacing)
+      settings.searches = block.searches.map(replacing)
+      settings.options = block.options.map(replacing)
     }
-    return text.isEmpty ? nil : TaskSpecification.File(path: TaskSpecification.resolverPath, bytes: Array(text.utf8))
+    if let provided = network.group?.resolver { settings = settings.completed(by: provided) }
+    return settings == ResolverSettings() ? nil : settings
   }
 
   // MARK: Templates

@@ -79,6 +79,11 @@ struct TaskRun: Hashable, Sendable {
   }
 
   var isSidecar: Bool { kind != .main && kind != .poststop && task.lifecycle?.isSidecar == true }
+  /// Whether it is started again after a success.
+  func repeats(in type: JobType) -> Bool { kind == .main ? !type.ends : isSidecar }
+
+  /// Tasks stop in this order: first the leader, alone; then all others; then sidecars, which the others may need.
+  var stopRank: Int { task.isLeader ? 0 : isSidecar ? 2 : 1 }
   var isDead: Bool { phase == .dead }
   var hasFailed: Bool { isDead && state.hasFailed }
 

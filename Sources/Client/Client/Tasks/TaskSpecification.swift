@@ -85,22 +85,6 @@ public struct TaskSpecification: Hashable, Sendable {
 
   /// The parent cgroup of plain processes with cgroups v2.
   public static let parentGroup = "nomad.slice"
-
-  /// Included in `files` when the group has its own name servers; containers see it as `/etc/resolv.conf`.
-  public static let resolverPath = "resolv.conf"
-  /// Whether `files` contains a `resolv.conf` for the task.
-  public var hasResolver: Bool { files.contains { $0.path == Self.resolverPath } }
-
-  /// Fills in the settings that the group's `dns` block omits from the host's `resolv.conf`.
-  public mutating func completeResolver(from host: String) {
-    guard let index = files.firstIndex(where: { $0.path == Self.resolverPath }) else { return }
-    let keyword = { (line: Substring) in line.prefix { !$0.isWhitespace } }
-    let given = String(decoding: files[index].bytes, as: UTF8.self).split(separator: "\n").map(keyword)
-    let missing = Set<Substring>(["nameserver", "search", "options"]).subtracting(given)
-    for line in host.split(separator: "\n") where missing.contains(keyword(line)) {
-      files[index].bytes += (line + "\n").utf8
-    }
-  }
 }
 
 /// What tasks can see of their host.

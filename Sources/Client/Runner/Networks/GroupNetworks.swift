@@ -5,27 +5,42 @@ import HTTP
 import Reactor
 import Workload
 
-/// Creates and removes allocation networks, one at a time and in order: the plugins race on shared iptables chains, and
-/// a port must be unmapped before the next allocation maps it.
+/// Creates, repairs and removes allocation networks, one at a time and in order: the plugins race on shared iptables
+/// chains, and a port must be unmapped before the next allocation maps it.
 final class GroupNetworks {
   private let loop: Loop
   private let settings: RunnerSettings
   private let engine: DockerEngine
   private let steps = SerialSteps()
+  private let report: (AllocationID, NetworkReport) -> Void
   var warn: (String) -> Void = { _ in }
+  /// The networks that must go, and have not gone yet.
+  private var ending: Set<AllocationID> = []
+  /// Those of the last comparison.
+  private var failures: [String] = []
+  private var timer: DelayedCall?
 
-  init(_ settings: RunnerSettings, on loop: Loop) {
+  /// How long a flushed firewall can keep a port closed. A comparison starts one process, `iptables-save`.
+  private static let comparisonInterval = Interval.seconds(10)
+
+  /// `report` gets the outcome of each `connect`, and a network whose address has changed in a repair.
+  init(_ settings: RunnerSettings, on loop: Loop, report: @escaping (AllocationID, NetworkReport) -> Void) {
+    self.report = report
     self.loop = loop
     self.settings = settings
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     // The previous agent removed these allocations, but exited before removing their networks.
-    for id in recorded where unsafe access("\(settings.allocations)/\(id)", F_OK) != 0 { disconnect(id) }
+    for id in NetworkAttachment.recorded(settings) where unsafe access("\(settings.allocations)/\(id)", F_OK) != 0 {
+      disconnect(id)
+    }
+    if getuid() == 0 { scheduleComparison(after: .zero) }
   }
 
-  func connect(_ request: NetworkRequest, report: @escaping (NetworkReport) -> Void) {
+  func connect(_ request: NetworkRequest) {
+    ending.remove(request.allocation)
     let finish = { [self] (outcome: NetworkReport) in
       guard steps.isRunning else { return }
-      report(outcome)
+      report(request.allocation, outcome)
       steps.next()
     }
     steps.enqueue { [self] in
@@ -44,6 +59,7 @@ final class GroupNetworks {
   }
 
   func disconnect(_ id: AllocationID) {
+    ending.insert(id)
     steps.enqueue { [self] in
       let attachment = NetworkAttachment(id, settings)
       loop.submitWork {
@@ -53,10 +69,14 @@ final class GroupNetworks {
         for text in failures { warn("cannot remove the network of allocation \(id): \(text)") }
         guard attachment.hasContainer else {
           attachment.forget()
+          ending.remove(id)
           return steps.next()
         }
         PauseContainer(id, engine, settings).remove { [self] isGone in
-          if isGone { attachment.forget() }
+          if isGone {
+            attachment.forget()
+            ending.remove(id)
+          }
           steps.next()
         }
       }
@@ -65,27 +85,56 @@ final class GroupNetworks {
 
   func close(removingAll: Bool) {
     steps.close()
-    for id in recorded where removingAll {
+    timer?.cancel()
+    for id in NetworkAttachment.recorded(settings) where removingAll {
       let attachment = NetworkAttachment(id, settings)
       attachment.undo().forEach(warn)
+      attachment.forget()
       if attachment.hasContainer { PauseContainer(id, engine, settings).remove { _ in } }
     }
-  }
-
-  private var recorded: [AllocationID] {
-    FileTree.names(in: settings.records, startingWith: NetworkAttachment.recordPrefix)
-      .compactMap { AllocationID(String($0.dropFirst(NetworkAttachment.recordPrefix.count))) }
   }
 
   private func attach(
     _ request: NetworkRequest, to owner: PauseContainer.Running?, then finish: @escaping (NetworkReport) -> Void
   ) {
-    loop.submitWork(
-      { [settings] () -> NetworkReport in
-        var attachment = NetworkAttachment(request.allocation, settings)
-        do throws(TaskFailure) { return .ready(try attachment.attach(request, to: owner)) } catch {
-          return .failed(error)
-        }
-      }, completion: finish)
+    loop.submitWork { [settings] () -> (NetworkReport, NetworkReconciler) in
+      var attachment = NetworkAttachment(request.allocation, settings)
+      var reconciler = NetworkReconciler(settings)
+      do throws(TaskFailure) {
+        let network = try attachment.attach(request, to: owner) { reconciler.clear() }
+        return (.ready(network), reconciler)
+      } catch {
+        return (.failed(error), reconciler)
+      }
+    } completion: { [self] (outcome: (NetworkReport, NetworkReconciler)) in
+      for text in outcome.1.changes + outcome.1.failures { warn(text) }
+      finish(outcome.0)
+    }
+  }
+
+  // MARK: Comparing
+
+  private func scheduleComparison(after delay: Interval) {
+    timer = DelayedCall(on: loop, after: delay) { [weak self] in self?.compare() }
+  }
+
+  private func compare() {
+    // Their pause containers could not be removed.
+    for id in ending.sorted() { disconnect(id) }
+    steps.enqueue { [self] in
+      loop.submitWork { [settings, ending] () -> NetworkReconciler in
+        var reconciler = NetworkReconciler(settings)
+        reconciler.reconcile(NetworkAttachment.recorded(settings).filter { !ending.contains($0) })
+        return reconciler
+      } completion: { [self] (reconciler: NetworkReconciler) in
+        guard steps.isRunning else { return }
+        // A failure that lasts is logged once.
+        for text in reconciler.changes + reconciler.failures.filter({ !failures.contains($0) }) { warn(text) }
+        failures = reconciler.failures
+        for (id, network) in reconciler.moved.sorted(by: { $0.key < $1.key }) { report(id, .ready(network)) }
+        scheduleComparison(after: failures.isEmpty ? Self.comparisonInterval : .minutes(1))
+        steps.next()
+      }
+    }
   }
 }

@@ -7,38 +7,98 @@ import Workload
 /// An allocation's network namespace and its CNI setup. The record is written before anything is created, so that the
 /// next agent can clean up after one that was killed halfway. Blocks.
 struct NetworkAttachment: Sendable {
-  private let allocation: AllocationID
+  let allocation: AllocationID
+  let settings: NetworkSettings
+  var record: JSONObject
   private let file: String
-  private let settings: NetworkSettings
+  /// The absolute path of the agent's records, which tells its networks from those of other agents on the host.
+  private let owner: String
   private let trustedPorts: [PortHolder]
-  private var record: JSONObject
 
-  static let recordPrefix = "network."
-  /// Where `ip netns` looks.
-  private static let namespaces = "/var/run/netns"
+  private static let recordPrefix = "network."
+  /// Has a copy of each record. Like the namespaces, the copies outlast the agent's data directory but not a reboot.
+  private static let copies = "/var/run/nomadd-networks"
 
   init(_ allocation: AllocationID, _ settings: RunnerSettings) {
     self.allocation = allocation
     self.settings = settings.network
     trustedPorts = settings.trustedPorts
     file = "\(settings.records)/\(Self.recordPrefix)\(allocation)"
-    record = FileBytes.readAll(file).flatMap(EngineRequest.json)?.object ?? JSONObject()
+    owner = Self.owner(settings)
+    record = Self.read(file) ?? Self.copy(of: allocation, owner: owner) ?? JSONObject()
   }
 
-  var exists: Bool { unsafe access(file, F_OK) == 0 }
+  /// The allocations for which this agent has begun a network and not forgotten it, sorted.
+  static func recorded(_ settings: RunnerSettings) -> [AllocationID] {
+    let names = FileTree.names(in: settings.records, startingWith: recordPrefix)
+    let own = Set(names.compactMap { AllocationID(String($0.dropFirst(recordPrefix.count))) })
+    let copied = FileTree.names(in: copies).compactMap { AllocationID($0) }
+    return own.union(copied.filter { !own.contains($0) && copy(of: $0, owner: owner(settings)) != nil }).sorted()
+  }
+
+  private static func owner(_ settings: RunnerSettings) -> String {
+    FoundFile(onHost: settings.records)?.place ?? settings.records
+  }
+
+  private static func read(_ file: String) -> JSONObject? {
+    FileBytes.readAll(file).flatMap(EngineRequest.json)?.object
+  }
+
+  private static func copy(of allocation: AllocationID, owner: String) -> JSONObject? {
+    read("\(copies)/\(allocation)").flatMap { $0["owner"]?.string == owner ? $0 : nil }
+  }
+
+  var exists: Bool { record["owner"] != nil || FileTree.status(file) != nil }
   /// Also if the record is damaged.
   var hasContainer: Bool { record["hasContainer"]?.bool ?? exists }
-  private var path: String { "\(Self.namespaces)/\(allocation)" }
+  var path: String { HostNetwork.namespace(of: allocation) }
+  var plugins: [JSONValue] { record["plugins"]?.array ?? [] }
+
+  /// Whether it is of the mode `bridge`.
+  var isBridge: Bool {
+    plugins.contains {
+      $0["name"]?.string == NetworkSettings.bridgeNetwork && $0["bridge"]?.string == settings.bridgeName
+    }
+  }
+
+  /// Its IPv4 address; empty if it has none.
+  var address: String {
+    let addresses = (record["result"]?["ips"]?.array ?? []).compactMap { $0["address"]?.string?.prefix { $0 != "/" } }
+    return String(addresses.first { !$0.hasPrefix("127.") && !$0.contains(":") } ?? "")
+  }
+
+  /// What tasks are told about a complete network.
+  var network: GroupNetwork {
+    let container = record["completeFor"]?.string?.prefix { $0 != " " } ?? ""
+    var network = GroupNetwork(
+      path: path, address: address, container: String(container), hostname: record["hostname"]?.string ?? "")
+    network.resolver = record["dns"].flatMap(Self.resolver) ?? record["result"]?["dns"].flatMap(Self.resolver)
+    return network
+  }
+
+  /// Reads the `dns` of a CNI result; nil if it is empty.
+  private static func resolver(_ dns: JSONValue) -> ResolverSettings? {
+    let texts = { (key: String) in (dns[key]?.array ?? []).compactMap(\.string) }
+    var settings = ResolverSettings()
+    settings.servers = texts("nameservers")
+    settings.searches = texts("search")
+    settings.options = texts("options")
+    if settings.searches.isEmpty, let domain = dns["domain"]?.string, !domain.isEmpty { settings.searches = [domain] }
+    return settings == ResolverSettings() ? nil : settings
+  }
 
   mutating func begin(_ request: NetworkRequest) throws(TaskFailure) {
     record["hasContainer"] = .bool(request.hasContainers)
     try store()
   }
 
-  /// Keeps a complete network and rebuilds any other, such as after a reboot or for a new container.
-  mutating func attach(_ request: NetworkRequest, to owner: PauseContainer.Running?) throws(TaskFailure) -> GroupNetwork
+  /// Keeps a complete network and rebuilds any other, such as after a reboot or for a new container. `clear` is called
+  /// before the plugins add anything.
+  mutating func attach(_ request: NetworkRequest, to container: PauseContainer.Running?, clear: () -> Void)
+    throws(TaskFailure) -> GroupNetwork
   {
-    let run = owner.map { "\($0.id) \($0.namespace)" } ?? ""
+    let run = container.map { "\($0.id) \($0.namespace)" } ?? ""
+    _ = try restoreNamespace()
     if record["completeFor"]?.string != run || !NetworkNamespace.exists(path) {
       // Leftovers of the old network may be impossible to remove, but do not affect the new one.
       _ = undo()
@@ -46,39 +106,64 @@ struct NetworkAttachment: Sendable {
       if plugins.contains(where: { $0["runtimeConfig"]?["portMappings"] != nil }) {
         try PortHolder.requireFree(request, trusted: trustedPorts)
       }
-      record = ["hasContainer": .bool(request.hasContainers), "plugins": .array(plugins)]
-      try store()
-      unsafe mkdir(Self.namespaces, 0o755)
-      do throws(LoopError) { try NetworkNamespace.keep(owner?.namespace ?? "", at: path) } catch {
-        throw TaskFailure(.setup, "\(error)")
-      }
+      if !plugins.isEmpty { clear() }
       let arguments = request.arguments.map { "\($0.name)=\($0.value.filter { $0 != ";" && $0 != "=" })" }
-      for plugin in plugins {
-        let result = try call("ADD", plugin, arguments: arguments.joined(separator: ";"))
-        record["result"] = result
-        try store()
-      }
-      if request.mode == "bridge" { try allowForwarding() }
-      record["completeFor"] = .string(run)
+        .joined(separator: ";")
+      record = [
+        "arguments": .string(arguments), "hasContainer": .bool(request.hasContainers), "plugins": .array(plugins),
+      ]
       try store()
+      try keepNamespace(container?.namespace ?? "")
+      try addPlugins(arguments: arguments, isRecorded: true)
+      record["completeFor"] = .string(run)
     }
-    let addresses = (record["result"]?["ips"]?.array ?? []).compactMap { $0["address"]?.string?.prefix { $0 != "/" } }
-    return GroupNetwork(
-      path: path, address: String(addresses.first { !$0.hasPrefix("127.") && !$0.contains(":") } ?? ""),
-      container: owner?.id ?? "", hostname: owner?.hostname ?? "")
+    record["hostname"] = .string(container?.hostname ?? "")
+    try store()
+    return network
+  }
+
+  /// Keeps the namespace that `source` refers to at `path`, or a new one if that is empty.
+  func keepNamespace(_ source: String) throws(TaskFailure) {
+    unsafe mkdir(HostNetwork.namespaces, 0o755)
+    do throws(LoopError) { try NetworkNamespace.keep(source, at: path) } catch { throw TaskFailure(.setup, "\(error)") }
+  }
+
+  /// With `isRecorded`, the record is stored after each plugin.
+  mutating func addPlugins(arguments: String, isRecorded: Bool) throws(TaskFailure) {
+    for key in ["result", "dns", "ownRules", "sharedRules"] { record[key] = nil }
+    for plugin in plugins {
+      let result = try call("ADD", plugin, arguments: arguments)
+      record["result"] = result
+      // Not every plugin passes on the name servers of the one before it.
+      if let dns = result?["dns"], Self.resolver(dns) != nil { record["dns"] = dns }
+      if isRecorded { try store() }
+    }
+    if isBridge { try allowForwarding() }
+    // Rules that cannot be read now, or are gone already, are left to the next comparison.
+    if !plugins.isEmpty, let firewall = try? HostNetwork.firewall(), !lacksRules(in: firewall) {
+      recordRules(in: firewall)
+    }
+  }
+
+  /// Returns what could not be removed.
+  func deletePlugins() -> [String] {
+    var failures: [String] = []
+    for plugin in plugins.reversed() {
+      do throws(TaskFailure) { _ = try call("DEL", plugin) } catch { failures.append(error.text) }
+    }
+    return failures
   }
 
   /// Returns what could not be removed.
   func undo() -> [String] {
-    var failures: [String] = []
-    for plugin in (record["plugins"]?.array ?? []).reversed() {
-      do throws(TaskFailure) { _ = try call("DEL", plugin) } catch { failures.append(error.text) }
-    }
-    NetworkNamespace.release(path)
-    return failures
+    defer { NetworkNamespace.release(path) }
+    return deletePlugins()
   }
 
-  func forget() { unsafe unlink(file) }
+  func forget() {
+    if Self.copy(of: allocation, owner: owner) != nil { unsafe unlink("\(Self.copies)/\(allocation)") }
+    unsafe unlink(file)
+  }
 
   private func call(_ command: String, _ plugin: JSONValue, arguments: String = "") throws(TaskFailure) -> JSONValue? {
     let type = plugin["type"]?.string ?? ""
@@ -92,12 +177,9 @@ struct NetworkAttachment: Sendable {
       "CNI_NETNS=\(NetworkNamespace.exists(path) ? path : "")", "CNI_PATH=\(settings.pluginPath)",
       "CNI_ARGS=\(arguments)",
     ]
-    // Other agents on this machine share the bridge and the chains, and plugins fail when two create them concurrently.
-    let lock = unsafe open("/var/run/nomadd-cni.lock", O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
-    guard lock >= 0 else { throw TaskDirectory.failure("lock the CNI plugins") }
-    defer { close(lock) }
-    _ = lockf(lock, F_LOCK, 0)
-    let run = ProgramCall([program], input: JSONValue.object(config).serialized, environment: environment)
+    let run = try HostNetwork.exclusively {
+      ProgramCall([program], input: JSONValue.object(config).serialized, environment: environment)
+    }
     let answer = EngineRequest.json(run.output)
     guard run.isSuccess else {
       let reason = answer?["msg"]?.string ?? run.errors
@@ -114,7 +196,16 @@ struct NetworkAttachment: Sendable {
     guard run.isSuccess else { throw TaskFailure(.setup, "iptables: \(run.errors)") }
   }
 
-  private func store() throws(TaskFailure) {
+  mutating func store() throws(TaskFailure) {
+    record["owner"] = .string(owner)
+    try write(to: file)
+    // An agent that is not root cannot write the copy, and can make no network either.
+    if unsafe mkdir(Self.copies, 0o700) == 0 || errno == EEXIST, getuid() == 0 {
+      try write(to: "\(Self.copies)/\(allocation)")
+    }
+  }
+
+  private func write(to file: String) throws(TaskFailure) {
     let draft = file + ".new"
     let descriptor = unsafe open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw TaskDirectory.failure("write \(draft)") }

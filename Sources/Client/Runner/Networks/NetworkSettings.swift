@@ -7,6 +7,8 @@ import Workload
 /// The networks available to groups on this machine, as lists of CNI plugins.
 extension NetworkSettings {
   private static let bridgePlugins = ["bridge", "firewall", "host-local", "loopback", "portmap"]
+  /// What plugins call the network of the mode `bridge`.
+  static let bridgeNetwork = "nomad"
   /// Where operators put their own rules.
   static let adminChain = "NOMAD-ADMIN"
 
@@ -31,6 +33,20 @@ extension NetworkSettings {
       + [NodeAttribute("nomad.bridge.hairpin_mode", "\(usesHairpin)")]
   }
 
+  /// What plugins call the networks: in the comments of their rules, and the directories of their leases.
+  var networkNames: [String] { [Self.bridgeNetwork] + operatorLists.names }
+
+  /// Where `host-local` keeps the leases of all networks.
+  var leaseDirectories: [String] {
+    ([bridge] + operatorLists.values).flatMap { Self.plugins(in: $0).compactMap(Self.leaseDirectory) }
+  }
+
+  /// Nil unless the plugin takes its addresses from `host-local`, which has a file for each with the allocation's ID.
+  static func leaseDirectory(of plugin: JSONValue) -> String? {
+    guard plugin["ipam"]?["type"]?.string == "host-local", let name = plugin["name"]?.string else { return nil }
+    return "\(plugin["ipam"]?["dataDir"]?.string ?? "/var/lib/cni/networks")/\(name)"
+  }
+
   static func find(_ plugin: String, in path: String) -> String? {
     path.split(separator: ":").map { "\($0)/\(plugin)" }.first { unsafe access($0, X_OK) == 0 }
   }
@@ -52,12 +68,19 @@ extension NetworkSettings {
         ])
       }
     }
-    return (list["plugins"]?.array ?? [list]).map { plugin in
+    return Self.plugins(in: list).map { plugin in
       var config = plugin.object ?? JSONObject()
-      for key in ["name", "cniVersion"] { config[key] = list[key] }
       if plugin["capabilities"]?["portMappings"]?.bool == true {
         config["runtimeConfig"] = ["portMappings": .array(mappings)]
       }
+      return .object(config)
+    }
+  }
+
+  private static func plugins(in list: JSONValue) -> [JSONValue] {
+    (list["plugins"]?.array ?? [list]).map { plugin in
+      var config = plugin.object ?? JSONObject()
+      for key in ["name", "cniVersion"] { config[key] = list[key] }
       return .object(config)
     }
   }
@@ -76,7 +99,7 @@ extension NetworkSettings {
       ["type": "firewall", "backend": "iptables", "iptablesAdminChainName": .string(Self.adminChain)],
       ["type": "portmap", "capabilities": ["portMappings": true], "snat": true],
     ]
-    return ["cniVersion": "0.4.0", "name": "nomad", "plugins": .array(plugins)]
+    return ["cniVersion": "0.4.0", "name": .string(Self.bridgeNetwork), "plugins": .array(plugins)]
   }
 
   private var operatorLists: NameMap<JSONValue> {

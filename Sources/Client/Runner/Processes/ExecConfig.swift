@@ -66,10 +66,14 @@ struct ExecConfig {
     held: [String], bounding: [String]
   ) {
     let added = added.map(DockerSettings.plainName)
-    if let unknown = added.first(where: { $0 != "all" && !DockerSettings.capabilities.contains($0) }) {
+    let dropped = dropped.map(DockerSettings.plainName)
+    for (key, names) in [("cap_add", added), ("cap_drop", dropped)] {
+      guard let unknown = names.first(where: { $0 != "all" && !DockerSettings.capabilities.contains($0) }) else {
+        continue
+      }
       throw TaskFailure(
         .driver,
-        "failed driver config validation: cap_add configured with capabilities not supported by system: \(unknown)")
+        "failed driver config validation: \(key) configured with capabilities not supported by system: \(unknown)")
     }
     let usual = DockerSettings.engineCapabilities.filter { $0 != "net_raw" }
     let harmless = ["net_bind_service"]
@@ -81,32 +85,23 @@ struct ExecConfig {
         "driver does not allow the following capabilities: \(refused.joined(separator: ", "))", key: "cap_add",
         driver: "exec")
     }
-    let dropped = Set(dropped.map(DockerSettings.plainName))
     let kept = usual.filter { allowed.contains($0) && !dropped.contains($0) && !dropped.contains("all") }
     let held = kept.filter { isRoot || harmless.contains($0) }
     return (Set(held + wanted).sorted(), Set(kept + wanted).sorted())
   }
 
-  /// The path inside the container: in the task's directory, or else in a host directory.
-  func program(in directory: TaskDirectory, onHost: (String) -> String? = { $0 }) throws(TaskFailure) -> String {
+  /// The path inside the task, wherever the file comes from: below `/local`, below the root, or for a mere name in the
+  /// usual directories and then in those of `path`, the task's `PATH`.
+  func program(in directory: TaskDirectory, _ tree: TaskTree, path: String? = nil) throws(TaskFailure) -> String {
     let isPath = command.unicodeScalars.contains("/")
-    let own = try directory.path("")
-    let isPlain = !command.pathParts.contains("..")
-    for path in ["/local/\(command)", "/\(command)"].map(\.canonicalPath) where isPlain {
-      let place = try directory.path(path)
-      do throws(AllocationTree.Failure) {
-        let file = try directory.tree.resolve(place, links: .followed)
-        guard file.kind == S_IFREG else { continue }
-        if file.path.isWithin(own) { directory.makeExecutable("../\(file.path)") }
-      } catch {
-        // The runtime resolves such a link inside the task's root.
-        guard error == .escapes else { continue }
-      }
-      return path
-    }
-    let places = isPath ? [command] : ["/usr/local/bin", "/usr/bin", "/bin"].map { "\($0)/\(command)" }
-    for path in places.map(\.canonicalPath) where isPlain && path.isAbsolutePath {
-      if onHost(path).flatMap({ FoundFile(onHost: $0) })?.kind == S_IFREG { return path }
+    let searched = ["/usr/local/bin", "/usr/bin", "/bin"] + (path ?? "").fields(separatedBy: ":").prefix(64)
+    let parents = ["/local", "/"] + (isPath ? [] : searched.filter(\.isAbsolutePath))
+    for parent in parents where !command.pathParts.contains("..") {
+      let candidate = "\(parent)/\(command)".canonicalPath
+      guard let place = tree.resolve(candidate), place.file?.kind == S_IFREG else { continue }
+      // This opens the path in the task's own directory, so it changes nothing that is mounted there.
+      directory.makeExecutable(place.path)
+      return candidate
     }
     throw TaskFailure(
       .driver,

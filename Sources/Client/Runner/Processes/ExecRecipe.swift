@@ -28,10 +28,6 @@ struct ExecRecipe: ProcessRecipe {
       .sorted { ($0.1, $0.0) < ($1.1, $1.0) }
   }
 
-  private func hostPath(of path: String) -> String? {
-    shown.compactMap { source, target in path.path(below: target).map { "\(source)/\($0)".canonicalPath } }.last
-  }
-
   private func name(_ task: TaskSpecification) -> String { "\(task.id.allocation).\(task.id.task)" }
 
   /// The runtime accepts only letters, digits and `_+-.` in a name.
@@ -76,12 +72,14 @@ struct ExecRecipe: ProcessRecipe {
     }
     let bundle = "\(state)/bundles/\(name(task))"
     // The paths are resolved here, because some are relative to the agent's working directory.
-    var views = HostViews(in: "\(bundle)/views", hiding: hiddenPaths.compactMap { FoundFile(onHost: $0)?.place })
+    let views = HostViews(in: "\(bundle)/views", hiding: hiddenPaths.compactMap { FoundFile(onHost: $0)?.place })
     for path in [state, "\(state)/bundles", bundle, views.directory] {
       if unsafe mkdir(path, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
     }
+    pins.release()
+    let mounts = try mounts(of: task, in: directory, views)
     var writer = JSONWriter()
-    writer.write(try specification(task, config, user, &views, in: directory))
+    writer.write(try specification(task, config, user, mounts, in: directory))
     let file = "\(bundle)/config.json"
     unsafe unlink(file)
     if let memory, unsafe symlink("\(memory)/\(name(task)).json", file) != 0 {
@@ -100,30 +98,21 @@ struct ExecRecipe: ProcessRecipe {
       words = ["/bin/sh", "-c", script, runtime, state, container(task)] + words.dropFirst()
     }
     return ProcessCommand(
-      program: agentProgram, arguments: [HostViews.word] + views.arguments(running: words), directory: "/",
+      program: agentProgram, arguments: [HostViews.word] + mounts.views.arguments(running: words), directory: "/",
       environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"], pidFile: pidFile)
-  }
-
-  /// The group's own name servers. The file is in the bundle, where no task can replace it with a link.
-  private func resolver(_ task: TaskSpecification) throws(TaskFailure) -> [JSONValue] {
-    guard let file = task.files.first(where: { $0.path == TaskSpecification.resolverPath }) else { return [] }
-    let path = "\(state)/bundles/\(name(task))/\(file.path)"
-    FileBytes.replace(path, with: file.bytes)
-    guard unsafe chmod(path, 0o644) == 0 else { throw TaskDirectory.failure("write \(path)") }
-    return [["destination": "/etc/resolv.conf", "options": ["bind", "ro"], "source": .string(path), "type": "bind"]]
   }
 
   // MARK: The container
 
   private func specification(
-    _ task: TaskSpecification, _ config: ExecConfig, _ user: HostUser, _ views: inout HostViews,
+    _ task: TaskSpecification, _ config: ExecConfig, _ user: HostUser, _ mounts: ExecMounts,
     in directory: TaskDirectory
   ) throws(TaskFailure) -> JSONValue {
     var environment = task.environment
     for (name, value) in [("HOME", user.home), ("LOGNAME", user.name), ("USER", user.name)] {
       environment[name] = value
     }
-    let arguments = [try config.program(in: directory, onHost: hostPath)] + config.arguments
+    let arguments = [try config.program(in: directory, mounts.tree, path: environment["PATH"])] + config.arguments
     let namespaces = try config.namespaces(within: restrictions)
     let capabilities = try config.capabilities(isRoot: user.id == 0, within: restrictions)
     let list = { (names: [String]) in JSONValue.array(names.map { .string("CAP_" + $0.uppercased()) }) }
@@ -144,9 +133,7 @@ struct ExecRecipe: ProcessRecipe {
         "uid": .integer(Int64(user.id)), "umask": 18,
       ],
     ]
-    pins.release()
-    let (root, shared) = (try pins.pin(directory.task), try pins.pin("\(directory.allocation)/alloc"))
-    let mounts = try mounts(shared: shared, volumes: task.mounts, &views) + resolver(task)
+    let root = try pins.pin(directory.task)
     return [
       "linux": [
         "cgroupsPath": .string("/\(ControlGroup.parentName)/\(name(task))"),
@@ -159,7 +146,7 @@ struct ExecRecipe: ProcessRecipe {
         "resources": .object(limits(task)),
         "seccomp": SeccompProfile.make(for: capabilities.held),
       ],
-      "mounts": .array(mounts), "ociVersion": "1.0.2",
+      "mounts": .array(mounts.list), "ociVersion": "1.0.2",
       "process": process,
       "root": ["path": .string(root), "readonly": false],
     ]
@@ -185,32 +172,32 @@ struct ExecRecipe: ProcessRecipe {
 
   // MARK: Mounts
 
-  private func mount(_ target: String, _ type: String, _ source: String, _ options: [String]) -> JSONValue {
-    [
-      "destination": .string(target), "options": .array(options.map { .string($0) }), "source": .string(source),
-      "type": .string(type),
-    ]
+  private func mounts(of task: TaskSpecification, in directory: TaskDirectory, _ views: HostViews) throws(TaskFailure)
+    -> ExecMounts
+  {
+    var mounts = try ExecMounts(directory, shared: try pins.pin("\(directory.allocation)/alloc"), views: views)
+    for (source, target) in shown where unsafe access(source, F_OK) == 0 {
+      try mounts.addView(of: source, at: target, isReadOnly: true)
+    }
+    // An outer volume would hide an inner one that the job names before it.
+    let depth = { (volume: TaskMount) in volume.destination.canonicalPath.pathParts.count }
+    for volume in task.mounts.sorted(by: { depth($0) < depth($1) }) {
+      try mounts.addView(
+        of: volume.source, at: volume.destination, isReadOnly: volume.isReadOnly, options: [volume.propagation])
+    }
+    try addResolver(of: task, to: &mounts)
+    return mounts
   }
 
-  private func mounts(shared: String, volumes: [TaskMount], _ views: inout HostViews) -> [JSONValue] {
-    let safe = ["nosuid", "noexec", "nodev"]
-    var list = [
-      mount("/proc", "proc", "proc", safe),
-      mount("/dev", "tmpfs", "tmpfs", ["nosuid", "strictatime", "mode=755", "size=65536k"]),
-      mount(
-        "/dev/pts", "devpts", "devpts", ["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"]),
-      mount("/dev/shm", "tmpfs", "shm", safe + ["mode=1777", "size=65536k"]),
-      mount("/dev/mqueue", "mqueue", "mqueue", safe),
-      mount("/sys", "sysfs", "sysfs", safe + ["ro"]),
-      mount("/alloc", "bind", shared, ["rbind", "rw"]),
-    ]
-    for (source, target) in shown where unsafe access(source, F_OK) == 0 {
-      list.append(mount(target, "bind", views.add(source, isReadOnly: true), ["rbind", "ro"]))
-    }
-    for volume in volumes {
-      let options = ["rbind", volume.isReadOnly ? "ro" : "rw", volume.propagation]
-      list.append(mount(volume.destination, "bind", views.add(volume.source, isReadOnly: volume.isReadOnly), options))
-    }
-    return list
+  /// The task's own name servers, or else the host's if the task would not find them: the host's file may be a link to
+  /// a directory that the task does not see. The file is in the bundle, where no task can replace it with a link.
+  private func addResolver(of task: TaskSpecification, to mounts: inout ExecMounts) throws(TaskFailure) {
+    // An empty file is the mount point of an earlier run.
+    let isMissing = mounts.tree.resolve(HostResolver.path).map { $0.file?.size ?? 0 == 0 } ?? false
+    guard let resolver = task.resolver ?? (isMissing ? HostResolver.read(HostResolver.path) : nil) else { return }
+    let path = "\(state)/bundles/\(name(task))/\(TaskSpecification.resolverPath)"
+    FileBytes.replace(path, with: Array(resolver.file.utf8))
+    guard unsafe chmod(path, 0o644) == 0 else { throw TaskDirectory.failure("write \(path)") }
+    try mounts.addFile(path, at: HostResolver.path)
   }
 }

@@ -29,6 +29,14 @@ struct HostViews {
   struct View: Hashable {
     let source: String
     let isReadOnly: Bool
+    /// Where the runtime will mount something else in it.
+    var mountPoints: [Entry] = []
+  }
+
+  struct Entry: Hashable {
+    /// Relative to its view, and without links.
+    let path: String
+    let isDirectory: Bool
   }
 
   /// The command of the agent's program that calls `runTaskMounts`.
@@ -45,16 +53,22 @@ struct HostViews {
     self.hiddenPaths = hiddenPaths
   }
 
-  /// Returns the path at which the runtime will find the view.
-  mutating func add(_ source: String, isReadOnly: Bool) -> String {
-    let view = View(source: source, isReadOnly: isReadOnly)
-    if !views.contains(view) { views.append(view) }
-    return "\(directory)/\(views.prefix { $0 != view }.count)"
+  /// Returns the view's number, and the path at which the runtime will find it.
+  mutating func add(_ source: String, isReadOnly: Bool) -> (number: Int, path: String) {
+    views.append(View(source: source, isReadOnly: isReadOnly))
+    return (views.count - 1, "\(directory)/\(views.count - 1)")
   }
+
+  /// The runtime cannot make a mount point in a read-only view by itself.
+  mutating func addMountPoint(_ entry: Entry, to number: Int) { views[number].mountPoints.append(entry) }
 
   /// What follows `word`, to make the views and then run `command`.
   func arguments(running command: [String]) -> [String] {
-    let pairs = hiddenPaths.map { ["hide", $0] } + views.map { [$0.isReadOnly ? "ro" : "rw", $0.source] }
+    var pairs = hiddenPaths.map { ["hide", $0] }
+    for view in views {
+      pairs.append([view.isReadOnly ? "ro" : "rw", view.source])
+      pairs += view.mountPoints.map { [$0.isDirectory ? "directory" : "file", $0.path] }
+    }
     return [directory] + pairs.joined() + ["--"] + command
   }
 
@@ -66,7 +80,13 @@ struct HostViews {
     var views: [View] = []
     while let kind = rest.popFirst(), kind != "--" {
       guard let path = rest.popFirst() else { return nil }
-      if kind == "hide" { hidden.append(path) } else { views.append(View(source: path, isReadOnly: kind != "rw")) }
+      switch kind {
+      case "hide": hidden.append(path)
+      case "directory", "file":
+        guard let last = views.indices.last else { return nil }
+        views[last].mountPoints.append(Entry(path: path, isDirectory: kind == "directory"))
+      default: views.append(View(source: path, isReadOnly: kind != "rw"))
+      }
     }
     var result = HostViews(in: directory, hiding: hidden)
     result.views = views
@@ -76,12 +96,16 @@ struct HostViews {
   /// Moves this process into a new mount namespace, and makes the views there.
   fileprivate func make() throws(TaskFailure) {
     guard HostSystem.enterOwnMounts(), unsafe mount("tmpfs", directory, "tmpfs", 0, "mode=700") == 0,
-      let parent = FoundFile(onHost: directory)?.place
+      let parent = FoundFile(onHost: directory)?.place, unsafe mkdir("\(parent)/scratch", 0o700) == 0
     else { throw TaskDirectory.failure("make a mount namespace for the task") }
     var readOnly: [String] = []
+    var shadows = ShadowDirectories(scratch: "\(parent)/scratch")
     for (index, view) in views.enumerated() {
       let place = "\(parent)/\(index)"
       try bind(view.source, to: place)
+      for entry in view.mountPoints {
+        try shadows.makeMountPoint(entry.path, isDirectory: entry.isDirectory, in: place)
+      }
       if view.isReadOnly { readOnly.append(place) }
     }
     guard let points = MountPoint.all else { throw TaskDirectory.failure("read the table of mounts") }

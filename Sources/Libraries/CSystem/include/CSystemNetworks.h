@@ -10,4 +10,15 @@ int csystem_is_namespace(const char *path);
 /// Moves the calling thread into the namespace. Returns 0 or a negative errno.
 int csystem_network_enter(const char *path);
 
+/// A network device of the calling thread's namespace.
+struct csystem_link {
+  int index;
+  /// The index of the bridge that it is a port of, or 0.
+  int master;
+  int is_up;
+};
+
+/// Returns 0 or a negative errno, which is -ENODEV if there is no such device.
+int csystem_link_find(const char *name, struct csystem_link *link);
+
 #endif

@@ -44,13 +44,15 @@ public struct NetworkStatus: Record, Hashable, Sendable {
   public var address = ""
   /// The interface that has `address`.
   public var interfaceName = ""
+  /// The resolver that the network's CNI plugins name; nil if they name none.
+  public var resolver: ResolverSettings?
 
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
     field("Address", &address)
     field.unread("AddressIPv6", String.self)
-    field.derived("DNS", Encoded<ResolverSettings>())
+    field("DNS", &resolver)
     field("InterfaceName", &interfaceName)
   }
 }

@@ -1,0 +1,76 @@
+import Base
+import Client
+import Glibc
+import Reactor
+import Workload
+
+/// The parts of the host's network that all agents on it share. Blocks.
+enum HostNetwork {
+  /// Where `ip netns` looks.
+  static let namespaces = "/var/run/netns"
+  static let forwardingSwitch = "/proc/sys/net/ipv4/ip_forward"
+
+  static func namespace(of allocation: AllocationID) -> String { "\(namespaces)/\(allocation)" }
+
+  /// Keeps other agents on this host from changing the bridge and the chains meanwhile. Plugins fail when two create
+  /// them concurrently. Calls must not nest.
+  static func exclusively<Value>(_ body: () throws(TaskFailure) -> Value) throws(TaskFailure) -> Value {
+    let lock = unsafe open("/var/run/nomadd-cni.lock", O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
+    guard lock >= 0 else { throw TaskDirectory.failure("lock the CNI plugins") }
+    defer { close(lock) }
+    _ = lockf(lock, F_LOCK, 0)
+    return try body()
+  }
+
+  static func firewall() throws(TaskFailure) -> FirewallRules {
+    let run = ProgramCall(["iptables-save"], outputBytesMax: 64 << 20)
+    guard run.isSuccess else { throw TaskFailure(.setup, "iptables-save: \(run.errors)") }
+    return FirewallRules(saved: String(decoding: run.output, as: UTF8.self))
+  }
+
+  /// Applies a `script` of `FirewallRules`.
+  static func changeFirewall(_ script: String) throws(TaskFailure) {
+    let run = ProgramCall(["iptables-restore", "--wait", "--noflush"], input: Array(script.utf8))
+    guard run.isSuccess else { throw TaskFailure(.setup, "iptables-restore: \(run.errors)") }
+  }
+
+  /// The directory in `/proc` of one process in each network namespace, by the inode of the namespace.
+  static func processesByNamespace() -> [UInt64: String] {
+    var found: [UInt64: String] = [:]
+    for name in FileTree.names(in: "/proc") where Int32(name) != nil {
+      if let inode = inode(of: "/proc/\(name)/ns/net"), found[inode] == nil { found[inode] = "/proc/\(name)" }
+    }
+    return found
+  }
+
+  /// Follows links.
+  static func inode(of path: String) -> UInt64? { FoundFile(onHost: path)?.status.map { UInt64($0.st_ino) } }
+
+  /// Whether the host has this IPv4 address. True if that cannot be found out.
+  static func has(_ address: String) -> Bool {
+    var list: UnsafeMutablePointer<ifaddrs>?
+    guard unsafe getifaddrs(&list) == 0 else { return true }
+    defer { unsafe freeifaddrs(list) }
+    var next = unsafe list
+    while let entry = unsafe next?.pointee {
+      unsafe next = entry.ifa_next
+      guard let own = unsafe entry.ifa_addr, unsafe Int32(own.pointee.sa_family) == AF_INET else { continue }
+      let number = unsafe UnsafeRawPointer(own).loadUnaligned(as: sockaddr_in.self).sin_addr.s_addr
+      if IPAddress.v4(UInt32(bigEndian: number)) == IPAddress(address) { return true }
+    }
+    return false
+  }
+
+  /// The IPv4 addresses in the network namespace of a process, which is given by its directory in `/proc`.
+  static func addresses(of process: String) -> Set<String> {
+    // The table of routes has a line `|-- ADDRESS`, and below it `/32 host LOCAL` if the namespace has that address.
+    var found: Set<String> = []
+    var address = ""
+    for line in (FileBytes.read("\(process)/net/fib_trie", maximum: 64 << 20) ?? "").split(separator: "\n") {
+      let words = line.split(separator: " ")
+      if words.first == "|--", let last = words.last { address = String(last) }
+      if words == ["/32", "host", "LOCAL"] { found.insert(address) }
+    }
+    return found
+  }
+}

@@ -1,0 +1,115 @@
+import Base
+import Client
+import Glibc
+import HTTP
+import Reactor
+import Workload
+
+/// Comparing a complete network with its record, and restoring what others have removed or changed. Only the host's
+/// side is compared: a task that may change its own namespace, such as a VPN, means to.
+extension NetworkAttachment {
+  /// Whether the plugins have all succeeded, and the namespace has not gone since, as it does at a reboot.
+  var isLive: Bool { record["completeFor"] != nil && NetworkNamespace.exists(path) }
+
+  private var hostDevices: [String] {
+    let interfaces = record["result"]?["interfaces"]?.array ?? []
+    return interfaces.filter { $0["sandbox"] == nil }.compactMap { $0["name"]?.string }
+  }
+
+  /// The host's ends of the cables into the namespace. Their names are random, and they go when the namespace does.
+  private var cables: [String] { hostDevices.filter { $0.hasPrefix("veth") } }
+
+  private func plugin(ofType type: String) -> JSONValue? { plugins.first { $0["type"]?.string == type } }
+
+  /// Gives the namespace its file again if that was deleted while tasks run in it. Returns whether it has done so.
+  func restoreNamespace() throws(TaskFailure) -> Bool {
+    // The kernel reuses the inode of a namespace that is gone, so a cable must show that this one is not.
+    guard record["completeFor"] != nil, !NetworkNamespace.exists(path), let inode = record["namespace"]?.string,
+      let cable = cables.first, try Self.device(cable) != nil,
+      let process = UInt64(inode).flatMap({ HostNetwork.processesByNamespace()[$0] }),
+      let file = FoundFile(onHost: "\(process)/ns/net"), file.status.map({ "\($0.st_ino)" }) == inode
+    else { return false }
+    defer { withExtendedLifetime(file) {} }
+    try keepNamespace(file.link)
+    return true
+  }
+
+  /// What is wrong with the host's devices, as a sentence; nil if nothing is.
+  func deviceFault() throws(TaskFailure) -> String? {
+    let bridge = plugin(ofType: "bridge")
+    let bridgeName = bridge.map { $0["bridge"]?.string ?? "cni0" }
+    var master: NetworkDevice?
+    if let bridgeName { master = try Self.device(bridgeName) }
+    for name in hostDevices {
+      guard let device = try Self.device(name) else { return "the device \(name) was gone" }
+      guard device.isUp else { return "the device \(name) was down" }
+      if let master, cables.contains(name), device.master != master.index { return "\(name) was not on its bridge" }
+    }
+    let gateways = (record["result"]?["ips"]?.array ?? []).compactMap { $0["gateway"]?.string }
+    guard bridge?["isGateway"]?.bool == true, let gateway = gateways.first(where: { !$0.contains(":") }) else {
+      return nil
+    }
+    return HostNetwork.has(gateway) ? nil : "the bridge had lost its address \(gateway)"
+  }
+
+  private static func device(_ name: String) throws(TaskFailure) -> NetworkDevice? {
+    do throws(LoopError) { return try NetworkDevice.named(name) } catch { throw TaskFailure(.setup, "\(error)") }
+  }
+
+  /// Calls the plugins again in the same namespace, so that the tasks keep their sockets, and if possible their
+  /// address. The record changes only after a success, so an interrupted attempt is repeated.
+  mutating func reconnect() throws(TaskFailure) {
+    let arguments = record["arguments"]?.string ?? "IgnoreUnknown=true"
+    var next = self
+    // Plugins fail to delete what is gone already. What matters is whether they can add it.
+    _ = deletePlugins()
+    do throws(TaskFailure) {
+      // `host-local` takes the address to give from the argument `IP`.
+      try next.addPlugins(arguments: address.isEmpty ? arguments : "\(arguments);IP=\(address)", isRecorded: false)
+    } catch {
+      _ = next.deletePlugins()
+      try next.addPlugins(arguments: arguments, isRecorded: false)
+    }
+    try next.store()
+    self = next
+  }
+
+  /// Writes the lease of `host-local` again if it is gone, or another group could get the same address. Returns whether
+  /// it has done so.
+  func restoreLease() throws(TaskFailure) -> Bool {
+    guard !address.isEmpty, let directory = plugins.compactMap(NetworkSettings.leaseDirectory).first,
+      FileTree.status("\(directory)/\(address)") == nil
+    else { return false }
+    for place in ["\(directory)/..".canonicalPath, directory] { unsafe mkdir(place, 0o755) }
+    FileBytes.replace("\(directory)/\(address)", with: Array("\(allocation)\r\n\(GroupNetwork.interface)".utf8))
+    guard FileTree.status("\(directory)/\(address)") != nil else {
+      throw TaskDirectory.failure("write \(directory)/\(address)")
+    }
+    return true
+  }
+
+  /// Whether the host must forward packets for it.
+  var needsForwarding: Bool { plugin(ofType: "bridge")?["isGateway"]?.bool == true }
+
+  // MARK: The firewall
+
+  /// What the plugins have written; nil if an earlier version of the agent has made the network.
+  var recordedRules: (own: [FirewallRules.Rule], shared: [FirewallRules.Rule])? {
+    guard let own = record["ownRules"]?.string, let shared = record["sharedRules"]?.string else { return nil }
+    return (FirewallRules(saved: own).rules, FirewallRules(saved: shared).rules)
+  }
+
+  /// Notes the rules that the network has now as those that it should have. Call `store` afterwards.
+  mutating func recordRules(in firewall: FirewallRules) {
+    let own = firewall.rules(of: allocation, address: address)
+    record["ownRules"] = .string(FirewallRules.saved(own))
+    record["sharedRules"] = .string(
+      FirewallRules.saved(own.isEmpty ? [] : firewall.sharedRules(bridge: settings.bridgeName)))
+    record["namespace"] = HostNetwork.inode(of: path).map { .string("\($0)") }
+  }
+
+  /// Without `recordedRules`, all that is known is that the mode `bridge` has rules in two tables.
+  func lacksRules(in firewall: FirewallRules) -> Bool {
+    isBridge && Set(firewall.rules(of: allocation, address: address).map(\.table)) != ["filter", "nat"]
+  }
+}

@@ -1,0 +1,70 @@
+import Base
+import Client
+import Glibc
+import HTTP
+
+/// The mounts of an `exec` task, in the order in which the runtime makes them, and the tree that results.
+struct ExecMounts {
+  /// The `mounts` of the runtime's specification.
+  private(set) var list: [JSONValue] = []
+  private(set) var views: HostViews
+  private(set) var tree: TaskTree
+
+  /// Begins with what every task has. `shared` is where the runtime finds the allocation's shared directory.
+  init(_ directory: TaskDirectory, shared: String, views: HostViews) throws(TaskFailure) {
+    self.views = views
+    tree = try TaskTree(directory, hiding: views.hiddenPaths)
+    let safe = ["nosuid", "noexec", "nodev"]
+    append("/proc", "proc", "proc", safe)
+    append("/dev", "tmpfs", "tmpfs", ["nosuid", "strictatime", "mode=755", "size=65536k"])
+    append("/dev/pts", "devpts", "devpts", ["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"])
+    append("/dev/shm", "tmpfs", "shm", safe + ["mode=1777", "size=65536k"])
+    append("/dev/mqueue", "mqueue", "mqueue", safe)
+    append("/sys", "sysfs", "sysfs", safe + ["ro"])
+    append("/alloc", "bind", shared, ["rbind", "rw"])
+    for path in ["/proc", "/dev", "/sys"] { tree.mount(nil, at: path) }
+  }
+
+  /// Shows a directory or file of the host, through a view. Outer destinations must come first.
+  mutating func addView(of source: String, at destination: String, isReadOnly: Bool, options: [String] = [])
+    throws(TaskFailure)
+  {
+    guard let file = FoundFile(onHost: source) else { throw TaskDirectory.failure("mount \(source)") }
+    let path = try prepare(destination, isDirectory: file.kind == S_IFDIR)
+    let view = views.add(source, isReadOnly: isReadOnly)
+    tree.mount(file, at: path, view: isReadOnly ? view.number : nil)
+    append(path, "bind", view.path, ["rbind", isReadOnly ? "ro" : "rw"] + options)
+  }
+
+  /// Shows a file that the agent has written for the task, read-only.
+  mutating func addFile(_ source: String, at destination: String) throws(TaskFailure) {
+    append(try prepare(destination, isDirectory: false), "bind", source, ["bind", "ro"])
+  }
+
+  /// Returns the destination without links, and sees to it that the runtime can mount something there.
+  private mutating func prepare(_ destination: String, isDirectory: Bool) throws(TaskFailure) -> String {
+    let refusal = { (reason: String) in
+      TaskFailure(.setup, "cannot mount anything at \(destination.quoted): \(reason); choose another destination")
+    }
+    guard let place = tree.resolve(destination) else {
+      throw refusal("the path leads through a file, or through too many links")
+    }
+    guard place.path != "/", place.path.path(below: "/proc") == nil else {
+      throw refusal("that would hide the task's own \(place.path == "/" ? "directory" : "/proc")")
+    }
+    if let file = place.file, (file.kind == S_IFDIR) != isDirectory {
+      throw refusal(isDirectory ? "a directory cannot replace a file" : "a file cannot replace a directory")
+    }
+    if let view = place.view, place.file == nil || !isDirectory {
+      views.addMountPoint(HostViews.Entry(path: view.path, isDirectory: isDirectory), to: view.number)
+    }
+    return place.path
+  }
+
+  private mutating func append(_ target: String, _ type: String, _ source: String, _ options: [String]) {
+    list.append([
+      "destination": .string(target), "options": .array(options.map { .string($0) }), "source": .string(source),
+      "type": .string(type),
+    ])
+  }
+}

@@ -1,0 +1,72 @@
+import Client
+import Glibc
+
+/// The files of an `exec` task as it will see them: its directory, with directories of the host and volumes mounted in
+/// it. Links lead where they will for the task.
+///
+/// Tasks can change their directories at any time, so this tells what is likely, and no guard may depend on it. Paths
+/// are opened part by part, so that no link makes the agent look outside the tree.
+struct TaskTree {
+  /// Where a path leads.
+  struct Place {
+    /// Absolute, and without links.
+    let path: String
+    /// Nil if nothing is there.
+    let file: FoundFile?
+    /// The read-only view that it is in, by the number that `mount` was given, and its path there.
+    let view: (number: Int, path: String)?
+  }
+
+  private let root: FoundFile
+  private let hiddenPaths: [String]
+  private var mounts: [String: (source: FoundFile?, view: Int?)] = [:]
+
+  /// For one path, with the parts of all its links.
+  private static let maximumParts = 256
+
+  /// The directories among `hiddenPaths`, which are host paths without links, appear empty.
+  init(_ directory: TaskDirectory, hiding hiddenPaths: [String] = []) throws(TaskFailure) {
+    root = try directory.open("")
+    self.hiddenPaths = hiddenPaths
+    mount(try directory.open("../alloc"), at: "/alloc")
+  }
+
+  /// `path` is that of a `Place`. Without a source, nothing is known of what the mount holds.
+  mutating func mount(_ source: FoundFile?, at path: String, view: Int? = nil) {
+    mounts = mounts.filter { $0.key.path(below: path) == nil }
+    mounts[path] = (source, view)
+  }
+
+  /// Nil if the path has too many parts or links, or leads through something that is no directory.
+  func resolve(_ path: String) -> Place? {
+    let top = Place(path: "/", file: root, view: nil)
+    var way: [Place] = []
+    var parts = path.pathParts[...]
+    for _ in 0...Self.maximumParts {
+      let parent = way.last ?? top
+      guard let name = parts.popFirst() else { return parent }
+      guard parent.file.map({ $0.kind == S_IFDIR }) ?? true else { return nil }
+      if name == ".." {
+        _ = way.popLast()
+        continue
+      }
+      let place = child(name, of: parent)
+      guard place.file?.kind == S_IFLNK, let target = place.file?.target else {
+        way.append(place)
+        continue
+      }
+      if target.isAbsolutePath { way = [] }
+      parts = (target.pathParts + parts)[...]
+    }
+    return nil
+  }
+
+  private func child(_ name: String, of parent: Place) -> Place {
+    let path = "\(parent.path)/\(name)".canonicalPath
+    if let (source, view) = mounts[path] { return Place(path: path, file: source, view: view.map { ($0, "") }) }
+    let file = parent.file.flatMap { directory in
+      hiddenPaths.contains(directory.place ?? "") ? nil : FoundFile(name, in: directory.descriptor)
+    }
+    return Place(path: path, file: file, view: parent.view.map { ($0.number, "\($0.path)/\(name)") })
+  }
+}

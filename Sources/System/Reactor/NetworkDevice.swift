@@ -1,0 +1,21 @@
+import CSystem
+import Glibc
+
+/// A network device of the host, as it is at one moment.
+public struct NetworkDevice: Hashable, Sendable {
+  /// The kernel's number for the device.
+  public let index: Int
+  /// The index of the bridge that the device is a port of; 0 for none.
+  public let master: Int
+  /// Whether the device is switched on, with or without a carrier.
+  public let isUp: Bool
+
+  /// Nil if there is no such device. Throws if the kernel cannot be asked.
+  public static func named(_ name: String) throws(LoopError) -> NetworkDevice? {
+    var link = csystem_link()
+    let code = unsafe csystem_link_find(name, &link)
+    if code == -ENODEV { return nil }
+    guard code == 0 else { throw LoopError(code, "cannot look up the network device \(name)") }
+    return NetworkDevice(index: Int(link.index), master: Int(link.master), isUp: link.is_up != 0)
+  }
+}

@@ -1,0 +1,58 @@
+import Testing
+import Workload
+
+@testable import Runner
+
+@Suite struct FirewallRulesTests {
+  private static let id = RunnerHost.allocation
+  private static let comment = #"name: \"nomad\" id: \"\#(id)\""#
+
+  /// Shortened from what iptables 1.8.9 saves after the CNI plugins 1.1.1, with rules of others in between.
+  private static let saved = """
+    *filter
+    :FORWARD DROP [0:0]
+    :CNI-FORWARD - [0:0]
+    :NOMAD-ADMIN - [0:0]
+    -A FORWARD -m comment --comment "CNI firewall plugin rules" -j CNI-FORWARD
+    -A FORWARD -j DOCKER-USER
+    -A CNI-FORWARD -s 172.26.64.2/32 -j ACCEPT
+    -A CNI-FORWARD -s 172.26.64.20/32 -j ACCEPT
+    -A NOMAD-ADMIN -s 192.0.2.1/32 -j DROP
+    -A NOMAD-ADMIN -d 172.26.64.0/20 -o nomad -j ACCEPT
+    COMMIT
+    *nat
+    :CNI-DN-aad1 - [0:0]
+    :CNI-HOSTPORT-DNAT - [0:0]
+    -A PREROUTING -m addrtype --dst-type LOCAL -j CNI-HOSTPORT-DNAT
+    -A CNI-DN-aad1 -p tcp -m tcp --dport 8001 -j DNAT --to-destination 172.26.64.2:80
+    -A CNI-HOSTPORT-DNAT -p tcp -m comment --comment "dnat \(comment)" -j CNI-DN-aad1
+    -A CNI-HOSTPORT-DNAT -p tcp -m comment --comment "dnat name: \\"podman\\" id: \\"0123abcd\\"" -j CNI-DN-beef
+    COMMIT
+    """
+
+  private let firewall = FirewallRules(saved: Self.saved)
+
+  @Test func `rules are told apart by their allocation, network and address`() {
+    #expect(firewall.allocations(in: ["nomad", "podman"]) == [Self.id])
+    #expect(firewall.allocations(in: ["lab"]) == [])
+    #expect(firewall.addresses(of: Self.id) == ["172.26.64.2"])
+    let own = firewall.rules(of: Self.id, address: "172.26.64.2")
+    #expect(own.map(\.chain) == ["CNI-DN-aad1", "CNI-FORWARD", "CNI-HOSTPORT-DNAT"])
+    #expect(FirewallRules(saved: FirewallRules.saved(own)).rules == own)
+    #expect(firewall.sharedRules(bridge: "nomad").map(\.chain) == ["FORWARD", "NOMAD-ADMIN", "PREROUTING"])
+  }
+
+  @Test func `an allocation's chains go with its rules`() {
+    let lines = firewall.script(removing: firewall.rules(of: Self.id)).split(separator: "\n")
+    #expect(lines.map { $0.prefix(14) } == ["*nat", "-D CNI-DN-aad1", "-D CNI-HOSTPOR", "-X CNI-DN-aad1", "COMMIT"])
+  }
+
+  @Test func `missing chains are made, and the jump from FORWARD comes before the host's own rules`() {
+    let shared = firewall.sharedRules(bridge: "nomad").filter { $0.table == "filter" }
+    let script = FirewallRules(saved: "*filter\n:NOMAD-ADMIN - [0:0]\n").script(removing: [], adding: shared)
+    #expect(
+      script.split(separator: "\n").map { $0.prefix(14) } == [
+        "*filter", "-N CNI-FORWARD", "-I FORWARD -m ", "-A NOMAD-ADMIN", "COMMIT",
+      ])
+  }
+}
