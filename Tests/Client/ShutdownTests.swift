@@ -1,5 +1,6 @@
 import Base
 import Testing
+import Wire
 import Workload
 
 @testable import Client
