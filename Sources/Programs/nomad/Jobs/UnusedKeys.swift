@@ -118,9 +118,6 @@ struct UnusedKeys {
       guard ["git::", "git@", "git:"].contains(where: artifact.source.hasPrefix) else { continue }
       note("artifact.headers", place, "git is not given them; use options { sshkey }, or a user in the address")
     }
-    if task.driver == "raw_exec", !task.volumeMounts.isEmpty {
-      sentences.append("\(place): the driver \"raw_exec\" has no volume_mount, so the task will fail; use exec")
-    }
     guard task.driver == "exec" else { return }
     if task.volumeMounts.contains(where: { !$0.selinuxLabel.isEmpty }) {
       note("volume_mount.selinux_label", place, "the driver \"exec\" relabels no files")
