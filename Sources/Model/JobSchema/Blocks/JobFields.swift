@@ -21,7 +21,7 @@ public final class JobFields: BlockFields {
   public let typeName = text("Type", "type").or("service").inPlace
   /// From 1 to `job_max_priority`; higher ones are placed first.
   public let priority = integer("Priority", "priority").or(50).inPlace
-  /// Asks that a plan is applied whole or not at all.
+  /// Stored and not used: what fits is placed.
   public let isAllAtOnce = flag("AllAtOnce", "all_at_once").inPlace
   /// Where it may run. `*` matches any string.
   public let datacenters = texts("Datacenters", "datacenters").or(["*"]).stage(.leader).inPlace.diff(1)
@@ -49,7 +49,7 @@ public final class JobFields: BlockFields {
   public let migrate = block("Migrate", "migrate", MigrateFields.self).stage(.posted).inPlace
   /// Given to all tasks as `NOMAD_META_...`.
   public let meta = textMap("Meta", "meta", .either)
-  /// A description and links, for people.
+  /// A description and links, for Nomad's web page.
   public let userInterface = block("UI", "ui", UserInterfaceFields.self).inPlace.diff(7)
   /// A task outside any group gets a group of its own, named after it.
   public let looseTasks = blocks("tasks", "task", TaskFields.self).stage(.file)

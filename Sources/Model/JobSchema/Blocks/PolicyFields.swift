@@ -9,7 +9,7 @@ public typealias UpdateStrategy = JobBlock<UpdateFields>
 public final class UpdateFields: BlockFields {
   public static let declaration = BlockDeclaration(UpdateFields(), "UpdateStrategy")
 
-  /// The pause between the steps of a system job.
+  /// Stored and not used; `min_healthy_time` sets the pace.
   public let stagger = duration("Stagger", "stagger").hiddenInDiffs
   /// How many allocations are replaced at a time; 0: all at once, and no deployment.
   public let maxParallel = integer("MaxParallel", "max_parallel")
