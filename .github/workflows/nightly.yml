@@ -20,6 +20,12 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - name: Install make
-        run: apt-get update -q && apt-get install -yq make
+        run: apt-get update -q && apt-get install -yq make curl bzip2
+      # The gates install Consul, Vault, Nomad and Podman from conda-forge with it, and Debian's packages by themselves.
+      - name: Install micromamba
+        run: |
+          curl -fsSL -o /tmp/micromamba.tar.bz2 \
+            https://conda.anaconda.org/conda-forge/linux-64/micromamba-2.9.0-0.tar.bz2
+          tar -xjf /tmp/micromamba.tar.bz2 -C /usr/local bin/micromamba
       - name: Run all checks
         run: FULL=1 .ci/run

@@ -16,6 +16,8 @@ COMMAND = []
 HOME = os.environ.get("NOMADD_SANDBOX")
 # The test's own address, as seen by the machines of `add_machine`.
 ADDRESS = "10.0.0.254"
+# The exit status of a suite that cannot run here. .ci/run counts it as skipped, never as passed.
+SKIPPED = 77
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 
 

@@ -69,7 +69,7 @@ def main():
         return play(wanted)
     if os.geteuid() != 0:
         print("torture: skipped: virtual hosts (network namespaces) need root")
-        return 0
+        return sandbox.SKIPPED
     for tool in ("nft", "ip", "unshare", "nsenter"):
         if not shutil.which(tool):
             sys.exit(f"torture: {tool} is missing; 'scripts/deps.sh checks' installs it")

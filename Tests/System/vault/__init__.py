@@ -112,7 +112,7 @@ def main():
         return inside(wanted)
     if not wanted.vault:
         print("Skipped: there is no vault program; install it, for example from conda-forge, or pass --vault.")
-        return 0
+        return sandbox.SKIPPED
     if "speed" in wanted.part:
         return compare_speed(wanted)
     status = 0
