@@ -8,11 +8,11 @@ import os
 
 from harness import Authority, sandbox
 
-from . import access, access_answers, change_over, clients
+from . import access, access_answers, change_over, clients, mixed
 from .hosts import Site
 
 PARTS = {
-    "their-clients": clients.theirs, "our-clients": clients.ours,
+    "mixed": mixed.run, "their-clients": clients.theirs, "our-clients": clients.ours,
     "change-over": change_over.run, "change-over-snapshots": change_over.with_snapshots,
     "acl-answers": access_answers.run, "acl-regions": access.regions,
     "acl-change-over": access.run, "acl-change-over-snapshots": access.with_snapshots,
@@ -32,12 +32,15 @@ def options():
 
 def main():
     wanted = options()
+    if os.geteuid():
+        print("Skipped: virtual hosts (network namespaces) need root.")
+        return sandbox.SKIPPED
     if not wanted.play:
         return any([sandbox.run("--play", part, keep=wanted.keep) for part in wanted.part or PARTS])
     site = Site(wanted.play, wanted.nomad, os.path.join(wanted.bin, "nomadd"))
     if wanted.secure:
         site.authority = Authority([wanted.nomad], "authority")
-        if not wanted.play.startswith("acl-"):
+        if not wanted.play.startswith(("acl-", "mixed")):
             access.enable(site)
             site.prepare = access.bootstrap
     PARTS[wanted.play](site)
