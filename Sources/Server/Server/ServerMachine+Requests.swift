@@ -230,6 +230,7 @@ extension ServerMachine {
     switch outcome {
     case .reply(let range):
       core.clients.noteAnswer(to: relay, error: nil)
+      if acl.holds(batch.bytes(range), to: relay, core) { return }
       core.respond(relay.caller, &effects) { $0.append(contentsOf: batch.bytes(range)) }
     case .remoteError(let range):
       let text = batch.bytes(range).text()

@@ -27,6 +27,11 @@ enum ACLAuthority {
         "the region \(earlier.quoted) takes \(own.quoted) for authoritative, and that one takes "
           + "\(home.quoted); set the same server.authoritative_region on all servers")
     }
+    // Only our leader knows when this region has the outcome, and holds the reply until then.
+    if case .leader(let address) = core.route, !request.options.forwarded {
+      core.forward(request, to: address, &effects)
+      return true
+    }
     let body = try Redirection(region: home, by: own).packed(over: request.body)
     core.forward(Request(request.caller, request.method, request.name, body.bytes), toRegion: home, &effects)
     return true
@@ -57,6 +62,18 @@ enum ACLAuthority {
 }
 
 extension RPCMethod {
+  /// The table that a global write changes; nil for other methods.
+  var replicatedTable: AccessTable? {
+    switch self {
+    case .aclUpsertPolicies, .aclDeletePolicies: .policies
+    case .aclUpsertRoles, .aclDeleteRolesByID: .roles
+    case .aclUpsertAuthMethods, .aclDeleteAuthMethods: .authMethods
+    case .aclUpsertBindingRules, .aclDeleteBindingRules: .bindingRules
+    case .aclUpsertTokens, .aclDeleteTokens, .aclLogin: .tokens
+    default: nil
+    }
+  }
+
   fileprivate var needsACLs: Bool {
     self != .aclWhoAmI && self != .aclCreateClientIntroductionToken && name.utf8.starts(with: "ACL.".utf8)
   }

@@ -47,6 +47,13 @@ struct ACLReplication {
     followers.reduce(nil) { if case .resting(let until) = $1.step { earliest($0, until) } else { $0 } }
   }
 
+  /// Whether this region has applied what the authoritative one had in the table at `index`. Also true while
+  /// replication is known to fail, since waiting would not help.
+  func hasApplied(_ table: AccessTable, through index: UInt64, _ core: borrowing ServerCore) -> Bool {
+    guard failingSince == nil, let follower = followers.first(where: { $0.table == table }) else { return true }
+    return follower.index >= index && core.replica.appliedIndex >= follower.written
+  }
+
   /// Answers to the calls of an earlier start are ignored.
   mutating func start(_ core: inout ServerCore, _ effects: inout Effects) {
     failingSince = nil

@@ -11,15 +11,29 @@ struct ACLService: Service {
   var lookups = Lookups()
   var replication = ACLReplication()
   private var collectAt: Instant?
+  /// The authoritative region's replies to global writes, until this region has what they announce.
+  private var heldReplies: [HeldReply] = []
+  private var reviewAt: Instant?
 
+  private struct HeldReply {
+    let caller: CallerID
+    let bytes: [UInt8]
+    let table: AccessTable
+    /// Of the write, in the authoritative region.
+    let index: UInt64
+    let until: Instant
+  }
+
+  /// The write has been made, so its reply is sent after this time, or beyond this number, in any case.
+  private static let replyHoldMax = Interval.seconds(3), heldRepliesMax = 1024
+  private static let reviewInterval = Interval.milliseconds(10)
   private static let collectionInterval = Interval.minutes(5)
   private static let oneTimeLife = Interval.minutes(10)
   /// As long as the join tokens that are printed with it.
   private static let firstSignInLife = Interval.hours(1)
 
-  /// Only meaningful while this server leads.
   func deadline(_ core: borrowing ServerCore) -> Instant? {
-    core.region.isEstablished ? earliest(collectAt, replication.deadline) : nil
+    core.region.isEstablished ? earliest(reviewAt, earliest(collectAt, replication.deadline)) : reviewAt
   }
 
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
@@ -48,6 +62,8 @@ struct ACLService: Service {
   }
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+    releaseReplies(&core, &effects)
+    guard core.region.isEstablished else { return }
     replication.handleTimeout(&core, &effects)
     guard let due = collectAt, due <= core.now.instant else { return }
     collectAt = core.now.instant + Self.collectionInterval
@@ -62,6 +78,35 @@ struct ACLService: Service {
       $0.isExpired(at: now) && (ownsGlobal || !$0.isGlobal) && $0.createTime.wall.unixNanoseconds <= latest
     }.map(\.key)
     ACLAuthority.delete(accessors, of: ACLToken.self, &core, &effects)
+  }
+
+  // MARK: Global writes
+
+  /// Keeps the reply to a relayed request if that was a global write which this region does not have yet. Its caller
+  /// may use a new token here at once, or rely on a deleted one being refused.
+  mutating func holds(_ reply: RawSpan, to relay: Relay, _ core: borrowing ServerCore) -> Bool {
+    guard let table = relay.method.replicatedTable, core.region.isEstablished, !ACLAuthority.isHere(core),
+      relay.region == core.configuration.acl.authoritativeRegion, heldReplies.count < Self.heldRepliesMax,
+      let index = try? WriteMeta(decoding: reply).index, !replication.hasApplied(table, through: index, core)
+    else { return false }
+    let now = core.now.instant
+    heldReplies.append(
+      HeldReply(caller: relay.caller, bytes: reply.copy(), table: table, index: index, until: now + Self.replyHoldMax))
+    reviewAt = reviewAt ?? now + Self.reviewInterval
+    return true
+  }
+
+  private mutating func releaseReplies(_ core: inout ServerCore, _ effects: inout Effects) {
+    var kept: [HeldReply] = []
+    for reply in heldReplies {
+      if reply.until > core.now.instant, !replication.hasApplied(reply.table, through: reply.index, core) {
+        kept.append(reply)
+      } else {
+        core.respond(reply.caller, &effects) { $0.append(contentsOf: reply.bytes) }
+      }
+    }
+    heldReplies = kept
+    reviewAt = kept.isEmpty ? nil : core.now.instant + Self.reviewInterval
   }
 
   // MARK: Bootstrap

@@ -199,6 +199,12 @@ extension StreamService {
         if servers.isEmpty { return failStream(id, status, core.noPathText(to: options.region), &core, &effects) }
         return relay(id, to: servers[effects.random.below(servers.count)].address, &core, &effects)
       }
+      // The token may be newer than our state. Streams of nodes are not passed on, since the leader may pass them back.
+      if case .leader(let address) = core.route, task.method == .eventStream, !options.forwarded,
+        (try? core.caller(presenting: options.authToken, from: task.origin)) == nil
+      {
+        return relay(id, to: address, &core, &effects)
+      }
       let caller = try core.authorize(task.method, options, task.request.bytes, from: task.origin)
       if core.configuration.acl.isEnabled {
         let asked = Caller.Target(namespace: options.namespace)
