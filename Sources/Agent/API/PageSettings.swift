@@ -5,7 +5,7 @@ public struct PageSettings: Hashable, Sendable {
   /// Whether `/ui/` serves the web page. The endpoints that it uses do not depend on this.
   public var isEnabled = true
   /// Whether commands print links to the page.
-  public var showsHints = false
+  public var showsHints = true
   /// Shown on every page, to tell clusters apart; empty for none.
   public var label = ""
   /// A CSS colour; empty for the page's own.

@@ -75,9 +75,12 @@ extension Invocation {
     var agent = client
     agent.namespace = ""
     // The command already succeeded, so a failed request only drops the hint.
-    guard let settings = (try? agent.get("/v1/agent/self"))?["config"]?["UI"], settings.flag("Enabled"),
-      settings.flag("ShowCLIHints")
+    guard let configuration = (try? agent.get("/v1/agent/self"))?["config"], let settings = configuration["UI"],
+      settings.flag("Enabled"), settings.flag("ShowCLIHints")
     else { return }
+    // The link is for people, and scripts that use nomadd have never had to skip it. Only nomadd has this setting.
+    let isNomadd = configuration["TrustedNetworks"] != .none
+    guard !isNomadd || console.isTerminal || environment("NOMAD_CLI_SHOW_HINTS") != nil else { return }
     let head = console.styled("==> \(text) in the Web UI:", .bold, .magenta)
     let link = console.styled("\(client.address.text)/ui/\(page)", .blue)
     let lines = (console.usesColor ? "\n" : "\n\n") + "\(head) \(link)\n" + (endsParagraph ? "\n" : "")

@@ -66,7 +66,7 @@ public struct PlacementMetric: Record, Hashable, Sendable {
     field("ConstraintFiltered", &constraintFiltered)
     field("DimensionExhausted", &dimensionExhausted)
     field("NodePool", &nodePool)
-    field("NodesAvailable", &nodesAvailable)
+    field("NodesAvailable", &nodesAvailable, .neverNil)
     field("NodesEvaluated", &nodesEvaluated)
     field("NodesExhausted", &nodesExhausted)
     field("NodesFiltered", &nodesFiltered)
