@@ -97,7 +97,10 @@ import Testing
     player.report("main", .started)
     player.report("main", .checked(number: 1, .exited(code: 1, output: "slow")))
     #expect(player.machine.services.listed.map(\.name) == ["web"])
-    #expect(player.machine.services.forConsul.first?.results.values == [["Status": "warning", "Output": "slow"]])
+    #expect(
+      player.machine.services.forConsul(isAwaited: false).first?.results.values == [
+        ["Status": "warning", "Output": "slow"]
+      ])
   }
 
   @Test func `an unknown port fails the task`() throws {

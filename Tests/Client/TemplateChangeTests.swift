@@ -105,6 +105,21 @@ import Workload
     #expect(player.machine.templates["main"]?.queries == [])
   }
 
+  @Test func `render_templates reads a template's source again`() throws {
+    var allocation = TestAllocation(tasks: [("main", [("Templates", [["DestPath": "f", "SourcePath": "local/s"]])])])
+    allocation.restart = ["Attempts": 2, "Interval": .seconds(60), "Delay": .seconds(2), "RenderTemplates": true]
+    var player = try AllocationPlayer(allocation)
+    for text in ["old", "new"] {
+      let query = try #require(player.machine.templates["main"]?.queries.first)
+      player.report("main", .hook(.answered(query, .success(text))))
+      #expect(files(player) == [text])
+      _ = player.take()
+      player.report("main", .started)
+      player.exit("main", 1)
+      player.wait(.seconds(3))
+    }
+  }
+
   @Test func `a template always sees the services of its own allocation`() throws {
     let allocation = TestAllocation(group: [("Services", [["Name": "db", "Provider": "nomad"]])])
     #expect(files(try running([block("f", "{{len (nomadService `db`)}}")], allocation)) == ["1"])

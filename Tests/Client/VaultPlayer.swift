@@ -143,7 +143,7 @@ struct VaultPlayer {
       case .start(let task):
         for file in task.files { files[file.path] = String(decoding: file.bytes, as: UTF8.self) }
         started.append(task)
-        player.report("main", .started)
+        player.report(task.id.task, .started)
       default: break
       }
     }

@@ -61,6 +61,44 @@ import Workload
     #expect(world.vault.log.count == 1 && Array(world.files.keys) == ["private/vault_token"])
   }
 
+  @Test(arguments: [true, false])
+  func `a token that may expire is replaced before a run that it would not serve`(restartsAgent: Bool) throws {
+    var world = try VaultPlayer([password], block: ["Cluster": "default", "AllowTokenExpiration": true, "Env": true])
+    for (pause, logins) in [(5, 1), (600, 2)] as [(Int64, Int)] {
+      world.run(for: .seconds(pause))
+      if restartsAgent { try world.restartAgent() }
+      world.player.exit("main", 1)
+      world.run(for: .seconds(20))
+      #expect(world.vault.times(of: "login").count == logins && world.started.count == logins + 1)
+      #expect(world.vault.isValid(world.started.last?.environment["VAULT_TOKEN"] ?? "", at: world.now))
+      #expect(world.vault.isValid(world.files["f"] ?? "", at: world.now))
+    }
+  }
+
+  @Test(arguments: ["prestart", "poststart"])
+  func `only a finished prestart task keeps its token and leases, also across a restart of the agent`(hook: String)
+    throws
+  {
+    let members: [(String, Tree)] = [
+      ("Templates", [password]), ("Vault", ["Cluster": "default"]), ("Identities", [["Name": "vault_default"]]),
+      ("Lifecycle", ["Hook": .text(hook)]),
+    ]
+    var world = try VaultPlayer()
+    world.player = try AllocationPlayer(TestAllocation(tasks: [("main", members), ("other", [])]))
+    world.run(for: .seconds(1))
+    world.player.exit("main", 0)
+    world.run(for: .minutes(5))
+    try world.restartAgent()
+    world.player.report("other", .recovered)
+    world.run(for: .minutes(5))
+    #expect(world.vault.isValid(world.files["f"] ?? "", at: world.now) == (hook == "prestart"))
+    #expect(world.vault.times(of: "login").count == 1 && world.vault.times(of: "db/creds").count == 1)
+    world.player.exit("other", 0)
+    world.player.machine.isForgotten = true
+    world.run(for: .minutes(5))
+    #expect(!world.vault.isValid(world.token, at: world.now))
+  }
+
   @Test(arguments: [2, 5, 10, 60, 3600] as [Int64])
   func `however short a lease is, the task never has one that has ended`(ttl: Int64) throws {
     let vault = SimulatedVault(tokenTTL: 3 * ttl, tokenMaxTTL: 7 * ttl, leaseTTL: ttl, leaseMaxTTL: 2 * ttl)
@@ -195,8 +233,8 @@ import Workload
   }
 
   @Test func `addresses of Vault are URLs`() {
-    #expect(VaultAddress("https://[::1]/a/").map { "\($0.host) \($0.port ?? 0) \($0.path)" } == "::1 443 /a")
-    #expect(VaultAddress("http://v:8200")?.port == 8200 && VaultAddress("unix:///run/v")?.host == "/run/v")
-    for text in ["v:8200", "http://", "http://v:x", "http://v/\r\n"] { #expect(VaultAddress(text) == nil) }
+    #expect(EndpointAddress("https://[::1]/a/").map { "\($0.host) \($0.port ?? 0) \($0.path)" } == "::1 443 /a")
+    #expect(EndpointAddress("http://v:8200")?.port == 8200 && EndpointAddress("unix:///run/v")?.host == "/run/v")
+    for text in ["v:8200", "http://", "http://v:x", "http://v/\r\n"] { #expect(EndpointAddress(text) == nil) }
   }
 }

@@ -75,16 +75,16 @@ import Wire
   @Test func `options for other parts of Nomad are ignored with a warning`() {
     let outcome = resolve(
       server + [
-        "-consul-auth=a:b", "--vault-token", "x", "-consul-auto-advertise", "-alloc-mounts-dir", "/m",
-        "-consul-verify-ssl=false",
+        "-consul-client-service-name=a", "--vault-token", "x", "-consul-auto-advertise", "-alloc-mounts-dir", "/m",
+        "-consul-client-auto-join=false",
       ])
     let unused = "nomadd does not use this setting"
     #expect(outcome.configuration != nil)
     #expect(
       outcome.warnings == [
-        "ignored: -consul-auth: \(unused)", "ignored: --vault-token: \(unused)",
+        "ignored: -consul-client-service-name: \(unused)", "ignored: --vault-token: \(unused)",
         "ignored: -consul-auto-advertise: \(unused)", "ignored: -alloc-mounts-dir: \(unused)",
-        "ignored: -consul-verify-ssl: \(unused)",
+        "ignored: -consul-client-auto-join: \(unused)",
       ])
   }
 

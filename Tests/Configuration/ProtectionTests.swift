@@ -57,10 +57,10 @@ import Testing
       #expect(resolve(both + [name + "=false"]).text?.hasPrefix("\(name): false asks for a protection") == true)
       #expect(resolve(both + [name]).configuration != nil)
     }
-    #expect(try accepted("", both + ["-consul-ssl", "-consul-token=t"]).consul.address == nil)
+    #expect(try accepted("", both + ["-consul-ssl", "-consul-token=t"]).client.rules.consul.address?.usesTLS == true)
     let lax = "vault { tls_skip_verify = true }"
-    #expect(try !accepted(lax, both).client.rules.vault.verifiesCertificate)
-    #expect(try accepted(lax, both + ["-vault-tls-skip-verify=false"]).client.rules.vault.verifiesCertificate)
+    #expect(try !accepted(lax, both).client.rules.vault.tls.verifiesCertificate)
+    #expect(try accepted(lax, both + ["-vault-tls-skip-verify=false"]).client.rules.vault.tls.verifiesCertificate)
   }
 
   private func outcome(_ environment: [String: String], _ text: String = "vault { enabled = true }") -> Outcome {
@@ -72,11 +72,11 @@ import Testing
   @Test func `a protection in the environment is enforced, or stops the start by its name`() throws {
     let secure = outcome(["CONSUL_HTTP_ADDR": "https://127.0.0.1:8501", "VAULT_CACERT": "/ca.pem"])
     let configuration = try #require(secure.configuration)
-    #expect(configuration.consul.address == nil && secure.warnings.contains { $0.contains("Consul") })
-    #expect(configuration.client.rules.vault.caFile == "/ca.pem")
+    #expect(configuration.client.rules.consul.address?.usesTLS == true)
+    #expect(configuration.client.rules.vault.tls.caFile == "/ca.pem")
     for (key, file) in [("ca_file", "/own"), ("ca_path", "")] {
       let configured = outcome(["VAULT_CACERT": "/ca.pem"], "vault {\nenabled = true\n\(key) = \"/own\"\n}")
-      #expect(configured.configuration?.client.rules.vault.caFile == file)
+      #expect(configured.configuration?.client.rules.vault.tls.caFile == file)
     }
     #expect(outcome(["VAULT_CACERT_BYTES": "x"]).text?.hasPrefix("VAULT_CACERT_BYTES: ") == true)
     for name in Settings.unreadVariables + ["DOCKER_HOST"] {
@@ -120,7 +120,33 @@ import Testing
     ("acl { enabled = true }\nconsul { token = \"t\" }", true),
   ])
   func `a secured client calls only a Consul that the operator has named`(text: String, isCalled: Bool) throws {
-    #expect(try accepted(text, both).consul.isCalled == isCalled)
+    #expect(try accepted(text, both).client.rules.consul.isCalled == isCalled)
+  }
+
+  @Test(arguments: [
+    (["CONSUL_HTTP_ADDR": "consul.example:8600"], "consul.example 8600 false"),
+    (["CONSUL_HTTP_ADDR": "http://[::1]:8501", "CONSUL_HTTP_SSL": "true"], "::1 8501 true"),
+    (["CONSUL_HTTP_ADDR": "unix:///run/consul.sock"], "/run/consul.sock 0 false"),
+    (["CONSUL_HTTP_ADDR": "{{ GetInterfaceIP \"eth0\" }}:8500"], "10.0.0.5 8500 false"),
+    (["CONSUL_HTTP_SSL": "1"], "127.0.0.1 8500 true"), (["CONSUL_HTTP_TOKEN_FILE": "/t"], "127.0.0.1 8500 false"),
+  ])
+  func `the environment names a Consul`(environment: [String: String], address: String) throws {
+    let consul = try #require(outcome(environment, "acl { enabled = true }").configuration).client.rules.consul
+    #expect(consul.address.map { "\($0.host) \($0.port ?? 0) \($0.usesTLS)" } == address)
+    #expect(consul.isNamed && consul.isCalled && consul.tls.verifiesCertificate)
+  }
+
+  @Test func `the environment describes Vault as it does for Nomad`() throws {
+    let environment = ["VAULT_AGENT_ADDR": "http://proxy:1", "VAULT_NAMESPACE": "n", "VAULT_SKIP_VERIFY": "true"]
+    let text = "vault {\nenabled = true\naddress = \"https://vault\"\n}"
+    let vault = try #require(outcome(environment, text).configuration).client.rules.vault
+    #expect(vault.address == "http://proxy:1" && vault.namespace == "n" && !vault.tls.verifiesCertificate)
+    let strict = outcome(environment, "vault {\nenabled = true\ntls_skip_verify = false\n}")
+    #expect(strict.configuration?.client.rules.vault.tls.verifiesCertificate == true)
+  }
+
+  @Test func `an address of Consul that cannot be used stops the start`() {
+    #expect(refusal("consul { address = \"ftp://consul\" }", both)?.contains("consul.address is") == true)
   }
 
   @Test func `key files are kept from tasks even if nomadd does not read them`() throws {

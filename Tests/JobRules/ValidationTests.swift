@@ -27,6 +27,23 @@ import Testing
     Corpus.check("validation", results, known: Self.known)
   }
 
+  @Test(
+    arguments: [
+      (["Services": [["Name": "s", "Provider": "nomad", "Weights": ["Passing": 5]]]], "does not use: weights"),
+      (["Services": [["Name": "s", "Identity": ["Audience": ["a"]]]]], "do not use its identity"),
+      (["Services": [["Name": "s", "Kind": "other"]]], "kind must be one of"),
+      (["Consul": ["Namespace": "n"]], "consul.namespace needs Nomad Enterprise"),
+      (["Consul": ["Cluster": "c"]], "non-default Consul cluster"),
+    ] as [(JSONObject, String)])
+  func `a key for Consul that would do nothing is refused or named`(keys: JSONObject, words: String) throws {
+    var group = keys
+    group["Name"] = "g"
+    group["Tasks"] = [["Name": "t", "Driver": "raw_exec"]]
+    let job = try Admission().canonicalize(["ID": "x", "TaskGroups": [.object(group)]])
+    let verdict = Admission().verdict(on: job, in: Self.surroundings)
+    #expect((verdict.errors + [verdict.warningText]).contains { $0.contains(words) }, "\(verdict)")
+  }
+
   @Test func `real-world jobs are accepted with the same warnings`() throws {
     let results = try CanonicalFormTests.cases.map { entry in
       let posted = try #require(entry["posted"]?.object)

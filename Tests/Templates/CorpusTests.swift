@@ -64,6 +64,7 @@ import Testing
     let given = example["given"] ?? .null
     var inputs = TemplateInputs()
     inputs.failsOnMissingKey = example["options"]?["error_on_missing_key"]?.bool == true
+    inputs.usesConsul = true
     inputs.environment = { $0 == "attr.consul.datacenter" ? "dc1" : given["env"]?[$0]?.string }
     inputs.time = WallTime(unixNanoseconds: Self.now * 1_000_000_000)
     inputs.place = { $0.hasPrefix("ALLOC/t/") ? $0 : nil }

@@ -18,6 +18,12 @@ import Workload
     #expect(scene.overview().jobs.map(\.state) == [.running])
   }
 
+  @Test mutating func `an instance that Consul sends no traffic does not count as running, however old the news is`() {
+    scene.allocation(.running) { $0.clientDescription = Allocation.serviceTroublePrefix + "Consul has refused it" }
+    #expect(scene.said == ["error worker: The instance is not healthy in Consul. On pi1, Consul has refused it."])
+    #expect(scene.overview().jobs.map(\.state) == [.failing])
+  }
+
   @Test mutating func `a task that waits for its next try`() {
     scene.allocation(.pending, restarts: 1, [.started(6), .exited(5, 3), .restarting(5)])
     #expect(scene.said == ["error worker: Task app exits with code 3 on pi1. It has been restarted once."])

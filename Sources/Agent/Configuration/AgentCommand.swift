@@ -85,7 +85,12 @@ extension Command {
     "client.preferred_address_family": Option("preferred-address-family", .string, "<value>", ""),
     "consul.address": Option("consul-address", .string, "<value>", ""),
     "consul.token": Option("consul-token", .string, "<value>", ""),
+    "consul.auth": Option("consul-auth", .string, "<value>", ""),
+    "consul.ca_file": Option("consul-ca-file", .string, "<value>", ""),
+    "consul.cert_file": Option("consul-cert-file", .string, "<value>", ""),
+    "consul.key_file": Option("consul-key-file", .string, "<value>", ""),
     "consul.ssl": Option("consul-ssl", help: ""),
+    "consul.verify_ssl": Option("consul-verify-ssl", help: ""),
     "vault.enabled": Option("vault-enabled", help: ""),
     "vault.tls_skip_verify": Option("vault-tls-skip-verify", help: ""),
     "vault.address": Option("vault-address", .string, "<value>", ""),
@@ -113,7 +118,7 @@ extension Command {
   private static let ignored: [Option] = {
     let reason = Option.Use.ignored("nomadd does not use this setting")
     let withValue = [
-      "alloc-mounts-dir", "eventlog-level", "consul-auth", "consul-ca-file", "consul-cert-file", "consul-key-file",
+      "alloc-mounts-dir", "eventlog-level",
       "consul-client-failures-before-critical", "consul-client-failures-before-warning",
       "consul-server-failures-before-critical", "consul-server-failures-before-warning",
       "consul-client-service-name", "consul-client-http-check-name", "consul-server-service-name",
@@ -121,7 +126,7 @@ extension Command {
     ]
     let switches = [
       "log-include-location", "consul-auto-advertise", "consul-checks-use-advertise", "consul-client-auto-join",
-      "consul-server-auto-join", "consul-verify-ssl", "eventlog",
+      "consul-server-auto-join", "eventlog",
     ]
     return withValue.map { Option($0, .string, "<value>", "", use: reason) }
       + switches.map { Option($0, .switch, "", "", use: reason) }

@@ -34,7 +34,7 @@ extension AgentConfiguration {
     try completeAudit(settings)
     server.admission.isVaultEnabled = client.rules.vault.isEnabled
     if isServer { try completeServer(&settings) }
-    if isClient { try completeClient(&settings) }
+    if isClient { try completeClient(&settings, host: host) }
     unusedKeyFiles = settings.unusedKeyFiles
     try checkTLS(settings)
     adopt(tls)
@@ -160,7 +160,7 @@ extension AgentConfiguration {
       preempting: scheduler.preemptingTypes.sorted())
   }
 
-  private mutating func completeClient(_ settings: inout Settings) throws(ConfigurationError) {
+  private mutating func completeClient(_ settings: inout Settings, host: HostFacts) throws(ConfigurationError) {
     (client.region, client.node.name, client.node.datacenter) = (region, name, datacenter)
     client.rpc.streams = agent.streams
     clientJoin = try JoinSettings(client: settings)
@@ -178,11 +178,7 @@ extension AgentConfiguration {
         settings.warn("\(place): drain_on_shutdown has no effect without leave_on_terminate or leave_on_interrupt")
       }
     }
-    consul.isNamed = settings.text("consul.address") != nil || !consul.token.isEmpty
-    consul.isCalled = consul.isNamed || !(acl.isEnabled || tls.rpc || tls.http)
-    if consul.address == nil {
-      settings.warn("services are not registered with Consul: nomadd requires plain HTTP and an ip:port address")
-    }
+    try completeConsul(settings, host: host)
     guard node.dynamicPortMin <= node.dynamicPortMax else {
       throw settings.refused(
         "min_dynamic_port (\(node.dynamicPortMin)) is above max_dynamic_port (\(node.dynamicPortMax)); change one of "
@@ -194,6 +190,26 @@ extension AgentConfiguration {
     if !node.networks.isEmpty { client.rules.publishesPortsEverywhere = false }
     try settings.checkDriverOptions(driverOptions)
     try completeTemplates(settings)
+  }
+
+  private mutating func completeConsul(_ settings: Settings, host: HostFacts) throws(ConfigurationError) {
+    var consul = client.rules.consul
+    if consul.addressText.contains("{{") {
+      do throws(EndpointError) {
+        consul.addressText = try AddressTemplate(consul.addressText).evaluate(host.interfaces)
+      } catch {
+        throw settings.refused("consul.address: \(error)", "consul.address")
+      }
+    }
+    guard let address = consul.address else {
+      throw settings.refused(
+        "consul.address is \(consul.addressText.quoted); write host:port, https://host:port or unix:///path",
+        "consul.address")
+    }
+    let secrets = [consul.token, consul.tokenFile, consul.credentials]
+    consul.isNamed = settings.text("consul.address") != nil || address.usesTLS || secrets.contains { !$0.isEmpty }
+    consul.isCalled = consul.isNamed || !(acl.isEnabled || tls.rpc || tls.http)
+    client.rules.consul = consul
   }
 
   private mutating func completeTemplates(_ settings: Settings) throws(ConfigurationError) {

@@ -6,7 +6,8 @@ extension AgentConfiguration {
     let usual = [SetUpFiles.directory(isRoot: true, configHome: nil, home: nil), "/etc/nomad.d"]
     let state = [dataDirectory, serverDirectory, clientDirectory, allocationDirectory, volumesDirectory, log.file]
     let registryLogins = driverOptions.last { $0.key == "docker.auth.config" }?.value
-    let keys = [tls.keyFile, client.rules.vault.keyFile, registryLogins]
+    let consul = client.rules.consul
+    let keys = [tls.keyFile, client.rules.vault.tls.keyFile, consul.tls.keyFile, consul.tokenFile, registryLogins]
     let audit: [String?] = agent.audit.isEnabled ? [agent.audit.path, agent.audit.overflowPath] : []
     let named = usual + state + [server.backup.directory] + keys + audit
     let paths = named.compactMap(\.self) + unusedKeyFiles + loadedFiles.flatMap(Self.privatePaths(ofFile:))

@@ -83,8 +83,6 @@ public struct AgentConfiguration: Sendable {
   public var groupNetworks = NetworkSettings()
   /// Where services are answered by DNS; `nil` unless it was given.
   public var dnsAddresses: [SocketAddress]?
-  /// The `consul` block.
-  public var consul = ConsulSettings()
   /// Whether the key that seals the secrets of tasks lies beside their records, and not in memory.
   public var keepsSecretsOnDisk = false
 
@@ -178,25 +176,6 @@ public struct LogSettings: Hashable, Sendable {
 
   /// `nil` for `OFF`.
   public var level: LogLevel? { Self.levels[levelText.uppercased()] ?? nil }
-}
-
-/// The block `consul`.
-public struct ConsulSettings: Hashable, Sendable {
-  var addressText = "127.0.0.1:8500"
-  var usesTLS = false
-  /// Empty for none.
-  public var token = ""
-  /// The operator has given an address or a token.
-  public internal(set) var isNamed = false
-  /// Whether the client calls Consul at all. Any task or local user can listen at the default address, so a client with
-  /// ACLs or TLS goes there only if it `isNamed`.
-  public internal(set) var isCalled = true
-
-  /// `nil` when Consul cannot be reached in a way that nomadd supports.
-  public var address: SocketAddress? {
-    let text = String(addressText.trimmingPrefix("http://")).replacing("localhost:", with: "127.0.0.1:")
-    return usesTLS ? nil : SocketAddress(text)
-  }
 }
 
 /// The block `default_scheduler_config`.

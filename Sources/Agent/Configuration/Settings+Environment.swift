@@ -1,19 +1,22 @@
 /// The environment variables that Nomad's agent reads through the libraries of Consul, Vault and Docker. Each one
-/// stands for a setting, or is named in a warning. The daemon itself reads `CONSUL_HTTP_TOKEN` and `CONSUL_HTTP_SSL`.
+/// stands for a setting, or is named in a warning.
 extension Settings {
   /// The variables that give a setting its default, and those settings.
   static let variables: KeyValuePairs<String, String> = [
-    "CONSUL_HTTP_ADDR": "consul.address", "VAULT_CACERT": "vault.ca_file", "VAULT_CAPATH": "vault.ca_path",
-    "VAULT_CLIENT_CERT": "vault.cert_file", "VAULT_CLIENT_KEY": "vault.key_file",
-    "VAULT_TLS_SERVER_NAME": "vault.tls_server_name",
+    "CONSUL_HTTP_ADDR": "consul.address", "CONSUL_HTTP_TOKEN": "consul.token",
+    "CONSUL_HTTP_TOKEN_FILE": "consul.token_file", "CONSUL_HTTP_AUTH": "consul.auth", "CONSUL_HTTP_SSL": "consul.ssl",
+    "CONSUL_HTTP_SSL_VERIFY": "consul.verify_ssl", "CONSUL_CACERT": "consul.ca_file", "CONSUL_CAPATH": "consul.ca_path",
+    "CONSUL_CLIENT_CERT": "consul.cert_file", "CONSUL_CLIENT_KEY": "consul.key_file",
+    "CONSUL_TLS_SERVER_NAME": "consul.tls_server_name", "VAULT_CACERT": "vault.ca_file",
+    "VAULT_CAPATH": "vault.ca_path", "VAULT_CLIENT_CERT": "vault.cert_file", "VAULT_CLIENT_KEY": "vault.key_file",
+    "VAULT_TLS_SERVER_NAME": "vault.tls_server_name", "VAULT_SKIP_VERIFY": "vault.tls_skip_verify",
+    "VAULT_NAMESPACE": "vault.namespace",
   ]
 
-  /// Without these the agent has fewer rights or checks more. Those about Consul's TLS protect nothing that is sent,
-  /// because a Consul with TLS is not called at all.
+  /// Without these the agent has fewer rights or checks more. Nomad 1.11.3 does not take Vault's address from
+  /// `VAULT_ADDR` either.
   static let unreadVariables = [
-    "CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_AUTH", "CONSUL_HTTP_SSL_VERIFY", "CONSUL_CACERT", "CONSUL_CAPATH",
-    "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY", "CONSUL_TLS_SERVER_NAME", "CONSUL_NAMESPACE", "CONSUL_GRPC_ADDR",
-    "CONSUL_GRPC_CACERT", "VAULT_ADDR", "VAULT_TOKEN", "VAULT_NAMESPACE", "VAULT_SKIP_VERIFY", "DOCKER_CERT_PATH",
+    "CONSUL_NAMESPACE", "CONSUL_GRPC_ADDR", "CONSUL_GRPC_CACERT", "VAULT_ADDR", "VAULT_TOKEN", "DOCKER_CERT_PATH",
     "DOCKER_TLS_VERIFY",
   ]
 
@@ -22,10 +25,17 @@ extension Settings {
     guard boolean("client.enabled") == true else { return }
     let usesVault = boolean("vault.enabled") == true
     let given = environment.filter { !$0.value.isEmpty && (usesVault || !$0.key.hasPrefix("VAULT_")) }
-    // A file of CAs would take the place of a configured directory of them.
-    let namesAuthorities = self["vault.ca_path"] != nil
-    for (name, path) in Self.variables where self[path] == nil && !(namesAuthorities && path == "vault.ca_file") {
+    // A file of CAs would take the place of a configured directory of them, and a token that of a configured file.
+    let rivals = [
+      "vault.ca_file": "vault.ca_path", "consul.ca_file": "consul.ca_path", "consul.token": "consul.token_file",
+    ]
+    let outranked = rivals.filter { text($0.value) != nil }.keys
+    for (name, path) in Self.variables where !outranked.contains(path) && text(path) == nil && boolean(path) == nil {
       if let text = given[name] { try merge(path, .text(text), from: .option(name)) }
+    }
+    // In Nomad 1.11.3 this one takes precedence over the configuration, so that a local proxy gets all calls.
+    if let text = given["VAULT_AGENT_ADDR"] {
+      try merge("vault.address", .text(text), from: .option("VAULT_AGENT_ADDR"))
     }
     for name in Self.unreadVariables where given[name] != nil {
       warn("ignored: the environment variable \(name): nomadd does not use it")

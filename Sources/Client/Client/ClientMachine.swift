@@ -168,7 +168,7 @@ public struct ClientMachine: Sendable {
     core.allocations.handle(report, of: id, at: core.clock, &effects)
     switch report {
     // A job decides how many of these come, so all of one turn are settled together.
-    case .checked, .hook(.answered), .hook(.readFromConsul), .hook(.synchronised), .hook(.calledVault),
+    case .checked, .judged, .hook(.answered), .hook(.readFromConsul), .hook(.synchronised), .hook(.calledVault),
       .hook(.rendered):
       core.allocations.settlesAt = now
     default: settle(only: id.allocation, &effects)
@@ -279,7 +279,7 @@ public struct ClientMachine: Sendable {
   public mutating func setAttributes(_ attributes: [NodeAttribute], of neighbour: Neighbour, at now: Instant) {
     guard enter(at: now), attributes != heartbeats.fingerprints[neighbour] else { return }
     heartbeats.fingerprints[neighbour] = attributes
-    if neighbour == .consul { watches.catalogueChanged(&core) }
+    if neighbour == .consul { core.allocations.settlesAt = now }
     heartbeats.learn(attributes, &core)
   }
 

@@ -188,7 +188,7 @@ public final class TaskRunner {
     case .signal(let id, let name): tasks[id]?.signal(name)
     case .connect(let request): networks.connect(request)
     case .disconnect(let id): networks.disconnect(id)
-    case .announce(let services): consul?.announce(services)
+    case .announce(let wanted): consul?.announce(wanted)
     case .check(let id, let number, let request):
       checkCount += 1
       let check = CheckProbe(request, on: loop, contexts: checkContexts) { [weak self, checkCount] in
@@ -278,7 +278,7 @@ public final class TaskRunner {
         tasks[id] = nil
         cores.remove(id)
       case .started, .recovered: cores.update()
-      case .network, .message, .hook, .checked, .notWritten: break
+      case .network, .message, .hook, .checked, .judged, .notWritten: break
       }
       report(id, outcome)
     }

@@ -31,7 +31,20 @@ extension TemplateFunction {
       }
       return .map(groups.mapValues { .list($0) })
     },
-    "datacenters": strings(0) { _, run throws(TemplateError) in tags(try catalog("datacenters", [], &run)) },
+    "datacenters": Self(0, to: 1) { given, run throws(TemplateError) in
+      let all = tags(try catalog("datacenters", [], &run))
+      guard let flag = given.first else { return all }
+      guard case .bool(let skipsFailing) = flag else { throw TemplateError("wrong type for value; expected bool") }
+      guard skipsFailing else { return all }
+      var reachable: [TemplateValue] = []
+      for datacenter in try all.list() {
+        var name = try ConsulName("@" + datacenter.text)
+        name.parameters.append(TemplateQuery.optionalParameter)
+        let answer = try run.ask(name.query("catalog/services", label: "catalog.datacenters"), waits: false)
+        if !answer.isNull { reachable.append(datacenter) }
+      }
+      return .list(reachable)
+    },
     "nodes": strings(0, to: 1) { given, run throws(TemplateError) in
       .list(sorted(try catalog("nodes", given, &run).array ?? [], by: "Node").map(node))
     },
@@ -58,7 +71,7 @@ extension TemplateFunction {
   private static let states = ["maintenance", "critical", "warning", "passing"]
 
   private static func hasConsul(_ run: borrowing TemplateRun) throws(TemplateError) -> Bool {
-    try run.task().environment("attr.consul.datacenter")?.isEmpty == false
+    try run.task().usesConsul
   }
 
   private static func catalog(_ noun: String, _ given: [String], _ run: inout TemplateRun) throws(TemplateError)
@@ -98,13 +111,16 @@ extension TemplateFunction {
     return .list(all.filter { wanted.contains(state($0)) }.sorted { order($0) < order($1) }.map(instance))
   }
 
-  private static func state(_ entry: JSONValue) -> String {
-    let found = (entry["Checks"]?.array ?? []).map { check -> String? in
-      let id = check["CheckID"]?.string ?? ""
-      return id == "_node_maintenance" || id.hasPrefix("_service_maintenance:")
-        ? "maintenance" : check["Status"]?.string
+  /// The worst state of an instance's checks.
+  static func aggregatedStatus(of checks: [(id: String?, status: String?)]) -> String {
+    let found = checks.map { id, status in
+      id == "_node_maintenance" || id?.hasPrefix("_service_maintenance:") == true ? "maintenance" : status
     }
     return states.first { found.contains($0) } ?? "passing"
+  }
+
+  private static func state(_ entry: JSONValue) -> String {
+    aggregatedStatus(of: (entry["Checks"]?.array ?? []).map { ($0["CheckID"]?.string, $0["Status"]?.string) })
   }
 
   private static func instance(_ entry: JSONValue) -> TemplateValue {
@@ -118,7 +134,7 @@ extension TemplateFunction {
     fields["Name"] = .string(service["Service"]?.string ?? "")
     fields["Tags"] = tags(service["Tags"] ?? .null)
     fields["Status"] = .string(state(entry))
-    fields["Checks"] = TemplateValue(entry["Checks"] ?? .null)
+    fields["Checks"] = .list((entry["Checks"]?.array ?? []).map { TemplateValue($0) })
     fields["NodeMeta"] = textMap(node["Meta"])
     fields["NodeTaggedAddresses"] = textMap(node["TaggedAddresses"])
     fields["ServiceMeta"] = textMap(service["Meta"])

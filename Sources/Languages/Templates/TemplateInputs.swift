@@ -11,6 +11,8 @@ public struct TemplateInputs {
   public var time = WallTime(unixNanoseconds: 0)
   /// The `template` block's `error_on_missing_key`: reading a key that a map lacks is an error.
   public var failsOnMissingKey = false
+  /// Whether `service` and `services` ask Consul. Otherwise they read the native catalogue.
+  public var usesConsul = false
   /// Functions that fail when they are called. A name may end in `*`.
   public var deniedFunctions: [String] = []
   /// For `sprig_randInt` and `sprig_shuffle`. With the same seed, rendering again changes nothing.
@@ -68,6 +70,9 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
   public var choice = ""
   /// The name of a Consul query in task events.
   var label = ""
+
+  /// A Consul query that ends in this parameter, which Consul ignores, resolves to null if Consul cannot serve it.
+  public static let optionalParameter = "optional"
 
   static let maximumCount = 256
   static let maximumBytes = 512

@@ -120,6 +120,11 @@ enum TemplateValue: Hashable, Sendable {
     case .null: if !isStrict { return .null }
     case .map(let map): if let value = map[name] ?? (isStrict ? nil : .null) { return value }
     case .record(let fields, _): if let value = fields[name] { return value }
+    // A method of the checks that `service` gives.
+    case .list(let checks) where name == "AggregatedStatus":
+      var states: [(id: String?, status: String?)] = []
+      for check in checks { states.append((try check.field("CheckID").text, try check.field("Status").text)) }
+      return .string(TemplateFunction.aggregatedStatus(of: states))
     case .items(let map, .textMap): if let value = map[name] ?? (isStrict ? nil : .string("")) { return value }
     case .items(let map, let metadata):
       switch name {

@@ -19,6 +19,10 @@ extension Admission {
       }
       if Self.usesConsul(group.services) { group.constraints.require(Self.consul) }
       group.changeEach(\.tasks) { if Self.usesConsul($0.services) { $0.constraints.require(Self.consul) } }
+      let partitions = ([group.consul] + tasks.map { $0.consul }).compactMap { $0?.partition }
+      for partition in Set(partitions).subtracting([""]).sorted() {
+        group.require("${attr.consul.partition}", "=", partition, exactly: true)
+      }
       if group.networks.contains(where: { $0.mode == "bridge" }) {
         for plugin in ["bridge", "firewall", "host-local", "loopback", "portmap"] {
           group.require("${attr.plugins.cni.version.\(plugin)}", "semver", ">= 0.4.0")

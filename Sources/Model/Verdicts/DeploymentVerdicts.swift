@@ -60,9 +60,9 @@ struct DeploymentVerdicts {
       !hasStarted ? "has not started" : allocation.isTerminal ? "did not become healthy" : "runs, but is not healthy"
     let group = allocation.group
     let hasChecks = ((group?.services ?? []) + (group?.tasks ?? []).flatMap(\.services)).contains { !$0.checks.isEmpty }
+    let usual = hasStarted && hasChecks ? "Its checks have not passed." : reason.asSentence
     verdict.cause = sentences(
-      "Its instance on \(allocation.nodeName) \(what).",
-      hasStarted && hasChecks ? "Its checks have not passed." : reason.asSentence)
+      "Its instance on \(allocation.nodeName) \(what).", allocation.serviceTrouble?.asSentence ?? usual)
     verdict.name(allocation)
     verdict.actions.append(
       Verdict.Action(.allocation, "Events", verdict.command("alloc status", verdict.allocationID.shortID)))

@@ -14,6 +14,8 @@ final class JobTally {
     var running = 0, starting = 0, complete = 0
     /// Those that have not ended, and have a task that fails.
     var crashing = 0
+    /// Those that run, but whose services Consul refuses or finds critical: the newest, and how many.
+    var unserved: (newest: Allocation, count: Int)?
     /// By task: the newest trouble of an allocation that has not ended, and how many have one.
     var troubles: NameMap<(newest: TaskTrouble, count: Int)> = [:]
     /// Allocations that have failed and were not replaced: the newest, and how many.
@@ -23,7 +25,7 @@ final class JobTally {
     /// Of a job that runs on every node: the newest allocation of each, if that has failed.
     var byNode: [RecordID<NodeProfile>?: (createIndex: UInt64, failed: Allocation?)] = [:]
 
-    var live: Int { running + starting + crashing }
+    var live: Int { running + starting + crashing + (unserved?.count ?? 0) }
 
     /// The failed allocations that leave a gap. Older ones may have been made up for without a link to them.
     var gap: (newest: Allocation, count: Int)? {
@@ -161,6 +163,10 @@ final class JobTally {
     }
     if troubles.contains(where: { !$0.isWaiting }) {
       group.crashing += 1
+    } else if isRunning, allocation.serviceTrouble != nil {
+      let earlier = group.unserved
+      let newest = earlier.flatMap { $0.newest.createIndex > allocation.createIndex ? $0.newest : nil } ?? allocation
+      group.unserved = (newest, (earlier?.count ?? 0) + 1)
     } else if isRunning, troubles.isEmpty {
       group.running += 1
     } else {
@@ -202,7 +208,7 @@ final class JobTally {
       row.running += group.running
       row.starting += group.starting
       row.complete += job.type.ends ? group.complete : 0
-      row.failing += job.isStopped ? 0 : group.crashing + (group.gap?.count ?? 0)
+      row.failing += job.isStopped ? 0 : group.crashing + (group.unserved?.count ?? 0) + (group.gap?.count ?? 0)
     }
     row.unplaced = unplaced?.groups.values.reduce(0) { $0 + $1.unplacedCount(of: job.type) } ?? 0
     let present = row.running + row.starting + row.complete + row.failing + row.unplaced
@@ -256,6 +262,14 @@ extension TaskTrouble {
   /// between instances that crash in turn.
   fileprivate func outranks(_ other: TaskTrouble) -> Bool {
     isWaiting != other.isWaiting ? other.isWaiting : allocation.createIndex >= other.allocation.createIndex
+  }
+}
+
+extension Allocation {
+  /// Why Consul sends it no traffic although its tasks run; nil if its client reports no such thing.
+  var serviceTrouble: String? {
+    let prefix = Self.serviceTroublePrefix
+    return clientDescription.utf8.starts(with: prefix.utf8) ? String(clientDescription.dropFirst(prefix.count)) : nil
   }
 }
 

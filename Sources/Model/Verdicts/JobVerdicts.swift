@@ -12,10 +12,10 @@ struct JobVerdicts {
   var all: [Verdict] {
     guard !job.isStopped else { return [] }
     if job.isParent { return [failedRuns, waitingRun].compactMap { $0 } }
-    var causes = unplaced + tally.groups.flatMap(troubles)
+    var causes = unplaced + tally.groups.flatMap(troubles) + tally.groups.compactMap(unserved)
     let deployments = DeploymentVerdicts(tally: tally, now: now)
     if let failure = deployments.failure(besides: causes) {
-      causes.removeAll { $0.kind == .crashing && $0.deploymentID == failure.deploymentID }
+      causes.removeAll { [.crashing, .serviceUnhealthy].contains($0.kind) && $0.deploymentID == failure.deploymentID }
       causes.append(failure)
     }
     return causes + [deployments.wait(isExplained: !causes.isEmpty)].compactMap { $0 }
@@ -153,6 +153,24 @@ struct JobVerdicts {
       return sentences(past, "It will not be tried again by itself.")
     case .failed, .restarting, .waiting: return past
     }
+  }
+
+  // MARK: Services
+
+  private func unserved(in group: JobTally.Group) -> Verdict? {
+    guard let (allocation, count) = group.unserved, let trouble = allocation.serviceTrouble else { return nil }
+    let whose = tally.groups.count > 1 ? " of group \(group.name)" : ""
+    let subject = group.live == 1 ? "The instance" : "\(count) of \(group.live) instances"
+    let summary = "\(subject)\(whose) \(count == 1 ? "is" : "are") not healthy in Consul."
+    var verdict = tally.verdict(.serviceUnhealthy, group.running > 0 ? .warning : .error, summary)
+    verdict.name(allocation)
+    verdict.deploymentID = allocation.deploymentID?.description ?? ""
+    verdict.since = allocation.modifyTime.unixMilliseconds
+    verdict.cause = "On \(allocation.nodeName), \(trouble.asClause)."
+    verdict.remedy = "Correct the service or its check, or look at the Consul agent on that node and at its token."
+    let events = Verdict.Action(.allocation, "Events", verdict.command("alloc status", verdict.allocationID.shortID))
+    verdict.actions = [events, verdict.edit]
+    return verdict
   }
 
   // MARK: Children

@@ -26,6 +26,7 @@ public struct Verdict: Record, Hashable, Sendable {
     case nodeIneligible = "node-ineligible"
     case backupFailing = "backup-failing"
     case backupOld = "backup-old"
+    case serviceUnhealthy = "service-unhealthy"
     case runsFailed = "runs-failed"
     case deploymentFailed = "deployment-failed"
     case deploymentStuck = "deployment-stuck"

@@ -42,6 +42,11 @@ extension AgentShell {
         agent.effects.log.log(.error, "agent", "the certificates for Vault stay as they were", ["error": error.text])
         return error.text
       }
+      do { try runner?.consul?.readFiles() } catch {
+        agent.effects.log.log(
+          .error, "agent", "the token and certificates for Consul stay as they were", ["error": error.text])
+        return error.text
+      }
       let changed = fresh.differences(from: configuration)
       if !changed.isEmpty {
         agent.effects.log.log(

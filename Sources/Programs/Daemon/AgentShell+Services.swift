@@ -21,25 +21,31 @@ extension AgentShell {
     for sentence in settings.limitations { agent.effects.log.log(.info, "client", sentence) }
   }
 
-  /// `host` is where the HTTP API listens.
-  func publishServices(at host: IPAddress) throws(StartFailure) {
-    guard let nodeID = agent.client?.persisted.nodeID else { return }
-    runner?.watchFailures { [unowned self] in agent.effects.log.log(.warn, "client", $0) }
-    if ProcessEnvironment.all["CONSUL_HTTP_SSL"]?.isOptionOn == true {
-      agent.effects.log.log(
-        .warn, "client", "services are not registered with Consul: CONSUL_HTTP_SSL asks for TLS, which nomadd lacks")
-    } else if !configuration.callsConsul {
-      agent.effects.log.log(.info, "client", "not looking for Consul; with ACLs or TLS that needs consul.address")
-    } else if let address = configuration.consul.address {
-      let given = configuration.consul.token
-      let token = given.isEmpty ? ProcessEnvironment.all["CONSUL_HTTP_TOKEN"] : given
-      runner?.consul = ConsulAgent(at: address, token: token ?? "", nodeID: nodeID, on: loop) { [unowned self] in
-        agent.effects.log.log(.info, "client", "registering services with Consul", ["address": "\(address)"])
-        agent.setAttributes($0, of: .consul, at: loop.moment)
-      } warn: { [unowned self] in
-        agent.effects.log.logSparingly(.warn, "client", "error calling Consul", ["error": $0], at: loop.now)
+  func connectConsul() throws(TaskFailure) {
+    let settings = configuration.client.rules.consul
+    guard settings.isCalled else {
+      return agent.effects.log.log(
+        .info, "client", "not looking for Consul; with ACLs or TLS that needs consul.address")
+    }
+    let address = settings.addressText
+    runner?.consul = try ConsulAgent(settings, on: loop) { [unowned self] event in
+      switch event {
+      case .attributes(let attributes): agent.setAttributes(attributes, of: .consul, at: loop.moment)
+      case .statuses(let id, let statuses):
+        agent.handleTask(TaskID(allocation: id, task: ""), .judged(statuses), at: loop.moment)
+      case .connected: agent.effects.log.log(.info, "client", "registering services with Consul", ["address": address])
+      case .warning(let text):
+        agent.effects.log.logSparingly(
+          .warn, "client", "error calling Consul", ["address": address, "error": text], at: loop.now)
+      case .registered: break
       }
     }
+  }
+
+  /// `host` is where the HTTP API listens.
+  func publishServices(at host: IPAddress) throws(StartFailure) {
+    guard agent.client != nil else { return }
+    runner?.watchFailures { [unowned self] in agent.effects.log.log(.warn, "client", $0) }
     names = NameServer(on: loop) { [unowned self] service, namespace in
       // With ACLs, a node's signed identity may read the catalogue.
       let token = agent.client?.ownToken ?? ""
@@ -60,19 +66,22 @@ extension AgentShell {
 }
 
 extension AgentConfiguration {
-  fileprivate var callsConsul: Bool { consul.isCalled || ProcessEnvironment.all["CONSUL_HTTP_TOKEN"]?.isEmpty == false }
-
   /// The Consul and the Vault on this machine that the operator has named. The agent sends them secrets.
   fileprivate var localNeighbours: [PortHolder] {
     var found: [PortHolder] = []
-    if consul.isNamed, let address = consul.address { found.append(PortHolder(address, name: "the agent's Consul")) }
-    if client.rules.vault.isEnabled, let vault = VaultAddress(client.rules.vault.address), let port = vault.port,
+    if client.rules.consul.isNamed, let consul = client.rules.consul.address, let port = consul.port {
+      // Consul's agent belongs on every machine, so a name stands for one of this machine's addresses.
+      let host = consul.host == "localhost" ? IPAddress.loopback : IPAddress(consul.host) ?? .any4
+      found.append(PortHolder(SocketAddress(host, port: port), name: "the agent's Consul"))
+    }
+    if client.rules.vault.isEnabled, let vault = EndpointAddress(client.rules.vault.address), let port = vault.port,
       let host = vault.host == "localhost" ? IPAddress.loopback : IPAddress(vault.host)
     {
       found.append(PortHolder(SocketAddress(host, port: port), name: "the agent's Vault"))
     }
     return found.filter { holder in
-      holder.address.host.isLoopback || HostFacts.current.interfaces.contains { $0.address == holder.address.host }
+      let host = holder.address.host
+      return host.isLoopback || host.isUnspecified || HostFacts.current.interfaces.contains { $0.address == host }
     }
   }
 }

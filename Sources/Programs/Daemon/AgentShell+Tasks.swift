@@ -51,6 +51,7 @@ extension AgentShell {
         plugins: configuration.volumePluginDirectory ?? (configuration.dataDirectory ?? home) + "/host_volume_plugins",
         settings, on: loop)
       findVolumePlugins()
+      try connectConsul()
       try connectVault()
       runner.watchDrivers { [unowned self] in agent.setDrivers($0, at: loop.moment) }
     } catch {

@@ -324,7 +324,9 @@ struct AgentStart {
       &node, on: host, directory: configuration.allocationsDirectory(storage),
       advertising: resolved.advertiseHTTP)
     try configuration.describe(&node, on: host, &effects)
-    node.attributes += configuration.groupNetworks.attributes + [ConsulAgent.substitute, VolumePlugins.builtIn]
+    // A client that was told of a Consul takes no services for it until it has answered.
+    let consul = configuration.client.rules.consul.isNamed ? ConsulMachine.unavailable : ConsulMachine.substitute
+    node.attributes += configuration.groupNetworks.attributes + [consul, VolumePlugins.builtIn]
     node.attributes += ["nomad", "vault"].map { NodeAttribute("plugins.secrets.\($0).version", "1.0.0") }
     node.network?.groupModes = configuration.groupNetworks.modes
     var result = configuration.client

@@ -4,7 +4,7 @@ import pathlib
 import subprocess
 
 from . import sandbox
-from .agent import fetch
+from .agent import fetch, request
 from .expectations import eventually
 from .issuer import openssl
 
@@ -32,6 +32,9 @@ class Vault:
     def ask(self, path, body=None, token=None):
         text = fetch(f"{self.url}/v1/{path}", body, headers={"X-Vault-Token": token or self.token})
         return json.loads(text or "null")
+
+    def accepts(self, token):
+        return request(f"{self.url}/v1/auth/token/lookup-self", headers={"X-Vault-Token": token})[0] == 200
 
     def unseal(self):
         self.ask("sys/unseal", {"key": self.unseal_key})

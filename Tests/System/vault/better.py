@@ -69,6 +69,46 @@ def a_certificate_and_its_key_change_together(region):
         expect(openssl("x509", "-noout", "-pubkey", given=pem), openssl("pkey", "-pubout", given=pem))
 
 
+def the_leases_of_a_prestart_task_last_as_long_as_its_allocation(region):
+    region.vault.role("fetching", token_period="10s")
+    region.vault.mount("fetched", leased_passthrough="true")
+    region.vault.ask("fetched/a", {"v": "x", "ttl": "10s"})
+    lease = template('{{ (secret "fetched/a").LeaseID }}', "secrets/v")
+    task = region.run("fetched", "", "cat ../alloc/handed; echo", group=f"""task "fetch" {{
+        driver = "raw_exec"
+        lifecycle {{ hook = "prestart" }}
+        logs {{
+          max_files = 1
+          max_file_size = 1
+        }}
+        config {{
+          command = "/bin/sh"
+          args = ["-c", "echo $VAULT_TOKEN $(cat secrets/v) >../alloc/handed"]
+        }}
+        vault {{ role = "fetching" }}
+        {lease}
+      }}""")
+    token, lease_id = task.lines(1)[0].split()
+    # Longer than either would last without renewals.
+    end = time.monotonic() + 13
+    while time.monotonic() < end:
+        region.vault.ask("sys/leases/lookup", {"lease_id": lease_id})
+        expect(region.vault.accepts(token), True)
+        time.sleep(0.5)
+    task.stop()
+    wait("the end of the token", lambda: not region.vault.accepts(token))
+
+
+def a_task_does_not_restart_with_a_token_that_has_ended(region):
+    region.vault.role("expiring", token_ttl="8s")
+    task = region.run("expiring", 'vault {\nrole = "expiring"\nallow_token_expiration = true\n}', 'echo "$VAULT_TOKEN"')
+    first = task.lines(1)[0]
+    wait("the end of the token", lambda: not region.vault.accepts(first))
+    task.restart()
+    region.vault.ask("auth/token/lookup-self", token=task.lines(2)[1])
+    task.stop()
+
+
 def restarts_obey_update(region):
     region.vault.ask("one/paced", {"v": "old", "ttl": "2s"})
     group = 'update {\nmax_parallel = 1\nmin_healthy_time = "3s"\nhealth_check = "task_states"\n}'
@@ -151,7 +191,8 @@ def secrets_outlive_the_agent_but_reach_no_disk(region):
 
 CASES = [
     values_arrive_byte_for_byte, a_short_lease_is_not_slow, a_token_and_its_leases_are_replaced_before_they_end,
-    a_certificate_and_its_key_change_together,
+    a_certificate_and_its_key_change_together, the_leases_of_a_prestart_task_last_as_long_as_its_allocation,
+    a_task_does_not_restart_with_a_token_that_has_ended,
 ]
 # These disturb all others.
 IN_TURN = [a_task_waits_for_a_sealed_vault, secrets_outlive_the_agent_but_reach_no_disk]

@@ -222,30 +222,6 @@ extension SettingBlock {
     Setting("force", .choice, \.drain.isForced, "Stop them at once."),
     Setting("ignore_system_jobs", .choice, \.drain.ignoresSystemJobs, "Leave those of system jobs running."),
   ])
-
-  /// Only job services are registered in Consul. Agents neither register themselves nor find each other there.
-  static let consul = SettingBlock(
-    repeats: true,
-    [
-      Setting("address", .text, \.consul.addressText, "An IP address and a port; also from `CONSUL_HTTP_ADDR`.")
-        .shown(as: "Addr"),
-      Setting("token", .text, \.consul.token, "Default: `CONSUL_HTTP_TOKEN`.").secret,
-      Setting("ssl", .boolean, \.consul.usesTLS, "Not supported: with it, nothing is registered.")
-        .shown(as: "EnableSSL"),
-      Setting("name", refused: .except(["", "default"]), "has one Consul, and would merge this block into its own"),
-      Setting("allow_unauthenticated", refused: .equals(false), "asks no Consul token of those who submit jobs"),
-      Setting("service_identity", refused: .always, "registers every service with the agent's token"),
-      Setting("task_identity", refused: .always, "reads Consul with the agent's token"),
-    ],
-    silent: ["timeout"],
-    ignored: [
-      "auth", "auto_advertise", "ca_file", "cert_file", "checks_use_advertise",
-      "client_auto_join", "client_failures_before_critical", "client_failures_before_warning",
-      "client_http_check_name", "client_service_name", "grpc_address", "grpc_ca_file", "key_file", "namespace",
-      "server_auto_join", "server_failures_before_critical", "server_failures_before_warning",
-      "server_http_check_name", "server_rpc_check_name", "server_serf_check_name", "server_service_name",
-      "service_auth_method", "share_ssl", "tags", "task_auth_method", "verify_ssl",
-    ])
 }
 
 extension SettingType where Value == Int64 {

@@ -15,14 +15,16 @@ extension SettingBlock {
       Setting("jwt_auth_backend_path", .text, \.client.rules.vault.authPath, "Where the JWT auth method is mounted.")
         .shown(as: "JWTAuthBackendPath"),
       Setting("create_from_role", .text, \.client.rules.vault.role, "For tasks that name no role.").shown(as: "Role"),
-      Setting("ca_file", .text, \.client.rules.vault.caFile, "The CAs to trust, as PEM. Default: the system's.")
+      Setting("ca_file", .text, \.client.rules.vault.tls.caFile, "The CAs to trust, as PEM. Default: the system's.")
         .shown(as: "TLSCaFile"),
-      Setting("ca_path", .text, \.client.rules.vault.caDirectory, "A directory of such files.").shown(as: "TLSCaPath"),
-      Setting("cert_file", .text, \.client.rules.vault.certFile, "A certificate to show to Vault.")
+      Setting("ca_path", .text, \.client.rules.vault.tls.caDirectory, "A directory of such files.").shown(
+        as: "TLSCaPath"),
+      Setting("cert_file", .text, \.client.rules.vault.tls.certFile, "A certificate to show to Vault.")
         .shown(as: "TLSCertFile"),
-      Setting("key_file", .text, \.client.rules.vault.keyFile, "Its private key.").shown(as: "TLSKeyFile"),
-      Setting("tls_server_name", .text, \.client.rules.vault.serverName, "The name in Vault's certificate."),
-      Setting("tls_skip_verify", .choice.negated, \.client.rules.vault.verifiesCertificate, "Take any certificate."),
+      Setting("key_file", .text, \.client.rules.vault.tls.keyFile, "Its private key.").shown(as: "TLSKeyFile"),
+      Setting("tls_server_name", .text, \.client.rules.vault.tls.serverName, "The name in Vault's certificate."),
+      Setting(
+        "tls_skip_verify", .choice.negated, \.client.rules.vault.tls.verifiesCertificate, "Take any certificate."),
       Setting("allow_unauthenticated", refused: .equals(false), "asks no Vault token of those who submit jobs"),
       Setting("default_identity", vaultIdentity, "What servers give a task that has no identity `vault_default`."),
     ],
@@ -56,7 +58,7 @@ extension SettingBlock {
 extension SettingType where Value == String {
   fileprivate static var vaultAddress: Self {
     text.checked {
-      VaultAddress($0) == nil ? "{key} is \($0.quoted); write a URL, like \"https://vault.example.com:8200\"" : nil
+      EndpointAddress($0) == nil ? "{key} is \($0.quoted); write a URL, like \"https://vault.example.com:8200\"" : nil
     }
   }
 }

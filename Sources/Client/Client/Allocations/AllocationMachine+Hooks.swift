@@ -122,10 +122,9 @@ extension AllocationMachine {
       let hasRun = !tasks[index].state.startedAt.isZero
       handle(hasRun ? .failure(error) : .success(["Error": .string(error.text)]), to: query, of: tasks[index].task.name)
     case .readFromConsul(let query, let result): handle(result, to: query, of: tasks[index].task.name)
-    case .calledVault(let call, let reply): finishVault(call, reply, of: index, at: now, &effects)
     case .rendered(let outcome): finishRendering(outcome, of: index, at: now)
     case .scriptEnded(let script, let result): finishScript(script, result, of: index, at: now)
-    case .diskMeasured, .synchronised: break
+    case .calledVault, .diskMeasured, .synchronised: break
     }
   }
 

@@ -124,6 +124,7 @@ extension AllocationMachine {
         tasks[index].restart(after: .zero, reason: "", at: now)
         // Nothing has followed its templates since it ended.
         (tasks[index].rendered, tasks[index].written) = ([:], [])
+        tasks[index].vault = VaultSession()
       }
       tasks[index].state.finishedAt = .zero
       tasks[index].phase = .waiting

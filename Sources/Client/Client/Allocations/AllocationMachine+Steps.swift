@@ -14,6 +14,7 @@ extension AllocationMachine {
     let needsAnswer = context.isIdentityInDoubt || (hasRebooted && job.type.ends)
     isAwaitingServers = isForeign || context.isHostShuttingDown || (needsAnswer && !context.hasServerAnswered)
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
+    chooseCatalogue(context.host)
     defineServices(context.host)
     abandonedAt = group.disconnect?.stopOnClientAfter.map { max(context.lastContact + $0, context.nextContact) }
     rules = context.host.rules
@@ -33,10 +34,13 @@ extension AllocationMachine {
     } while before != tasks.map(\.phase)
     if context.isDisplaced { giveWay(at: now, into: &out) }
     if context.isHostShuttingDown { stopForShutdown(at: now, into: &out) }
+    followConsul(at: now)
     restartUnhealthy(at: now, into: &out)
     continueRestarts(at: now.instant, into: &out)
     if !tasks.contains(where: \.isRestartWanted) { isRestartingAll = false }
     offerServices(at: now.instant, into: &out)
+    // An update may just have changed the services, and verdicts on the former ones must not make it healthy.
+    followConsul(at: now)
     cancelFetches(into: &out)
     followTurn(at: now)
     noteEnd(at: now)
@@ -181,7 +185,7 @@ extension AllocationMachine {
       guard mayWork() else { continue }
       guard hasVolumes(on: context.host), prepareNetwork(context.host, into: &out),
         download(for: index, context.host, at: now, into: &out),
-        takeLatestOutput(of: index)
+        takeLatestOutput(of: index), hasLiveToken(index, at: now)
       else {
         if !tasks[index].isDead { tasks[index].phase = .rendering }
         continue
@@ -282,7 +286,8 @@ extension AllocationMachine {
     guard let decision else { return }
     health = nil
     isChanged = true
-    if case .unhealthy(let reason) = decision {
+    if case .unhealthy(let words) = decision {
+      let reason = redactedForAllTasks(words)
       for index in tasks.indices {
         tasks[index].note("Alloc Unhealthy", reason, ["message": reason], at: now)
       }

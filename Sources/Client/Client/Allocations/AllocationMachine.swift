@@ -170,7 +170,9 @@ struct AllocationMachine: Sendable {
   var status: (ClientStatus, String) {
     if ending?.cause == .expired { return (.complete, "allocation exceeded max_run_duration") }
     if tasks.contains(where: \.hasFailed) { return (.failed, "Failed tasks") }
-    if tasks.contains(where: { $0.state.state == .running }) { return (.running, "Tasks are running") }
+    if tasks.contains(where: { $0.state.state == .running }) {
+      return (.running, services.consul.trouble.map { Allocation.serviceTroublePrefix + $0 } ?? "Tasks are running")
+    }
     if tasks.contains(where: { $0.state.state == .pending }) { return (.pending, "No tasks have started") }
     return (.complete, "All tasks have completed")
   }
@@ -234,7 +236,16 @@ struct AllocationMachine: Sendable {
   mutating func handle(_ report: TaskReport, of name: String, at now: Moment, _ effects: inout Effects) {
     if case .checked(let number, let outcome) = report { return finishCheck(number, outcome, at: now) }
     if case .network(let report) = report { return handle(network: report, of: name) }
-    guard let index = tasks.firstIndex(where: { $0.task.name == name }), !tasks[index].isDead else { return }
+    if case .judged(let statuses) = report {
+      services.consul.statuses = statuses
+      return
+    }
+    guard let index = tasks.firstIndex(where: { $0.task.name == name }) else { return }
+    // A finished prestart task may still have leases.
+    if case .hook(.calledVault(let call, let reply)) = report {
+      return finishVault(call, reply, of: index, at: now, &effects)
+    }
+    guard !tasks[index].isDead else { return }
     if case .hook(let outcome) = report { return finishHook(outcome, of: index, at: now, &effects) }
     isChanged = true
     noteUnseenStart(of: index, before: report, at: now)
@@ -243,10 +254,11 @@ struct AllocationMachine: Sendable {
     case .message(let text, let details):
       let run = tasks[index]
       tasks[index].note("Driver", run.redacted(text), details.mapValues(run.redacted), at: now)
-    case .checked, .network: break
+    case .checked, .judged, .network: break
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
     case .started:
       renewGrace(at: now.instant)
+      noteUnusedConsulKeys(of: index, at: now)
       tasks[index].written = Set(tasks[index].rendered.keys)
       // Its templates may have defined variables.
       services.isStale = true

@@ -16,6 +16,8 @@ public struct AllocationRules: Hashable, Sendable {
   public var runningChecksMax = 256
   /// What the operator allows templates to do.
   public var templates = TemplateRules()
+  /// The agent's `consul` block.
+  public var consul = ConsulSettings()
   /// The agent's `vault` block.
   public var vault = VaultSettings()
   /// Seals the secrets in the records of allocations. Without one, or with another, the next agent fetches them again.

@@ -273,7 +273,7 @@ struct AllocationTable: Sendable {
 
   private var runningChecks: [JobKey: Int] {
     machines.values.reduce(into: [:]) { counts, machine in
-      let count = machine.services.checks.count { $0.nextAt == nil }
+      let count = machine.services.checks.count { $0.isRunByClient && $0.nextAt == nil }
       if count > 0 { counts[machine.owner, default: 0] += count }
     }
   }

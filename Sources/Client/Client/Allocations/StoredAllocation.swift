@@ -13,6 +13,7 @@ private struct StoredAllocation: Record {
   var signalledAt: NameMap<WallTime> = [:]
   var isDataMoved = false
   var isInterrupted = false
+  var usesConsul = false
   var bootID = ""
   /// The output of templates, by their position, for the tasks that hold no secrets.
   var rendered: NameMap<[String: String]> = [:]
@@ -26,6 +27,7 @@ private struct StoredAllocation: Record {
     field("SignalledAt", &signalledAt)
     field("IsDataMoved", &isDataMoved)
     field("IsInterrupted", &isInterrupted)
+    field("UsesConsul", &usesConsul)
     field("BootID", &bootID)
     field("Rendered", &rendered)
     field("Sealed", &sealed)
@@ -65,12 +67,13 @@ extension AllocationMachine {
     var stored = StoredAllocation(network: network, allocation: allocation, isDataMoved: disk == .done, bootID: bootID)
     stored.allocation?.encodedTaskStates = Encoded(NameMap(tasks.map { (name: $0.task.name, value: $0.state) }))
     stored.isInterrupted = isInterrupted
+    stored.usesConsul = services.consul.isUsed
     var secrets: NameMap<StoredSecrets> = [:]
     for run in tasks {
       if run.isHeld { stored.held.append(run.task.name) }
       stored.signalledAt[run.task.name] = run.signalledAt
-      guard !run.isDead else { continue }
-      let outputs = run.phase == .rendering ? [:] : run.rendered
+      guard !run.isDead || (keepsLeases(of: run) && run.holdsSecrets) else { continue }
+      let outputs = run.phase == .rendering || run.isDead ? [:] : run.rendered
       let texts = Dictionary(uniqueKeysWithValues: outputs.map { ("\($0.key)", $0.value) })
       if run.holdsSecrets {
         secrets[run.task.name] = StoredSecrets(rendered: texts, vault: run.vault.stored)
@@ -90,6 +93,7 @@ extension AllocationMachine {
     // The stored client status came from this client, so it does not reflect what the servers want.
     (ending, bootID, network) = (nil, stored.bootID, stored.network)
     isInterrupted = stored.isInterrupted
+    services.consul.isUsed = stored.usesConsul
     self.rules = rules
     let (states, secrets) = (allocation.taskStates(), try stored.secrets(with: rules.secretsKey))
     for index in tasks.indices {

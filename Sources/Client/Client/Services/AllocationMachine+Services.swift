@@ -13,6 +13,7 @@ struct AllocationServices: Sendable {
   var offered: [OfferedService] = []
   var checks: [CheckRun] = []
   var nextNumber = 0
+  var consul = AllocationConsul()
   /// During an update, other allocations serve while this one starts, so it must get no traffic until it is ready.
   var isOnProbation = true
   /// How many more checks of its job may run on this node. Each holds a descriptor or a process.
@@ -34,11 +35,13 @@ struct AllocationServices: Sendable {
     return offered.filter { !$0.checks.contains { awaited.contains($0.id) } }
   }
 
-  var forConsul: [ConsulService] {
+  /// `isAwaited`: something waits for the allocation to become healthy.
+  func forConsul(isAwaited: Bool) -> [ConsulService] {
     var outcomes: [String: CheckOutcome] = [:]
     for run in checks where run.check.request.kind == .script { outcomes[run.check.id] = run.outcome }
     return offered.compactMap { service in
       var result = service.consul
+      result?.isWatched = isAwaited || service.checks.contains { $0.restartLimit > 0 }
       for check in outcomes.isEmpty ? [] : service.checks {
         if let outcome = outcomes[check.id] { result?.note(outcome, of: check) }
       }
@@ -47,10 +50,13 @@ struct AllocationServices: Sendable {
   }
 
   /// Without room, the end of another check is the next event.
-  var deadline: Instant? { checkRoom > 0 ? checks.reduce(nil) { earliest($0, $1.nextAt) } : nil }
+  var deadline: Instant? {
+    checks.reduce(consul.troubleChangesAt) { earliest($0, checkRoom > 0 || !$1.isRunByClient ? $1.nextAt : nil) }
+  }
 
   /// Why the allocation is not healthy.
   var problem: String? {
+    if let registrationProblem { return registrationProblem }
     for run in checks where run.check.countsForHealth {
       if let problem = run.problem { return "\(run.check.name): \(problem)" }
     }
@@ -104,26 +110,29 @@ extension AllocationMachine {
       services.isOnProbation = false
     }
     let offered = services.defined.filter { isOffering($0.owner.task) }
-    if offered != services.offered {
+    let isJudgedByConsul = services.consul.isUsed && offered.contains { $0.consul != nil }
+    if offered != services.offered || services.checks.contains(where: { $0.isJudgedByConsul != isJudgedByConsul }) {
       services.offered = offered
       var former = Dictionary(services.checks.map { ($0.check.id, $0) }) { $1 }
       services.checks = []
       for check in offered.flatMap(\.checks) {
-        if let run = former.removeValue(forKey: check.id), run.check == check {
+        if let run = former.removeValue(forKey: check.id), run.check == check,
+          run.isJudgedByConsul == isJudgedByConsul
+        {
           services.checks.append(run)
           continue
         }
         services.nextNumber += 1
         let isUrgent = (services.isOnProbation && check.restartLimit == 0) || check.request.kind == .script
         let delay = isUrgent ? AllocationServices.probationInterval : check.interval / 2
-        services.checks.append(
-          CheckRun(
-            check: check, number: services.nextNumber, graceEndsAt: now + check.grace, nextAt: now + delay)
-        )
+        var run = CheckRun(
+          check: check, number: services.nextNumber, isJudgedByConsul: isJudgedByConsul, graceEndsAt: now + check.grace)
+        if run.isRunByClient { run.nextAt = now + delay }
+        services.checks.append(run)
       }
     }
     // The longest overdue first, in case there is not room for all.
-    let due = services.checks.indices.compactMap { index in
+    let due = services.checks.indices.filter { services.checks[$0].isRunByClient }.compactMap { index in
       services.checks[index].nextAt.flatMap { $0 <= now ? (since: $0, index: index) : nil }
     }
     for (_, index) in due.sorted(by: { $0 < $1 }) {
@@ -150,7 +159,8 @@ extension AllocationMachine {
   mutating func awaitDeregistration(_ context: Context, at now: Instant) {
     guard var ending, !ending.isDeregistered else { return }
     let since = ending.deregisteringSince ?? now
-    if context.isInCatalogue, now < since + AllocationServices.deregistrationTimeout {
+    let isListed = context.isInCatalogue || services.consul.statuses.values.contains(where: \.isRegistered)
+    if isListed, now < since + AllocationServices.deregistrationTimeout {
       ending.deregisteringSince = since
     } else {
       ending.isDeregistered = true
@@ -169,7 +179,7 @@ extension AllocationMachine {
     run.finishedAt = now.wall
     if run.problem == nil { run.hasPassed = true }
     let isFailure = outcome.problem != nil && (run.check.restartsOnWarnings || !outcome.isWarning)
-    run.failures = isFailure && now.instant >= run.graceEndsAt ? run.failures + 1 : 0
+    run.count(isFailure: isFailure, at: now.instant)
     // Running more often would reach the `check_restart` limit sooner.
     let isUrgent = services.isOnProbation && !run.hasPassed && run.check.restartLimit == 0 && health != nil
     run.nextAt = now.instant + (isUrgent ? AllocationServices.probationInterval : run.check.interval)

@@ -53,7 +53,9 @@ struct HealthWatch: Hashable, Sendable {
     }
     let isUp = watched.allSatisfy { ($0.state.state == .running && !$0.isRestartWanted) || ($0.isDead && mayExit($0)) }
     if let failure = services.failure { return .unhealthy(failure.text) }
-    let problem = usesChecks ? services.problem : nil
+    if let refusal = services.refusal, refusal.isFinal { return .unhealthy(refusal.text) }
+    // Whatever counts as health, a version that Consul does not list must not replace one that it does.
+    let problem = usesChecks ? services.problem : services.registrationProblem
     if isUp, problem == nil { since = since ?? now } else { since = nil }
     if let since, now >= since + minimum { return .healthy }
     guard now >= end else { return nil }

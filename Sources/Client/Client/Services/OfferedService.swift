@@ -40,7 +40,9 @@ struct OfferedService: Hashable, Sendable {
     let label = text(block.port)
     owner = TaskID(allocation: preparation.allocation.id, task: task)
     name = text(block.name)
-    id = "_nomad-task-\(owner.allocation)-\(task.isEmpty ? "group-" + preparation.group.name : task)-\(name)-\(label)"
+    id =
+      Self.idPrefix(of: owner.allocation)
+      + "\(task.isEmpty ? "group-" + preparation.group.name : task)-\(name)-\(label)"
     namespace = preparation.job.specification.key.namespace
     jobID = preparation.job.specification.key.id
     let usesCanaryTags = preparation.allocation.health?.isCanary == true && !block.canaryTags.isEmpty
@@ -69,6 +71,9 @@ struct OfferedService: Hashable, Sendable {
     }
     if block.provider != "nomad" { consul = ConsulService(self, block, preparation, text: text) }
   }
+
+  /// How the IDs of all services of an allocation begin.
+  static func idPrefix(of allocation: AllocationID) -> String { "_nomad-task-\(allocation)-" }
 
   private static func find(
     _ label: String, mode: String, _ preparation: TaskPreparation, for service: String

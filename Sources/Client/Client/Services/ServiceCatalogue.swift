@@ -22,7 +22,7 @@ struct CatalogueEntry: Sendable {
 struct ServiceCatalogue: Sendable {
   private var entries = NameMap<CatalogueEntry>()
   /// What the shell was last told to register with Consul.
-  private var consulServices: [ConsulService] = []
+  private var announced: ConsulAnnouncement?
 
   /// The registrations in the last digest, until their allocations know which services they offer.
   private var uncompared: [AllocationID: [String]] = [:]
@@ -30,10 +30,17 @@ struct ServiceCatalogue: Sendable {
   var deadline: Instant? { entries.reduce(nil) { earliest($0, $1.value.retryAt) } }
 
   mutating func updateConsul(_ core: inout ClientCore) {
-    let services = core.allocations.machines.values.flatMap(\.services.forConsul).sorted { $0.id < $1.id }
-    guard services != consulServices else { return }
-    consulServices = services
-    core.emit(.task(.announce(services)))
+    guard core.allocations.host.rules.consul.isCalled else { return }
+    var wanted = ConsulAnnouncement(
+      nodeID: core.allocations.host.nodeID, undecided: core.allocations.restored.unclaimed)
+    for machine in core.allocations.machines.values {
+      wanted.services += machine.services.forConsul(isAwaited: machine.health != nil || machine.turn != .none)
+      if machine.services.isStale, !machine.hasEnded { wanted.undecided.insert(machine.id) }
+    }
+    wanted.services.sort { $0.id < $1.id }
+    guard wanted != announced else { return }
+    announced = wanted
+    core.emit(.task(.announce(wanted)))
   }
 
   mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {

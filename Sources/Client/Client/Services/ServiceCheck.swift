@@ -67,17 +67,35 @@ struct CheckRun: Sendable {
   let check: ServiceCheck
   /// Distinguishes its outcomes from those of an earlier run of the task.
   let number: Int
+  /// Then only `verdict` says whether it passes.
+  let isJudgedByConsul: Bool
   var graceEndsAt: Instant
-  /// Nil while the check is running.
+  /// When the client runs it, and nil while it does. For a check that Consul runs: when a lasting failure counts again.
   var nextAt: Instant?
   var outcome: CheckOutcome?
+  var verdict: ConsulCheck?
   var finishedAt: WallTime?
   var hasPassed = false
   var failures: Int64 = 0
 
+  /// Consul cannot run a script in a task, so it is told the results.
+  var isRunByClient: Bool { !isJudgedByConsul || check.request.kind == .script }
+  var hasResult: Bool { isJudgedByConsul ? verdict?.isPending == false : outcome != nil }
+
   var problem: String? {
+    let ignoresWarnings = check.onUpdate == "ignore_warnings"
+    if isJudgedByConsul {
+      guard let verdict, !verdict.isPending else { return "Consul has no passing result yet" }
+      let passes = verdict.status == "passing" || (verdict.status == "warning" && ignoresWarnings)
+      return passes ? nil : "Consul says \(verdict.status)"
+    }
     guard let outcome else { return "no result yet" }
-    return outcome.isWarning && check.onUpdate == "ignore_warnings" ? nil : outcome.problem
+    return outcome.isWarning && ignoresWarnings ? nil : outcome.problem
+  }
+
+  /// Counts a result for `check_restart`.
+  mutating func count(isFailure: Bool, at now: Instant) {
+    failures = isFailure && now >= graceEndsAt ? failures + 1 : 0
   }
 }
 
@@ -92,8 +110,8 @@ struct CheckResult: Record {
   init(_ run: CheckRun, group: String, at now: WallTime) {
     (check, self.group, id, service, task) = (run.check.name, group, run.check.id, run.check.service, run.check.task)
     mode = run.check.countsForHealth ? "healthiness" : "readiness"
-    output = run.outcome?.output(of: run.check.request.kind) ?? "nomad: waiting to run"
-    status = run.outcome == nil ? "pending" : run.problem == nil ? "success" : "failure"
+    output = run.verdict?.output ?? run.outcome?.output(of: run.check.request.kind) ?? "nomad: waiting to run"
+    status = !run.hasResult ? "pending" : run.problem == nil ? "success" : "failure"
     if case .answered(let code, _) = run.outcome { statusCode = Int(code) }
     unixSeconds = (run.finishedAt ?? now).unixSeconds
   }

@@ -69,7 +69,7 @@ extension AllocationMachine {
   /// Whether a template may restart the task now. If not, the allocation is in the queue.
   mutating func takeTurn(for index: Int, at now: Moment) -> Bool {
     // An allocation with failing checks serves no traffic, and the change may fix it.
-    guard let pace, services.problem == nil else { return true }
+    guard let pace, services.problem == nil || services.awaitsConsul else { return true }
     switch turn {
     case .none:
       turn = .waiting(task: index, ahead: nil, until: now.instant + waitLimit(pace, ahead: allocation.index ?? 0))

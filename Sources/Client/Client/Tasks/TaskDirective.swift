@@ -31,8 +31,8 @@ public enum TaskDirective: Hashable, Sendable {
   /// Creates a group's network, or confirms the existing one: `.network`, with an empty task name.
   case connect(NetworkRequest)
   case disconnect(AllocationID)
-  /// All services to register with the local Consul agent, if there is one.
-  case announce([ConsulService])
+  /// All services to register with the local Consul agent, if there is one: `.judged`, with an empty task name.
+  case announce(ConsulAnnouncement)
   /// Runs a check once: `.checked`. A script runs in this task.
   case check(TaskID, number: Int, CheckRequest)
   /// Replaces a file of a running task. Only a failure is reported: `.notWritten`.
@@ -59,6 +59,8 @@ public enum TaskReport: Hashable, Sendable {
   case failed(TaskFailure)
   case network(NetworkReport)
   case checked(number: Int, CheckOutcome)
+  /// All that Consul says about the services of the allocation, by their IDs.
+  case judged([String: ConsulStatus])
   case notWritten(TaskFailure)
 }
 

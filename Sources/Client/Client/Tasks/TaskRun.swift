@@ -95,7 +95,7 @@ struct TaskRun: Hashable, Sendable {
   func deadline(mayStart: Bool) -> Instant? {
     if case .delayed(let until) = stop { return earliest(until, vault.deadline) }
     if mayStart, stop == nil, case .delayed(let until) = phase { return earliest(until, vault.deadline) }
-    return isDead ? nil : vault.deadline
+    return vault.deadline
   }
 
   mutating func note(_ type: String, _ message: String, _ details: NameMap<String> = [:], at now: Moment) {

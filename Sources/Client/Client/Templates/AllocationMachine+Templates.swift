@@ -115,12 +115,14 @@ extension AllocationMachine {
     return state.list.indices.allSatisfy { tasks[index].rendered[$0] != nil }
   }
 
-  /// `render_templates`: when the delay of a restart is over, every template is evaluated again, even with `once`.
+  /// `render_templates`: when the delay of a restart is over, every template is read and evaluated again, even with
+  /// `once`.
   private mutating func refresh(_ state: inout TaskTemplates, of index: Int, at now: Instant) {
     let run = tasks[index]
     if state.rendersAtRestart, run.phase == .rendering, state.run != run.state.restarts {
       (state.run, state.work, state.changed) = (run.state.restarts, nil, nil)
       state.stale = Set(state.list.indices.filter { !state.list[$0].definition.isPrerequisite })
+      for position in state.stale { state.list[position].forgetSource() }
       state.staleUntil = now + TaskTemplates.refreshTimeout
     }
     guard !state.stale.isEmpty, now >= state.staleUntil else { return }

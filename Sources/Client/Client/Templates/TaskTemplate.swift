@@ -107,6 +107,9 @@ struct TaskTemplate: Sendable {
     if isOnce, output.text != nil { forgetQueries() }
   }
 
+  /// The next evaluation reads the file that `source` names again.
+  mutating func forgetSource() { if !block.source.isEmpty { source = nil } }
+
   mutating func forgetQueries() { (queries, missing, watched) = ([], [], []) }
 
   /// A change is due after `wait.min` without further changes, and at most `wait.max` after the first. If a lease is

@@ -70,14 +70,6 @@ struct TemplateWatches: Sendable {
 
   var deadline: Instant? { watches.values.reduce(nil) { earliest($0, $1.deadline) } }
 
-  /// Consul has come or gone, and templates that ask for services must choose their catalogue again.
-  func catalogueChanged(_ core: inout ClientCore) {
-    for key in watches.keys where key.query.kind == .service || key.query.kind == .services {
-      core.allocations.change(key.task.allocation) { _ = $0.templates[key.task.task]?.changed?.insert(key.query) }
-      core.allocations.settlesAt = core.now
-    }
-  }
-
   /// The servers' state may have gone back, and a blocking query would wait for an index that it has already passed.
   mutating func askAgain(_ core: inout ClientCore, _ effects: inout Effects) {
     for key in watches.keys.sorted() where !key.query.isLocal && key.query.kind != .identity {

@@ -101,6 +101,7 @@ public struct TemplateWork: Hashable, Sendable {
     inputs.namespace = machine.job.specification.key.namespace
     inputs.region = host.region
     inputs.time = time
+    inputs.usesConsul = machine.services.consul.isUsed
     inputs.environment = { interpolation.value($0[...]) }
     inputs.seed = "\(machine.id)".utf8.reduce(0) { $0 &* 31 &+ UInt64($1) }
     inputs.place = {

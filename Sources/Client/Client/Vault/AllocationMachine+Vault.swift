@@ -17,10 +17,27 @@ extension AllocationMachine {
     tasks[index].vault.token = VaultToken(block, rules.vault)
   }
 
-  /// Leases are renewed until the task is dead, also while it shuts down.
+  /// A prestart task may have fetched credentials for the others, so its leases last as long as the allocation. Nomad
+  /// 1.11.3 also goes on renewing the token of such a task.
+  func keepsLeases(of run: TaskRun) -> Bool { run.kind == .prestart && !run.state.hasFailed && !hasEnded }
+
+  /// False while a task that is about to start waits for a token in place of one that was left to expire. Call it when
+  /// the task has the latest output of its templates.
+  mutating func hasLiveToken(_ index: Int, at now: Moment) -> Bool {
+    let definitions = templates[tasks[index].task.name]?.list.map(\.definition) ?? []
+    guard let position = definitions.firstIndex(where: { $0.token?.query == VaultSession.tokenQuery }) else {
+      return true
+    }
+    let written = tasks[index].rendered[position]
+    return tasks[index].vault.token?.admitsStart(with: written, at: now) ?? true
+  }
+
+  /// Leases are renewed until the task is dead, also while it shuts down, and beyond that if it `keepsLeases`.
   mutating func followVault(at now: Instant, _ effects: inout Effects, into out: inout [TaskDirective]) {
     for index in tasks.indices {
-      if tasks[index].isDead { tasks[index].vault = VaultSession() }
+      if tasks[index].isDead {
+        if keepsLeases(of: tasks[index]) { tasks[index].vault.retire() } else { tasks[index].vault = VaultSession() }
+      }
       if let due = tasks[index].vault.deadline, due <= now, mayWork() {
         for call in tasks[index].vault.nextCalls(at: now, using: &effects.random) {
           workLeft -= WorkMeter.connectionCost
@@ -62,7 +79,7 @@ extension AllocationMachine {
       }
     }
     if news.isChanged || !tasks[index].unlogged.isEmpty { isChanged = true }
-    guard var state = templates[name] else { return }
+    guard var state = templates[name], !tasks[index].isDead else { return }
     state.dueBy = earliest(state.dueBy, news.dueBy)
     for (query, answer) in tasks[index].vault.answers { state.take(answer, to: query) }
     templates[name] = state

@@ -62,6 +62,13 @@ struct VaultSession: Hashable, Sendable {
     if !new.isEmpty { secrets = (secrets + new.map { VaultSecret($0, settings) }).sorted { $0.query < $1.query } }
   }
 
+  /// The task has finished, so nobody would get a replacement. Only what can still be renewed is kept. Call it again
+  /// after each reply.
+  mutating func retire() {
+    guard token?.schedule.renews != false else { return self = VaultSession() }
+    secrets.removeAll { !$0.schedule.renews }
+  }
+
   mutating func nextCalls(at now: Instant, using random: inout RandomSource) -> [VaultCall] {
     var calls = token?.nextCall(at: now, using: &random).map { [$0] } ?? []
     let due = secrets.indices.compactMap { index in secrets[index].schedule.dueAt.map { ($0, index) } }
@@ -109,6 +116,8 @@ struct VaultSession: Hashable, Sendable {
     /// The token, or Vault's JSON.
     var value = ""
     var lease: VaultLease?
+    /// Of a token that is left to expire.
+    var expiry: VaultLease?
 
     mutating func declare(_ field: inout Fields) {
       field("Kind", &kind)
@@ -116,12 +125,16 @@ struct VaultSession: Hashable, Sendable {
       field("Choice", &choice)
       field("Value", &value)
       field("Lease", &lease)
+      field("Expiry", &expiry)
     }
   }
 
   /// Outdated secrets are left out: they end with a token that is not renewed any more.
   var stored: [Stored] {
-    var list = token?.usable.map { [Stored(kind: Self.tokenQuery.kind.rawValue, value: $0, lease: token?.lease)] } ?? []
+    var list: [Stored] = []
+    if let token, let text = token.usable {
+      list.append(Stored(kind: Self.tokenQuery.kind.rawValue, value: text, lease: token.lease, expiry: token.expiry))
+    }
     for secret in secrets {
       guard let value = secret.value, let lease = secret.lease else { continue }
       let query = secret.query
@@ -135,7 +148,7 @@ struct VaultSession: Hashable, Sendable {
   mutating func restore(_ list: [Stored], _ settings: VaultSettings, at now: Moment) {
     for stored in list {
       guard let kind = TemplateQuery.Kind(rawValue: stored.kind) else { continue }
-      if kind == .vaultToken { token?.restore(stored.value, stored.lease) }
+      if kind == .vaultToken { token?.restore(stored.value, stored.lease, expiry: stored.expiry) }
       guard kind != .vaultToken, let lease = stored.lease, let value = try? JSONValue(parsing: Array(stored.value.utf8))
       else { continue }
       var query = TemplateQuery(kind, stored.name)

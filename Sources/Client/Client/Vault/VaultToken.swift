@@ -22,6 +22,10 @@ struct VaultToken: Hashable, Sendable {
   private(set) var secret: String?
   /// Nil if the token is left to expire.
   private(set) var lease: VaultLease?
+  /// The lease of a token that is left to expire; nil if it has no end, or an earlier version of nomadd got it.
+  private(set) var expiry: VaultLease?
+  /// The task waits with its start for the successor of such a token.
+  private var isAwaited = false
   private(set) var isRevoked = false
   private(set) var schedule: VaultSchedule
   private let loginPath: String
@@ -60,14 +64,30 @@ struct VaultToken: Hashable, Sendable {
   }
 
   /// Continues with the token of an earlier agent. Renewals are not stored, so the first one is due at once.
-  mutating func restore(_ secret: String, _ lease: VaultLease?) {
-    (self.secret, self.lease) = (secret, lease)
+  mutating func restore(_ secret: String, _ lease: VaultLease?, expiry: VaultLease?) {
+    self.secret = secret
+    self.lease = lease
+    self.expiry = expiry
     (schedule.renews, schedule.dueAt) = (lease != nil, lease == nil ? nil : .start)
   }
 
   mutating func handle(identity token: String, at now: Instant) {
     identity = token
     identityEndsAt = now + (NamedIdentity.timeToRenewal(of: token).map { $0 * 1.8 } ?? Self.identityLife)
+  }
+
+  /// Whether the task may start with the token `written`. One that is left to expire is meant for the start, so it is
+  /// replaced, once for each start, when less than half of its life is left.
+  mutating func admitsStart(with written: String?, at now: Moment) -> Bool {
+    if isAwaited {
+      isAwaited = written != usable
+      return !isAwaited
+    }
+    guard let expiry, expiry.endsAt - now.wall < expiry.term / 2 else { return true }
+    isAwaited = true
+    isRevoked = true
+    schedule.replace(at: now.instant)
+    return false
   }
 
   /// Vault has denied something to this token. A renewal shows whether it is still valid.
@@ -100,7 +120,9 @@ struct VaultToken: Hashable, Sendable {
       if !isRevoked { pauses.reset() }
       (secret, isRevoked, loggedInAt) = (token, false, now.instant)
       // As in Nomad, a token that cannot be renewed is for a task that needs it only at its start.
-      lease = VaultLease(grant, from: start).flatMap { $0.isRenewable && !allowsExpiration ? $0 : nil }
+      let granted = VaultLease(grant, from: start)
+      lease = granted?.isRenewable == true && !allowsExpiration ? granted : nil
+      expiry = lease == nil ? granted : nil
       return .loggedIn
     }
     if schedule.renews, reply.isRefusal {

@@ -91,6 +91,10 @@ extension Validation {
       list.add("Service provider must be \"consul\", or \"nomad\"; not \(provider.quoted)")
       return list
     }
+    let kinds = ["", "connect-proxy", "mesh-gateway", "terminating-gateway", "ingress-gateway", "api-gateway"]
+    list.add(
+      "Service \(name) kind must be one of consul service kind or empty",
+      if: provider == "consul" && !kinds.contains(service.kind))
     for check in service.checks {
       let subject = "Check \(check.name) invalid: "
       let types = provider == "nomad" ? ["tcp", "http"] : ["grpc", "tcp", "http", "script"]

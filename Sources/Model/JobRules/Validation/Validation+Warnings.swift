@@ -18,6 +18,7 @@ extension Validation {
       warnings.append("cron is deprecated and may be removed in a future release. Use crons instead")
     }
     warnings += groups.flatMap(Self.shutdownDelayWarnings)
+    warnings += groups.flatMap(Self.unusedKeyWarnings)
     warnings += Self.vaultWarnings(about: groups.flatMap(\.tasks))
     for group in groups where !settings.allowsMemoryOversubscription {
       for task in group.tasks where task.resources.memoryMaxMB != 0 {

@@ -151,9 +151,11 @@ struct Validation {
       "numa scheduling requires Nomad Enterprise",
       if: tasks.contains { !["", "none"].contains($0.resources.numa?.affinity ?? "") })
     let services = groups.flatMap(\.allServices)
+    let clusters =
+      services.filter { $0.provider == "consul" }.map { $0.cluster }
+      + (groups.map { $0.consul } + tasks.map { $0.consul }).compactMap { $0?.cluster }
     list.add(
-      "non-default Consul cluster requires Nomad Enterprise",
-      if: services.contains { $0.provider == "consul" && $0.cluster != "default" })
+      "non-default Consul cluster requires Nomad Enterprise", if: clusters.contains { !["", "default"].contains($0) })
     return list
   }
 }

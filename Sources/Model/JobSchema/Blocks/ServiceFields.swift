@@ -137,3 +137,24 @@ public final class CheckRestartFields: BlockFields {
   /// A warning is not a failure.
   public let ignoresWarnings = flag("IgnoreWarnings", "ignore_warnings").zero
 }
+
+extension JobBlock<ServiceFields> {
+  /// The keys that are set in the service or in its checks, and that only Consul acts on.
+  public var consulOnlyKeys: [String] {
+    let checks = self.checks
+    let weights = [self.weights?.passing ?? 1, self.weights?.warning ?? 1]
+    let keys: KeyValuePairs<String, Bool> = [
+      "meta": !self.meta.isEmpty,
+      "canary_meta": !self.canaryMeta.isEmpty,
+      "tagged_addresses": !self.taggedAddresses.isEmpty,
+      "enable_tag_override": self.allowsTagOverride,
+      "weights": weights.contains { $0 > 1 },
+      "kind": !self.kind.isEmpty,
+      "initial_status": checks.contains { !$0.initialStatus.isEmpty },
+      "success_before_passing": checks.contains { $0.successesBeforePassing > 0 },
+      "failures_before_warning": checks.contains { $0.failuresBeforeWarning > 0 },
+      "failures_before_critical": checks.contains { $0.failuresBeforeCritical > 0 },
+    ]
+    return keys.filter(\.value).map(\.key)
+  }
+}

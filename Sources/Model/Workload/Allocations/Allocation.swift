@@ -57,6 +57,9 @@ public struct Allocation: Record, Hashable, Sendable {
   public var clientStatus = ClientStatus.pending
   /// The reason for `clientStatus`, for people.
   public var clientDescription = ""
+  /// A nomadd client begins the description with this, and goes on with the reason, while the tasks run but Consul
+  /// sends them no traffic.
+  public static let serviceTroublePrefix = "Tasks are running, but "
   /// `DeploymentStatus`; nil while nothing is recorded.
   public var health: AllocationHealth?
 

@@ -2,6 +2,7 @@ import Base
 import Client
 import HTTP
 import Reactor
+import Templates
 
 /// Watches what templates read from Consul. Tasks with the same query share one blocking request.
 final class ConsulReader {
@@ -17,13 +18,11 @@ final class ConsulReader {
     var readers: [(id: Reader, until: Instant, notify: (Answer) -> Void)] = []
     var answer: Answer?
     var index: UInt64 = 0
-    var request: EngineRequest?
     var timer: DelayedCall?
   }
 
   private let loop: Loop
-  private let address: SocketAddress
-  private let headers: [HTTPHeader]
+  private let endpoint: HTTPEndpoint
   private var watches: [String: Watch] = [:]
   private var blockingCount = 0
 
@@ -34,10 +33,9 @@ final class ConsulReader {
   private static let pause = Interval.seconds(5)
   private static let maximumBytes = 4 << 20
 
-  init(at address: SocketAddress, headers: [HTTPHeader], on loop: Loop) {
+  init(_ endpoint: HTTPEndpoint, on loop: Loop) {
     self.loop = loop
-    self.address = address
-    self.headers = headers
+    self.endpoint = endpoint
   }
 
   /// `path` ends with a query string, which may be empty.
@@ -50,10 +48,7 @@ final class ConsulReader {
   }
 
   func close() {
-    for watch in watches.values {
-      watch.request?.cancel()
-      watch.timer?.cancel()
-    }
+    for watch in watches.values { watch.timer?.cancel() }
     watches = [:]
   }
 
@@ -63,20 +58,16 @@ final class ConsulReader {
     guard !watch.readers.isEmpty else { return watches[path] = nil }
     let blocks = watch.index > 0 && blockingCount < Self.blockingMax
     if blocks { blockingCount += 1 }
-    let request = EngineRequest(on: loop, stream: nil) { [self] result in
+    let target = "/v1/\(path)" + (blocks ? "&index=\(watch.index)&wait=60s" : "")
+    endpoint.send("GET", target, within: .seconds(blocks ? 75 : 15)) { [self] result in
       if blocks { blockingCount -= 1 }
       finish(path, result)
     }
-    request.acceptsAnyStatus = true
-    watch.request = request
-    let target = "/v1/\(path)" + (blocks ? "&index=\(watch.index)&wait=60s" : "")
-    let bytes = HTTPClient.request("GET", target, host: "\(address)", headers: headers, body: [])
-    request.begin("\(address)", bytes, within: .seconds(blocks ? 75 : 15))
   }
 
   private func finish(_ path: String, _ result: Result<HTTPResponse, EngineFailure>) {
     guard let watch = watches[path] else { return }
-    let answer = Self.answer(result, isKey: path.hasPrefix("kv/"))
+    let answer = Self.answer(result, to: path)
     watch.index = 0
     if case .success = answer, case .success(let response) = result {
       watch.index =
@@ -91,11 +82,13 @@ final class ConsulReader {
     for reader in watch.readers { reader.notify(answer) }
   }
 
-  static func answer(_ result: Result<HTTPResponse, EngineFailure>, isKey: Bool) -> Answer {
+  static func answer(_ result: Result<HTTPResponse, EngineFailure>, to path: String) -> Answer {
     let problem: String
     switch result {
     case .failure(let failure): problem = "did not respond: \(failure.text)"
-    case .success(let response) where response.status == 404 && isKey: return .success(.null)
+    case .success(let response) where response.status == 404 && path.hasPrefix("kv/"): return .success(.null)
+    case .success(let response) where response.status == 500 && path.hasSuffix("&" + TemplateQuery.optionalParameter):
+      return .success(.null)
     case .success(let response) where response.status != 200:
       problem = "returned \(response.status): \(String(decoding: response.body.prefix(100), as: UTF8.self))"
     case .success(let response):

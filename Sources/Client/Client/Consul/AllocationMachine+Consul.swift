@@ -1,0 +1,171 @@
+import Base
+import Wire
+import Workload
+
+/// What an allocation knows about Consul.
+struct AllocationConsul: Sendable {
+  /// Consul judges its services and answers its templates. Stored, so that it stays so if the agent restarts while
+  /// Consul is away.
+  var isUsed = false
+  /// The node has Consul's attributes, which services may refer to.
+  var isDescribed = false
+  /// By the IDs of its services.
+  var statuses: [String: ConsulStatus] = [:]
+  /// What is wrong with its services in Consul, as the servers are told.
+  var trouble: String?
+  /// When a change of that is reported, unless it is undone first.
+  var troubleChangesAt: Instant?
+
+  /// A check that flaps, or a Consul that restarts, is not worth a report each time.
+  static let patience = Interval.seconds(5)
+
+  /// Nil while Consul has said nothing about this version of the service.
+  func state(of service: OfferedService) -> ConsulStatus.State? {
+    statuses[service.id].flatMap { $0.revision == service.consul?.revision ? $0.state : nil }
+  }
+}
+
+extension AllocationServices {
+  /// The offered services about which Consul has the last word.
+  private var inConsul: [OfferedService] { consul.isUsed ? offered.filter { $0.consul != nil } : [] }
+
+  /// The first service that Consul has refused.
+  var refusal: (service: OfferedService, text: String, isFinal: Bool)? {
+    for service in inConsul {
+      guard case .refused(let words, let isFinal) = consul.state(of: service) else { continue }
+      return (service, "Consul has refused the service \(service.name.quoted): \(words)", isFinal)
+    }
+    return nil
+  }
+
+  /// Whether Consul is away or has not spoken yet, so that the allocation may well be serving.
+  var awaitsConsul: Bool { registrationProblem != nil && refusal == nil }
+
+  /// Why Consul does not list all services yet, whatever their checks say.
+  var registrationProblem: String? {
+    if let refusal { return refusal.text }
+    for service in inConsul {
+      switch consul.state(of: service) {
+      case .registered, .refused: continue
+      case .unavailable(let reason): return "Consul is not available: \(reason)"
+      case nil: return "Consul does not list the service \(service.name.quoted) yet"
+      }
+    }
+    return nil
+  }
+
+  /// What keeps Consul from sending traffic to the allocation, and the service that it concerns. While the
+  /// allocation `isStarting`, failing checks are expected, and its deployment says what it waits for.
+  fileprivate func currentTrouble(isStarting: Bool) -> (service: OfferedService, text: String)? {
+    if let refusal { return (refusal.service, refusal.text) }
+    for service in inConsul {
+      if case .unavailable = consul.state(of: service) { return (service, "Consul is not available on its node") }
+    }
+    for run in checks where !isStarting && run.check.countsForHealth && run.verdict?.status == "critical" {
+      guard run.verdict?.isPending == false, let service = inConsul.first(where: { $0.checks.contains(run.check) })
+      else { continue }
+      return (service, "Consul finds the check \(run.check.name.quoted) of the service \(service.name.quoted) critical")
+    }
+    return nil
+  }
+
+  /// Whether Consul has spoken about every service, so that a lack of trouble is good news.
+  fileprivate var isJudged: Bool {
+    registrationProblem == nil && checks.allSatisfy { !$0.isJudgedByConsul || $0.verdict?.isPending == false }
+  }
+}
+
+/// Where a service goes to Consul, Consul runs its checks, and only Consul's word counts.
+extension AllocationMachine {
+  /// Call it before services and templates take their steps.
+  mutating func chooseCatalogue(_ host: TaskHost) {
+    let isDescribed = host.attributes[ConsulMachine.datacenterAttribute] != nil
+    if isDescribed != services.consul.isDescribed { services.isStale = true }
+    services.consul.isDescribed = isDescribed
+    let settings = host.rules.consul
+    let isUsed = settings.isCalled && (settings.isNamed || isDescribed || services.consul.isUsed)
+    guard isUsed != services.consul.isUsed else { return }
+    services.consul.isUsed = isUsed
+    isChanged = true
+    // Templates that ask for services must choose their catalogue again.
+    for name in templates.names { templates[name]?.changed = nil }
+  }
+
+  /// Passes Consul's verdicts to the checks, and tells the servers of trouble. Call it after `offerServices`.
+  mutating func followConsul(at now: Moment) {
+    guard services.consul.isUsed else { return }
+    var verdicts: [String: ConsulCheck] = [:]
+    for service in services.offered {
+      guard case .registered(let checks) = services.consul.state(of: service) else { continue }
+      for (id, check) in checks { verdicts[ConsulService.formerID(ofCheck: id)] = check }
+    }
+    for (index, run) in services.checks.enumerated() where run.isJudgedByConsul {
+      services.checks[index].take(verdicts[ConsulService.checkPrefix + run.check.id], at: now)
+    }
+    reportTrouble(at: now)
+  }
+
+  private mutating func reportTrouble(at now: Moment) {
+    let found = services.currentTrouble(isStarting: health != nil)
+    let text = found.map { redactedForAllTasks($0.text) }
+    guard text != services.consul.trouble, text != nil || services.isJudged else {
+      services.consul.troubleChangesAt = nil
+      return
+    }
+    let due = services.consul.troubleChangesAt ?? now.instant + AllocationConsul.patience
+    services.consul.troubleChangesAt = due
+    guard now.instant >= due || services.refusal != nil else { return }
+    services.consul.troubleChangesAt = nil
+    services.consul.trouble = text
+    isChanged = true
+    guard !services.offered.isEmpty else { return }
+    noteAboutService(text ?? "Consul lists the services, and none is critical", of: found?.service, at: now)
+  }
+
+  /// A task event about keys that would do nothing, because this node has no Consul. Call it when a task first starts.
+  mutating func noteUnusedConsulKeys(of index: Int, at now: Moment) {
+    guard !services.consul.isUsed, tasks[index].state.restarts == 0 else { return }
+    let blocks = tasks[index].task.services + (index == firstMainTask ? group.services : [])
+    let keys = Set(blocks.filter { $0.provider != "nomad" }.flatMap(\.consulOnlyKeys)).sorted()
+    guard !keys.isEmpty else { return }
+    let text = "This node has no Consul, so these keys of its services have no effect: \(keys.joined(separator: ", "))"
+    tasks[index].note("Consul", text, ["message": text], at: now)
+  }
+
+  /// Consul's errors quote what they refuse, which may have been made of a secret.
+  func redactedForAllTasks(_ text: String) -> String { tasks.reduce(text) { $1.redacted($0) } }
+
+  /// It gets the events about the services of the group.
+  private var firstMainTask: Int? { tasks.firstIndex { $0.kind == .main && !$0.isDead } }
+
+  private mutating func noteAboutService(_ text: String, of service: OfferedService?, at now: Moment) {
+    let owner = (service ?? services.offered.first)?.owner.task
+    guard let index = tasks.firstIndex(where: { $0.task.name == owner }) ?? firstMainTask,
+      // A restarted agent finds the same trouble again.
+      tasks[index].state.decodedEvents().last?.message != text
+    else { return }
+    tasks[index].note("Consul", text, ["message": text], at: now)
+  }
+}
+
+extension CheckRun {
+  /// Takes what Consul says now; nil if it says nothing.
+  ///
+  /// Consul does not tell when it probes. For `check_restart`, a verdict therefore counts as one more failure for each
+  /// interval that it lasts. The first repetition waits until Consul's next probe must have been seen.
+  fileprivate mutating func take(_ fresh: ConsulCheck?, at now: Moment) {
+    let isNews = fresh?.status != verdict?.status || fresh?.isPending != verdict?.isPending
+    verdict = fresh
+    if fresh != nil, problem == nil { hasPassed = true }
+    guard !isRunByClient else { return }
+    if isNews { finishedAt = now.wall }
+    guard let fresh, !fresh.isPending, fresh.status != "passing", check.restartLimit > 0 else {
+      failures = 0
+      nextAt = nil
+      return
+    }
+    guard isNews || nextAt.map({ $0 <= now.instant }) == true else { return }
+    count(isFailure: check.restartsOnWarnings || fresh.status != "warning", at: now.instant)
+    nextAt = now.instant + check.interval + (isNews ? ConsulMachine.watchInterval * 1.5 : .zero)
+  }
+}

@@ -1,0 +1,353 @@
+import Base
+import JSON
+import Wire
+import Workload
+
+/// Keeps the services of the local Consul agent equal to those of the client, and reads Consul's verdict on them. Does
+/// no IO.
+///
+/// It works in rounds: it lists Consul's services and checks, and then sends what differs. Nothing is sent that Consul
+/// has already, so a restart of the client leaves what others have set there: maintenance, their own checks, and tags
+/// under `enable_tag_override`.
+///
+/// Calling order: `nextCall` after every input and at `deadline`, `handle` with the reply to that call, and
+/// `takeEvents` after either. There is one call at a time, so that a deregistration cannot overtake its registration.
+public struct ConsulMachine: Sendable {
+  /// One request to Consul's HTTP API.
+  public struct Call: Hashable, Sendable {
+    /// What follows `/v1/agent/`, percent-encoded.
+    public let path: String
+    /// With one the method is PUT, otherwise GET. Null stands for an empty body.
+    public var body: JSONValue? = .none
+  }
+
+  /// What has become of a `Call`.
+  public enum Reply: Hashable, Sendable {
+    /// The body is null if it was empty.
+    case success(JSONValue)
+    /// An HTTP status other than 200 with Consul's words, or 0 with the reason why there is no answer.
+    case failure(status: Int, String)
+  }
+
+  /// What the shell must pass on.
+  public enum Event: Hashable, Sendable {
+    /// The node attributes that describe Consul from now on.
+    case attributes([NodeAttribute])
+    /// All that is known about the services of an allocation, by their IDs.
+    case statuses(AllocationID, [String: ConsulStatus])
+    /// Consul can be used, for the first time or again.
+    case connected
+    /// Consul should be there but cannot be used, or has refused a removal. For the log.
+    case warning(String)
+    /// Consul has accepted a service, or further checks of one.
+    case registered(services: Int, checks: Int)
+  }
+
+  private enum Step: Hashable {
+    case describing, listingServices, listingChecks
+    case registering(ConsulService)
+    case addingCheck(ConsulService, id: String)
+    case updatingCheck(id: String)
+    case removingService(id: String)
+    case removingCheck(id: String)
+  }
+
+  private struct Entry {
+    var service: ConsulService
+    var refusal: ConsulStatus.State?
+    /// Consul has accepted this revision and lists it, even if in other words than were sent.
+    var isAccepted = false
+    /// The job has changed its tags, which then replace those that others have set.
+    var hasNewTags = false
+    /// Until then it is not registered again, so that neither a refusal nor a rival makes the client spin.
+    var quietUntil = Instant.start
+  }
+
+  private let isNamed: Bool
+  /// Nil until the client has said what it wants, and nothing is removed before that.
+  private var announcement: ConsulAnnouncement?
+  private var entries = NameMap<Entry>()
+  /// What Consul listed in the last round, by ID, with the changes that it has confirmed since.
+  private var services = NameMap<JSONValue>()
+  private var checks = NameMap<JSONValue>()
+  /// The results of script checks that were sent, and when they must be sent again.
+  private var sentResults: [String: (result: JSONValue, expiresAt: Instant)] = [:]
+  private var step: Step?
+  /// The next step of the round that is under way.
+  private var listing: Step?
+  private var roundAt = Instant.start
+  private var attributes: [NodeAttribute] = []
+  private var hasAnswered = false
+  private var isAvailable = false
+  /// How many rounds in a row have failed, and why the last one did.
+  private var failures = 0
+  private var problem: String?
+  private var reported: [AllocationID: [String: ConsulStatus]] = [:]
+  private var events: [Event] = []
+
+  /// Servers place services without a `provider` only on nodes with this version of Consul. The client can stand in for
+  /// Consul, because it runs their checks and lists them in the native catalogue.
+  public static let substitute = NodeAttribute("consul.version", "1.8.0+nomadd")
+  /// Meets no such constraint, on Nomad's servers or on ours. Without any version, ours would waive the constraint.
+  public static let unavailable = NodeAttribute("consul.version", "0.0.0+unavailable")
+  /// The node has this attribute once Consul has described itself.
+  static let datacenterAttribute = "consul.datacenter"
+
+  /// Between two rounds: while a deployment or `check_restart` depends on Consul, or Consul is missed; while there are
+  /// other services; and otherwise.
+  static let watchInterval = Interval.seconds(1)
+  private static let usualInterval = Interval.seconds(5), idleInterval = Interval.seconds(15)
+  /// Well within the TTL of a script check's result.
+  private static let resultLife = Interval.seconds(10)
+  /// After so many failed rounds, the node takes no further services.
+  private static let failuresMax = 3
+
+  /// `isNamed`: the operator has told the client of this Consul, so its absence is a fault.
+  public init(isNamed: Bool) { self.isNamed = isNamed }
+
+  /// When `nextCall` must be called next; nil while a call is under way.
+  public var deadline: Instant? { step == nil ? roundAt : nil }
+
+  /// How many of the client's services and checks Consul has. None count while it does not answer.
+  public var registeredCounts: (services: Int, checks: Int) {
+    let listed = entries.values.filter { isAvailable && services[$0.service.id] != nil }
+    return (listed.count, listed.reduce(0) { $0 + $1.service.checks.names.count { checks[$0] != nil } })
+  }
+
+  /// What has happened since the last call, in order.
+  public mutating func takeEvents() -> [Event] {
+    defer { events = [] }
+    return events
+  }
+
+  /// Replaces what the client wants.
+  public mutating func announce(_ wanted: ConsulAnnouncement, at now: Instant) {
+    announcement = wanted
+    entries = NameMap(
+      wanted.services.map { service in
+        var entry = entries[service.id] ?? Entry(service: service)
+        if entry.service.revision != service.revision {
+          entry = Entry(service: service, hasNewTags: entry.hasNewTags || entry.service.tags != service.tags)
+        }
+        entry.service = service
+        return (name: service.id, value: entry)
+      })
+    roundAt = min(roundAt, now + interval)
+  }
+
+  /// Nil if there is nothing to do before `deadline`.
+  public mutating func nextCall(at now: Instant) -> Call? {
+    guard step == nil else { return nil }
+    if listing == nil, now >= roundAt { listing = isAvailable ? .listingServices : .describing }
+    guard let (next, call) = listing.map({ ($0, Self.call(listing: $0)) }) ?? nextChange(at: now) else {
+      reportStatuses()
+      return nil
+    }
+    step = next
+    return call
+  }
+
+  /// Takes the reply to the last call.
+  public mutating func handle(_ reply: Reply, at now: Instant) {
+    guard let step = step.take() else { return }
+    switch (step, reply) {
+    case (_, .failure(0, let reason)): fail(reason, at: now)
+    case (.describing, .success(let answer)):
+      attributes = Self.attributes(of: answer["Config"] ?? .null)
+      listing = .listingServices
+    // A token may be good for services without being allowed to read the agent.
+    case (.describing, .failure(403, _)) where isNamed:
+      attributes = [Self.substitute]
+      listing = .listingServices
+    case (.listingServices, .success(.object(let listed))):
+      services = NameMap(listed.members.map { (name: $0.name, value: $0.value) })
+      listing = .listingChecks
+    case (.listingChecks, .success(let listed)):
+      checks = NameMap((listed.object?.members ?? []).map { (name: $0.name, value: $0.value) })
+      finishRound(at: now)
+    case (.listingServices, .success): fail("its list of services is not a JSON object", at: now)
+    case (.describing, .failure(let status, let words)), (.listingServices, .failure(let status, let words)),
+      (.listingChecks, .failure(let status, let words)):
+      if !isNamed, !hasAnswered, status == 403 { events.append(.warning("\(words) (status 403); set consul.token")) }
+      fail("\(words) (status \(status))", at: now)
+    case (.registering(let service), .success): accept(service, checks: service.checks.names, isWhole: true, at: now)
+    case (.addingCheck(let service, let id), .success): accept(service, checks: [id], isWhole: false, at: now)
+    case (.registering(let service), .failure(let status, let words)),
+      (.addingCheck(let service, _), .failure(let status, let words)):
+      guard entries[service.id]?.service.revision == service.revision else { return }
+      entries[service.id]?.refusal = .refused("\(words) (status \(status))", isFinal: status == 400)
+      entries[service.id]?.quietUntil = now + (status == 400 ? Self.idleInterval : Self.usualInterval)
+    // After a failure, the next round shows what is left to do.
+    case (.removingService(let id), _):
+      services[id] = .none
+      if case .failure(_, let words) = reply { events.append(.warning("cannot deregister \(id): \(words)")) }
+    case (.removingCheck(let id), _): checks[id] = .none
+    case (.updatingCheck, _): break
+    }
+  }
+
+  // MARK: Rounds
+
+  private var interval: Interval {
+    if !isAvailable, isNamed || hasAnswered { return Self.watchInterval }
+    if entries.isEmpty { return isNamed ? Self.usualInterval : Self.idleInterval }
+    return isAvailable && entries.values.contains(where: \.service.isWatched) ? Self.watchInterval : Self.usualInterval
+  }
+
+  private static func call(listing step: Step) -> Call {
+    Call(path: step == .describing ? "self" : step == .listingServices ? "services" : "checks")
+  }
+
+  private mutating func finishRound(at now: Instant) {
+    if !isAvailable { events += [.attributes(attributes), .connected] }
+    isAvailable = true
+    hasAnswered = true
+    failures = 0
+    problem = nil
+    listing = nil
+    roundAt = now + interval
+    sentResults = sentResults.filter { checks[$0.key] != nil && $0.value.expiresAt > now }
+    for entry in entries.values where entry.isAccepted && services[entry.service.id] == nil {
+      // Consul has lost it, or somebody has removed it.
+      entries[entry.service.id] = Entry(service: entry.service)
+    }
+    // With many changes to send, allocations must not wait for the last of them.
+    reportStatuses()
+  }
+
+  private mutating func fail(_ reason: String, at now: Instant) {
+    isAvailable = false
+    failures += 1
+    problem = reason
+    listing = nil
+    roundAt = now + interval
+    guard isNamed || hasAnswered else { return }
+    events.append(.warning(reason))
+    if failures == Self.failuresMax { events.append(.attributes([Self.unavailable])) }
+  }
+
+  /// Nomad 1.11 demands Consul 1.8. All that this client uses is in 1.7.3 too, so an older version is not advertised.
+  private static func attributes(of config: JSONValue) -> [NodeAttribute] {
+    guard let version = config["Version"]?.string else { return [substitute] }
+    let isOld = version.split(separator: ".").compactMap { Int($0) }.lexicographicallyPrecedes([1, 8])
+    return [
+      isOld ? substitute : NodeAttribute(substitute.name, version),
+      NodeAttribute(datacenterAttribute, config["Datacenter"]?.string ?? ""),
+      NodeAttribute("consul.server", "\(config["Server"]?.bool ?? false)"),
+      NodeAttribute("unique.consul.name", config["NodeName"]?.string ?? ""),
+    ]
+  }
+
+  // MARK: Changes
+
+  /// Removals come first, because tasks wait for them before they stop.
+  private mutating func nextChange(at now: Instant) -> (Step, Call)? {
+    guard isAvailable, let announcement else { return nil }
+    for (id, listed) in services where entries[id] == nil {
+      guard listed["Meta"]?[ConsulService.ownerKey]?.string == announcement.nodeID,
+        !announcement.undecided.contains(where: { id.hasPrefix(OfferedService.idPrefix(of: $0)) })
+      else { continue }
+      return (.removingService(id: id), Call(path: "service/deregister/\(id.percentEncoded())", body: .null))
+    }
+    for entry in entries.values {
+      if let change = registration(of: entry, at: now) { return change }
+    }
+    for (id, listed) in checks where id.hasPrefix(ConsulService.checkPrefix) {
+      // An outdated check goes last, so that the service is never without one.
+      guard let entry = listed["ServiceID"]?.string.flatMap({ entries[$0] }), entry.service.checks[id] == nil,
+        isRegistered(entry)
+      else { continue }
+      return (.removingCheck(id: id), Call(path: "check/deregister/\(id.percentEncoded())", body: .null))
+    }
+    for (id, result) in entries.values.flatMap(\.service.results)
+    where checks[id] != nil && sentResults[id]?.result != result {
+      sentResults[id] = (result, now + Self.resultLife)
+      return (.updatingCheck(id: id), Call(path: "check/update/\(id)", body: result))
+    }
+    return nil
+  }
+
+  /// Consul 1.7.3 keeps the states of a service's checks when the service is registered again, and also the checks that
+  /// the registration does not name. It takes the tags, even with `EnableTagOverride`.
+  private func registration(of entry: Entry, at now: Instant) -> (Step, Call)? {
+    let service = entry.service
+    let listed = services[service.id]
+    let isQuiet = now < entry.quietUntil
+    if isQuiet, entry.refusal != nil { return nil }
+    if !matches(entry), !isQuiet {
+      var body = service.definition
+      if service.allowsTagOverride, !entry.hasNewTags, let tags = listed?["Tags"] { body["Tags"] = tags }
+      body["Checks"] = .array(service.checks.names.map { .object(definition(ofCheck: $0, of: service, as: "CheckID")) })
+      return (.registering(service), Call(path: "service/register", body: .object(body)))
+    }
+    guard listed != nil, let id = service.checks.names.first(where: { checks[$0] == nil }) else { return nil }
+    var body = definition(ofCheck: id, of: service, as: "ID")
+    body["ServiceID"] = .string(service.id)
+    return (.addingCheck(service, id: id), Call(path: "check/register", body: .object(body)))
+  }
+
+  private func definition(ofCheck id: String, of service: ConsulService, as key: String) -> JSONObject {
+    var result = service.checks[id] ?? JSONObject()
+    result[key] = .string(id)
+    // The check goes on under a new ID, and must not take its instance out of service until the next probe.
+    if let status = checks[ConsulService.formerID(ofCheck: id)]?["Status"] { result["Status"] = status }
+    return result
+  }
+
+  private mutating func accept(_ service: ConsulService, checks ids: [String], isWhole: Bool, at now: Instant) {
+    events.append(.registered(services: isWhole ? 1 : 0, checks: ids.count))
+    if isWhole { services[service.id] = .object(service.definition) }
+    // Their states are unknown until the next round.
+    for id in ids where checks[id] == nil {
+      checks[id] = ["ServiceID": .string(service.id)]
+      sentResults[id] = nil
+    }
+    guard entries[service.id]?.service.revision == service.revision else { return }
+    entries[service.id]?.refusal = nil
+    guard isWhole else { return }
+    entries[service.id]?.isAccepted = true
+    entries[service.id]?.hasNewTags = false
+    entries[service.id]?.quietUntil = now + Self.idleInterval
+  }
+
+  // MARK: Verdicts
+
+  private func matches(_ entry: Entry) -> Bool {
+    !entry.hasNewTags && services[entry.service.id].map(entry.service.isListed) == true
+  }
+
+  private func isRegistered(_ entry: Entry) -> Bool {
+    (entry.isAccepted || matches(entry)) && entry.service.checks.names.allSatisfy { checks[$0] != nil }
+  }
+
+  private func state(of entry: Entry) -> ConsulStatus.State? {
+    if let problem { return .unavailable(problem) }
+    guard isRegistered(entry) else { return entry.refusal }
+    var states: [String: ConsulCheck] = [:]
+    for id in entry.service.checks.names {
+      guard let status = checks[id]?["Status"]?.string else { continue }
+      let output = (checks[id]?["Output"]?.string ?? "").prefix(CheckRequest.maximumOutputBytes)
+      states[id] = ConsulCheck(status: status, output: String(output))
+    }
+    return .registered(checks: states)
+  }
+
+  private mutating func reportStatuses() {
+    var current: [AllocationID: [String: ConsulStatus]] = [:]
+    // Its allocation waits until a service is gone.
+    for (allocation, statuses) in reported where isAvailable {
+      for (id, status) in statuses where entries[id] == nil && services[id] != nil && status.isRegistered {
+        current[allocation, default: [:]][id] = status
+      }
+    }
+    for entry in entries.values {
+      guard let state = state(of: entry) else { continue }
+      let service = entry.service
+      current[service.allocation, default: [:]][service.id] = ConsulStatus(revision: service.revision, state: state)
+    }
+    for id in Set(current.keys).union(reported.keys).sorted() where current[id] != reported[id] {
+      events.append(.statuses(id, current[id] ?? [:]))
+    }
+    reported = current
+  }
+}

@@ -1,0 +1,27 @@
+/// The agent's `consul` block, and the environment variables that stand for its keys.
+public struct ConsulSettings: Hashable, Sendable {
+  /// `host:port`, or a URL that `EndpointAddress` accepts.
+  public var addressText = "127.0.0.1:8500"
+  /// Asks for TLS even if `addressText` does not begin with `https://`.
+  public var usesTLS = false
+  /// Counts only for an address with TLS.
+  public var tls = EndpointTLS()
+  /// Consul's ACL token, and the path of a file that holds it. Either may be empty, and the token takes precedence.
+  public var token = "", tokenFile = ""
+  /// `user:password` for HTTP's basic authentication; empty for none.
+  public var credentials = ""
+  /// The operator has said where Consul is or how to reach it. The client then never stands in for it.
+  public var isNamed = false
+  /// Whether the client calls Consul at all. Any task or local user can listen at the default address, so a client with
+  /// ACLs or TLS goes there only if Consul `isNamed`.
+  public var isCalled = false
+
+  public init() {}
+
+  /// Nil if `addressText` is no address.
+  public var address: EndpointAddress? {
+    if addressText.hasPrefix("unix://") || addressText.hasPrefix("https://") { return EndpointAddress(addressText) }
+    let rest = addressText.trimmingPrefix("http://")
+    return rest.contains("://") ? nil : EndpointAddress((usesTLS ? "https://" : "http://") + rest)
+  }
+}

@@ -1,0 +1,110 @@
+import Base
+import Client
+import HTTP
+import Metrics
+import Reactor
+import Wire
+import Workload
+
+/// Carries the calls of a `ConsulMachine`, and the queries of templates, to the local Consul agent.
+public final class ConsulAgent {
+  private let loop: Loop
+  private let settings: ConsulSettings
+  private let endpoint: HTTPEndpoint
+  let reader: ConsulReader
+  private var machine: ConsulMachine
+  private let notify: (ConsulMachine.Event) -> Void
+  private var registeredServices = Series()
+  private var registeredChecks = Series()
+  private var timer: DelayedCall?
+
+  private static let timeout = Interval.seconds(5)
+
+  /// Makes the first call in the next turn. Throws a sentence if the address, or a file that the settings name, is
+  /// unusable.
+  public init(
+    _ settings: ConsulSettings, on loop: Loop, notify: @escaping (ConsulMachine.Event) -> Void
+  ) throws(TaskFailure) {
+    guard let address = settings.address else { throw TaskFailure(.setup, "consul.address is not an address") }
+    self.loop = loop
+    self.settings = settings
+    self.notify = notify
+    endpoint = HTTPEndpoint(address, settings.tls, block: "consul", maximumAnswerBytes: 64 << 20, on: loop)
+    reader = ConsulReader(endpoint, on: loop)
+    machine = ConsulMachine(isNamed: settings.isNamed)
+    try readFiles()
+    advance(after: .zero)
+  }
+
+  /// Reads the token's file and the certificates again, for the calls from now on. If it throws, nothing has changed.
+  public func readFiles() throws(TaskFailure) {
+    var token = settings.token
+    if token.isEmpty, !settings.tokenFile.isEmpty {
+      guard let text = FileBytes.read(settings.tokenFile, maximum: 64 << 10) else {
+        throw TaskFailure(
+          .setup, "consul.token_file \(settings.tokenFile.quoted) cannot be read; name a file that holds the token")
+      }
+      token = text.split(whereSeparator: \.isWhitespace).joined()
+    }
+    try endpoint.readCertificates()
+    endpoint.headers = token.isEmpty ? [] : [HTTPHeader("X-Consul-Token", token)]
+    guard !settings.credentials.isEmpty else { return }
+    let pair = Array((settings.credentials + (settings.credentials.contains(":") ? "" : ":")).utf8)
+    endpoint.headers.append(HTTPHeader("Authorization", "Basic " + Base64.encode(pair.bytes)))
+  }
+
+  /// Adds the numbers of services and checks.
+  public func report(into metrics: inout Metrics) {
+    let counts = machine.registeredCounts
+    metrics.gauge("nomad.client.consul.services", counts.services)
+    metrics.gauge("nomad.client.consul.checks", counts.checks)
+    metrics.counter("nomad.client.consul.service_registrations", registeredServices)
+    metrics.counter("nomad.client.consul.check_registrations", registeredChecks)
+  }
+
+  func announce(_ wanted: ConsulAnnouncement) {
+    machine.announce(wanted, at: loop.now)
+    // The client is in the middle of its directives, and cannot take events now.
+    advance(after: .zero)
+  }
+
+  func close() {
+    reader.close()
+    endpoint.close()
+    timer?.cancel()
+  }
+
+  private func advance(after delay: Interval) {
+    timer?.cancel()
+    timer = DelayedCall(on: loop, after: delay) { [weak self] in self?.advance() }
+  }
+
+  private func advance() {
+    let call = machine.nextCall(at: loop.now)
+    if let due = machine.deadline { advance(after: max(.zero, due - loop.now)) }
+    for event in machine.takeEvents() {
+      if case .registered(let services, let checks) = event {
+        registeredServices.add(Double(services), at: loop.now)
+        registeredChecks.add(Double(checks), at: loop.now)
+      }
+      notify(event)
+    }
+    guard let call else { return }
+    let body = call.body.map { $0.isNull ? [] : $0.serialized }
+    endpoint.send(body == nil ? "GET" : "PUT", "/v1/agent/" + call.path, body: body ?? [], within: Self.timeout) {
+      [self] result in
+      machine.handle(Self.reply(result), at: loop.now)
+      advance(after: .zero)
+    }
+  }
+
+  private static func reply(_ result: Result<HTTPResponse, EngineFailure>) -> ConsulMachine.Reply {
+    switch result {
+    case .failure(let failure): return .failure(status: 0, failure.text)
+    case .success(let response) where response.status == 200: return .success(result.json ?? .null)
+    case .success(let response):
+      let words = String(decoding: response.body.prefix(300), as: UTF8.self).split(whereSeparator: \.isWhitespace)
+      return .failure(status: response.status, words.joined(separator: " "))
+    }
+  }
+}

@@ -1,0 +1,228 @@
+import Base
+import JSON
+import Templates
+import Testing
+import Wire
+import Workload
+
+@testable import Client
+
+/// The part of a Consul agent that the client sees, as 1.7.3 behaves.
+private struct SimulatedConsul {
+  var services = JSONObject(), checks = JSONObject()
+  var isAway = false
+  var refusal: Int?
+  var writes: [String] = []
+
+  mutating func probe(_ status: String) {
+    for member in checks.members {
+      checks[member.name] = ["ServiceID": member.value["ServiceID"] ?? .null, "Status": .string(status), "Output": "x"]
+    }
+  }
+
+  mutating func answer(_ call: ConsulMachine.Call) -> ConsulMachine.Reply {
+    if isAway { return .failure(status: 0, "connection refused") }
+    guard let body = call.body else {
+      let agent: JSONValue = ["Config": ["Version": "1.7.3", "Datacenter": "dc1"]]
+      return .success(call.path == "self" ? agent : .object(call.path == "services" ? services : checks))
+    }
+    let parts = call.path.split(separator: "/").map(String.init)
+    writes.append(parts[0] + " " + parts[1])
+    if let refusal { return .failure(status: refusal, "no") }
+    switch (parts[0], parts[1]) {
+    case ("service", "register"):
+      services[body["ID"]?.string ?? ""] = body
+      for check in body["Checks"]?.array ?? [] { add(check, id: check["CheckID"], to: body["ID"]) }
+    case ("check", "register"): add(body, id: body["ID"], to: body["ServiceID"])
+    case ("service", "deregister"):
+      services[parts[2]] = .none
+      checks.members.removeAll { $0.value["ServiceID"]?.string == parts[2] }
+    case ("check", "deregister"): checks[parts[2]] = .none
+    default: break
+    }
+    return .success(.null)
+  }
+
+  private mutating func add(_ check: JSONValue, id: JSONValue?, to service: JSONValue?) {
+    guard let id = id?.string, checks[id] == .none else { return }
+    checks[id] = ["ServiceID": service ?? .null, "Status": check["Status"] ?? "critical"]
+  }
+}
+
+/// A running allocation with one service, and the `ConsulMachine` between it and a `SimulatedConsul`.
+private struct ConsulPlayer {
+  var player: AllocationPlayer
+  var machine = ConsulMachine(isNamed: true)
+  var consul = SimulatedConsul()
+  var version = ""
+
+  static func allocation(limit: Int64 = 0, path: String = "/", tag: String = "a") -> TestAllocation {
+    let check: Tree = [
+      "Name": "up", "Type": "http", "Path": .text(path), "Interval": .seconds(10),
+      "CheckRestart": ["Limit": .number(limit)],
+    ]
+    let service: Tree = [
+      "Name": "web", "Provider": "consul", "PortLabel": "80", "Checks": [check], "Tags": [.text(tag)],
+      "EnableTagOverride": true,
+    ]
+    let migrate: Tree = ["HealthCheck": "checks", "MinHealthyTime": .seconds(2), "HealthyDeadline": .seconds(60)]
+    return TestAllocation(tasks: [("main", [("Services", [service])])], group: [("Migrate", migrate)])
+  }
+
+  init(limit: Int64 = 0) throws {
+    var rules = AllocationRules()
+    rules.consul.isNamed = true
+    rules.consul.isCalled = true
+    player = try AllocationPlayer(Self.allocation(limit: limit), rules: rules)
+    player.report("main", .started)
+    _ = player.take()
+  }
+
+  var isHealthy: Bool? { player.machine.allocation.health?.isHealthy }
+
+  mutating func run(seconds: Int) {
+    for _ in 0..<seconds {
+      let now = player.now.instant
+      machine.announce(ConsulAnnouncement(services: player.machine.services.forConsul(isAwaited: true)), at: now)
+      for _ in 0..<100 {
+        guard let call = machine.nextCall(at: now) else { break }
+        machine.handle(consul.answer(call), at: now)
+      }
+      for event in machine.takeEvents() {
+        if case .statuses(_, let statuses) = event { player.report("", .judged(statuses)) }
+        if case .attributes(let attributes) = event { version = attributes[0].value }
+      }
+      player.wait(.seconds(1))
+    }
+  }
+}
+
+@Suite struct ConsulTests {
+  @Test func `health waits for Consul's first probe, and the client makes none of its own`() throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 30)
+    #expect(world.isHealthy == nil && world.player.take() == [])
+    #expect(world.player.status == "running: Tasks are running")
+    world.consul.probe("passing")
+    world.run(seconds: 4)
+    #expect(world.isHealthy == true && world.consul.writes == ["service register"])
+  }
+
+  @Test(arguments: [400, 403]) func `a refusal is one event, and makes the allocation unhealthy`(status: Int) throws {
+    var world = try ConsulPlayer()
+    world.consul.refusal = status
+    world.run(seconds: 2)
+    #expect(world.isHealthy == (status == 400 ? false : nil))
+    world.run(seconds: 60)
+    #expect(world.isHealthy == false && world.consul.writes.count < 15)
+    #expect(world.player.events("main").count { $0 == "Consul" } == 1)
+    #expect(world.player.status.hasSuffix("but Consul has refused the service \"web\": no (status \(status))"))
+    world.consul.refusal = nil
+    world.run(seconds: 16)
+    world.consul.probe("passing")
+    world.run(seconds: 7)
+    #expect(world.player.status == "running: Tasks are running")
+  }
+
+  @Test func `a Consul that is away makes nothing healthy, restarts nothing, and keeps new services off the node`()
+    throws
+  {
+    var world = try ConsulPlayer(limit: 2)
+    world.run(seconds: 2)
+    world.consul.probe("critical")
+    world.run(seconds: 2)
+    world.consul.isAway = true
+    world.run(seconds: 60)
+    #expect(world.isHealthy == false && world.player.take() == [])
+    #expect(world.version == ConsulMachine.unavailable.value)
+    world.consul = SimulatedConsul()
+    world.run(seconds: 2)
+    #expect(world.version == ConsulMachine.substitute.value && world.consul.services.members.count == 1)
+  }
+
+  @Test(arguments: [(10, false), (13, true)])
+  func `check_restart counts how long Consul says critical`(seconds: Int, restarts: Bool) throws {
+    var world = try ConsulPlayer(limit: 2)
+    world.run(seconds: 30)
+    world.consul.probe("critical")
+    world.run(seconds: seconds)
+    world.consul.probe("passing")
+    world.run(seconds: 30)
+    #expect(world.player.take() == (restarts ? ["stop main 5s"] : []))
+  }
+
+  @Test func `a restarted client sends nothing that Consul has, and an update keeps what others have set`() throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    let id = try #require(world.consul.services.members.first?.name)
+    var listed = try #require(world.consul.services[id]?.object)
+    listed["Tags"] = ["primary"]
+    world.consul.services[id] = .object(listed)
+    world.consul.checks["foreign"] = ["ServiceID": .string(id), "Status": "critical"]
+    world.consul.probe("passing")
+    world.machine = ConsulMachine(isNamed: true)
+    world.run(seconds: 30)
+    #expect(world.consul.writes == ["service register"])
+    try world.player.update(ConsulPlayer.allocation(path: "/other"))
+    world.run(seconds: 2)
+    #expect(world.consul.writes.dropFirst() == ["check register", "check deregister"])
+    #expect(world.player.machine.services.problem != nil)
+    #expect(world.consul.services[id]?["Tags"] == ["primary"] && world.consul.checks["foreign"] != .none)
+    try world.player.update(ConsulPlayer.allocation(path: "/other", tag: "b"))
+    world.run(seconds: 2)
+    #expect(world.consul.services[id]?["Tags"] == ["b"])
+  }
+
+  @Test func `a check of an earlier version passes its state on to its successor`() throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.probe("passing")
+    world.consul.checks.members[0].name = ConsulService.formerID(ofCheck: world.consul.checks.members[0].name)
+    world.run(seconds: 4)
+    #expect(world.consul.checks.members.map { $0.value["Status"] } == ["passing"] && world.isHealthy == true)
+  }
+
+  @Test(arguments: [true, false])
+  func `only the client's own services are removed, and only once their allocation has decided`(isDecided: Bool) throws
+  {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.services["other"] = ["Meta": [ConsulService.ownerKey: "another node"]]
+    var machine = ConsulMachine(isNamed: true)
+    machine.announce(ConsulAnnouncement(undecided: isDecided ? [] : [world.player.machine.id]), at: .start)
+    while let call = machine.nextCall(at: .start) { machine.handle(world.consul.answer(call), at: .start) }
+    #expect(world.consul.services.members.count == (isDecided ? 1 : 2) && world.consul.services["other"] != .none)
+  }
+
+  @Test func `a task is stopped only when Consul has let go of its service`() throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    var allocation = ConsulPlayer.allocation()
+    allocation.desiredStatus = "stop"
+    try world.player.update(allocation)
+    #expect(world.player.take() == [])
+    world.run(seconds: 1)
+    #expect(world.player.take() == ["stop main 5s"] && world.consul.services.members.isEmpty)
+  }
+
+  @Test func `an allocation that has used Consul goes on with it after a restart without Consul`() throws {
+    var host = TaskHost()
+    host.rules.consul.isCalled = true
+    let block: Tree = ["DestPath": "f", "EmbeddedTmpl": "{{len (service `db`)}}"]
+    var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Templates", [block])])]), rules: host.rules)
+    #expect(player.machine.templates["main"]?.queries.map(\.kind) == [.service])
+    var found = host
+    found.attributes[ConsulMachine.datacenterAttribute] = "dc1"
+    player.context = AllocationMachine.Context(
+      host: found, hasServerAnswered: true, lastContact: .start, isUnblocked: true)
+    player.advance()
+    player = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now, host: host)
+    #expect(player.machine.templates["main"]?.queries.map(\.kind) == [.consul])
+  }
+
+  @Test func `without Consul, an event names the keys that do nothing`() throws {
+    var player = try AllocationPlayer(ConsulPlayer.allocation())
+    player.report("main", .started)
+    #expect(player.messages("main").contains { $0.hasSuffix("have no effect: enable_tag_override") })
+  }
+}

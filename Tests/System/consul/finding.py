@@ -1,0 +1,106 @@
+"""Clients that are told of one Consul in different ways. It has ACLs, a socket, and TLS with client certificates."""
+import pathlib
+
+from harness import Agent, eventually, expect, expect_in, sandbox, wait
+from harness.consul import Consul
+from harness.issuer import openssl
+
+from .site import CLIENT, ENVIRONMENT, Site, play, template
+
+# Not the default port, so that no client finds Consul by chance.
+PLAIN = {"CONSUL_HTTP_ADDR": "127.0.0.1:8510"}
+
+
+def start_client(site, number, block="", **variables):
+    """Starts a client and a job of the same name that only it may run, and returns that name."""
+    name = f"client-{number}"
+    settings = f"consul {{\n{block}\n}}\n" + CLIENT % f'servers = ["{site.agent.address}:4647"]'
+    address = f"127.0.0.{number}"
+    settings += f'advertise {{ http = "{address}"  rpc = "{address}"  serf = "{address}" }}'
+    site.clients[name] = Agent(site.agent.program, name, address, settings).start(ENVIRONMENT | variables)
+    eventually(lambda: site.attributes(name))
+    return name
+
+
+def run_on(site, name, **options):
+    site.run(name, group=f'constraint {{\nattribute = "${{node.unique.name}}"\nvalue = "{name}"\n}}', **options)
+
+
+def expect_use(site, name):
+    run_on(site, name, task=template('{{ key "word" }}'))
+    site.await_deployment(name)
+    expect(len(site.consul.healthy(name)), 1)
+    expect([each.read_text() for each in site.clients[name].data.glob("alloc/*/t/local/f")], ["found"])
+
+
+def expect_no_services(site, name, reason):
+    eventually(lambda: expect_in(site.clients[name].log.read_text(), reason))
+    run_on(site, name)
+    failed = wait("a failed placement", lambda: [
+        each["FailedTGAllocs"] for each in site.ask(f"job/{name}/evaluations") if each["FailedTGAllocs"]], 30)
+    expect_in(str(failed), "consul.version")
+    expect(site.allocations(name), [])
+
+
+def by_a_host_name(site):
+    expect_use(site, start_client(site, 11, 'address = "localhost:8510"\ntoken = "root"'))
+
+
+def by_a_socket_and_a_token_file(site):
+    file = pathlib.Path(sandbox.HOME, "token")
+    file.write_text("root\n")
+    expect_use(site, start_client(site, 12, f'address = "unix://{sandbox.HOME}/consul.sock"',
+                                  CONSUL_HTTP_TOKEN_FILE=str(file)))
+
+
+def with_tls_from_the_configuration(site):
+    expect_use(site, start_client(site, 13, f"""address = "localhost:8501"
+        ssl = true
+        token = "root"
+        ca_file = "{site.certificate}"
+        cert_file = "{site.certificate}"
+        key_file = "{site.key}" """))
+
+
+def with_tls_from_the_environment(site):
+    expect_use(site, start_client(
+        site, 14, CONSUL_HTTP_ADDR="https://127.0.0.1:8501", CONSUL_HTTP_TOKEN="root", CONSUL_CACERT=site.certificate,
+        CONSUL_CLIENT_CERT=site.certificate, CONSUL_CLIENT_KEY=site.key, CONSUL_TLS_SERVER_NAME="localhost"))
+
+
+def a_client_that_does_not_trust_its_consul_takes_no_services(site):
+    name = start_client(site, 15, f"""address = "https://localhost:8501"
+        cert_file = "{site.certificate}"
+        key_file = "{site.key}" """)
+    expect_no_services(site, name, "tls: ")
+
+
+def a_client_with_an_unknown_token_takes_no_services(site):
+    expect_no_services(site, start_client(site, 16, 'token = "unknown"', **PLAIN), "ACL not found")
+
+
+def a_token_that_may_only_read_fails_the_deployment(site):
+    site.consul.ask("acl/policy", {"Name": "read", "Rules": 'service_prefix "" { policy = "read" }'})
+    token = site.consul.ask("acl/token", {"Policies": [{"Name": "read"}]})["SecretID"]
+    name = start_client(site, 17, f'token = "{token}"', **PLAIN)
+    run_on(site, name, deadline="10s")
+    site.await_deployment(name, "failed")
+    expect_in(site.events(name), "Consul has refused", "Permission denied")
+
+
+def run(wanted):
+    certificate, key = f"{sandbox.HOME}/consul.pem", f"{sandbox.HOME}/consul-key.pem"
+    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=consul",
+            "-addext", "subjectAltName=DNS:localhost", "-keyout", key, "-out", certificate)
+    consul = Consul(wanted.consul, {
+        "acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": "root", "agent": "root"}},
+        "addresses": {"http": f"127.0.0.1 unix://{sandbox.HOME}/consul.sock"},
+        "ports": {"http": 8510, "https": 8501},
+        "ca_file": certificate, "cert_file": certificate, "key_file": key, "verify_incoming_https": True}, "root")
+    consul.ask("kv/word", "found")
+    site = Site([wanted.nomadd], consul)
+    site.certificate, site.key, site.clients = certificate, key, {}
+    return play([
+        by_a_host_name, by_a_socket_and_a_token_file, with_tls_from_the_configuration, with_tls_from_the_environment,
+        a_client_that_does_not_trust_its_consul_takes_no_services, a_client_with_an_unknown_token_takes_no_services,
+        a_token_that_may_only_read_fails_the_deployment], site)

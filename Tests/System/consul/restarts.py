@@ -1,0 +1,106 @@
+"""The agent restarts, or Consul does, or both."""
+import os
+import shutil
+
+from harness import eventually, expect, expect_in, wait
+from harness.consul import Consul
+
+from .site import ENVIRONMENT, Site, check, play, template
+
+READER = '{{ range service "db" }}{{ .Port }}{{ end }} {{ range services }}{{ if eq .Name "db" }}db{{ end }}{{ end }}'
+
+
+def begin(site):
+    site.consul.ask("agent/service/register", {"Name": "db", "Port": 5432})
+    wait("the database", lambda: site.consul.healthy("db"))
+    site.run("reader", None, template(READER))
+    site.run("kept", 'tags = ["replica"]\nenable_tag_override = true\n' + check())
+    site.run("ended")
+    for name in ("reader", "kept", "ended"):
+        site.await_deployment(name)
+    wait("a healthy instance", lambda: site.consul.healthy("kept"))
+
+
+def restart_and_settle(site):
+    """Returns when the new agent has registered a further job, and so has been through all its services."""
+    site.agent.kill()
+    site.agent.start(ENVIRONMENT)
+    name = f"probe-{site.agent.process.pid}"
+    eventually(lambda: site.run(name, check()))
+    site.await_deployment(name)
+    wait("the further job", lambda: site.consul.healthy(name))
+
+
+def what_others_have_set_survives_a_restart_of_the_agent(site):
+    def view():
+        found = site.consul.instances("kept")[0]
+        return found["Service"]["Tags"], sorted(each["Name"] for each in found["Checks"] if each["ServiceID"])
+
+    found = site.consul.instances("kept")[0]
+    service = found["Service"]
+    site.consul.ask(f"agent/service/maintenance/{service['ID']}?enable=true", "")
+    site.consul.ask("agent/check/register", {"Name": "foreign", "ServiceID": service["ID"], "TTL": "1h"})
+    site.consul.ask("catalog/register", {
+        "Node": "one", "Address": "127.0.0.1", "SkipNodeUpdate": True, "Service": service | {"Tags": ["primary"]}})
+    restart_and_settle(site)
+    expect(view(), (["primary"], ["Service Maintenance Mode", "foreign", "up"]))
+
+
+def the_absence_of_consul_empties_no_template(site):
+    site.consul.kill()
+    site.agent.kill()
+    site.agent.start(ENVIRONMENT)
+    try:
+        eventually(lambda: expect_in(site.events("reader"), "Missing: "), 40)
+        eventually(lambda: expect([each["Kind"] for each in site.verdicts("kept")], ["service-unhealthy"]))
+        site.ask("job/ended", method="DELETE")
+        eventually(lambda: expect(site.allocations("ended")[0]["ClientStatus"], "complete"))
+        expect(site.rendered("reader"), ["5432 db"])
+    finally:
+        site.consul.start()
+    eventually(lambda: expect(site.consul.instances("ended"), []))
+    expect((site.rendered("reader"), site.restarts("reader")), (["5432 db"], 0))
+
+
+def services_return_to_a_consul_that_has_lost_its_data(site):
+    site.consul.kill()
+    eventually(lambda: expect(site.attributes()["consul.version"], "0.0.0+unavailable"), 30)
+    site.run("later")
+    shutil.rmtree(site.consul.data)
+    site.consul.start()
+    site.await_deployment("later")
+    wait("a healthy instance", lambda: site.consul.healthy("kept"))
+    eventually(lambda: expect(site.verdicts("kept"), []))
+    expect(site.restarts("kept"), 0)
+
+
+def run(wanted):
+    site = Site([wanted.nomadd], Consul(wanted.consul)).await_consul()
+    begin(site)
+    return sum(play([case], site) for case in [
+        what_others_have_set_survives_a_restart_of_the_agent, the_absence_of_consul_empties_no_template,
+        services_return_to_a_consul_that_has_lost_its_data])
+
+
+def an_upgrade_takes_no_instance_out_of_service(site):
+    # This check is not probed during the test, so a new one would stay critical.
+    site.run("slow", check(interval="10000h"))
+    service = wait("the service", lambda: site.consul.instances("slow"))[0]["Service"]["ID"]
+    former = site.consul.ask("health/checks/slow")[0]["CheckID"]
+    site.consul.ask(f"agent/check/deregister/{former}", "")
+    site.consul.ask("agent/check/register", {
+        "ID": former, "Name": "up", "ServiceID": service, "TCP": "127.0.0.1:1", "Interval": "10000h",
+        "Status": "passing"})
+    site.agent.program = site.successor
+    restart_and_settle(site)
+    for name in ("slow", "kept"):
+        expect([each["Status"] for each in site.consul.ask(f"health/checks/{name}")], ["passing"])
+    expect([site.restarts(name) for name in ("slow", "kept", "reader")], [0, 0, 0])
+    expect(site.rendered("reader"), ["5432 db"])
+
+
+def upgrade(wanted):
+    site = Site([os.path.abspath(f"{wanted.former}/nomadd")], Consul(wanted.consul)).await_consul()
+    site.successor = [wanted.nomadd]
+    begin(site)
+    return play([an_upgrade_takes_no_instance_out_of_service], site)

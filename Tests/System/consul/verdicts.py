@@ -1,0 +1,201 @@
+"""Where a service goes to Consul, Consul's word counts. The behaviour of Consul that is named here is that of 1.7.3."""
+import time
+
+from harness import Failure, eventually, expect, expect_in, wait
+from harness.consul import Consul, start_proxy_for_nomad
+
+from .site import Site, check, page, play, template
+
+
+def healthy_counts(site, name, interval):
+    """How many healthy instances Consul lists during a rolling update of two, without repetitions.
+
+    A new check is critical until its first probe, which comes up to an interval later.
+    """
+    site.run(name, check(interval=interval), count=2)
+    site.await_deployment(name)
+    eventually(lambda: expect(len(site.consul.healthy(name)), 2))
+    old = {each["Service"]["ID"] for each in site.consul.healthy(name)}
+    site.run(name, check(interval=interval), 'env { VERSION = "2" }', count=2)
+    counts = [2]
+
+    def is_over():
+        healthy = {each["Service"]["ID"] for each in site.consul.healthy(name)}
+        counts.extend({len(healthy)} - {counts[-1]})
+        return len(healthy - old) == 2
+
+    wait("the new version", is_over, 150, pause=0.05)
+    site.await_deployment(name)
+    return counts
+
+
+def a_rolling_update_always_leaves_a_healthy_instance(site):
+    expect(healthy_counts(site, "rolling", "10s"), [2, 1, 2, 1, 2])
+
+
+def a_version_that_consul_refuses_fails_and_replaces_no_other(site):
+    site.run("refused", count=2)
+    site.await_deployment("refused")
+    # Consul keeps the keys that begin with "consul-" for itself.
+    site.run("refused", 'meta { consul-version = "2" }', 'env { VERSION = "2" }', count=2)
+    site.await_deployment("refused", "failed")
+    expect_in(site.events("refused"), 'Consul has refused the service "refused"', "consul-version", "reserved")
+    expect(len(site.consul.healthy("refused")), 1)
+    expect_in(" ".join(each["Cause"] for each in site.verdicts("refused")), "Consul has refused")
+
+
+def an_update_in_place_is_judged_by_its_own_check(site):
+    site.run("changed", check(interval="3s"))
+    site.await_deployment("changed")
+    site.run("changed", check("/missing", "3s"), deadline="8s")
+    site.await_deployment("changed", "failed")
+    expect(len(site.allocations("changed")), 1)
+    expect([each["Status"] for each in site.consul.ask("health/checks/changed")], ["critical"])
+
+
+def a_redirect_to_an_error_is_a_failure(site):
+    # The server redirects to the name with a slash, and has no index there. Consul follows.
+    page("folder").mkdir()
+    site.run("redirected", check("/folder"), deadline="8s")
+    site.await_deployment("redirected", "failed")
+
+
+def a_deployment_waits_while_consul_counts_successes(site):
+    site.run("counted", check(more="success_before_passing = 8"))
+    site.await_deployment("counted")
+    expect(len(site.consul.healthy("counted")), 1)
+
+
+def a_key_that_this_consul_lacks_is_refused_by_name(site):
+    site.run("newer", check(more="failures_before_warning = 2"))
+    site.await_deployment("newer", "failed")
+    expect_in(site.events("newer"), "FailuresBeforeWarning")
+
+
+def check_restart_follows_consul(site):
+    page("calm").touch()
+    page("hasty").touch()
+    restart = "check_restart {\nlimit = 2\n}"
+    site.run("calm", check("/calm", more=f"failures_before_critical = 1000\n{restart}"))
+    site.run("hasty", check("/hasty", more=restart))
+    for name in ("calm", "hasty"):
+        site.await_deployment(name)
+    page("calm").unlink()
+    page("hasty").unlink()
+    wait("two restarts", lambda: site.restarts("hasty") >= 2)
+    expect((site.restarts("calm"), len(site.consul.healthy("calm"))), (0, 1))
+
+
+def the_overview_says_what_consul_says(site):
+    page("watched").touch()
+    site.run("watched", check("/watched"))
+    site.await_deployment("watched")
+    expect(site.verdicts("watched"), [])
+    page("watched").unlink()
+    verdict = wait("a verdict", lambda: site.verdicts("watched"))[0]
+    expect((verdict["Kind"], verdict["Severity"]), ("service-unhealthy", "error"))
+    expect_in(verdict["Cause"] + site.events("watched"), 'the check "up" of the service "watched" critical')
+    results = site.ask(f"client/allocation/{site.allocations('watched')[0]['ID']}/checks").values()
+    expect([(each["Status"], "404" in each["Output"]) for each in results], [("failure", True)])
+    page("watched").touch()
+    eventually(lambda: expect(site.verdicts("watched"), []))
+
+
+def the_keys_of_a_service_arrive_in_consul(site):
+    site.run("keys", """
+        tags = ["a", "${NOMAD_JOB_NAME}"]
+        address = "127.0.0.9"
+        kind = "api-gateway"
+        enable_tag_override = true
+        meta { job = "${NOMAD_JOB_NAME}" }
+        tagged_addresses { public = "192.0.2.1:443" }
+        weights {
+          passing = 7
+          warning = 3
+        }
+        check {
+          name = "port"
+          type = "tcp"
+          interval = "1s"
+          timeout = "5s"
+          notes = "for people"
+        }
+        check {
+          name = "script"
+          type = "script"
+          task = "t"
+          command = "/bin/sh"
+          args = ["-c", "echo slow; exit 1"]
+          interval = "5s"
+          timeout = "5s"
+          on_update = "ignore_warnings"
+        }
+        """ + check("/missing", "10000h", 'initial_status = "passing"'))
+    site.await_deployment("keys")
+    service = site.consul.instances("keys")[0]["Service"]
+    expect([service[key] for key in ("Tags", "Address", "Kind", "EnableTagOverride", "Weights")],
+           [["a", "keys"], "127.0.0.9", "api-gateway", True, {"Passing": 7, "Warning": 3}])
+    expect((service["Meta"]["job"], service["TaggedAddresses"]["public"]),
+           ("keys", {"Address": "192.0.2.1", "Port": 443}))
+    checks = {each["Name"]: each for each in site.consul.ask("health/checks/keys")}
+    expect((checks["port"]["Notes"], checks["up"]["Status"]), ("for people", "passing"))
+    expect((checks["script"]["Status"], checks["script"]["Output"]), ("warning", "slow\n"))
+    site.ask("job/keys", method="DELETE")
+    eventually(lambda: expect(site.consul.instances("keys"), []))
+
+
+def a_canary_has_its_own_tags_and_meta_until_it_is_promoted(site):
+    def listed():
+        return sorted((each["Service"]["Tags"], each["Service"]["Meta"]["is"])
+                      for each in site.consul.healthy("canary"))
+
+    site.run("canary", 'tags = ["live"]\ncanary_tags = ["new"]\nmeta { is = "live" }\ncanary_meta { is = "new" }')
+    site.await_deployment("canary")
+    job = site.ask("job/canary")
+    job["TaskGroups"][0]["Update"]["Canary"] = 1
+    job["TaskGroups"][0]["Tasks"][0]["Env"] = {"VERSION": "2"}
+    site.ask("jobs", {"Job": job})
+    eventually(lambda: expect(listed(), [(["live"], "live"), (["new"], "new")]))
+    deployment = site.ask("job/canary/deployment")["ID"]
+    eventually(lambda: site.ask(f"deployment/promote/{deployment}", {"DeploymentID": deployment, "All": True}))
+    site.await_deployment("canary")
+    eventually(lambda: expect(listed(), [(["live"], "live")]))
+
+
+def templates_have_the_aggregated_status_and_reachable_datacenters(site):
+    site.consul.ask("agent/service/register", {"Name": "slow", "Check": {"TTL": "1h", "Status": "warning"}})
+    source = '{{ range service "slow|any" }}{{ .Checks.AggregatedStatus }}{{ end }} {{ datacenters true }}'
+    site.run("rendered", None, template(source))
+    eventually(lambda: expect(site.rendered("rendered"), ["warning [dc1]"]))
+
+
+def run(wanted):
+    site = Site([wanted.nomadd], Consul(wanted.consul)).await_consul()
+    return play([
+        a_rolling_update_always_leaves_a_healthy_instance, a_version_that_consul_refuses_fails_and_replaces_no_other,
+        an_update_in_place_is_judged_by_its_own_check, a_redirect_to_an_error_is_a_failure,
+        a_deployment_waits_while_consul_counts_successes, a_key_that_this_consul_lacks_is_refused_by_name,
+        check_restart_follows_consul, the_overview_says_what_consul_says, the_keys_of_a_service_arrive_in_consul,
+        a_canary_has_its_own_tags_and_meta_until_it_is_promoted,
+        templates_have_the_aggregated_status_and_reachable_datacenters], site)
+
+
+def compare(wanted):
+    """The same rolling update on both programs, beside one Consul."""
+    consul = Consul(wanted.consul)
+    theirs = f"""consul {{
+        address = "{start_proxy_for_nomad(consul)}"
+        auto_advertise = false
+        server_auto_join = false
+        client_auto_join = false
+      }}"""
+    counts = {}
+    for name, site in [("nomadd", Site([wanted.nomadd], consul)),
+                       ("nomad", Site([wanted.nomad, "agent"], consul, theirs, "127.0.0.3"))]:
+        site.await_consul()
+        start = time.monotonic()
+        counts[name] = healthy_counts(site, f"on-{name}", "20s")
+        print(f"  {name}: healthy instances {counts[name]}, {time.monotonic() - start:.0f} s", flush=True)
+    if min(counts["nomadd"]) < min(counts["nomad"]):
+        raise Failure("nomadd had fewer healthy instances than Nomad")
+    return 0
