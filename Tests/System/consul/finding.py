@@ -37,7 +37,7 @@ def expect_no_services(site, name, reason):
     eventually(lambda: expect_in(site.clients[name].log.read_text(), reason))
     run_on(site, name)
     failed = wait("a failed placement", lambda: [
-        each["FailedTGAllocs"] for each in site.ask(f"job/{name}/evaluations") if each["FailedTGAllocs"]], 30)
+        each["FailedTGAllocs"] for each in site.ask(f"job/{name}/evaluations") if each.get("FailedTGAllocs")], 30)
     expect_in(str(failed), "consul.version")
     expect(site.allocations(name), [])
 

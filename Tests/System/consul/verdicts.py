@@ -190,11 +190,13 @@ def compare(wanted):
         client_auto_join = false
       }}"""
     counts = {}
-    for name, site in [("nomadd", Site([wanted.nomadd], consul)),
-                       ("nomad", Site([wanted.nomad, "agent"], consul, theirs, "127.0.0.3"))]:
-        site.await_consul()
+    # In turn, because a client of Nomad 1.11.3 removes the services of every other client from its Consul agent.
+    for name, program, settings, address in [("nomadd", [wanted.nomadd], "", "127.0.0.2"),
+                                             ("nomad", [wanted.nomad, "agent"], theirs, "127.0.0.3")]:
+        site = Site(program, consul, settings, address).await_consul()
         start = time.monotonic()
         counts[name] = healthy_counts(site, f"on-{name}", "20s")
+        site.agent.kill()
         print(f"  {name}: healthy instances {counts[name]}, {time.monotonic() - start:.0f} s", flush=True)
     if min(counts["nomadd"]) < min(counts["nomad"]):
         raise Failure("nomadd had fewer healthy instances than Nomad")
