@@ -92,7 +92,7 @@ import Workload
     world.player.report("other", .recovered)
     world.run(for: .minutes(5))
     #expect(world.vault.isValid(world.files["f"] ?? "", at: world.now) == (hook == "prestart"))
-    #expect(world.vault.times(of: "login").count == 1 && world.vault.times(of: "db/creds").count == 1)
+    #expect(world.vault.times(of: "login").count == 1 && world.vault.log.count { $0.path == "db/creds" } == 1)
     world.player.exit("other", 0)
     world.player.machine.isForgotten = true
     world.run(for: .minutes(5))
