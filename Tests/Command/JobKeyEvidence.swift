@@ -28,8 +28,7 @@ enum JobKeyEvidence {
   static let untested = words(
     """
     group.consul task.consul consul.namespace consul.cluster consul.partition vault.namespace template.vault_grace
-    service.enable_tag_override service.meta service.canary_meta service.tagged_addresses service.identity service.kind
-    service.weights weights.passing weights.warning check.expose check.initial_status check.notes
+    service.identity check.expose
     check.success_before_passing check.failures_before_critical check.failures_before_warning
     """)
 
@@ -37,6 +36,12 @@ enum JobKeyEvidence {
   static let tests: [(test: String, keys: [String])] = table.map { ($0.key, words($0.value)) }
 
   private static let table: KeyValuePairs<String, String> = [
+    // Consul.
+    "the_keys_of_a_service_arrive_in_consul": """
+    service.enable_tag_override service.meta service.tagged_addresses service.kind service.weights weights.passing
+    weights.warning check.initial_status check.notes
+    """,
+    "a_canary_has_its_own_tags_and_meta_until_it_is_promoted": "service.canary_meta",
     // The scheduler.
     "decisions match the recordings": """
     job.type job.priority job.datacenters job.node_pool job.constraint job.affinity job.spread job.update
