@@ -47,7 +47,8 @@ import Testing
   }
 
   private static var marked: [String] {
-    let marks = files.filter { $0.key.hasSuffix(".py") }.values.flatMap {
+    // The suite `engines` marks the keys of the container drivers, which have a test of their own.
+    let marks = files.filter { $0.key.hasSuffix(".py") && !$0.key.hasPrefix("System/engines/") }.values.flatMap {
       $0.components(separatedBy: "@shows(").dropFirst()
     }
     return marks.flatMap(keys(inMark:))
