@@ -183,7 +183,8 @@ def secrets_outlive_the_agent_but_reach_no_disk(region):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(number, signal.SIGKILL)
     for folder in pathlib.Path("/run").glob("nomadd-*"):
-        shutil.rmtree(folder)
+        if folder.is_dir():
+            shutil.rmtree(folder)
     region.client.start(ENVIRONMENT)
     again = task.lines(6)[4:6]
     expect((again[0], again[1] == first[1]), (first[0], False))
