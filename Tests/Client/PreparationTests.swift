@@ -38,11 +38,10 @@ import Workload
     #expect(environment["VAULT_TOKEN"] == nil)
   }
 
-  @Test(arguments: [("labels", false), ("volumes", true), ("${KEY}", true), ("%{if true}mount%{endif}", true)])
-  func `mounts are pinned beside a task that may choose its own`(key: String, isExposed: Bool) throws {
+  @Test(arguments: [(["web"], false), (["web", "other"], true)])
+  func `mounts are pinned beside any other container`(names: [String], isExposed: Bool) throws {
     let docker: (String, Tree) = ("Driver", "docker")
-    let other: [(String, Tree)] = [docker, ("Config", Tree(dictionaryLiteral: (key, "x")))]
-    let machine = try AllocationPlayer(TestAllocation(tasks: [("web", [docker]), ("other", other)])).machine
+    let machine = try AllocationPlayer(TestAllocation(tasks: names.map { ($0, [docker]) })).machine
     #expect(try TaskPreparation(machine, machine.tasks[0].task, Self.host).hasExposedPaths == isExposed)
   }
 

@@ -40,17 +40,10 @@ extension TaskPreparation {
     return artifact
   }
 
-  /// Containers with only the default mounts cannot move each other's directories; `raw_exec` has host access anyway.
-  /// The keys of `config` are interpolated when their own task starts, so one with a template in it may become any key.
+  /// Whether a sibling could move a directory that is about to be mounted. Even a container with only the default
+  /// mounts can, because its image decides where they land. `raw_exec` has access to the host anyway.
   var hasExposedPaths: Bool {
-    group.tasks.count > 1
-      && group.tasks.contains { other in
-        let driver = DriverCapabilities(of: other.driver)
-        return driver.fileSystem == .chroot
-          || DriverValue(other.config).members.names.contains {
-            driver.mountKeys.contains($0) || Interpolation.isTemplate($0)
-          }
-      }
+    group.tasks.count > 1 && group.tasks.contains { DriverCapabilities(of: $0.driver).fileSystem != .host }
   }
 
   func mounts() throws(TaskFailure) -> [TaskMount] {

@@ -12,19 +12,17 @@ public struct DriverCapabilities: Hashable, Sendable {
 
   /// How much of the host's files the driver's tasks see.
   public let fileSystem: FileSystem
-  /// The keys of `config` with which a task mounts directories that it chooses.
-  let mountKeys: [String]
   /// Its tasks can join a network namespace only if a container of their engine holds it.
   let needsPauseContainer: Bool
 
   /// A driver that is not known gets nothing of the host, and fails when its task is started.
   public init(of driver: String) {
-    (fileSystem, mountKeys, needsPauseContainer) =
+    (fileSystem, needsPauseContainer) =
       switch driver {
-      case "raw_exec": (.host, [], false)
-      case "exec": (.chroot, [], false)
-      case "docker", "podman": (.image, ["volumes", "mount", "mounts"], true)
-      default: (.image, [], false)
+      case "raw_exec": (.host, false)
+      case "exec": (.chroot, false)
+      case "docker", "podman": (.image, true)
+      default: (.image, false)
       }
   }
 
