@@ -145,7 +145,7 @@ import Testing
     #expect(node.machine.commitIndex == 3, "the old entry is committed together with the no-op")
   }
 
-  @Test func `a majority does not need the leader's disk`() throws {
+  @Test func `a leader commits nothing that it would lose if it were killed`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     let requests = node.takeRequests()
@@ -155,8 +155,32 @@ import Testing
       node.machine.handleReply(
         RaftReply(.appendEntries(response)), from: id, to: exchange, at: node.now, effects: &node.effects)
     }
+    #expect(node.machine.commitIndex < 2 && node.machine.log.durableIndex == 1)
+    node.sync()
     #expect(node.machine.commitIndex == 2)
-    #expect(node.machine.log.durableIndex == 1)
+  }
+
+  @Test func `an idle link is tried with more than one packet, and heartbeats stay small`() throws {
+    var node = try MachineFixture(voters: 3)
+    node.lead()
+    node.sync()
+    for _ in 0..<10 {
+      node.agree()
+      node.timeout(after: .milliseconds(100))
+    }
+    var sizes: [Bool: Set<Bool>] = [:]
+    for _ in 0..<30 {
+      for case .request(.appendEntries(let request), _, _, _) in node.machine.outputs {
+        var bytes: [UInt8] = []
+        request.encode(into: &bytes)
+        sizes[request.isHeartbeat, default: []].insert(bytes.count > 1500)
+        var reader = MessagePackReader(bytes.bytes)
+        #expect(try AppendEntriesRequest(decoding: &reader).previousIndex == request.previousIndex)
+      }
+      node.agree()
+      node.timeout(after: .milliseconds(100))
+    }
+    #expect(sizes == [true: [false], false: [true]])
   }
 
   @Test func `a rejection with a hint is retried immediately`() throws {

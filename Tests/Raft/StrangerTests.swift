@@ -82,6 +82,10 @@ import Testing
     node.sync(.failed("too many open files"))
     #expect(!node.machine.isHalted && node.machine.hasFailedSnapshot && node.machine.log.firstIndex == 1)
     node.machine.events = []
+    // It is asked for again both while the log is idle and when the log has grown.
+    node.machine.probeIdleDisk(at: node.now + node.machine.timings.stallTimeout)
+    #expect(node.machine.events.contains(.snapshotWanted))
+    node.machine.events = []
     try write(4, &node)
     #expect(node.machine.events.contains(.snapshotWanted))
     node.machine.provideSnapshot([1], at: node.machine.deliveredIndex, now: node.now, effects: &node.effects)

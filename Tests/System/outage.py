@@ -29,6 +29,8 @@ class Server(Agent):
         super().__init__(None, f"server{number}", f"10.0.0.{number}")
         self.programs = programs
         self.inside = sandbox.add_machine(self.name, self.address)
+        # With these, a test can drop snapshots and let the leader's probes of 2 KB through.
+        sandbox.shell(f"ip link set {self.name} mtu 9000 && ip -n {self.name} link set eth0 mtu 9000")
         self.config = self.log.with_suffix(".d")
         self.hang = self.log.with_suffix(".hang")
 
@@ -65,9 +67,9 @@ class Server(Agent):
     def firewall(self, rules):
         subprocess.run([*self.inside, "nft", "-f", "-"], input=f"flush ruleset\n{rules}", text=True, check=True)
 
-    def drop_large_packets(self):
+    def drop_packets_above(self, size):
         self.firewall("table ip link { chain out { type filter hook output priority 0; "
-                      f"ip daddr != {sandbox.ADDRESS} tcp dport 4647 ip length > 1400 drop; }}; }}")
+                      f"ip daddr != {sandbox.ADDRESS} tcp dport 4647 ip length > {size} drop; }}; }}")
 
 
 def form(programs):
@@ -86,6 +88,11 @@ def await_healthy(servers):
     def attempt():
         servers[0].nomad("operator", "restart-check")
         leader = servers[0].ask("status/leader")
+        for server in servers:
+            # A verdict from the step before must not pass for one of the next.
+            expect("Only" in server.nomad("status", status=None), False)
+            expect(server.ask("status/leader?stale"), leader)
+        expect(bool(leader), True)
         return sorted(servers, key=lambda server: leader != f"{server.address}:4647")
 
     return eventually(attempt, 120)
@@ -138,7 +145,7 @@ def with_a_hung_disk(servers):
     wait("another leader", lambda: follower.ask("status/leader") not in ("", f"{leader.address}:4647"))
     eventually(lambda: follower.write("after/hang"))
     eventually(lambda: expect_in(follower.nomad("status", status=None), "Only 2 of 3 servers store writes"))
-    expect_in(leader.nomad("operator", "quorum", status=None), "disk has not completed a write")
+    eventually(lambda: expect_in(leader.nomad("operator", "quorum", status=None), "disk has not completed a write"))
     follower.nomad("operator", "restart-check", status=1)
     leader.hang.unlink()
 
@@ -150,7 +157,7 @@ def with_a_majority_of_hung_disks(servers):
     wait("the end of the leadership", lambda: leader.ask("status/leader?stale") == "", 60)
     for server in servers:
         eventually(lambda: expect_in(server.nomad("status", status=None), "Only 1 of 3 servers store writes"))
-    expect_in(leader.nomad("operator", "quorum", status=None), "its disk hangs")
+    eventually(lambda: expect_in(leader.nomad("operator", "quorum", status=None), "its disk hangs"))
     for server in followers:
         server.hang.unlink()
 
@@ -160,8 +167,9 @@ def with_a_blocked_follower(servers):
     blocked.firewall("table ip wall { chain in { type filter hook input priority 0; "
                      "tcp dport 4647 reject with tcp reset; }; }")
     for server in (leader, witness):
+        # `status` may know it from a refused connection, seconds before the leader calls the server silent.
+        eventually(lambda: expect_in(server.nomad("operator", "quorum", status=None), "does not answer the leader"))
         eventually(lambda: expect_in(server.nomad("status", status=None), "Only 2 of 3 servers", "RPC port"))
-        expect_in(server.nomad("operator", "quorum", status=None), "does not answer the leader")
     expect_in(witness.nomad("server", "leave", status=1), "would lose its leader")
     blocked.firewall("")
     for server in (leader, witness):
@@ -170,7 +178,14 @@ def with_a_blocked_follower(servers):
 
 def with_large_packets_dropped(servers):
     leader, follower, _ = await_healthy(servers)
-    leader.drop_large_packets()
+    # An idle cluster notices it too.
+    follower.firewall("table ip link { chain in { type filter hook input priority 0; "
+                      "tcp dport 4647 ip length > 1400 drop; }; }")
+    eventually(lambda: expect_in(leader.nomad("operator", "restart-check", status=1), f"{follower.name}.global is not"))
+    follower.firewall("")
+
+    leader, follower, _ = await_healthy(servers)
+    leader.drop_packets_above(1400)
     answer = leader.request("/v1/var/large", {"Items": {"value": "x" * 5000}}, "PUT", timeout=60)[2]
     expect_in(answer.decode(), "leadership lost")
     wait("the reason in the log", lambda: "no majority stores this leader's entries" in leader.log.read_text())
@@ -186,7 +201,7 @@ def in_a_broken_restore(servers):
     expected = leader.variables()
     snapshots = set(leader.data.glob("server/raft/snapshots/*.snapshot"))
     # The barrier before the restore gets through, and the snapshot does not.
-    leader.drop_large_packets()
+    leader.drop_packets_above(3000)
     command = threading.Thread(target=leader.nomad, args=("operator", "snapshot", "restore", backup),
                                kwargs={"status": 1})
     command.start()

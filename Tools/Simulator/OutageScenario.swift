@@ -96,8 +96,11 @@ public final class OutageScenario: Scenario {
     let end = simulation.now + Self.faultTime
     let witness = pick(servers.filter { $0 !== leader })
     leader.dropsLargePacketsUntil = end
-    _ = simulation.request(leader, "PUT", "/v1/namespace", namespace(named: "stuck", padding: 5000))
-    simulation.run(until: simulation.now + .seconds(7))
+    // An idle cluster has to notice it too. Its links are tried every two seconds at the latest.
+    if simulation.random.chance(0.5) {
+      _ = simulation.request(leader, "PUT", "/v1/namespace", namespace(named: "stuck", padding: 5000))
+    }
+    simulation.run(until: simulation.now + .seconds(8))
     if isHealthy(accordingTo: leader) || ask(leader, "GET", "/v1/agent/health")?.status == 200 {
       fail("a leader whose entries reach nobody is healthy")
     }

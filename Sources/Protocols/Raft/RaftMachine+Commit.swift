@@ -170,9 +170,12 @@ extension RaftMachine {
 
   /// Commits an entry of our own term once a majority of voters stores it, together with all entries before it. An
   /// older entry is never committed by counting copies alone.
+  ///
+  /// The leader has to be among those that store it, although Raft does not need that. Otherwise it could acknowledge
+  /// the deletion of a token, be killed, and honour that token when it starts again without the others.
   mutating func commitByCounting(at now: Instant, effects: inout Effects) {
     guard role == .leader else { return }
-    let agreed = quorumValue(own: log.durableIndex, none: 0) { $0.matchIndex }
+    let agreed = min(log.durableIndex, quorumValue(own: log.durableIndex, none: 0) { $0.matchIndex })
     guard agreed > commitIndex, agreed <= log.lastIndex,
       agreed >= leadership.firstIndex || flaw == .oldTermCommittedByCounting
     else { return }

@@ -48,7 +48,7 @@ extension RaftMachine {
     _ entries: [LogEntry], to position: Int, previousTerm: Term, at now: Instant, effects: inout Effects
   ) {
     let previous = leadership.peers[position].nextIndex.previous
-    let request = AppendEntriesRequest(
+    var request = AppendEntriesRequest(
       header: header, term: term, leader: configuration.address, previousIndex: previous, previousTerm: previousTerm,
       entries: entries, commitIndex: announcedCommit)
     let told = min(commitIndex, previous + entries.count)
@@ -60,9 +60,10 @@ extension RaftMachine {
       leadership.peers[position].nextIndex = previous + (entries.count + 1)
     }
     // Idle peers that know the commit index need only rare refreshes, to detect dead connections.
-    let pace =
-      told < commitIndex || leadership.peers[position].confirmedCommit < commitIndex
-      ? timings.commitTimeout : timings.heartbeatTimeout
+    let knowsCommit = told == commitIndex && leadership.peers[position].confirmedCommit >= commitIndex
+    let pace = knowsCommit ? timings.heartbeatTimeout : timings.commitTimeout
+    // A link that drops large packets has to show as a stall before a write or a restart depends on it.
+    request.isPadded = knowsCommit && entries.isEmpty
     leadership.peers[position].refreshAt = now + effects.random.interval(pace, pace * 2)
     let exchange = RaftExchange.append(
       term, epoch: leadership.peers[position].epoch, previous: previous, count: entries.count, commit: told)

@@ -66,6 +66,8 @@ extension RaftMachine {
   mutating func probeIdleDisk(at now: Instant) {
     guard !isHalted, lastWriteTicket == nil, now - diskProgress.completedAt >= timings.stallTimeout else { return }
     persist(hardState)
+    // Without new entries nothing else would try again, and the failure would be reported after its cause is gone.
+    if hasFailedSnapshot { events.append(.snapshotWanted) }
   }
 
   /// Why another server would lead better than this one; nil if none would.

@@ -20,6 +20,10 @@ public struct AppendEntriesRequest: Hashable, Sendable {
   /// In a heartbeat, the IDs of the servers that the leader sees stalled. An extension of nomadd, which is sent only
   /// when there are any.
   public var stalledServers: [String] = []
+  /// Makes the request larger than an Ethernet frame. An extension of nomadd that receivers skip, as Nomad 1.11.3 does.
+  var isPadded = false
+
+  private static let padding = String(repeating: " ", count: 2000)
 
   public init(
     header: RaftHeader, term: Term, leader: String, previousIndex: LogIndex = 0, previousTerm: Term = 0,
@@ -67,7 +71,7 @@ public struct AppendEntriesRequest: Hashable, Sendable {
   }
 
   func encode(into out: inout [UInt8]) {
-    out.packMapHeader((stalledServers.isEmpty ? 6 : 7) + header.fieldCount)
+    out.packMapHeader(6 + (stalledServers.isEmpty ? 0 : 1) + (isPadded ? 1 : 0) + header.fieldCount)
     out.packAddress(header)
     out.pack("Entries" as StaticString)
     if isHeartbeat {
@@ -80,6 +84,10 @@ public struct AppendEntriesRequest: Hashable, Sendable {
     out.pack("Leader" as StaticString)
     out.pack(leader)
     out.pack("LeaderCommitIndex", commitIndex)
+    if isPadded {
+      out.pack("Padding" as StaticString)
+      out.pack(Self.padding)
+    }
     out.pack("PrevLogEntry", previousIndex)
     out.pack("PrevLogTerm", previousTerm)
     out.packVersion(header)
