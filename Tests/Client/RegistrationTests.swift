@@ -101,6 +101,17 @@ import Wire
     #expect(world.client.status.isRegistered)
   }
 
+  @Test func `a node whose every secret is refused says so until it is accepted`() {
+    let world = World(World.configuration([1]))
+    let server = world.addServer(1, list: [1])
+    server.errors[.nodeRegister] = "rpc error: node secret ID does not match. Not registering node."
+    world.run(.seconds(5))
+    #expect(world.client.persisted.isLockedOut && world.client.status.refusal.contains("another secret"))
+    server.errors = [:]
+    world.run(.seconds(20))
+    #expect(!world.client.persisted.isLockedOut && world.client.status.refusal.isEmpty)
+  }
+
   @Test func `a secret that a ban has ended is replaced, and one that the leader refuses is taken back`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])

@@ -231,6 +231,8 @@ final class FakeServer {
   var ttl = Interval.seconds(10)
   /// Whether the region knows the node.
   var knowsNode = false
+  /// The Raft cluster ID of a nomadd server, which compares it. Empty for a server that names no cluster.
+  var raftCluster = ""
   /// Error strings to answer with, by method.
   var errors: [RPCMethod: String] = [:]
   /// Replies to give, by method.
@@ -294,6 +296,10 @@ final class FakeServer {
     if holds.contains(method) { return }
     if garbles { return rpc.respond(to: id, at: now, effects: &effects) { $0.pack("garbage") } }
     if let error = errors[method] { return rpc.fail(id, error: error, at: now, effects: &effects) }
+    if !raftCluster.isEmpty, body.contains("\(ClusterMismatch.raftField)".utf8), !body.contains(raftCluster.utf8) {
+      let refusal = ClusterMismatch(cluster: "state", raftCluster: raftCluster, servers: list.map(World.address))
+      return rpc.fail(id, error: refusal.text, at: now, effects: &effects)
+    }
     if let reply = replies[method] { return rpc.respond(to: id, at: now, effects: &effects) { reply.pack(into: &$0) } }
     switch method {
     case .nodeRegister:
@@ -345,6 +351,8 @@ final class FakeServer {
     response.numNodes = 1
     response.leaderRPCAddress = "127.0.0.1:4647"
     response.servers = infos
+    response.cluster = raftCluster.isEmpty ? "" : "state"
+    response.raftCluster = raftCluster
     var encoded: [UInt8] = []
     response.pack(into: &encoded)
     if !signedIdentity.isEmpty {

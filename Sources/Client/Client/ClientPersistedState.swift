@@ -18,6 +18,10 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
   public var servers: [SocketAddress] = []
   /// The ID of the cluster that the node belongs to; empty if no server has named it.
   public var cluster = ""
+  /// The ID that the Raft of that cluster compares, which a recovery replaces; empty if no server has named it.
+  private(set) var raftCluster = ""
+  /// The values that `raftCluster` has had before, oldest first.
+  private(set) var formerRaftClusters: [String] = []
   /// The configured servers when that cluster last answered, each as `region/entry`.
   var joinedThrough: [String] = []
   /// From `node meta apply`: a string, or nil for a configured key that was unset.
@@ -28,6 +32,8 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
   var acceptedAs = ""
   /// The servers have refused this agent because another one is its node, and have not accepted it since.
   public internal(set) var isRefused = false
+  /// The servers have refused every secret that this node has had, and have not accepted it since.
+  public internal(set) var isLockedOut = false
   var finished = FinishedAllocations()
 
   /// Without an identity; for reading.
@@ -64,6 +70,17 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
 
   private static let formerSecretsMax = 16
 
+  /// The node belongs to the servers with this Raft cluster ID from now on. With an empty one it belongs to whichever
+  /// accept it next.
+  public mutating func move(toRaftCluster id: String) {
+    guard id != raftCluster else { return }
+    if !raftCluster.isEmpty { formerRaftClusters.append(raftCluster) }
+    formerRaftClusters = formerRaftClusters.filter { $0 != id }.suffix(Self.formerRaftClustersMax)
+    raftCluster = id
+  }
+
+  private static let formerRaftClustersMax = 16
+
   /// Addresses that cannot be parsed are omitted.
   public mutating func declare(_ field: inout Fields) {
     field("NodeID", &nodeID)
@@ -75,11 +92,14 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
       servers = Array($0.compactMap { SocketAddress($0) }.prefix(ServerInfo.maximumListCount))
     }
     field("ClusterID", &cluster)
+    field("RaftClusterID", &raftCluster, .sparse)
+    field("FormerRaftClusterIDs", &formerRaftClusters, .sparse)
     field("JoinedThrough", &joinedThrough)
     field("Meta", &appliedMeta)
     field("Volumes", &volumes, .sparse)
     field("AcceptedAs", &acceptedAs, .sparse)
     field("IsRefused", &isRefused, .sparse)
+    field("IsLockedOut", &isLockedOut, .sparse)
     field("Finished", &finished)
   }
 

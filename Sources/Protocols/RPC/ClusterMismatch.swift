@@ -1,27 +1,42 @@
 import Base
 
 /// A nomadd extension that keeps a client with its cluster. Registrations, heartbeats and their replies carry the
-/// cluster's ID in `field`, and a leader refuses a request that names another cluster with this error.
+/// cluster's IDs in `field` and `raftField`, and a leader refuses a request that names another cluster with this error.
 public struct ClusterMismatch: Hashable, Sendable {
   /// The ID of the cluster that refuses.
   public var cluster: String
+  /// The ID that its Raft compares; empty if it has none. After `raft recover` or `init --from-backup` this is a new
+  /// one, while `cluster` stays.
+  public var raftCluster: String
   /// The RPC addresses that its servers advertise.
   public var servers: [SocketAddress]
 
   /// The key in the MessagePack map of a request or reply.
   public static let field: StaticString = "ClusterID"
+  /// The key of `raftCluster` there.
+  public static let raftField: StaticString = "RaftClusterID"
   private static let prefix = "the node belongs to another cluster than this one:"
+  private static let raftPrefix = "raft="
 
-  public init(cluster: String, servers: [SocketAddress]) { (self.cluster, self.servers) = (cluster, servers) }
+  public init(cluster: String, raftCluster: String = "", servers: [SocketAddress]) {
+    self.cluster = cluster
+    self.raftCluster = raftCluster
+    self.servers = servers
+  }
 
   /// Reads `text`, with whatever relaying servers have put before it. Nil for any other error.
   public init?(error: String) {
     guard let start = error.firstRange(of: Self.prefix)?.upperBound else { return nil }
     let words = error[start...].split(separator: " ").map(String.init)
     guard let cluster = words.first else { return nil }
-    self.init(cluster: cluster, servers: words.dropFirst().compactMap { SocketAddress($0) })
+    let raftCluster = words.first { $0.hasPrefix(Self.raftPrefix) }?.dropFirst(Self.raftPrefix.count) ?? ""
+    self.init(
+      cluster: cluster, raftCluster: String(raftCluster), servers: words.dropFirst().compactMap { SocketAddress($0) })
   }
 
   /// The error as it is sent.
-  public var text: String { ([Self.prefix, cluster] + servers.map(\.description)).joined(separator: " ") }
+  public var text: String {
+    let raft = raftCluster.isEmpty ? [] : [Self.raftPrefix + raftCluster]
+    return ([Self.prefix, cluster] + servers.map(\.description) + raft).joined(separator: " ")
+  }
 }

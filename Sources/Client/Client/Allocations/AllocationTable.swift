@@ -396,7 +396,8 @@ struct AllocationTable: Sendable {
     if let owner = machine.allocation.nodeID, !host.nodeID.isEmpty {
       machine.isForeign = "\(owner)" != host.nodeID.lowercased()
     }
-    highestIndex = max(highestIndex, machine.allocation.allocModifyIndex)
+    // The list of a new node is empty, which must not pass for servers that have lost their data.
+    if !machine.isForeign { highestIndex = max(highestIndex, machine.allocation.allocModifyIndex) }
     var directives: [TaskDirective] = []
     machine.recover(context(of: machine), at: now, into: &directives)
     machines[machine.id] = machine

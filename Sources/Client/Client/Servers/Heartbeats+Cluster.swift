@@ -1,10 +1,18 @@
 import Base
 import RPC
+import Wire
 
 /// A client belongs to one cluster. Another one would tell it to stop every task, so an address or a name that leads
 /// there is not enough to move it. It moves when the operator names other servers, or when the other cluster has taken
 /// the place of its own, as after all servers were wiped.
+///
+/// A recovery makes two clusters with one state: the recovered one, and the lost servers if they ever start again. The
+/// client follows to the recovered one when its own is gone, and does not return.
 extension Heartbeats {
+  /// Longer than an election, so that a recovery that was made by mistake does not get the clients of a majority whose
+  /// leader restarts.
+  private static let electionPatience = Interval.seconds(15)
+
   func isFreeToMove(_ core: ClientCore) -> Bool { isRedirected && !core.hasTasks }
 
   /// The cluster that a request insists on; empty if any will do.
@@ -21,10 +29,16 @@ extension Heartbeats {
     return ServerFailure(address: address, cause: isStranger ? .otherCluster(nil) : .refusal(text))
   }
 
-  /// A server has accepted the node. `cluster` is empty if it does not say which it belongs to, as Nomad's do not.
-  mutating func noteCluster(_ cluster: String, _ core: inout ClientCore) {
+  /// A server has accepted the node. It may not say which cluster it belongs to, as Nomad's do not.
+  mutating func noteCluster(of response: NodeUpdateResponse, _ core: inout ClientCore) {
     let known = core.persisted
-    core.persisted.cluster = cluster.isEmpty ? wantedCluster(core) : cluster
+    core.persisted.cluster = response.cluster.isEmpty ? wantedCluster(core) : response.cluster
+    if !response.raftCluster.isEmpty || core.persisted.cluster != known.cluster {
+      core.persisted.move(toRaftCluster: response.raftCluster)
+    }
+    failingSince = nil
+    secretRefusals = 0
+    core.persisted.isLockedOut = false
     core.persisted.joinedThrough = core.configuredEntries
     isRedirected = false
     core.persisted.acceptedAs = core.machineDescription
@@ -32,27 +46,42 @@ extension Heartbeats {
     if known != core.persisted { core.emit(.identityChanged) }
   }
 
+  /// Whether no server has accepted the node for longer than an election takes.
+  func isCutOff(_ core: ClientCore) -> Bool { failingSince.map { core.now - $0 >= Self.electionPatience } ?? false }
+
+  /// Whether `other` was recovered from the client's cluster, as far as the client can tell.
+  func isRecovery(_ other: ClusterMismatch, _ core: ClientCore) -> Bool {
+    other.cluster == core.persisted.cluster && !core.persisted.formerRaftClusters.contains(other.raftCluster)
+  }
+
   /// After a round in which no server accepted the node: true if the client gives up its cluster for one that answered.
   mutating func followSuccessor(among failures: [ServerFailure], _ core: inout ClientCore, _ effects: inout Effects)
     -> Bool
   {
+    guard !core.persisted.cluster.isEmpty else { return false }
     let mayBeAlive = failures.contains { if case .refusal = $0.cause { true } else { false } }
     for failure in failures {
-      guard case .otherCluster(let other?) = failure.cause else { continue }
-      // Without most of its addresses, the old cluster cannot have a quorum.
-      let hasTakenOver = core.persisted.servers.count(where: other.servers.contains) * 2 > core.persisted.servers.count
-      guard !core.persisted.cluster.isEmpty, isRedirected ? !mayBeAlive : hasTakenOver else { continue }
+      guard case .otherCluster(let other?) = failure.cause,
+        let reason = reasonToFollow(other, mayBeAlive: mayBeAlive, core)
+      else { continue }
       effects.log.log(
         .warn, ClientCore.logModule, "moving to another cluster",
-        [
-          "why": isRedirected ? "the operator named its servers" : "it has the addresses of this client's servers",
-          "from": core.persisted.cluster, "to": other.cluster,
-        ])
+        ["why": reason, "from": core.persisted.cluster, "to": other.cluster])
       core.persisted.cluster = other.cluster
+      core.persisted.move(toRaftCluster: other.raftCluster)
       core.emit(.identityChanged)
       core.servers.forgetFailures()
       return true
     }
     return false
+  }
+
+  /// Nil if the client stays. `mayBeAlive`: a server has answered that may be of the client's own cluster.
+  private func reasonToFollow(_ other: ClusterMismatch, mayBeAlive: Bool, _ core: ClientCore) -> String? {
+    if isRecovery(other, core), !mayBeAlive || isCutOff(core) { return "it was recovered from this client's cluster" }
+    if isRedirected { return mayBeAlive ? nil : "the operator named its servers" }
+    // Without most of its addresses, the old cluster cannot have a quorum.
+    let hasTakenOver = core.persisted.servers.count(where: other.servers.contains) * 2 > core.persisted.servers.count
+    return hasTakenOver ? "it has the addresses of this client's servers" : nil
   }
 }

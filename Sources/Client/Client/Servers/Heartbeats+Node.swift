@@ -88,8 +88,18 @@ extension Heartbeats {
     return true
   }
 
-  /// The leader has refused the new secret, as Nomad's and earlier versions of nomadd do.
-  mutating func returnToFormerSecret(_ core: inout ClientCore, _ effects: inout Effects) {
+  /// The leader has refused the node's secret. Nomad's and earlier versions of nomadd refuse every new one, so the
+  /// former ones are tried. If none helps, the secret was replaced after this disk was copied.
+  mutating func takeSecretRefusal(_ core: inout ClientCore, _ effects: inout Effects) {
+    secretRefusals += 1
+    // Twice more than there are secrets, because a refusal may be overtaken by a leader that has stored the secret.
+    if secretRefusals > core.persisted.formerSecrets.count + 2, core.status.refusal.isEmpty {
+      if core.hasChangedMachine { return takeRefusal(&core, &effects) }
+      core.status.refusal =
+        "the servers know node \(core.persisted.nodeID) with another secret, so this disk is older than that secret"
+      core.persisted.isLockedOut = true
+      core.emit(.identityChanged)
+    }
     guard !core.persisted.formerSecrets.isEmpty else { return }
     effects.log.log(.warn, ClientCore.logModule, "the leader has refused this node's secret; trying the former one")
     core.persisted.returnToFormerSecret()
@@ -102,10 +112,12 @@ extension Heartbeats {
       .warn, ClientCore.logModule,
       "node ID is in use by another machine (this disk looks like a copy); generating a new ID",
       ["old_id": core.persisted.nodeID, "new_id": nodeID])
-    let cluster = core.persisted.cluster
+    let former = core.persisted
     core.persisted = ClientPersistedState(
       nodeID: nodeID, secretID: secretID, machineID: core.configuration.machineID, servers: core.persisted.servers)
-    core.persisted.cluster = cluster
+    core.persisted.cluster = former.cluster
+    core.persisted.move(toRaftCluster: former.raftCluster)
+    secretRefusals = 0
     core.emit(.identityChanged)
     core.allocations.host = core.taskHost
     core.allocations.disownAll()

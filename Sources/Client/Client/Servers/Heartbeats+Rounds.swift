@@ -91,10 +91,12 @@ extension Heartbeats {
       NodeStatusUpdate(core.persisted.nodeID, status: round.nodeStatus).pack(with: write, into: &plain)
     }
     let cluster = wantedCluster(core)
+    let raftCluster = cluster.isEmpty ? "" : core.persisted.raftCluster
     let former = round.kind == .registration ? core.persisted.formerSecrets : []
     guard !cluster.isEmpty || wantsIdentity || !former.isEmpty else { return plain }
     let patched = try? [UInt8].patched(plain.bytes) { patch in
       if !cluster.isEmpty { patch.set("\(ClusterMismatch.field)", text: cluster) }
+      if !raftCluster.isEmpty { patch.set("\(ClusterMismatch.raftField)", text: raftCluster) }
       if wantsIdentity { patch.set("ForceIdentityRenewal") { $0.pack(true) } }
       if !former.isEmpty { patch.set("\(NodeSecret.formerField)") { former.pack(into: &$0) } }
     }
@@ -149,7 +151,7 @@ extension Heartbeats {
       var reader = MessagePackReader(bytes.bytes)
       do throws(WireError) {
         let response = try NodeUpdateResponse(&reader)
-        noteCluster(response.cluster, &core)
+        noteCluster(of: response, &core)
         return succeed(kind, address, response, &core, &effects)
       } catch {
         failure = ServerFailure(address: address, cause: .call(.malformed))
@@ -170,10 +172,12 @@ extension Heartbeats {
       }
       round?.isUnknown = true
       core.servers.failed(at: address)
-    case .otherCluster:
+    case .otherCluster(let other):
       core.servers.foundForeign(at: address)
       // Nothing that it pushes, or answers to earlier calls, may count.
       core.endSessions(with: address, &effects)
+      // Waiting for the lost servers once more could take longer than the recovered one waits for this node.
+      if let other, isRecovery(other, core), isCutOff(core) { return failRound(&core, &effects) }
     case .refusal, .call, .port: core.servers.failed(at: address)
     }
     askNext(&core, &effects)
@@ -282,7 +286,7 @@ extension Heartbeats {
       endAcceptedSessions(&core, &effects)
       nextRound = core.now
     case .registration, .heartbeat:
-      if text.contains(ServerFailure.secretMismatch) { returnToFormerSecret(&core, &effects) }
+      if text.contains(ServerFailure.secretMismatch) { takeSecretRefusal(&core, &effects) }
       // Without random numbers the next round is refused again, and tries again.
       if text.contains(NodeSecret.ended) { _ = replaceSecret(&core) }
       if text.contains(ServerFailure.permissionDenied) {
@@ -323,6 +327,7 @@ extension Heartbeats {
       return registerAgain(&core, &effects)
     }
     news.append(.failed)
+    failingSince = failingSince ?? failed.startedAt
     let wait = backoff.next(using: &effects.random)
     nextRound = core.now + wait
     if failed.asked.isEmpty {

@@ -30,6 +30,10 @@ struct Heartbeats: Sendable {
   var backoff = Backoff(minimum: ClientTiming.retryMin, maximum: ClientTiming.retryMax)
   /// How often servers have forgotten the registration since the last successful heartbeat.
   var losses = 0
+  /// The start of the first round that has failed since a server last accepted the node.
+  var failingSince: Instant?
+  /// How often servers have refused the node's secret since then.
+  var secretRefusals = 0
   /// When `retry_max` is exhausted; nil once a server has answered.
   var givesUpAt: Instant?
 

@@ -70,8 +70,8 @@ struct ServerFailure: Hashable, Sendable {
       return "the client keeps trying and its tasks keep running; `nomad operator quorum` on a server says why"
     case .refusal(let text) where text.contains(ServerFailure.secretMismatch):
       return "the servers know this node ID with another secret; `nomad node status` shows which machine has it. If "
-        + "this disk is a copy or was put back to an earlier state, stop the agent, remove client/client-state from "
-        + "its data directory, and start it as a new node"
+        + "this disk is a copy or was put back to an earlier state, make it a new node: run `nomadd join`, or stop "
+        + "the agent, remove client/client-state from its data directory, and start it again"
     case .refusal: return ""
     }
   }

@@ -31,6 +31,8 @@ public struct NodeUpdateResponse: Record, Hashable, Sendable {
   public var signedIdentity = ""
   /// nomadd only: the ID of the cluster, in the reply to a registration or a heartbeat.
   public var cluster = ""
+  /// nomadd only: beside `cluster`, the ID that Raft compares; empty if it has none.
+  public var raftCluster = ""
 
   public init() {}
 
@@ -47,6 +49,7 @@ public struct NodeUpdateResponse: Record, Hashable, Sendable {
     field.unread("NextToken", String.self)
     field("NodeModifyIndex", &nodeModifyIndex)
     field("NumNodes", &numNodes)
+    field("RaftClusterID", &raftCluster, [.sparse, .hidden])
     field("SchedulingEligibility", &schedulingEligibility, .sparse)
     field("Servers", &servers)
     field("SignedIdentity", &signedIdentity, .sparse, json: .optional(.string))

@@ -110,7 +110,10 @@ extension NodeService {
     var response = response
     let node = credential == .unchanged ? nil : id.flatMap(core.replica.state.node)
     if credential == .secret { response.signedIdentity = node?.secretID ?? "" }
-    if id != nil { response.cluster = core.replica.state.cluster?.clusterID ?? "" }
+    if id != nil {
+      response.cluster = core.replica.state.cluster?.clusterID ?? ""
+      response.raftCluster = core.region.raft.cluster ?? ""
+    }
     if credential == .newIdentity, let node, Self.takesIdentities(node, core) {
       core.keyOrders.wantKey(in: core.replica.state)
       if (try? core.keyOrders.add(.nodeIdentity(node, reply: response, caller))) != nil { return }

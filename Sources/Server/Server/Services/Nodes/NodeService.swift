@@ -91,9 +91,11 @@ struct NodeService: Service {
     let cluster = body.text(at: ClusterMismatch.field)
     guard !cluster.isEmpty else { return }
     guard let own = core.replica.state.cluster?.clusterID else { throw .refused(core.noLeaderText) }
-    guard own != cluster else { return }
-    throw .refused(
-      ClusterMismatch(cluster: own, servers: core.region.serversForClients.compactMap(\.socketAddress)).text)
+    let ownRaft = core.region.raft.cluster ?? ""
+    let raft = body.text(at: ClusterMismatch.raftField)
+    if own == cluster, raft.isEmpty || ownRaft.isEmpty || raft == ownRaft { return }
+    let servers = core.region.serversForClients.compactMap(\.socketAddress)
+    throw .refused(ClusterMismatch(cluster: own, raftCluster: ownRaft, servers: servers).text)
   }
 
   /// Why a node is not accepted; nil if it is.

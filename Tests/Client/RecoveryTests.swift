@@ -1,0 +1,77 @@
+import Base
+import RPC
+import Testing
+import Wire
+
+@testable import Client
+
+/// Server 1 is recovered alone, while servers 2 and 3 keep the cluster's former Raft ID.
+@Suite struct RecoveryTests {
+  private let world = World(World.configuration([2, 3, 1]))
+  private let recovered: FakeServer
+  private let others: [FakeServer]
+
+  init() {
+    recovered = world.addServer(1, list: [1, 2, 3])
+    others = [world.addServer(2, list: [1, 2, 3]), world.addServer(3, list: [1, 2, 3])]
+    for server in world.servers.values {
+      server.raftCluster = "first"
+      server.knowsNode = true
+    }
+    world.run(.seconds(5))
+    recovered.raftCluster = "second"
+    recovered.list = [1]
+    for server in others { server.list = [2, 3] }
+  }
+
+  private func loseMajority() {
+    for server in others { world.kill(server.number) }
+    world.run(.seconds(15))
+    #expect(world.client.persisted.raftCluster == "second")
+    for server in others { server.isUp = true }
+  }
+
+  @Test func `a client does not return to the lost servers while the recovered one is away`() {
+    loseMajority()
+    let polls = others.map { $0.count(.nodeGetClientAllocations) }
+    world.kill(1)
+    world.run(.minutes(30))
+    #expect(world.client.persisted.raftCluster == "second" && world.client.persisted.servers == [recovered.address])
+    #expect(others.map { $0.count(.nodeGetClientAllocations) } == polls)
+  }
+
+  @Test func `it remembers that after a restart`() throws {
+    loseMajority()
+    let stored = try ClientPersistedState(decoding: world.client.persisted.packed.bytes)
+    let next = World(World.configuration([2, 3, 1]), restoring: stored)
+    next.addServer(2, list: [2, 3]).raftCluster = "first"
+    next.run(.minutes(30))
+    #expect(!next.client.status.isRegistered && next.count(.nodeGetClientAllocations) == 0)
+  }
+
+  @Test func `it returns once the recovered server has joined them`() {
+    loseMajority()
+    recovered.raftCluster = "first"
+    for server in world.servers.values { server.list = [1, 2, 3] }
+    world.run(.minutes(1))
+    #expect(world.client.persisted.raftCluster == "first" && world.client.persisted.servers.count == 3)
+  }
+
+  @Test(arguments: [(14, "first"), (50, "second")])
+  func `it waits for an election, but not for servers that never get a leader`(seconds: Int64, cluster: String) {
+    for server in others {
+      server.errors = [.nodeUpdateStatus: "No cluster leader", .nodeRegister: "No cluster leader"]
+    }
+    world.run(.seconds(seconds))
+    #expect(world.client.persisted.raftCluster == cluster)
+  }
+
+  @Test func `silent machines do not keep it from the recovered server`() {
+    for server in others {
+      world.silence(server.number)
+      server.isUnreachable = true
+    }
+    world.run(.seconds(45))
+    #expect(world.client.persisted.raftCluster == "second")
+  }
+}
