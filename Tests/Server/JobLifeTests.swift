@@ -1,6 +1,7 @@
 import Base
 import JSON
 import JobRules
+import RPC
 import Server
 import State
 import Testing
@@ -168,6 +169,34 @@ import Workload
     server.sleep(.hours(1))
     server.pass(.seconds(10))
     #expect(server.state.summary(of: JobKey(id: id)).map { $0.children.pending + $0.children.running } == 4)
+  }
+
+  @Test func `a restore does not repeat a launch that was made after the backup`() throws {
+    let server = try LoneServer()
+    var job = Self.job()
+    job.members.removeAll { $0.name == "Type" }
+    job.members += [
+      .init(name: "Type", value: "batch"),
+      .init(name: "Periodic", value: ["Enabled": true, "Specs": ["0 * * * *"], "SpecType": "cron", "TimeZone": "UTC"]),
+    ]
+    _ = try server.call(.jobRegister, ["Job": .object(job)])
+    func launches(afterSleeping time: Interval) -> Int {
+      server.sleep(time)
+      server.pass(.seconds(5))
+      return server.state.children(of: JobKey(id: "web")).count
+    }
+    let start = server.open(.operatorSnapshotSave, [:], as: "").start
+    let saved = Array(server.streamed[start...])
+    var reader = MessagePackReader(saved.bytes)
+    try reader.skip()
+    var upload: [UInt8] = []
+    StreamPiece.encode(Array(saved[reader.offset...]), isLast: true, into: &upload)
+    #expect(launches(afterSleeping: .hours(1)) == 1)
+
+    let stream = server.open(.operatorSnapshotRestore, [:], as: "").stream
+    server.drive { $0.sendStream(stream, upload, at: $1, effects: &$2) }
+    #expect(launches(afterSleeping: .zero) == 0)
+    #expect(launches(afterSleeping: .hours(1)) == 1)
   }
 
   @Test func `a job's dispatch rules are stored as written`() throws {
