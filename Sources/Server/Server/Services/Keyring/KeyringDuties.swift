@@ -56,13 +56,16 @@ struct KeyringDuties: Service {
   var nextKeyOrderedAt: Instant?
   var copies = KeyCopies()
 
+  /// Finding the primes of an RSA key takes a random time, which on a busy machine exceeds that of an election.
+  private static let firstKeyHold = Interval.seconds(30)
+
   /// Holds a request until the first key is in the state.
   mutating func hold(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     guard held.count < KeyOrders.maximumWaiting / 16, request.body.byteCount <= Self.maximumHeldBytes else {
       throw RequestError.refused("keyring has not been initialized yet")
     }
     try requestFirstKey(&core)
-    held.append(core.keep(request, until: core.now.instant + ServerCore.leaderHold))
+    held.append(core.keep(request, until: core.now.instant + Self.firstKeyHold))
   }
 
   private mutating func requestFirstKey(_ core: inout ServerCore) throws(RequestError) {
