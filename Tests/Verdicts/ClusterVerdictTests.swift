@@ -47,6 +47,12 @@ import Workload
       scene.verdict.severity == .error && scene.verdict.cause.hasPrefix("Running, but storing nothing: s2 and s3"))
   }
 
+  @Test mutating func `a server that never gets its vote is named`() {
+    servers(.ready, 3, of: 3)
+    scene.cluster.stuckNonvoters = ["s4"]
+    #expect(scene.verdict.summary == "The leader's log does not reach s4." && scene.verdict.severity == .warning)
+  }
+
   @Test mutating func `a server that has lost its data does not say that the cluster is new`() {
     servers(.forming, 3, of: 3)
     scene.cluster.hasFormed = true

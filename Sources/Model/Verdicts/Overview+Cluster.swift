@@ -61,6 +61,8 @@ extension Overview {
     public var servers: [Server] = []
     /// The names of the running servers that have the same ID as another one.
     public var copies: [String] = []
+    /// The names of the running servers without a vote that do not answer the leader, or store nothing of it.
+    public var stuckNonvoters: [String] = []
     /// The agent's own account of why there is no leader, or no answer, and of what helps; empty for none.
     public var cause = "", remedy = ""
     /// While `state` is `forming`: the cluster has had a leader before, and the answering server lacks its data.
@@ -82,6 +84,7 @@ extension Overview {
       field("Needed", &needed)
       field("Servers", &servers)
       field("Copies", &copies, .omitEmpty)
+      field("StuckNonvoters", &stuckNonvoters, .omitEmpty)
     }
 
     /// A server's name without the region that gossip appends.
@@ -96,6 +99,7 @@ extension Overview {
       var copy = self
       (copy.leader, copy.servers, copy.cause, copy.remedy) = ("", [], "", "")
       copy.copies = []
+      copy.stuckNonvoters = []
       guard state == .leaderless else { return copy }
       copy.servers = servers.filter(\.isVoter).map { known in
         var server = known
@@ -119,9 +123,9 @@ extension Overview {
         return verdict
       case .ready where stalledVoters > 0: verdict = stalled
       case .ready where !copies.isEmpty && present > max(voters, expected): verdict = copied
-      case .ready:
-        guard reachableVoters < voters || present < expected else { return nil }
-        verdict = shortHanded
+      case .ready where reachableVoters < voters || present < expected: verdict = shortHanded
+      case .ready where !stuckNonvoters.isEmpty: verdict = stuck
+      case .ready: return nil
       }
       verdict.actions = [Verdict.Action(.servers, "Servers", "nomad operator quorum")]
       return verdict
@@ -211,6 +215,14 @@ extension Overview {
       verdict.cause = sentences(
         names.isEmpty ? "" : "Running, but storing nothing: \(listed(names)).", missing(\.isVoter))
       verdict.remedy = "Check the disks of those servers, and that large packets reach them from the leader."
+      return verdict
+    }
+
+    private var stuck: Verdict {
+      let summary = "The leader's log does not reach \(listed(stuckNonvoters))."
+      var verdict = Verdict(.serverStalled, .warning, Self.subject, summary)
+      verdict.cause = "Such a server takes part in gossip, but is not up to date and gets no vote."
+      verdict.remedy = "Check its RPC port, its certificate, its clock and its disk, and that large packets reach it."
       return verdict
     }
 

@@ -83,6 +83,10 @@ extension RegionMachine {
     cluster.reachableVoters = cluster.servers.count { $0.isVoter && $0.isReachable }
     cluster.stalledVoters = cluster.servers.count { $0.isVoter && $0.isReachable && $0.isStalled }
     cluster.copies = copiedServers.map { Overview.Cluster.name($0, in: cluster.region) }
+    let nonvoters = raft.configuration.servers.filter { !$0.isVoter }.map(\.address)
+    cluster.stuckNonvoters = cluster.servers.filter { server in
+      nonvoters.contains(server.address) && server.status == "alive" && (server.isStalled || !server.isReachable)
+    }.map(\.name)
     if cluster.state == .forming {
       cluster.hasFormed = configuration.hasFormed
       (cluster.cause, cluster.remedy) = (String(report.summary.drop { $0 != ":" }.dropFirst(2)), report.remedy)
