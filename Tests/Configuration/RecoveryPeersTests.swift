@@ -55,6 +55,16 @@ import Testing
     #expect(String(decoding: bytes, as: UTF8.self).contains("non_voter") == !legacy)
   }
 
+  @Test func `all servers of a file name the same cluster`() throws {
+    let cluster = "11111111-2222-4333-8444-555555555555"
+    var peers = [1, 2].map { RecoveryPeer(id: "10.1.0.\($0):4647", address: "10.1.0.\($0):4647", cluster: cluster) }
+    #expect(try RecoveryPeers.parse(RecoveryPeers.text(peers, legacy: true), path: "p") == peers)
+    peers[1].cluster = nil
+    #expect(throws: ConfigurationError.self) {
+      try RecoveryPeers.parse(RecoveryPeers.text(peers, legacy: false), path: "p")
+    }
+  }
+
   @Test func `a non-voter is never written in the legacy format`() throws {
     let peers = [
       RecoveryPeer(id: "10.1.0.1:4647", address: "10.1.0.1:4647"),

@@ -1,4 +1,5 @@
 """`init` and `join` on machines that were set up before, under wrong clocks, and killed at every write."""
+import concurrent.futures
 import itertools
 import shutil
 import ssl
@@ -121,7 +122,8 @@ def servers_return():
     copy = Host("copy")
     copy.run(f"cp -a {second.config}/. /etc/nomadd.d && cp -a {second.data} /var/lib")
     second.start()
-    expect_in(copy.join(first.token("server")), "copy of a server")
+    expect_in(copy.run(f"nomadd join {first.token('server')} --name {second.name}", 1), "with --name")
+    expect_in(copy.join(first.token("server"), "--name copy"), "copy of a server")
     cluster.servers.append(copy)
     cluster.check()
 
@@ -332,7 +334,18 @@ def a_server_is_not_what_the_others_think():
     third.kill()
     third.run("nft add table ip wall\nnft add chain ip wall in '{ type filter hook input priority 0; }'\n"
               "nft add rule ip wall in iif eth0 tcp dport 4647 drop")
-    expect_in(third.run(f"nomadd join {first.token('server')}", 1), "does not hear from the leader")
+    new = Host("new")
+    new.run(third.run("echo 'nft -f - <<END'; nft list ruleset; echo END"))
+    # Each of the two waits for its time to pass.
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        said = [pool.submit(host.run, f"nomadd join {first.token('server')}", 1) for host in (third, new)]
+    expect_in(said[0].result(), "does not hear from the leader")
+    expect_in(said[1].result(), "has not received the cluster's state")
+    third.run("nft delete table ip wall")
+    eventually(lambda: expect_in(first.attempt("nomad status")[1], "The leader's log does not reach new."))
+    new.run("nft delete table ip wall")
+    cluster.servers.append(new)
+    cluster.check()
 
 
 def a_single_machine_is_copied():
@@ -354,6 +367,61 @@ def a_single_machine_is_copied():
     original.await_cluster([original], [original])
     expect_in(copy.join(original.token("server")), "copy of a server", "becomes a new node")
     original.await_cluster([original, copy], [original, copy])
+
+
+def an_old_image_is_started():
+    """An image from before `rotate-ca` does not start beside its original, and a client's old disk needs one `join`"""
+    cluster, image = form(1, 1), Host("image")
+    server, client = cluster.servers[0], cluster.clients[0]
+    server.kill()
+    image.run(f"cp -a {server.config}/. /etc/nomadd.d && cp -a {server.data} /var/lib")
+    server.start()
+    cluster.check()
+    server.run("nomadd rotate-ca --yes")
+    expect_in(image.run("timeout 20 nomadd --config /etc/nomadd.d", 1), "may be a copy", server.address)
+
+    tasks = server.run_job("service", 200002, 1, "service")
+    client.run("cp /var/lib/nomadd/client/client-state old-state && rm /etc/nomadd.d/tls/agent-key.pem")
+    # A new key brings a new secret with it.
+    client.join(server.token("client"))
+    client.kill()
+    server.run("nomad job stop -detach service && nomad job stop -detach steady")
+    client.run("cp old-state /var/lib/nomadd/client/client-state")
+    client.start()
+    eventually(lambda: expect_in(client.attempt("nomad operator api /v1/agent/health")[1], "another secret"))
+    expect(sleepers(200002), tasks)
+    expect_in(client.join(server.token("client")), "becomes a new node")
+    wait("the end of the former node's task", lambda: not sleepers(200002))
+
+
+def the_lost_servers_return():
+    """Two servers of five are recovered; the three lost ones start again, and get neither them nor the client"""
+    cluster = form(5, 1)
+    kept, lost, client = cluster.servers[3:], cluster.servers[:3], cluster.clients[0]
+    for server in cluster.servers:
+        server.await_state()
+    for server in cluster.servers:
+        server.kill()
+    for server, other in (kept, reversed(kept)):
+        server.run(f"nomadd operator raft recover -data-dir /var/lib/nomadd -keep {other.address}:4647 -yes")
+        server.start()
+    cluster.servers = kept
+    cluster.check()
+    tasks = kept[0].run_job("later", 200003, 1)
+
+    for server in (*kept, client):
+        server.kill()
+    for server in lost:
+        server.start()
+    lost[0].ask("nomad var put theirs value=acknowledged")
+    client.start()
+    wait("the refusal", lambda: "is a server of another cluster" in client.journal.read_text().rpartition("==>")[2])
+    for server in kept:
+        server.start()
+    cluster.check()
+    expect(sleepers(200003), tasks)
+    for server in lost:
+        eventually(lambda: expect(server.api("/v1/var/theirs")["Items"], {"value": "acknowledged"}))
 
 
 def a_majority_was_only_cut_off():
@@ -378,4 +446,4 @@ def main():
         a_server_is_not_what_the_others_think, a_single_machine_is_copied, a_majority_was_only_cut_off,
         regions_are_connected_again, servers_return, a_blocked_server, a_moving_server_is_killed, inits_are_killed,
         joins_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated, clients_are_copied_or_damaged,
-        wrong_clocks])
+        wrong_clocks, the_lost_servers_return, an_old_image_is_started])

@@ -9,11 +9,14 @@ public struct RecoveryPeer: Hashable, Sendable {
   public var address: String
   /// False if the entry says `non_voter`.
   public var isVoter: Bool
+  /// The Raft cluster ID that the servers have after the recovery; nil if the file names none. An extension of nomadd.
+  public var cluster: String?
 
-  public init(id: String, address: String, isVoter: Bool = true) {
+  public init(id: String, address: String, isVoter: Bool = true, cluster: String? = nil) {
     self.id = id
     self.address = address
     self.isVoter = isVoter
+    self.cluster = cluster
   }
 }
 
@@ -43,6 +46,9 @@ public enum RecoveryPeers {
         let what = duplicate.id == peer.id ? "id \(peer.id.quoted)" : "address \(peer.address.quoted)"
         throw ConfigurationError("the \(what) is listed twice; list each server once", at: element.place)
       }
+      if let first = peers.first, first.cluster != peer.cluster {
+        throw ConfigurationError("\"cluster\" is not that of the first server; give all the same", at: element.place)
+      }
       peers.append(peer)
     }
     guard peers.contains(where: \.isVoter) else {
@@ -69,6 +75,7 @@ public enum RecoveryPeers {
     var id: String?
     var address: String?
     var isVoter = true
+    var cluster: String?
     var seen: Set<String> = []
     for item in block.items {
       guard seen.insert(item.key).inserted else {
@@ -82,7 +89,12 @@ public enum RecoveryPeers {
         id = text
       case ("address", .text(let text)): address = try Self.address(text, at: item.value.place)
       case ("non_voter", .boolean(let flag)): isVoter = !flag
-      case ("id", _), ("address", _):
+      case ("cluster", .text(let text)):
+        guard text.utf8.count == 36 else {
+          throw ConfigurationError("the cluster is no UUID; run `nomadd operator raft recover` again", at: item.place)
+        }
+        cluster = text
+      case ("id", _), ("address", _), ("cluster", _):
         throw ConfigurationError(
           "found \(item.value.words) for \(item.key.quoted); write a string in double quotes", at: item.value.place)
       case ("non_voter", _):
@@ -95,7 +107,7 @@ public enum RecoveryPeers {
     }
     guard let id else { throw ConfigurationError("this server has no \"id\"; add its Raft ID", at: place) }
     guard let address else { throw ConfigurationError("this server has no \"address\"; add its ip:port", at: place) }
-    return RecoveryPeer(id: id, address: address, isVoter: isVoter)
+    return RecoveryPeer(id: id, address: address, isVoter: isVoter, cluster: cluster)
   }
 
   private static func address(_ text: String, at place: ConfigurationLocation) throws(ConfigurationError) -> String {
@@ -110,10 +122,13 @@ public enum RecoveryPeers {
 
   /// Returns the content of a `peers.json`. `legacy` writes the list of addresses if the servers allow it.
   public static func text(_ peers: [RecoveryPeer], legacy: Bool) -> [UInt8] {
-    let isPlain = legacy && peers.allSatisfy { $0.isVoter && $0.id == $0.address }
+    let isPlain = legacy && peers.allSatisfy { $0.isVoter && $0.id == $0.address && $0.cluster == nil }
     let lines = peers.map { peer in
-      let (id, address) = (JSONValue.string(peer.id).text(), JSONValue.string(peer.address).text())
-      return isPlain ? "  \(address)" : "  {\"id\": \(id), \"address\": \(address), \"non_voter\": \(!peer.isVoter)}"
+      let address = JSONValue.string(peer.address).text()
+      if isPlain { return "  \(address)" }
+      let id = JSONValue.string(peer.id).text()
+      let cluster = peer.cluster.map { ", \"cluster\": \(JSONValue.string($0).text())" } ?? ""
+      return "  {\"id\": \(id), \"address\": \(address), \"non_voter\": \(!peer.isVoter)\(cluster)}"
     }
     return Array("[\n\(lines.joined(separator: ",\n"))\n]\n".utf8)
   }

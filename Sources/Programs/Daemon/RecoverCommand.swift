@@ -232,6 +232,7 @@ struct RecoverPlan {
       }
     }
     let file = ServerStorage.recoveryFile(in: directory)
+    let cluster = try summary.sharedCluster(recoveredAs: after)
     do throws(DurableError) {
       if own.id != own.address, try ServerStorage.storedID(in: directory) != own.id {
         try SmallFile(directory + "/node-id").replaceForOwner(Array(own.id.utf8))
@@ -239,7 +240,7 @@ struct RecoverPlan {
       if case .damaged(_, let salvage) = store {
         try Salvage.agreementFile(in: directory).replaceForOwner(Array("\(salvage.summary.lastIndex.value)".utf8))
       }
-      try file.replaceForOwner(after.recoveryText(legacy: isLegacy))
+      try file.replaceForOwner(after.recoveryText(legacy: isLegacy, cluster: cluster))
     } catch {
       throw StartFailure(sentence: "\(error)")
     }

@@ -222,7 +222,7 @@ struct ServerRepair {
   private mutating func salvage(as known: String?, peers: [UInt8], after damage: String) throws {
     let file = ServerStorage.recoveryFile(in: directory)
     let id = try known ?? ServerStorage.newID()
-    let members = try ServerStorage.configuration(peers, file.path, identity(id))
+    let members = try ServerStorage.readPeers(peers, file.path, identity(id)).servers
     let found = try Salvage(
       directory: directory, id: identity(id).raftID, mark: mark, backups: configuration.server.backup.directory)
     try found.requireAgreedState(in: directory, backups: configuration.server.backup.directory)

@@ -45,7 +45,7 @@ extension ServerStorage {
   ) throws(StartFailure) -> Recovery? {
     let file = Self.recoveryFile(in: directory)
     guard let bytes = try StartFailure.reporting({ () throws(DurableError) in try file.read() }) else { return nil }
-    let after = try Self.configuration(bytes, file.path, identity)
+    let (after, named) = try Self.readPeers(bytes, file.path, identity)
     let summary = try RaftSummary(restored.region.raft, StoredLogReader(log), file.path)
     guard summary.lastIndex > 0 else {
       throw StartFailure(
@@ -53,9 +53,10 @@ extension ServerStorage {
           + "file and let the server join, or put it on a server that has the data")
     }
     let state = try replay(restored, through: summary.lastIndex)
+    let cluster: String? = if let named { named } else { try summary.cluster(recoveredAs: after) }
     let metadata = SnapshotMetadata(
       index: summary.lastIndex, term: summary.lastTerm, configuration: after, configurationIndex: 1,
-      cluster: try summary.cluster(recoveredAs: after))
+      cluster: cluster)
     let hasLog = restored.region.raft.bounds != nil
     try StartFailure.reporting { () throws(DurableError) in
       try snapshots.save(metadata, state.bytes, beside: log)
@@ -69,10 +70,10 @@ extension ServerStorage {
     return Recovery(index: metadata.index, term: metadata.term, before: summary.configuration, after: after)
   }
 
-  /// The servers of a `peers.json`. Throws unless it is valid and lists this server at its address.
-  static func configuration(
+  /// What a `peers.json` says. Throws unless it is valid and lists this server at its address.
+  static func readPeers(
     _ bytes: [UInt8], _ path: String, _ identity: RecoveryIdentity
-  ) throws(StartFailure) -> RaftConfiguration {
+  ) throws(StartFailure) -> (servers: RaftConfiguration, cluster: String?) {
     let peers: [RecoveryPeer]
     do throws(ConfigurationError) { peers = try RecoveryPeers.parse(bytes, path: path) } catch {
       throw StartFailure(sentence: "\(error); nothing was changed, correct the file or remove it")
@@ -91,7 +92,7 @@ extension ServerStorage {
         sentence: "\(path): this server is listed with the address \(own.address), but it has "
           + "\(identity.address). Nothing was changed, correct the file or the configured addresses")
     }
-    return configuration
+    return (configuration, peers.first?.cluster)
   }
 
   /// The state with the whole log applied, encoded, and as it will be read at the next start.
@@ -167,13 +168,23 @@ struct RaftSummary {
   ///
   /// Servers that are left out may only be cut off, and have gone on as a majority. Under the same ID the recovered
   /// server would depose their leader and overwrite what they have acknowledged; under a new one both sides stay as
-  /// they are. Several survivors keep the ID, since their logs may differ on whether a majority is left out.
+  /// they are. Several survivors cannot decide that each for itself; see `sharedCluster(recoveredAs:)`.
   func cluster(recoveredAs after: RaftConfiguration) throws(StartFailure) -> String? {
     guard cluster != nil, after.servers.count == 1, configuration.voterCount > configuration.quorum else {
       return cluster
     }
     guard let id = SecureRandom.uuid() else { throw StartFailure(sentence: "the system gives no random bytes") }
     return id
+  }
+
+  /// The new ID that `peers.json` names for several survivors; nil unless a majority is left out. Their logs may differ
+  /// on that, so the file decides it. The ID is not random, so that a file made on another survivor has the same one.
+  func sharedCluster(recoveredAs after: RaftConfiguration) throws(StartFailure) -> String? {
+    let leftOut = configuration.servers.count { $0.isVoter && after.server(id: $0.id) == nil }
+    guard let cluster, after.servers.count > 1, leftOut >= configuration.quorum else { return nil }
+    let text = ([cluster] + after.servers.map(\.id).sorted()).joined(separator: " ")
+    guard let digest = SHA256.digest(Array(text.utf8)) else { throw StartFailure(sentence: "SHA-256 is not available") }
+    return Array(digest.prefix(16)).uuidText
   }
 }
 
@@ -183,9 +194,9 @@ extension RaftConfiguration {
   }
 
   /// As `peers.json` has it; `legacy` for servers of Raft protocol 2.
-  func recoveryText(legacy: Bool) -> [UInt8] {
-    RecoveryPeers.text(
-      servers.map { RecoveryPeer(id: $0.id, address: $0.address, isVoter: $0.isVoter) }, legacy: legacy)
+  func recoveryText(legacy: Bool, cluster: String? = nil) -> [UInt8] {
+    let peers = servers.map { RecoveryPeer(id: $0.id, address: $0.address, isVoter: $0.isVoter, cluster: cluster) }
+    return RecoveryPeers.text(peers, legacy: legacy)
   }
 
   /// `id (address), id (address, non-voter)` for one line of the log.

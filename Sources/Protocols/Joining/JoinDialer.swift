@@ -65,6 +65,8 @@ public struct JoinDialer: Sendable {
   public private(set) var hasAsked = false
   /// Whether a server has refused for good, so that asking again with the same credential is pointless.
   public private(set) var isRefused = false
+  /// Whether a peer has shown a certificate that is not trusted, or is not valid by this machine's clock.
+  public private(set) var hasMetUntrustedPeer = false
 
   /// Dials the first server. `region`: what the machine is configured for; nil if it takes the cluster's.
   public init(
@@ -152,6 +154,7 @@ public struct JoinDialer: Sendable {
     state = .pausing(until: now)
     switch end {
     case .tls(.untrusted(let reason), _):
+      hasMetUntrustedPeer = true
       let sentence =
         if case .token = credential {
           "it is not a server of the cluster that the token names, or the token was changed or is from before "

@@ -7,12 +7,14 @@ public struct RegionDetails: Record, Hashable, Sendable {
   public var hasLeader = false
   /// The cluster ID that clients compare. A restore brings it back; it is empty before the first leader.
   public var stateCluster = ""
-  /// For a server: the cluster ID that Raft compares; empty before the first quorum.
+  /// The cluster ID that Raft compares; empty before the first quorum.
   public var raftCluster = ""
   /// For a server: the ID of the server that answers.
   public var serverID = ""
   /// For a server: the Raft configuration; empty before the first quorum.
   public var members: [AgentIdentity] = []
+  /// For a server: the Raft addresses of the servers that gossip shows alive, by their names without the region.
+  public var addressesByName: [String: String] = [:]
   /// For a server: how many servers the region is meant to have; 0 or 1 if nobody has said.
   public var expectedServers = 0
   /// For a server: `ServerConfiguration.clientsAwaitedUntil` in seconds since 1970; 0 for none.
@@ -30,6 +32,7 @@ public struct RegionDetails: Record, Hashable, Sendable {
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
+    field("AddressesByName", &addressesByName, .omitEmpty)
     field("AuthoritativeRegion", &authoritativeRegion, .omitEmpty)
     field("ClientsAwaitedUntil", &clientsAwaitedUntil, .omitEmpty)
     field("ExpectedServers", &expectedServers, .omitEmpty)
@@ -47,6 +50,7 @@ public struct RegionDetails: Record, Hashable, Sendable {
     var details = RegionDetails()
     details.hasLeader = hasLeader
     details.stateCluster = stateCluster
+    details.raftCluster = raftCluster
     return details
   }
 }

@@ -273,6 +273,8 @@ struct InitCommand {
       try setUp.save(origin)
       try setUp.saveOptions()
       try secrets.usesFile.remove()
+      // The backup's state is not the one that was copied.
+      try secrets.copyFile.remove()
     }
     try adoptFederationKey()
     setUp.hasChanged = true

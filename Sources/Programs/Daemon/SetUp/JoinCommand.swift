@@ -24,7 +24,8 @@ struct JoinCommand {
 
   private var role: PeerIdentity.Role { token.terms.role }
 
-  /// The agent has started, and the servers have told it that another machine is its node.
+  /// The agent has started, and the servers have told it that another machine, or a later state of this one, is its
+  /// node.
   private struct RefusedAsCopy: Error {}
 
   init(_ flags: Flags) throws {
@@ -102,7 +103,7 @@ struct JoinCommand {
     }
     // A copy of another machine needs a key of its own, or a ban of one would hit both.
     let isCopy = clientState.map { !$0.machineID.isEmpty && $0.machineID != HostSystem.machineID } ?? false
-    guard let stored, hasNewKey || !isCopy && clientState?.isRefused != true,
+    guard let stored, hasNewKey || !isCopy && clientState?.needsNewNode != true,
       let root = setUp.directory.trusted.first(where: { $0.publicKey.fingerprint == token.pin })
     else { return nil }
     return (.certificate(stored.certificate, authority: root), stored.key)
@@ -151,7 +152,7 @@ struct JoinCommand {
       try setUp.options.set("datacenter", grant.datacenter)
     }
     if !isPresent, inquiry.given.isClient { try checkTasks(before: grant, root: root) }
-    if clientState?.isRefused == true { try forgetCopiedNode() }
+    if clientState?.needsNewNode == true { try forgetCopiedNode() }
     if role == .server {
       try adoptAsServer(admission, credential, isPresent: isPresent)
     } else {
@@ -177,7 +178,7 @@ struct JoinCommand {
       guard grant.details != nil, !waitsForLeader else { return }
       let inquiry = JoinInquiry(servers: inquiry.servers, given: given)
       try inquiry.confirm(credential, key: admission.key, in: role == .server ? grant.details : nil) {
-        if Self.clientState(given)?.isRefused == true { throw RefusedAsCopy() }
+        if Self.clientState(given)?.needsNewNode == true { throw RefusedAsCopy() }
         return try Self.identity(as: role, given)
       }
     }
@@ -234,6 +235,7 @@ struct JoinCommand {
       if !setUp.flags.isGiven("servers") { try setUp.replaceAddresses(in: "client.servers", by: []) }
       _ = try setUp.checkedConfiguration()
       try setUp.pauseAgent()
+      try checkName(admission, credential)
       // A copy needs a key of its own, or nothing could tell it from the original.
       if try settleFormerData(secrets, admission, credential).isCopy {
         key = try .generate()
@@ -258,6 +260,19 @@ struct JoinCommand {
     try setUp.installServer(authority, key: key, managementSecret: managementSecret(grant, authority))
   }
 
+  /// Throws if a running server has this one's name, which this one would take from it at its next restart. Gossip
+  /// goes on showing a server that has moved or was replaced, so the other one has to answer. Call it while this
+  /// machine's agent is paused.
+  private func checkName(_ admission: ReceivedGrant, _ credential: JoinDialer.Credential) throws {
+    let name = inquiry.given.name
+    guard let address = admission.grant.details?.addressesByName[name].flatMap({ SocketAddress($0) }),
+      try inquiry.serverID(at: address, credential, key: admission.key) != nil
+    else { return }
+    throw StartFailure(
+      sentence: "the running server at \(address) has the name \(name.quoted) too; repeat this command with --name "
+        + "and a name of this machine's own, or switch that server off if this one is to replace it")
+  }
+
   /// Keeps the server's data if the cluster can use it, and otherwise sets it aside. Returns what it has found.
   private mutating func settleFormerData(
     _ secrets: ServerSecrets, _ admission: ReceivedGrant, _ credential: JoinDialer.Credential
@@ -274,11 +289,9 @@ struct JoinCommand {
     former.hasOtherAuthority = formerRoot.map { $0.publicKey != root.publicKey } ?? false
     // Gossip cannot tell a copy from a server that has just moved, but the original answers where it was.
     if let listed = admission.grant.details?.members.first(where: { $0.id == former.id }),
-      listed.address != identity?.address, let address = SocketAddress(listed.address),
-      case .success(let answer) = try inquiry.ask(credential, key: admission.key, patience: .zero, at: [address])
-        .outcome
+      listed.address != identity?.address, let address = SocketAddress(listed.address)
     {
-      former.isCopy = answer.details?.serverID == identity?.id
+      former.isCopy = try inquiry.serverID(at: address, credential, key: admission.key) == identity?.id
     }
     if SmallFile.exists(secrets.copyFile.path) { former.isCopy = true }
     switch former.fate(in: admission.grant.details) {
@@ -344,11 +357,14 @@ struct JoinCommand {
 
   /// Lets a client that is a copy of another machine's start as a new node.
   private mutating func forgetCopiedNode() throws {
-    guard clientState != nil, let directory = inquiry.given.clientDirectory else { return }
+    guard let state = clientState, let directory = inquiry.given.clientDirectory else { return }
     try setUp.pauseAgent()
     try SmallFile(directory + "/client-state").remove()
     setUp.hasChanged = true
-    printNote("Another machine is the node that \(directory) names, so this one becomes a new node.")
+    printNote(
+      state.isLockedOut
+        ? "The servers know the node that \(directory) names by a newer secret, so this machine becomes a new node."
+        : "Another machine is the node that \(directory) names, so this one becomes a new node.")
   }
 
   /// Makes a client forget the servers and the cluster that it knew, which it would otherwise insist on. With a new key
@@ -366,6 +382,12 @@ struct JoinCommand {
     if let cluster = grant.details?.stateCluster, !cluster.isEmpty || setUp.flags.bool("abandon-tasks") {
       state.cluster = cluster
     }
+    state.move(toRaftCluster: grant.details?.raftCluster ?? "")
     try storage.save(state)
   }
+}
+
+extension ClientPersistedState {
+  /// The servers do not take this machine for the node that it names.
+  fileprivate var needsNewNode: Bool { isRefused || isLockedOut }
 }

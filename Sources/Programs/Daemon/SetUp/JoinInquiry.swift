@@ -80,9 +80,14 @@ struct JoinInquiry {
   /// The others may list a server that does not follow them: it may lead a cluster of its own, be closed to them by a
   /// firewall, or have a certificate that they refuse. So it has to say the same itself.
   func dissent(from region: RegionDetails, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> String? {
-    switch try ask(credential, key: key, patience: .zero, at: [Self.ownServer(given)]).outcome {
+    let address = try Self.ownServer(given)
+    let dialer = try ask(credential, key: key, patience: .zero, at: [address])
+    switch dialer.outcome {
     case nil: return "this machine's server does not answer"
     case .failure(let failure): return "this machine's server does not answer: \(failure)"
+    case .success where dialer.server != address:
+      // A server without the cluster's state refers to the others.
+      return region.hasLeader ? "this machine's server has not received the cluster's state from the leader" : nil
     case .success(let grant):
       // An agent of an earlier version, which has not been restarted yet, tells nothing.
       guard let own = grant.details else { return nil }
@@ -91,6 +96,13 @@ struct JoinInquiry {
       }
       return region.hasLeader && !own.hasLeader ? "this machine's server does not hear from the leader" : nil
     }
+  }
+
+  /// The ID of the server that answers at `address` itself; nil if none does.
+  func serverID(at address: SocketAddress, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> String? {
+    let dialer = try ask(credential, key: key, patience: .zero, at: [address])
+    guard case .success(let grant) = dialer.outcome, dialer.server == address else { return nil }
+    return grant.details?.serverID
   }
 
   /// Where the server on this machine listens.

@@ -31,6 +31,7 @@ extension ServerSecrets {
     }
   }
 
+  /// Throws if this is its cluster's only server, and the one at its former address cannot be asked who it is.
   private func runningOriginal(_ given: AgentConfiguration) throws -> SocketAddress? {
     // The start itself reports or mends these files if they are damaged.
     let file = ServerStorage.currentPeersFile(in: directory)
@@ -41,7 +42,12 @@ extension ServerSecrets {
     else { return nil }
     let inquiry = JoinInquiry(servers: [former], given: given)
     let dialer = try inquiry.ask(authority.ownCredential(), key: .generate(), patience: .zero)
-    guard case .success(let grant) = dialer.outcome, grant.details?.serverID == identity.id else { return nil }
-    return former
+    if case .success(let grant) = dialer.outcome { return grant.details?.serverID == identity.id ? former : nil }
+    guard case .failure(let failure) = dialer.outcome, peers.count == 1, dialer.hasAsked || dialer.hasMetUntrustedPeer
+    else { return nil }
+    throw StartFailure(
+      sentence: "\(directory) may be a copy of the server that runs at its former address \(former), and would do that "
+        + "one's work a second time. If it is, compare the clocks, and run `nomadd join` with a token to make this "
+        + "machine a server of its own. If another cluster has that address now, remove \(file.path)\n\(failure)")
   }
 }

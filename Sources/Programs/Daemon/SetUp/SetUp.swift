@@ -62,8 +62,7 @@ struct SetUp {
     if let data = flags.ifGiven("data-dir", flags.string) { try options.set("data_dir", data.absolute) }
     // A server that was a client too must stay one, or its tasks would run on without anybody to watch them.
     if hasLostOptions, role == .server, let data = try configuration().dataDirectory,
-      SmallFile.exists(data + "/client/client-state"), SmallFile.directoryExists(data + "/server"),
-      !options.contains("client.enabled")
+      SmallFile.exists(data + "/client/client-state"), !options.contains("client.enabled")
     {
       try options.set("client.enabled", "true")
     }

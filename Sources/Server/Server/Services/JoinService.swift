@@ -6,6 +6,7 @@ import RPC
 import Raft
 import Region
 import State
+import Verdicts
 import Wire
 import Workload
 
@@ -150,6 +151,9 @@ extension ServerMachine {
     details.raftCluster = core.region.raft.cluster ?? ""
     details.serverID = core.configuration.region.id
     details.members = servers.map { AgentIdentity(id: $0.id, address: $0.address) }
+    for entry in core.region.directory.localAlive {
+      details.addressesByName[Overview.Cluster.name(entry.gossipName, in: entry.region)] = "\(entry.address)"
+    }
     details.expectedServers = core.region.expectedServers
     details.clientsAwaitedUntil = core.configuration.clientsAwaitedUntil?.unixSeconds ?? 0
     if !ACLAuthority.isHere(core) {
