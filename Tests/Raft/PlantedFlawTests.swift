@@ -11,7 +11,7 @@ import Testing
 @Suite struct PlantedFlawTests {
   static let seeds: [PlantedFlaw: UInt64] = [
     .voteNotPersisted: 1, .voteIgnoresLog: 7, .oldTermCommittedByCounting: 1, .twoConfigurationChanges: 1,
-    .answerBeforeSync: 1, .previousTermIgnored: 6, .snapshotKeepsConflictingLog: 57, .commitBeyondVerified: 144,
+    .answerBeforeSync: 1, .previousTermIgnored: 6, .snapshotKeepsConflictingLog: 14, .commitBeyondVerified: 144,
     .restoreReadEarly: 37, .restoreHidesGap: 26, .readWithoutLease: 48, .leaseFromArrival: 48,
   ]
 

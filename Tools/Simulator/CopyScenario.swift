@@ -61,7 +61,8 @@ public final class CopyScenario: Scenario {
     simulation.run(until: simulation.now + .seconds(45))
     // A copy that has been told must not take the node over while the original is upgraded.
     if simulation.random.chance(0.5) { simulation.restart(copy, within: .seconds(2)) }
-    simulation.restart(original, within: .seconds(15))
+    // That takes less than `heartbeat_grace`, or the servers would rightly give up its tasks.
+    simulation.restart(original, within: .seconds(8))
     simulation.run(until: simulation.now + .seconds(20))
     if Set(original.tasks.map(\.allocation)) != copied { simulation.checker.violation("the original has lost a task") }
   }
