@@ -66,6 +66,7 @@ import Testing
 
   @Test(arguments: [
     ("", "../other", "ln -s local/x hosts; bsdtar -czf a.tgz hosts", "another task"),
+    ("", "../other/local", "mkdir d; ln -s x d/conf; bsdtar -czf a.tgz d", "another task"),
     ("", "local", "ln -s /etc f; bsdtar -czf a.tgz f", "points outside"),
     ("", "local", "ln -s . l; ln -s l/.. f; bsdtar -czf a.tgz l f", "points outside"),
     ("", "local", "touch f; bsdtar -czPf a.tgz -s ,f,../f, f", ".."),

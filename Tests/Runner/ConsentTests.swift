@@ -1,3 +1,4 @@
+import HTTP
 import JobFile
 import Testing
 import Workload
@@ -28,13 +29,16 @@ import Workload
   private static let reaching: [String: [DriverValue]] = [
     "volumes": [list("/srv:/a"), list("../..:/a"), list("local:/a:ro,unusual"), list("local:/a:rshared")],
     "mount": hostMounts, "mounts": hostMounts, "tmpfs": [list("/a,b")], "volume_driver": [.text("local")],
-    "logging": [logging("path", "/srv/log"), logging("syslog-address", "unix:///srv/log")],
+    "logging": [
+      logging("path", "/srv/log"), logging("syslog-address", "unix:///srv/log"), logging("PATH", "/srv/log"),
+      logging("path=/srv/log", "x"),
+    ],
     "devices": [device("/dev/sda"), device("/dev/dri/../sda"), device("/dev"), device("/srv/link")],
     "privileged": [.bool(true)], "oom_score_adj": [.integer(-1)], "cap_add": [list("sys_admin"), list("ALL")],
     "ulimit": [.map(["rtprio": .text("0:99")]), .map(["nice": .text("-1")]), .map(["RTPRIO": .text("99")])],
     "runtime": [.text("other")], "security_opt": [list("seccomp=unconfined"), list("apparmor:unconfined")],
     "pid_mode": [.text("host")], "ipc_mode": [.text("host")], "uts_mode": [.text("host")],
-    "userns_mode": [.text("host")], "userns": [.text("host")], "cgroupns": [.text("host")],
+    "userns_mode": [.text("host")], "userns": [.text("host")], "cgroupns": [.text("host"), .text("container:other")],
     "network_mode": [.text("container:other"), .text("ns:/run/netns/other")], "selinux_opts": [list("disable")],
     "apparmor_profile": [.text("unconfined")], "image": [.text("docker-archive:/srv/image.tar")],
   ]
@@ -111,6 +115,19 @@ import Workload
     #expect(throws: TaskFailure.self) { try settings.requireConsent(to: mount("rshared")) }
     try settings.apply(["docker.volumes.enabled": "true"])
     try settings.requireConsent(to: mount("rshared"))
+  }
+
+  @Test(arguments: ["/a,b", "/a\"b", "/a\nb", "/a b"], ["Source", "Target"])
+  func `no path of a mount brings fields of its own to Podman`(path: String, field: String) throws {
+    let task = TaskSpecification(id: Self.id)
+    var request = ContainerRequest(
+      specification: task, config: try DockerConfig(["image": .text("busybox")]), settings: DockerSettings(),
+      directory: TaskDirectory("/data", Self.id), readFile: { _ in nil })
+    let mount = JSONObject(members: [.init(name: field, value: .string(path))])
+    let body: JSONValue = ["HostConfig": ["Mounts": [.object(mount)]]]
+    try request.requirePlainMounts(in: body)
+    request.podmanVersion = 4
+    #expect(((try? request.requirePlainMounts(in: body)) != nil) == (path == "/a b"))
   }
 
   @Test func `every key is declared once`() {

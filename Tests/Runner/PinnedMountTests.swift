@@ -42,6 +42,21 @@ import Testing
     }
   }
 
+  @Test func `a file system in a read-only volume is not reached through a link`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let pins = PinnedMounts(host.directory + "/alloc", RunnerHost.task("web", "").id, pins: false)
+    defer { pins.release() }
+    let volume = host.directory + "/volume"
+    try FileManager.default.createDirectory(atPath: volume + "/disks", withIntermediateDirectories: true)
+    try FileManager.default.createSymbolicLink(atPath: volume + "/disks/one", withDestinationPath: host.directory)
+    let mount: JSONValue = ["Source": .string(volume + "/disks/one"), "BindOptions": ["NonRecursive": true]]
+    let failure = #expect(throws: TaskFailure.self) {
+      try pins.pinSources(in: ["HostConfig": ["Mounts": [mount]]], hostVolumes: [volume])
+    }
+    #expect(failure?.text.contains("moved or replaced") == true)
+  }
+
   @Test func `the table of mounts is read with its escapes`() {
     let points = MountPoint.parse(#"tmpfs /mnt/a\040b\134c tmpfs rw,nosuid 0 0"# + "\n")
     #expect(points == [MountPoint(path: #"/mnt/a b\c"#, type: "tmpfs", options: ["rw", "nosuid"])])

@@ -23,12 +23,12 @@ import Workload
   func `the port of a program that is sent secrets is not mapped while that is down`(
     port: Int, isEverywhere: Bool, isRefused: Bool
   ) {
-    var request = NetworkRequest(allocation: AllocationID(high: 1, low: 1), mode: "bridge")
-    request.ports = [AllocatedPort("web", value: port, hostIP: "10.0.0.5")]
-    request.publishesEverywhere = isEverywhere
+    let ports = [AllocatedPort("web", value: port, hostIP: "10.0.0.5")]
     let trusted = [PortHolder(SocketAddress(.loopback, port: 9), name: "the agent's Vault")]
     var refusal: String?
-    do throws(TaskFailure) { try PortHolder.requireFree(request, trusted: trusted) } catch { refusal = error.text }
+    do throws(TaskFailure) { try PortHolder.requireFree(ports, everywhere: isEverywhere, trusted: trusted) } catch {
+      refusal = error.text
+    }
     let expected = "port 9 (\"web\") is held by the agent's Vault at 127.0.0.1:9; choose another port"
     #expect(refusal == (isRefused ? expected : nil))
   }

@@ -168,4 +168,13 @@ int csystem_enter_own_mounts(void) {
   return unshare(CLONE_NEWNS) == 0 && mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) == 0 ? 0 : -1;
 }
 
+int csystem_make_mounts_read_only(const char *path) {
+  // The kernel's `struct mount_attr`, `MOUNT_ATTR_RDONLY` and `AT_RECURSIVE`, which older headers lack.
+  struct {
+    uint64_t set, clear, propagation, user_namespace;
+  } attributes = {.set = 1};
+  enum { recursive = 0x8000 };
+  return (int)syscall(SYS_mount_setattr, AT_FDCWD, path, recursive, &attributes, sizeof attributes);
+}
+
 void csystem_unmount(const char *path) { umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW); }

@@ -205,6 +205,9 @@ extension HostSystem {
   /// Gives the process a mount namespace that follows the host's, and that the host does not see. False sets `errno`.
   public static func enterOwnMounts() -> Bool { csystem_enter_own_mounts() == 0 }
 
+  /// Makes a mount and all mounts in it read-only, in one step. False sets `errno`, to `ENOSYS` before Linux 5.12.
+  public static func makeMountsReadOnly(_ path: String) -> Bool { unsafe csystem_make_mounts_read_only(path) == 0 }
+
   /// Deletes a directory with all that is in it. Does not follow links or leave the file system; blocks.
   public static func removeTree(_ path: String) { unsafe csystem_remove_tree(path) }
 }

@@ -103,6 +103,7 @@ struct ContainerMachine {
   }
 
   var isPreparing: Bool { state == .preparing }
+  var isStarting: Bool { if case .starting = state { true } else { false } }
   var isRunning: Bool { state == .running }
 
   var deadline: Instant? {
@@ -144,6 +145,9 @@ struct ContainerMachine {
   }
 
   mutating func handleFailure(_ failure: TaskFailure) { end(stop == nil ? .failed(failure) : .lost) }
+
+  /// The answer to `.ask(.start)` if the agent does not let the container start. The container is removed.
+  mutating func handleStartRefused(_ failure: TaskFailure) { enter(.removing(stop == nil ? .failed(failure) : .lost)) }
 
   mutating func handleLogsDrained() { if case .draining(let exit) = state { enter(.storing(exit)) } }
 

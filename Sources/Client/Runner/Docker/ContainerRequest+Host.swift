@@ -41,6 +41,19 @@ extension ContainerRequest {
     host.add("Devices", devices)
   }
 
+  /// Podman 4.3.1 writes the fields of a mount as a line of comma-separated values and reads that again, so a path
+  /// could bring fields of its own. `body` is the finished request, since many keys and names end up in paths.
+  func requirePlainMounts(in body: JSONValue) throws(TaskFailure) {
+    guard isPodman else { return }
+    for mount in body["HostConfig"]?["Mounts"]?.array ?? [] {
+      for path in [mount["Source"]?.string, mount["Target"]?.string].compactMap(\.self)
+      where path.utf8.contains(where: { $0 == UInt8(ascii: ",") || $0 == UInt8(ascii: "\"") || $0 < 0x20 }) {
+        throw TaskFailure(
+          .driver, "Podman cannot mount \(path.quoted), which has a comma, a quote or a control character; rename it")
+      }
+    }
+  }
+
   /// Bodies of `POST /volumes/create`. Podman 4.3.1 and 5.8.2 drop a container's volume options and volume driver, and
   /// would make a plain directory in place of, say, a network share.
   var volumesToCreate: [JSONValue] {

@@ -74,6 +74,12 @@ struct ContainerRequest {
 
   // MARK: Ports
 
+  /// The ports of the host that the engine maps to the container. It ignores them unless it makes a network for it.
+  var mappedPorts: [AllocatedPort] {
+    guard !["host", "none"].contains(networkMode), !networkMode.hasPrefix("container:") else { return [] }
+    return specification.ports.filter { config.ports.contains($0.label) } + specification.ownPorts
+  }
+
   /// Group ports are published when `ports` names them; legacy task ports always are.
   private func publishedPorts() throws(TaskFailure) -> [(name: String, value: [JSONValue])] {
     var list: [(name: String, value: [JSONValue])] = []

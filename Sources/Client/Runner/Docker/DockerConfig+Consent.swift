@@ -30,6 +30,11 @@ extension DockerConfig {
     if texts["cgroupns"] == "host", !settings.allows(mode: "host", of: "cgroupns") {
       throw .withoutConsent("the host's control groups are not allowed", key: "cgroupns")
     }
+    // With a colon, Podman's modes name a container or the path of a namespace.
+    if let mode = texts["cgroupns"], mode.utf8.contains(UInt8(ascii: ":")), !settings.allows(mode: mode, of: "cgroupns")
+    {
+      throw .withoutConsent("the control groups of \(mode.quoted) are not allowed", key: "cgroupns")
+    }
     // A mode without a colon is the name of a network. With one, it names a container or the path of a namespace.
     if let mode = texts["network_mode"], mode.utf8.contains(UInt8(ascii: ":")),
       !Self.isContainer(mode, of: allocation), !settings.allows(mode: mode, of: "network")
@@ -69,6 +74,8 @@ extension DockerConfig {
   }
 
   private static func namesHostFile(logOption name: String, _ value: String) -> Bool {
+    // Podman 4.3.1 ignores the case of a name, and ends it at the first `=`. So only the plain spelling is judged.
+    guard name.utf8.allSatisfy("abcdefghijklmnopqrstuvwxyz0123456789-_.".utf8.contains) else { return true }
     let pathNames = ["*path", "*-file", "*-cert", "*-key"]
     if name != "max-file", DockerSettings.matches(name, pathNames) { return true }
     return DockerSettings.matches(value.lowercased(), ["unix:*", "unixgram:*"])

@@ -13,6 +13,7 @@ final class DockerTask: DriverTask {
   private let allocations: String
   private let directory: TaskDirectory
   private let pins: PinnedMounts
+  private let trustedPorts: [PortHolder]
   private let record: ContainerRecord
   private let loop: Loop
   private let engine: DockerEngine
@@ -42,9 +43,10 @@ final class DockerTask: DriverTask {
     self.loop = loop
     self.report = report
     allocations = settings.allocations
+    trustedPorts = settings.trustedPorts
     directory = TaskDirectory(settings.allocations, specification.id)
     // With volumes, a job can name any directory anyway.
-    let isExposed = settings.confinesTasks && specification.hasExposedPaths && !settings.docker.allowsVolumes
+    let isExposed = specification.hasExposedPaths && !settings.docker.allowsVolumes
     pins = PinnedMounts(settings.allocations, specification.id, pins: isExposed)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     machine = ContainerMachine(
@@ -143,13 +145,27 @@ final class DockerTask: DriverTask {
       } catch {
         machine.handleFailure(error)
       }
-    case .start: engine.ask("POST", path + "/start", completion: finish)
+    case .start: requireFreePorts { [self] in engine.ask("POST", path + "/start", completion: finish) }
     case .inspect: engine.ask("GET", path + "/json", completion: finish)
     case .wait: wait = engine.ask("POST", path + "/wait?condition=not-running", within: nil, completion: finish)
     case .remove: engine.remove(container: machine.container, completion: finish)
     case .stop(let seconds): engine.ask("POST", path + "/stop?t=\(seconds)", completion: finish)
     case .interrupt(let name), .signal(let name):
       engine.ask("POST", path + "/kill?signal=\(name.percentEncoded())", completion: finish)
+    }
+  }
+
+  /// The engine maps ports when it starts the container. By then a leftover container of this task has given them up.
+  private func requireFreePorts(then next: @escaping () -> Void) {
+    guard let ports = prepared?.request.mappedPorts, !ports.isEmpty else { return next() }
+    loop.submitWork { [trustedPorts] () -> TaskFailure? in
+      do throws(TaskFailure) { try PortHolder.requireFree(ports, everywhere: false, trusted: trustedPorts) } catch {
+        return error
+      }
+      return nil
+    } completion: { [self] refusal in
+      guard machine.isStarting else { return }
+      if let refusal { step { $0.handleStartRefused(refusal) } } else { next() }
     }
   }
 
@@ -215,7 +231,10 @@ final class DockerTask: DriverTask {
       if let hosts = try request.hosts() { try directory.share(hosts) }
       if let resolver = request.resolverFile(host: { FileBytes.read($0) }) { try directory.write(resolver) }
       directory.noteMounts(of: request.config.hostSources)
-      return try pins.pinSources(in: body, allowsVolumes: settings.allowsVolumes)
+      let pinned = try pins.pinSources(
+        in: body, allowsVolumes: settings.allowsVolumes, hostVolumes: specification.mounts.map(\.source))
+      try request.requirePlainMounts(in: pinned)
+      return pinned
     } catch {
       guard error.step == .driver else { throw error }
       let subject = "image \"\(request.config.image)\" (\"\(image)\")"

@@ -7,7 +7,8 @@ import Workload
 /// The sources of a container's mounts. Each one in the allocation is opened part by part, at every start.
 ///
 /// The engine resolves a source by its path, and later. Where another task could put a link there meanwhile, the open
-/// file is mounted where no task can reach it, and the engine gets that place.
+/// file is mounted where no task can reach it, and the engine gets that place. An agent that may not mount, such as
+/// an ordinary user's, passes on only the sources that no other task can replace.
 final class PinnedMounts {
   private let parent: String
   private let directory: TaskDirectory
@@ -27,23 +28,38 @@ final class PinnedMounts {
   }
 
   /// Takes and returns the body of `POST /containers/create`. With `allowsVolumes`, the job's own mounts may lead
-  /// anywhere.
-  func pinSources(in body: JSONValue, allowsVolumes: Bool = false) throws(TaskFailure) -> JSONValue {
+  /// anywhere. `hostVolumes` are the paths of the task's host volumes.
+  func pinSources(in body: JSONValue, allowsVolumes: Bool = false, hostVolumes: [String] = []) throws(TaskFailure)
+    -> JSONValue
+  {
     release()
     guard var result = body.object, var host = body["HostConfig"]?.object else { return body }
-    var binds = (host["Binds"]?.array ?? []).compactMap { $0.string?.fields(separatedBy: ":") }
+    let binds = (host["Binds"]?.array ?? []).compactMap { $0.string?.fields(separatedBy: ":") }
     var mounts = (host["Mounts"]?.array ?? []).compactMap(\.object)
     guard binds.count + mounts.count <= Self.sourcesMax else {
       throw TaskFailure(.driver, "a container can have \(Self.sourcesMax) mounts; mount a directory in place of many")
     }
-    for index in binds.indices {
-      binds[index][0] = try pin(binds[index][0], creates: true, allowsVolumes: allowsVolumes)
+    // This mount can be left out: the logs are seen through `/alloc`, and the agent does not trust what is there.
+    let logs = ["\(directory.allocation)/alloc/logs", "/alloc/logs"]
+    var pinned: [[String]] = []
+    for bind in binds {
+      if let place = try place(of: bind[0], creates: true, allowsVolumes: allowsVolumes) {
+        pinned.append([place] + bind.dropFirst())
+      } else if !bind.starts(with: logs) {
+        throw Self.unpinned(bind[0])
+      }
     }
     for index in mounts.indices {
       guard let source = mounts[index]["Source"]?.string else { continue }
-      mounts[index]["Source"] = .string(try pin(source, allowsVolumes: allowsVolumes))
+      let options = mounts[index]["BindOptions"]
+      if options?["NonRecursive"]?.bool == true, !allowsVolumes {
+        let followsHost = options?["Propagation"]?.string == "rslave"
+        mounts[index]["Source"] = .string(try pin(source, inOneOf: hostVolumes, followsHost: followsHost))
+      } else {
+        mounts[index]["Source"] = .string(try pin(source, allowsVolumes: allowsVolumes))
+      }
     }
-    host["Binds"] = .array(binds.map { .string($0.joined(separator: ":")) })
+    host["Binds"] = .array(pinned.map { .string($0.joined(separator: ":")) })
     host["Mounts"] = .array(mounts.map { .object($0) })
     result["HostConfig"] = .object(host)
     return .object(result)
@@ -51,6 +67,20 @@ final class PinnedMounts {
 
   /// Returns the path to mount in place of `source`. With `creates`, a missing source becomes a directory.
   func pin(_ source: String, creates: Bool = false, allowsVolumes: Bool = false) throws(TaskFailure) -> String {
+    guard let place = try place(of: source, creates: creates, allowsVolumes: allowsVolumes) else {
+      throw Self.unpinned(source)
+    }
+    return place
+  }
+
+  private static func unpinned(_ source: String) -> TaskFailure {
+    .withoutConsent(
+      "this agent may not mount, so it cannot keep other tasks from replacing \(source) with a link; use /alloc, or "
+        + "mount only from the task's own directory, and no link", key: "volumes")
+  }
+
+  /// Nil if the source has to be pinned, and the agent may not mount.
+  private func place(of source: String, creates: Bool, allowsVolumes: Bool) throws(TaskFailure) -> String? {
     guard let path = AllocationPath(host: source, allocation: directory.allocation) else { return source }
     let isStandard = directory.isStandard(path)
     guard isStandard || !allowsVolumes else { return source }
@@ -67,19 +97,54 @@ final class PinnedMounts {
       throw .withoutConsent("the allocation's directory cannot be mounted as a whole; mount its parts", key: "volumes")
     }
     guard pins else { return source }
+    // Private, or releasing it would also unmount a `secrets/` below the source.
+    if let place = try bind(file, as: source, isRecursive: true, propagation: MS_PRIVATE) { return place }
+    // A link may lead through the shared directory.
+    guard file.path.description.utf8.elementsEqual(path.description.utf8), try isOutOfReach(path) else { return nil }
+    return source
+  }
+
+  /// Pins one file system of a read-only host volume, without those in it. Tasks of any job that may write to the
+  /// volume can rename the directories on the way to it.
+  private func pin(_ source: String, inOneOf volumes: [String], followsHost: Bool) throws(TaskFailure) -> String {
+    let expected = volumes.compactMap { volume -> String? in
+      guard let rest = source.canonicalPath.path(below: volume.canonicalPath) else { return nil }
+      return FoundFile(onHost: volume)?.place.map { "\($0)/\(rest)".canonicalPath }
+    }
+    guard let file = FoundFile(onHost: source), let found = file.place,
+      expected.contains(where: { $0.utf8.elementsEqual(found.utf8) })
+    else { throw TaskFailure(.driver, "cannot mount \(source): it has just been moved or replaced", isFinal: false) }
+    let propagation = followsHost ? MS_SLAVE : MS_PRIVATE
+    guard let place = try bind(file, as: source, isRecursive: false, propagation: propagation) else {
+      throw .withoutConsent(
+        "this agent may not mount, so it cannot keep the file systems in \(source) read-only", key: "volumes")
+    }
+    return place
+  }
+
+  /// Mounts an open file where no task can reach it, and returns that place; nil if the agent may not mount.
+  private func bind(_ file: FoundFile, as source: String, isRecursive: Bool, propagation: Int) throws(TaskFailure)
+    -> String?
+  {
     let place = "\(parent)/\(count)"
     unsafe mkdir(parent, 0o700)
     if file.kind == S_IFDIR { unsafe mkdir(place, 0o700) } else { FileBytes.replace(place, with: []) }
     count += 1
-    // Private, or releasing it would also unmount a `secrets/` below the source.
-    guard file.withLink({ unsafe mount($0, place, nil, UInt(MS_BIND | MS_REC), nil) }) == 0,
-      unsafe mount(nil, place, nil, UInt(MS_PRIVATE | MS_REC), nil) == 0
+    guard file.withLink({ unsafe mount($0, place, nil, UInt(MS_BIND | (isRecursive ? MS_REC : 0)), nil) }) == 0,
+      unsafe mount(nil, place, nil, UInt(propagation | MS_REC), nil) == 0
     else {
-      // If the agent may not mount, as in many containers, the check has to suffice.
-      if [EPERM, EACCES, ENOSYS].contains(errno) { return source }
+      if [EPERM, EACCES, ENOSYS].contains(errno) { return nil }
       throw TaskDirectory.failure("mount \(source)")
     }
     return place
+  }
+
+  /// Whether no other task can replace a part of the path, given that all tasks of the group are held to this rule.
+  /// Then none of them has another's directory, and the task's own container does not run yet.
+  private func isOutOfReach(_ path: AllocationPath) throws(TaskFailure) -> Bool {
+    if path.parts == ["alloc"] || path.parts == [GroupHosts.name] { return true }
+    let own = try directory.path("").description
+    return path.parts.first?.utf8.elementsEqual(own.utf8) == true
   }
 
   func release() {

@@ -61,13 +61,14 @@ struct Fetcher {
     }
   }
 
-  /// The engine mounts files from the top of a task's directory, and would follow a link created just before.
+  /// The engine mounts files from a task's directory, and would follow a link that was created there just before.
   private func checkLinks(in result: String) throws(TaskFailure) {
     guard let parts = try? directory.path(request.artifact.destination).parts,
-      parts.count == 1, parts[0] != "alloc", !parts[0].utf8.elementsEqual(request.task.task.utf8)
+      let top = parts.first, top != "alloc", !top.utf8.elementsEqual(request.task.task.utf8)
     else { return }
-    for name in FileTree.names(in: result)
-    where FileTree.status("\(result)/\(name)").map({ $0.st_mode & S_IFMT }) == S_IFLNK {
+    try FileTree.walk(result) { path, status, _ throws(TaskFailure) in
+      guard status.map({ $0.st_mode & S_IFMT }) == S_IFLNK else { return }
+      let name = path.pathParts.last.map { String($0) } ?? ""
       throw TaskFailure(.setup, "the link \(name.quoted) cannot be put into the directory of another task")
     }
   }

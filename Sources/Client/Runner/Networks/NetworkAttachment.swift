@@ -104,7 +104,7 @@ struct NetworkAttachment: Sendable {
       _ = undo()
       let plugins = try settings.plugins(for: request)
       if plugins.contains(where: { $0["runtimeConfig"]?["portMappings"] != nil }) {
-        try PortHolder.requireFree(request, trusted: trustedPorts)
+        try PortHolder.requireFree(request.ports, everywhere: request.publishesEverywhere, trusted: trustedPorts)
       }
       if !plugins.isEmpty { clear() }
       let arguments = request.arguments.map { "\($0.name)=\($0.value.filter { $0 != ";" && $0 != "=" })" }

@@ -6,7 +6,8 @@ import Workload
 /// A program that has a port of the host.
 ///
 /// A CNI plugin maps a port with a rule of the firewall, which takes its traffic away from a program that listens
-/// there, also on loopback. Unlike `bind`, it does not fail. So the agent looks first.
+/// there, also on loopback. Unlike `bind`, it does not fail. Docker 20.10.24 does fail, but only after its rule has
+/// been in force for a moment. So the agent looks first.
 public struct PortHolder: Hashable, Sendable {
   /// Where the program is reached; an unspecified host stands for all addresses.
   public let address: SocketAddress
@@ -25,16 +26,16 @@ public struct PortHolder: Hashable, Sendable {
     let inode: String
   }
 
-  /// Throws if mapping the request's ports would take one from a program that listens now, or from one of `trusted`,
-  /// which may be down for the moment. Blocks.
-  static func requireFree(_ request: NetworkRequest, trusted: [PortHolder]) throws(TaskFailure) {
-    guard !request.ports.isEmpty else { return }
+  /// Throws if mapping the ports would take one from a program that listens now, or from one of `trusted`, which may be
+  /// down for the moment. With `everywhere` they are mapped on all addresses, otherwise each on its own. Blocks.
+  static func requireFree(_ ports: [AllocatedPort], everywhere: Bool, trusted: [PortHolder]) throws(TaskFailure) {
+    guard !ports.isEmpty else { return }
     let tables = [("tcp", listening), ("tcp6", listening), ("udp", unconnected), ("udp6", unconnected)]
     let all = tables.flatMap { name, state in
       listeners(in: FileBytes.read("/proc/net/\(name)", maximum: 1 << 30) ?? "", state: state)
     }
-    for port in request.ports {
-      let mapped = request.publishesEverywhere ? nil : IPAddress(port.hostIP)
+    for port in ports {
+      let mapped = IPAddress(port.hostIP).flatMap { everywhere || $0.isUnspecified ? nil : $0 }
       let isTaken = { (address: SocketAddress) in
         Int(address.port) == port.value && (mapped == nil || address.host.isUnspecified || address.host == mapped)
       }

@@ -108,6 +108,8 @@ struct HostViews {
       }
       if view.isReadOnly { readOnly.append(place) }
     }
+    // An older kernel needs the path of each mount, which a task that may write to the volume can change meanwhile.
+    readOnly.removeAll(where: HostSystem.makeMountsReadOnly)
     guard let points = MountPoint.all else { throw TaskDirectory.failure("read the table of mounts") }
     for point in points where point.path.utf8.starts(with: parent.utf8) {
       if readOnly.contains(where: { point.path.path(below: $0) != nil }) { try Self.makeReadOnly(point) }

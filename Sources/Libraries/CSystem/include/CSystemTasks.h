@@ -24,6 +24,10 @@ void csystem_unmount(const char *path);
 /// errno set.
 int csystem_enter_own_mounts(void);
 
+/// Makes the mount at `path` and all mounts in it read-only, in one step. Returns 0, or -1 with errno set; `ENOSYS`
+/// before Linux 5.12.
+int csystem_make_mounts_read_only(const char *path);
+
 /// The start time of a process as in its record; 0 if there is no such process.
 uint64_t csystem_process_start(int process);
 
