@@ -214,4 +214,15 @@ import Workload
     world.run(.minutes(1))
     #expect(server.count(.nodeRegister) == 2)
   }
+
+  @Test(arguments: ["running", "complete"])
+  func `tasks are stopped if the servers hold their allocation to have ended`(status: String) {
+    start()
+    server.allocations = [TestAllocation(index: 20, clientStatus: status)]
+    server.allocationIndex = 20
+    world.kill(1)
+    server.isUp = true
+    world.run(.seconds(30))
+    #expect(isStopped == (status == "complete"))
+  }
 }

@@ -49,7 +49,7 @@ import Workload
     return try server.call(.variablesApply, ["Op": op, "Var": .object(variable)], as: token)
   }
 
-  @Test(arguments: ["nomadd/join/1/1", "nomadd/banned/1"], ["set", "delete"])
+  @Test(arguments: ["nomadd/join/1/1", "nomadd/banned/0123456789abcdef"], ["set", "delete"])
   func `only management changes the uses of join tokens and bans`(path: String, op: String) throws {
     let writer = try server.token(
       """
@@ -215,6 +215,20 @@ import Workload
     let report: JSONValue = [["ID": allocation, "ClientStatus": "complete"]]
     _ = try server.call(.nodeUpdateAllocation, ["Alloc": report, "AuthToken": LoneServer.secret])
     #expect(try !mayRead("nomad/jobs/web"))
+  }
+
+  @Test(arguments: ["complete", "failed", "lost"], ["running", "pending", "unknown"])
+  func `a node cannot revive the identities of an allocation that has ended`(end: String, revival: String) throws {
+    let allocation: JSONValue = .string("\(try #require(server.allocation).id)")
+    let secret = try #require(LoneServer.secret.string)
+    let pulled = try server.call(.allocationGetAllocations, ["AllocIDs": [allocation]], as: secret)
+    let task = try #require(pulled["Allocs"]?.array?.first?["SignedIdentities"]?["t"]?.string)
+    #expect(try !server.denies(.aclWhoAmI, as: task))
+    for status in [end, revival] {
+      let report: JSONValue = [["ID": allocation, "ClientStatus": .string(status)]]
+      _ = try server.call(.nodeUpdateAllocation, ["Alloc": report], as: secret)
+      #expect(try server.denies(.aclWhoAmI, as: task))
+    }
   }
 
   // MARK: Requests that last

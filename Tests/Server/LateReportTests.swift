@@ -33,4 +33,19 @@ import Workload
     server.pass(.seconds(1))
     #expect(server.state.allocations(of: JobKey(id: "web")).count == (isStep ? 1 : 2))
   }
+
+  @Test func `a client that runs an ended allocation is made to fetch it again, and its last report counts`() throws {
+    let server = try LoneServer()
+    try server.addNode()
+    let id = try server.run()
+    func report(_ status: JSONValue) throws -> Allocation {
+      _ = try server.call(.nodeUpdateAllocation, ["Alloc": [["ID": id, "ClientStatus": status]]])
+      server.pass(.seconds(1))
+      return try #require(AllocationID(id.string ?? "").flatMap(server.state.allocation))
+    }
+    let ended = try report("complete")
+    let reminded = try report("running")
+    #expect(reminded.clientStatus == .complete && reminded.allocModifyIndex > ended.allocModifyIndex)
+    #expect(try report("failed").clientStatus == .failed)
+  }
 }

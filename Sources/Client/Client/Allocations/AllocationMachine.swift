@@ -203,6 +203,8 @@ struct AllocationMachine: Sendable {
       for index in tasks.indices { tasks[index].note("Reconnected", "Client reconnected", at: now) }
     }
     allocation = fresh
+    // The servers take no end back, so tasks that went on would run without their knowledge.
+    if fresh.clientStatus.hasEnded, !status.0.hasEnded, !mustStop { allocation.desiredStatus = .stop }
     services.isStale = true
     if let job = fresh.job, let group = job.specification.group(fresh.groupName) {
       self.job = job

@@ -76,8 +76,8 @@ extension StateStore {
     return node.status != Node.down || (try? node.events.decoded())?.last?.message != Self.banEvent
   }
 
-  /// Whether the allocation's node is banned, or was while it ran there. A node that comes back with a new key reports
-  /// its lost allocations as running until it has stopped them, which must not revive the identities of their tasks.
+  /// Whether the allocation's node is banned, or was while it ran there. A node that comes back with a new key may
+  /// still run allocations that were told to stop and never marked as lost. Their identities must not work again.
   func isEndedByBan(_ allocation: Allocation) -> Bool {
     guard let id = allocation.nodeID.map({ NodeID($0) }) else { return false }
     if isBanned(id) { return true }

@@ -23,8 +23,15 @@ enum AllocationService {
     let state = core.replica.state
     var reports: [Allocation] = []
     var evaluations: [JobKey: Evaluation] = [:]
+    var unaware: [AllocationID] = []
     for var report in message.allocations {
       guard let old = state.allocation(report.id), !report.isSuperseded(by: old) else { continue }
+      // An end is final, because it has ended the identities of the tasks. A node that comes back reports its lost
+      // allocations as running until it has stopped them.
+      if old.clientStatus.hasEnded, !report.clientStatus.hasEnded {
+        if old.desiredStatus == .run { unaware.append(old.id) }
+        continue
+      }
       // The heartbeat must come first, or the scheduler would mark the allocation as unknown again.
       if old.clientStatus == .unknown, let node = old.nodeID.flatMap({ state.node(NodeID($0)) }),
         node.status == Node.disconnected
@@ -43,6 +50,7 @@ enum AllocationService {
       else { continue }
       evaluations[old.jobKey] = EvaluationCauses.evaluation(of: owner, trigger, at: now, using: &effects.random)
     }
+    remind(of: unaware, &core, &effects)
     guard !reports.isEmpty else {
       let index = state.lastIndex
       return core.respond(caller, &effects) { WriteMeta(index: index).pack(into: &$0) }
@@ -51,6 +59,16 @@ enum AllocationService {
       .allocationClientUpdate, ClientReport(reports, evaluations.sorted { $0.key < $1.key }.map(\.value)))
     core.propose(data, .writeMeta, caller, &effects)
     core.noteChange(to: subjects)
+  }
+
+  /// Makes a client fetch allocations again that have ended and that it still runs, so that it stops them. It may have
+  /// started them again for a restored backup, while its report of their end was on its way.
+  private static func remind(of ended: [AllocationID], _ core: inout ServerCore, _ effects: inout Effects) {
+    guard let first = ended.first else { return }
+    effects.log.logSparingly(
+      .warn, "nomad", "a node reports an allocation as running after its end; the node is told to stop it",
+      ["alloc_id": "\(first)"], at: core.now.instant)
+    core.writeOwn(.allocationTransition, TransitionUpdate(ended.map { ($0, DesiredTransition()) }, []), &effects)
   }
 
   /// Clients before 1.10 ask for Vault and Consul tokens. They would retry a failed call forever; this reply fails the
