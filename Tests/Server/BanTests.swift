@@ -113,8 +113,18 @@ import Workload
     register(over: fresh, secret: newSecret, former: [LoneServer.secret])
     _ = try server.call(
       .nodeUpdateAllocation, ["Alloc": [["ID": allocation, "ClientStatus": "running"]]], as: newSecret)
-    #expect(AllocationID(allocation.string ?? "").flatMap(server.state.allocation)?.clientStatus == .running)
+    #expect(AllocationID(allocation.string ?? "").flatMap(server.state.allocation)?.clientStatus == .lost)
     #expect(try server.denies(.aclWhoAmI, as: task))
+  }
+
+  @Test(arguments: [("prod", "aaaaaaaaaaaaaaaa"), ("default", "AAAAAAAAAAAAAAAA"), ("default", "aaaaaaaa")])
+  func `a ban that would ban nothing is refused`(namespace: String, key: String) throws {
+    _ = try server.call(.namespaceUpsertNamespaces, ["Namespaces": [["Name": "prod"]]])
+    let variable: JSONValue = [
+      "Namespace": .string(namespace), "Path": .string("nomadd/banned/" + key), "Items": ["reason": "stolen"],
+    ]
+    let text = try server.refusal(.variablesApply, ["Op": "set", "Var": variable])
+    #expect(text.contains(namespace == "default" ? "bans nothing" : "-namespace default"))
   }
 
   @Test func `a banned node comes back only with a new key and a new secret`() throws {

@@ -25,7 +25,7 @@ def is_refused(server, token):
 
 
 @recipe(forming=block("server1# nomadd init --bootstrap-expect 3"), variables=block("export NOMAD_ADDR"),
-        tokens=block("nomadd join-token client --uses"), ban=block("nomad var put nomadd/banned"))
+        tokens=block("nomadd join-token client --uses"), ban=block("nomad var put -namespace default nomadd/banned"))
 def five_machines(forming, variables, tokens, ban):
     """A cluster is formed and used from a laptop, and a stolen client is banned and brought back"""
     cluster = Cluster([Host(f"server{number}") for number in (1, 2, 3)], [Host("client1"), Host("client2")])

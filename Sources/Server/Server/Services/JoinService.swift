@@ -97,6 +97,19 @@ public enum JoinService {
     return key.namespace == root.namespace && key.name.hasPrefix(root.name)
   }
 
+  /// Refuses a variable that looks like a ban and would ban nothing.
+  static func checkBan(_ key: ScopedName) throws(RequestError) {
+    let root = ban(of: "")
+    guard key.name.hasPrefix(root.name) else { return }
+    guard key.namespace == root.namespace else {
+      throw .invalid("a ban counts only in the namespace \(root.namespace.quoted); add -namespace \(root.namespace)")
+    }
+    let name = key.name.utf8.dropFirst(root.name.utf8.count)
+    guard name.count == 16, name.allSatisfy("0123456789abcdef".utf8.contains) else {
+      throw .invalid("\(key.name.quoted) bans nothing; the name of a key is 16 hexadecimal digits in lower case")
+    }
+  }
+
   private static func variable(_ path: String) -> ScopedName { ScopedName("nomadd/" + path, in: "default") }
 }
 

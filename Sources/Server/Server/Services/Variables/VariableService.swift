@@ -47,6 +47,7 @@ struct VariableService {
     try query.caller.require(operation.deletes ? .destroy : .write, onVariable: key)
     try Self.check(key)
     if JoinService.owns(key) { try query.caller.require(.management) }
+    if !operation.deletes { try JoinService.checkBan(key) }
     var (variable, keepsItems) = (VariableRecord(key), false)
     let expected = posted.indexes.modify
     variable.indexes.modify = expected
