@@ -221,8 +221,9 @@ struct JobDrafter: Sendable {
       regularExpressionError: { patternErrors[$0] })
     let verdict = admission.verdict(on: job, in: surroundings)
     var errors = verdict.errors
-    if let namespace = state.namespace(job.key.namespace) {
-      errors += namespace.capabilities?.violations(to: job, in: namespace.name) ?? []
+    if let namespace = state.namespace(job.key.namespace), let capabilities = namespace.capabilities {
+      errors += capabilities.violations(to: job, in: namespace.name)
+      errors += capabilities.violations(byTasksOf: job, in: namespace.name)
     }
     // A gateway of Connect has no task of its own, and to hear that one is missing would not help.
     let hasGateway = job.groups.contains { $0.tasks.isEmpty && $0.services.contains { $0.has(\.connect) } }

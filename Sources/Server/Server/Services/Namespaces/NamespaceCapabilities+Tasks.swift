@@ -1,0 +1,52 @@
+import Base
+import Wire
+import Workload
+
+/// The networks that tasks get without a `network` block naming them. Nomad 1.11.3 judges only those blocks, so it lets
+/// a job into the host's network that leaves the block out, or that sets a container's `network_mode`.
+extension NamespaceCapabilities {
+  /// One sentence for each task that would get a network which the namespace does not allow.
+  func violations(byTasksOf job: JobDefinition, in namespace: String) -> [String] {
+    guard !enabledModes.isEmpty || !disabledModes.isEmpty else { return [] }
+    return job.groups.flatMap { group in
+      group.tasks.compactMap { task in
+        let isContainer = ["docker", "podman"].contains(task.driver)
+        var config: NameMap<DriverValue> = [:]
+        if isContainer, case .map(let given) = DriverValue(task.config) { config = given }
+        let reason = refusal(ofConfig: config) ?? refusal(ofDefault: group, config, isContainer: isContainer)
+        return reason.map {
+          "the network of task \(task.name.quoted) in group \(group.name.quoted) is not allowed in namespace "
+            + "\(namespace.quoted): \($0)"
+        }
+      }
+    }
+  }
+
+  private func allows(_ mode: String) -> Bool {
+    !disabledModes.contains(mode) && (enabledModes.isEmpty || enabledModes.contains(mode))
+  }
+
+  /// A group without a block has the mode `host`, in which a container gets the engine's bridge.
+  private func refusal(ofDefault group: JobGroup, _ config: NameMap<DriverValue>, isContainer: Bool) -> String? {
+    guard group.networks.isEmpty, [nil, .null, .text("")].contains(config["network_mode"]) else { return nil }
+    if allows("host") || (isContainer && allows("bridge")) { return nil }
+    return "a group without a network block has the mode \"host\"; add a block with a mode that is allowed"
+  }
+
+  private func refusal(ofConfig config: NameMap<DriverValue>) -> String? {
+    // The client evaluates keys and values, so either can turn into anything.
+    let isTemplate = { (text: String) in text.utf8.contains(UInt8(ascii: "{")) }
+    if let key = config.names.first(where: isTemplate) {
+      return "the key \(key.quoted) of its config could stand for network_mode; write the key out"
+    }
+    guard let value = config["network_mode"], value != .null, value != .text("") else { return nil }
+    guard case .text(let mode) = value else { return "its network_mode must be a string" }
+    // Another container is a task that is judged by itself, or one that the client's operator has consented to.
+    if mode == "none" || mode.utf8.starts(with: "container:".utf8) { return nil }
+    if isTemplate(mode) { return "its network_mode has a variable, which could stand for any mode; write the mode out" }
+    // The engine also finds a network by the beginning of its ID, and that may be the host's.
+    let mayBeHost = mode.allSatisfy(\.isHexDigit) && !enabledModes.contains(mode)
+    let judged = mayBeHost ? "host" : mode == "default" ? "bridge" : mode
+    return allows(judged) ? nil : "its network_mode \(mode.quoted) counts as the mode \(judged.quoted); remove that key"
+  }
+}

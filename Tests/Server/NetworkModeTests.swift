@@ -1,0 +1,66 @@
+import JSON
+import Region
+import Server
+import State
+import Testing
+import Wire
+import Workload
+
+/// A namespace's `enabled_network_modes` and `disabled_network_modes`.
+@Suite struct NetworkModeTests {
+  private static let withoutHost: [JSONValue] = [
+    ["DisabledNetworkModes": ["host"]], ["EnabledNetworkModes": ["bridge"]],
+  ]
+
+  /// Whether a job with one task is refused for its network. `block` is the mode of its group's `network` block.
+  private func isRefused(_ capabilities: JSONValue, _ driver: JSONValue, block: String?, _ more: JSONObject = [:])
+    throws
+    -> Bool
+  {
+    let server = try LoneServer()
+    _ = try server.call(
+      .namespaceUpsertNamespaces, ["Namespaces": [["Name": "default", "Capabilities": capabilities]]])
+    var config: JSONObject = driver == "exec" ? ["command": "/bin/true"] : ["image": "a"]
+    config.members += more.members
+    let job = registration(
+      group: block.map { ["Networks": [["Mode": .string($0)]]] } ?? [:],
+      task: ["Driver": driver, "Config": .object(config)])
+    var text = ""
+    do { _ = try server.call(.jobRegister, job) } catch let error as RPCErrorMessage { text = error.text }
+    let isRefused = text.contains("is not allowed in namespace")
+    let isStored = server.state.job(JobKey(id: "web")) != nil
+    #expect(isRefused != isStored, "\(text)")
+    return isRefused
+  }
+
+  @Test(arguments: withoutHost)
+  func `a namespace that forbids the host's network keeps every task out of it`(capabilities: JSONValue) throws {
+    #expect(try isRefused(capabilities, "exec", block: "host"))
+    #expect(try isRefused(capabilities, "exec", block: nil))
+    let ways: [JSONObject] = [
+      ["network_mode": "host"], ["network_mode": "${MODE}"], ["network_mode": "%{ if true }host%{ endif }"],
+      ["${KEY}": "host"], ["network_mode": "0123abcd"],
+    ]
+    for way in ways {
+      #expect(try isRefused(capabilities, "docker", block: "bridge", way), "\(way)")
+      #expect(try isRefused(capabilities, "podman", block: nil, way), "\(way)")
+    }
+  }
+
+  @Test(arguments: withoutHost)
+  func `tasks with a network of their own still run there`(capabilities: JSONValue) throws {
+    #expect(try !isRefused(capabilities, "exec", block: "bridge"))
+    #expect(try !isRefused(capabilities, "docker", block: nil))
+    for mode: JSONValue in ["", "none", "bridge", "default", "container:vpn-${NOMAD_ALLOC_ID}"] {
+      #expect(try !isRefused(capabilities, "docker", block: "bridge", ["network_mode": mode]), "\(mode)")
+    }
+  }
+
+  @Test func `an engine's network counts by its name`() throws {
+    #expect(try isRefused(["EnabledNetworkModes": ["cni/a"]], "docker", block: nil))
+    #expect(try isRefused(["EnabledNetworkModes": ["cni/a"]], "docker", block: "cni/a", ["network_mode": "backend"]))
+    #expect(try !isRefused(["EnabledNetworkModes": ["backend"]], "docker", block: nil, ["network_mode": "backend"]))
+    #expect(try !isRefused(["EnabledNetworkModes": ["host"]], "docker", block: nil))
+    #expect(try !isRefused(["EnabledTaskDrivers": ["docker"]], "docker", block: nil, ["network_mode": "${MODE}"]))
+  }
+}
