@@ -1,5 +1,6 @@
 import ACLRecords
 import Base
+import HTTP
 import Server
 import Simulator
 import State
@@ -102,6 +103,25 @@ import Wire
     story.run(.minutes(3))
     #expect(away.map { $0.server?.state.access.policies.count } == [3, 3, 3])
     #expect(!story.logs("cannot replicate ACLs").isEmpty)
+  }
+
+  @Test func `a follower that does not know a token yet asks its leader for a snapshot`() throws {
+    try start()
+    try awaitCopies()
+    let leader = try #require(story.simulation.agreedLeader(of: "away"))
+    let follower = try #require(away.first { $0 !== leader })
+    let headers = { (secret: String) in [HTTPHeader("X-Nomad-Token", secret)] }
+    let made = Array(#"{"Name": "new", "Type": "management"}"#.utf8)
+    story.simulation.request(leader, [("PUT", "/v1/acl/token", made)], headers: headers(Self.secret))
+    func secret(at agent: VirtualAgent) -> String? {
+      agent.server?.state.access.tokens.first { $0.name == "new" }?.secretID
+    }
+    _ = story.simulation.run(for: .seconds(1), step: .nanoseconds(10_000)) { secret(at: leader) != nil }
+    let new = try #require(secret(at: leader))
+    try #require(secret(at: follower) == nil)
+    let request = story.simulation.request(follower, [("GET", "/v1/operator/snapshot", [])], headers: headers(new))[0]
+    try story.wait("the snapshot") { follower.responses[request] != nil }
+    #expect(follower.responses[request]?.status == 200)
   }
 
   @Test func `regions that take each other for authoritative say so`() throws {

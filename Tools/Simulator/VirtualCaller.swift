@@ -17,14 +17,14 @@ extension Simulation {
   /// Sends requests to the HTTP API of an agent over one connection, all at once, as pipelining clients do. The
   /// responses appear in `responses`.
   @discardableResult
-  public func request(_ agent: VirtualAgent, _ lines: [(method: String, target: String, body: [UInt8])])
-    -> [VirtualRequest]
-  {
+  public func request(
+    _ agent: VirtualAgent, _ lines: [(method: String, target: String, body: [UInt8])], headers: [HTTPHeader] = []
+  ) -> [VirtualRequest] {
     guard let process = agent.process else { return [] }
     var bytes: [UInt8] = []
     var requests: [VirtualRequest] = []
     for line in lines {
-      bytes += HTTPClient.request(line.method, line.target, host: "127.0.0.1", body: line.body)
+      bytes += HTTPClient.request(line.method, line.target, host: "127.0.0.1", headers: headers, body: line.body)
       requests.append(VirtualRequest(number: agent.nextRequest))
       agent.nextRequest += 1
     }

@@ -199,8 +199,8 @@ extension StreamService {
         if servers.isEmpty { return failStream(id, status, core.noPathText(to: options.region), &core, &effects) }
         return relay(id, to: servers[effects.random.below(servers.count)].address, &core, &effects)
       }
-      // The token may be newer than our state. Streams of nodes are not passed on, since the leader may pass them back.
-      if case .leader(let address) = core.route, task.method == .eventStream, !options.forwarded,
+      // The token may be newer than our state. Streams of one agent stay here, since the leader may pass them back.
+      if case .leader(let address) = core.route, !Self.streamsOfOneAgent.contains(task.method), !options.forwarded,
         (try? core.caller(presenting: options.authToken, from: task.origin)) == nil
       {
         return relay(id, to: address, &core, &effects)
@@ -218,6 +218,10 @@ extension StreamService {
       failStream(id, RequestError(error), &core, &effects)
     }
   }
+
+  private static let streamsOfOneAgent: [RPCMethod] = [
+    .agentMonitor, .fileSystemLogs, .fileSystemStream, .allocationsExec,
+  ]
 
   private static func handler(of method: RPCMethod) -> MethodRow.StreamHandler? {
     switch method.row {
