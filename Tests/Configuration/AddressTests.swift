@@ -257,6 +257,28 @@ import Testing
     for (text, wanted) in cases { #expect(try JoinEntry(text, defaultPort: 4648) == wanted) }
   }
 
+  @Test(arguments: [
+    "exec=/bin/list --token hush-hush", "exec=/bin/list --token=hush-hush", "exec=TOKEN=hush-hush /bin/list",
+    "provider=aws secret_access_key=hush-hush", "region=a provider=aws secret_access_key=b/hush-hush",
+    "provider=aws secret_access_key=\"hush-hush", "provider=azure secret_access_key=a hush-hush",
+    "provider=srv token=hush-hush", "token=hush-hush",
+  ])
+  func `the credentials in a join entry are never shown`(text: String) {
+    do {
+      let entry = try JoinEntry(text, defaultPort: 4648)
+      #expect(!entry.text.contains("hush"))
+      #expect(entry.redacting("--token: hush-hush is wrong") == "--token: <redacted> is wrong")
+    } catch { #expect(!error.description.contains("hush")) }
+  }
+
+  @Test func `a reload notices other arguments of a program in retry_join`() throws {
+    let both = try ["a", "b"].map {
+      try accepted(
+        "data_dir = \"/d\" client { enabled = true server_join { retry_join = [\"exec=/bin/list \($0)\"] } }")
+    }
+    #expect(both[0].differences(from: both[1]) == ["client.server_join.retry_join"])
+  }
+
   @Test func `unusable join entries are refused`() {
     let cases: [(String, String)] = [
       ("", "\"\" has no host; write host:port or an IP address"),
@@ -284,10 +306,10 @@ import Testing
       ),
       (
         "provider=srv domain=example.com",
-        "\"provider=srv domain=example.com\" has no usable service; write provider=srv service=nomad domain=example.com"
+        "the entry has no usable service; write provider=srv service=nomad domain=example.com"
       ),
-      ("provider=srv service", "found \"service\" in \"provider=srv service\", which is not key=value; correct it"),
-      ("provider=\"srv", "\"provider=\\\"srv\" has an unclosed quote; close it"),
+      ("provider=srv service", "the entry ends in a word that is not key=value; put a value with spaces in quotes"),
+      ("provider=\"srv", "the entry has an unclosed quote; close it"),
     ]
     for (text, wanted) in cases {
       do {

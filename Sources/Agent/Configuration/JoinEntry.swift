@@ -28,7 +28,8 @@ public enum JoinEntry: Hashable, Sendable {
         throw EndpointError(description: "\(text.quoted) has no absolute path; write file=/path/to/file")
       }
       self = .file(path, defaultPort: defaultPort)
-    } else if text.hasPrefix("provider=") {
+    } else if text.contains("=") {
+      // No address has this sign. The pairs of go-discover may hold credentials, so errors quote none of their values.
       self = .service(query: try Self.serviceQuery(text))
     } else {
       var address = text[...]
@@ -57,15 +58,26 @@ public enum JoinEntry: Hashable, Sendable {
     if case .endpoint = self { false } else { true }
   }
 
-  /// The entry as shown in logs.
+  /// The entry as shown in logs and by the API. A program's arguments are left out, because they may hold credentials.
   public var text: String {
     switch self {
     case .endpoint(let endpoint): endpoint.description
     case .service(let query): "provider=srv \(query)"
-    case .program(let words, _): "exec=\(words.joined(separator: " "))"
+    case .program(let words, _): "exec=" + redacting(words[0]) + (words.count > 1 ? " \(Self.redaction)" : "")
     case .file(let path, _): "file=\(path)"
     }
   }
+
+  /// Removes the values of a program's arguments from a message, such as one in which the program repeats them. The
+  /// names of options stay, and so do values that are too short to be secrets.
+  public func redacting(_ message: String) -> String {
+    guard case .program(let words, _) = self else { return message }
+    // The first word is the program, unless a variable was put before it as in a shell.
+    let values = words.flatMap { $0.split(separator: "=") }.dropFirst().filter { $0.count > 5 && !$0.hasPrefix("--") }
+    return values.sorted { $0.count > $1.count }.reduce(message) { $0.replacing($1, with: Self.redaction) }
+  }
+
+  private static let redaction = "<redacted>"
 
   private static func serviceQuery(_ text: String) throws(EndpointError) -> String {
     var fields: [String: String] = [:]
@@ -87,7 +99,7 @@ public enum JoinEntry: Hashable, Sendable {
         case .name(let name)? = try? HostText(found[...], in: found)
       else {
         throw EndpointError(
-          description: "\(text.quoted) has no usable \(key); write provider=srv service=nomad domain=example.com")
+          description: "the entry has no usable \(key); write provider=srv service=nomad domain=example.com")
       }
       return name
     }
@@ -110,7 +122,7 @@ public enum JoinEntry: Hashable, Sendable {
       guard !rest.isEmpty else { return result }
       guard let equals = rest.firstIndex(of: "=") else {
         throw EndpointError(
-          description: "found \(String(rest).quoted) in \(text.quoted), which is not key=value; correct it")
+          description: "the entry ends in a word that is not key=value; put a value with spaces in quotes")
       }
       let key = String(rest[..<equals])
       rest = rest[rest.index(after: equals)...]
@@ -127,7 +139,7 @@ public enum JoinEntry: Hashable, Sendable {
           }
         }
         guard !rest.isEmpty else {
-          throw EndpointError(description: "\(text.quoted) has an unclosed quote; close it")
+          throw EndpointError(description: "the entry has an unclosed quote; close it")
         }
         rest = rest.dropFirst()
       } else {

@@ -20,12 +20,9 @@ extension AgentShell {
     case .join(_, let texts): read(texts, defaultPort: configuration.bind.serf.port)
     case .setServers(_, let texts): read(texts, defaultPort: AgentConfiguration.defaultRPCPort)
     case .clientServer(let name):
-      // Program and file entries are identified by their text.
-      if let entry = configuration.clientJoin.retry.first(where: { $0.text == name }), entry.isDiscovered {
-        entries = [entry]
-      } else {
-        read([name], defaultPort: AgentConfiguration.defaultRPCPort)
-      }
+      // Program and file entries are identified by their text, which entries with the same program share.
+      entries = configuration.clientJoin.retry.filter { $0.isDiscovered && $0.text == name }
+      if entries.isEmpty { read([name], defaultPort: AgentConfiguration.defaultRPCPort) }
     }
     let resolution = JoinResolution(loop: loop, entries: entries)
     resolution.run { [unowned self] addresses, failures in

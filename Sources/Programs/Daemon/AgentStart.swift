@@ -355,7 +355,7 @@ struct AgentStart {
       case .endpoint(let name): result.serverNames.append(name.description)
       case .service, .program, .file:
         // Asked like a name, whenever no server is left.
-        result.serverNames.append(entry.text)
+        if !result.serverNames.contains(entry.text) { result.serverNames.append(entry.text) }
       }
     }
     result.allocationsDirectory = configuration.allocationsDirectory(storage)

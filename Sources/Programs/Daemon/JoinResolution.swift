@@ -57,7 +57,7 @@ final class JoinResolution {
           settleWords(String(decoding: call.output, as: UTF8.self), port, position, source: "exec")
         } else {
           let reason = call.errors.split(whereSeparator: \.isNewline).last ?? "the program failed"
-          settle(position, [], failure: "exec=\(arguments.joined(separator: " ")): \(reason)")
+          settle(position, [], failure: "\(entry.text): \(entry.redacting(String(reason)))")
         }
       }
     case .file(let path, let port):
@@ -111,7 +111,7 @@ final class JoinResolution {
         case .name(let host, let port): names.append((host, port))
         }
       } catch {
-        failures.append("\(source): \(error)")
+        failures.append("\(source): \(entries[position].redacting("\(error)"))")
       }
     }
     var open = names.count
@@ -121,7 +121,7 @@ final class JoinResolution {
       loop.resolve(name.host) { [self] result in
         switch result {
         case .success(let hosts): found += noteName(hosts, name.port)
-        case .failure(let error): failures.append("\(source): \(name.host): \(error)")
+        case .failure(let error): failures.append("\(source): \(entries[position].redacting(name.host)): \(error)")
         }
         open -= 1
         if open == 0 { settle(position, found, failure: found.isEmpty ? isEmpty : nil) }

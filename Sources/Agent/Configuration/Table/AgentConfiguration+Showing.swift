@@ -9,7 +9,13 @@ extension AgentConfiguration {
 
   /// The paths of the settings that have another value in `other`, in the order of the table.
   public func differences(from other: AgentConfiguration) -> [String] {
-    zip(values, other.values).filter { $0.value != $1.value }.map(\.0.path)
+    // The values of these lists lack the arguments of programs.
+    let changedLists = [
+      "server.server_join.retry_join": serverJoin.retry != other.serverJoin.retry,
+      "server.server_join.start_join": serverJoin.start != other.serverJoin.start,
+      "client.server_join.retry_join": clientJoin.retry != other.clientJoin.retry,
+    ]
+    return zip(values, other.values).filter { changedLists[$0.path] ?? ($0.value != $1.value) }.map(\.0.path)
   }
 
   /// `config` of `GET /v1/agent/self`, without `Version`: the values in effect under Nomad's names.
