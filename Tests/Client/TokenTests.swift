@@ -14,8 +14,11 @@ import Workload
   private let server: FakeServer
 
   /// A client with one running task of `raw_exec` in the namespace `default`.
-  init() throws {
+  init() throws { try self.init(isBesideServer: false) }
+
+  private init(isBesideServer: Bool) throws {
     var configuration = World.configuration([1])
+    configuration.isBesideServer = isBesideServer
     configuration.acl.isEnabled = true
     world = World(configuration)
     server = world.addServer(1, list: [1])
@@ -122,6 +125,17 @@ import Workload
     server.errors[.aclWhoAmI] = Permission.denied
     world.run(.seconds(32))
     #expect(hasEnded && world.events.contains { if case .files(.close) = $0 { true } else { false } })
+  }
+
+  @Test func `beside a server a stream ends within seconds of its token`() throws {
+    let agent = try Self(isBesideServer: true)
+    agent.grant("read-logs")
+    #expect(agent.opens(.fileSystemLogs, "a"))
+    agent.world.run(.seconds(10))
+    #expect(!agent.hasEnded)
+    agent.server.errors[.aclWhoAmI] = Permission.denied
+    agent.world.run(.seconds(3))
+    #expect(agent.hasEnded)
   }
 
   @Test func `without servers only known tokens work`() {

@@ -118,6 +118,7 @@ extension AgentConfiguration {
     if acl.authoritativeRegion.isEmpty { acl.authoritativeRegion = region }
     (server.acl, server.introduction) = (acl, introduction)
     (client.acl, agent.api.hasACLs) = (acl, acl.isEnabled)
+    client.isBesideServer = isServer
   }
 
   private mutating func completeServer(_ settings: inout Settings) throws(ConfigurationError) {

@@ -32,6 +32,8 @@ public struct ClientConfiguration: Sendable {
   public var servesStatistics = false
   /// Whether it checks tokens, and how long it remembers them.
   public var acl = ACLSettings()
+  /// Whether its agent is a server too. It then remembers a token for a second at most, while servers answer.
+  public var isBesideServer = false
   /// Whether it reports, by `.audited`, the writes that servers pass on with a caller's own token.
   public var isAudited = false
   /// Contains a directory for each allocation; tasks find it in their environment.

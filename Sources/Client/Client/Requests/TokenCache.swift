@@ -48,6 +48,8 @@ struct TokenCache: Sendable {
   /// Far more than a signed identity has.
   private static let maximumTokenBytes = 16 << 10
   private static let callTime = Interval.seconds(5)
+  /// The end of a token holds at once at a server's HTTP port, and so it must for what the agent's client serves there.
+  private static let ttlBesideServer = Interval.seconds(1)
 
   /// The holder of `token`. If that is nil, an element of `outcomes` follows.
   mutating func caller(_ token: String, _ core: inout ClientCore, _ effects: inout Effects) -> Caller? {
@@ -81,7 +83,11 @@ struct TokenCache: Sendable {
         lookups[token] = lookup
         switch step {
         case .more: ask(token, &core, &effects)
-        case .done: store(lookup.entry, token, at: core.now)
+        case .done:
+          store(lookup.entry, token, at: core.now)
+          if core.configuration.isBesideServer {
+            entries[token]?.validUntil = core.now + min(lookup.entry.ttl, Self.ttlBesideServer)
+          }
         case .refused: refuse(token)
         }
       } catch {
