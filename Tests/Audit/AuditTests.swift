@@ -163,6 +163,13 @@ extension AuditEntry {
     #expect(notices.count == 1 && notices[0].contains(#"{"attempts_of_strangers":700}"#))
   }
 
+  @Test func `an exec whose caller has hung up is kept like a change`() {
+    let exec = entry(.allocationsExec)
+    #expect(exec.outcome == .unknown && exec.priority == .change)
+    #expect(exec.settled(.refused).priority == .attempt)
+    #expect(entry(.allocationsExec, by: AuditActor(.anonymous)).priority == .strangerAttempt)
+  }
+
   @Test mutating func `lines wait for a disk that fails, up to a limit, and the loss is recorded`() {
     let large = entry(
       .evalDelete, ["EvalIDs": .array((0..<16).map { _ in .string(String(repeating: "e", count: 200)) })])

@@ -98,7 +98,8 @@ public struct AuditEntry: Hashable, Sendable {
   public var priority: AuditPriority {
     if outcome == .done { return .change }
     guard actor.isIdentified else { return .strangerAttempt }
-    return outcome == .open ? .change : .attempt
+    // What may have happened counts as a change, or a caller could hide an `exec` by hanging up early.
+    return outcome == .open || outcome == .unknown ? .change : .attempt
   }
 
   /// One JSON object and a newline.
