@@ -1,4 +1,5 @@
 """Jobs that look around, on an agent as `nomadd init` makes it and on one that its operator has hardened."""
+import functools
 import itertools
 import os
 import pathlib
@@ -43,6 +44,12 @@ class Cluster:
         return output[:-4].strip()
 
 
+@functools.cache
+def start_engine(program):
+    """One engine serves all the agents of a run."""
+    return Engine(program)
+
+
 def prepare_host():
     """Gives the sandbox an /etc and a /usr/local of its own, and the user `app` with the groups 4100 and 4200."""
     if os.path.exists("/etc/only-root"):
@@ -57,7 +64,7 @@ def prepare_host():
 
 class Secured(Cluster):
     def __init__(self, options):
-        Engine(options.engine)
+        self.is_podman = start_engine(options.engine).is_podman
         prepare_host()
         inside = sandbox.add_machine("secured", "10.0.0.1")
         shell(f"""mkdir -p {CONFIGURATION} '{DISKS}/second disk' && chmod 777 {DISKS}

@@ -3,14 +3,18 @@
 The checks are run on `jobs.Secured`, which has the host volume `disks`.
 """
 import contextlib
+import http.client
 import http.server
+import json
 import os
 import re
 import socket
 import subprocess
 import threading
+import time
 
 import joining
+from client_access import running
 from harness import expect, expect_in, shell, wait
 
 from .jobs import CONFIGURATION, DISKS
@@ -30,6 +34,32 @@ def a_read_only_volume_is_read_only_in_all_its_file_systems(cluster):
         output = cluster.run("cat '/v/second disk/marker'; touch /v/new '/v/second disk/new'", driver, task, group)
         expect((output.split()[0], output.count("Read-only file system")), ("marker", 2))
     shell(f"touch '{DISKS}/second disk/by-the-host'")
+
+
+def the_engine_gets_no_path_in_a_read_only_volume(cluster):
+    """Another job could rename the directories on such a path before the engine has followed it."""
+    group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks", "ReadOnly": True}}}
+    task = {"VolumeMounts": [{"Volume": "v", "Destination": "/v"}]}
+    script = "until [ -e /alloc/data/seen ]; do sleep 0.1; done"
+    run = threading.Thread(target=cluster.run, args=(script, "docker", task, group))
+    run.start()
+    name = wait("the container", lambda: shell("docker ps --filter name=^t- --format {{.Names}}").strip(), 120, 0.3)
+    mounts = json.loads(shell(f"docker inspect {name}"))[0]["Mounts"]
+    # The container may exit, and kill the command, before that has ended.
+    shell(f"docker exec {name} touch /alloc/data/seen || [ $? = 137 ]")
+    run.join()
+    sources = {each["Destination"]: each["Source"] for each in mounts}
+    expect(["/.mounts." in sources[place] for place in ("/v", "/v/second disk")], [True, True])
+
+
+def no_text_of_a_job_becomes_an_option_of_the_engine(cluster):
+    group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks"}}}
+    output = cluster.run("ls -d /v*", "docker", {"VolumeMounts": [{"Volume": "v", "Destination": "/v,b"}]}, group)
+    if cluster.is_podman:
+        expect_in(output, "failed: ", "has a comma")
+    else:
+        expect(output, "/v,b")
+    expect_in(cluster.run("true", "docker", logging=[{"config": [{"MAX-SIZE": "1m"}]}]), "failed: ", "volumes.enabled")
 
 
 def the_agents_files_are_covered_wherever_a_mount_lands(cluster):
@@ -82,6 +112,28 @@ def a_job_takes_no_port_from_a_program_of_the_host(cluster):
     expect_in(refusal, "failed: ", f'"busybox" (process {server.pid}) at 127.0.0.1:8002')
     # The port is free now, also for one job after another.
     expect([run(8002), run(8002, "docker")], ["mapped", "mapped"])
+
+
+def a_stream_at_a_servers_own_client_ends_with_its_token(cluster):
+    agent = cluster.agent
+    task = {"Name": "t", "Driver": "exec", "Resources": {"MemoryMB": 64},
+            "Config": {"command": "/bin/sh", "args": ["-c", "while :; do echo tick; sleep 0.2; done"]}}
+    agent.ask("jobs", {"Job": {"ID": "j", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}})
+    path = f"/v1/client/fs/logs/{running(agent)}?task=t&type=stdout&follow=true"
+    token = agent.ask("acl/token", {"Type": "management"})
+    connection = http.client.HTTPSConnection(agent.address, 4646, timeout=60, context=agent.context)
+    connection.request("GET", path, headers={"X-Nomad-Token": token["SecretID"]})
+    answer = connection.getresponse()
+    expect(answer.status, 200)
+    agent.ask(f"acl/token/{token['AccessorID']}", method="DELETE")
+    # A client by itself would remember the token for 30 seconds.
+    end = time.monotonic() + 20
+    with contextlib.suppress(OSError, http.client.IncompleteRead):
+        while answer.read1() and time.monotonic() < end:
+            pass
+    is_in_time = time.monotonic() < end
+    agent.ask("job/j", method="DELETE")
+    expect(is_in_time, True)
 
 
 def a_secured_client_looks_for_no_consul(cluster):
@@ -153,9 +205,11 @@ def strangers_have_little_room_for_large_bodies(cluster):
 
 
 ALL = [
-    a_read_only_volume_is_read_only_in_all_its_file_systems, the_agents_files_are_covered_wherever_a_mount_lands,
+    a_read_only_volume_is_read_only_in_all_its_file_systems, the_engine_gets_no_path_in_a_read_only_volume,
+    no_text_of_a_job_becomes_an_option_of_the_engine, the_agents_files_are_covered_wherever_a_mount_lands,
     a_container_cannot_mount_the_directory_that_keeps_local_users_out, the_pause_container_runs_the_agents_own_image,
-    a_job_takes_no_port_from_a_program_of_the_host, a_secured_client_looks_for_no_consul,
+    a_job_takes_no_port_from_a_program_of_the_host, a_stream_at_a_servers_own_client_ends_with_its_token,
+    a_secured_client_looks_for_no_consul,
     with_acls_dns_listens_on_loopback, the_token_of_the_local_agent_goes_to_no_other,
     strangers_have_little_room_for_large_bodies,
 ]
