@@ -1,6 +1,7 @@
 import ACLRecords
 import Base
 import HTTP
+import Region
 import Server
 import Simulator
 import State
@@ -29,16 +30,20 @@ import Wire
 
   /// The error, if there is one.
   private func call(_ agent: VirtualAgent, _ method: RPCMethod, _ request: some Record) throws -> String? {
+    let id = send(agent, method, request)
+    try story.wait("an answer to \(method)") { agent.answers[id] != nil }
+    return agent.answers[id]?.errorText
+  }
+
+  private func send(_ agent: VirtualAgent, _ method: RPCMethod, _ request: some Record) -> LocalCallID {
     var (request, options) = (request, WriteRequest(region: agent.plan.region))
     options.authToken = Self.secret
-    let id = story.simulation.call(agent, method) { out in
+    return story.simulation.call(agent, method) { out in
       Fields.write(into: &out) {
         $0.embed(&request)
         $0.embed(&options)
       }
     }
-    try story.wait("an answer to \(method)") { agent.answers[id] != nil }
-    return agent.answers[id]?.errorText
   }
 
   private func policies(_ count: Int) -> ACLUpsert<ACLPolicy> {
@@ -110,16 +115,18 @@ import Wire
     try awaitCopies()
     let leader = try #require(story.simulation.agreedLeader(of: "away"))
     let follower = try #require(away.first { $0 !== leader })
-    let headers = { (secret: String) in [HTTPHeader("X-Nomad-Token", secret)] }
-    let made = Array(#"{"Name": "new", "Type": "management"}"#.utf8)
-    story.simulation.request(leader, [("PUT", "/v1/acl/token", made)], headers: headers(Self.secret))
+    var token = ACLToken()
+    token.name = "new"
+    token.type = "management"
+    _ = send(leader, .aclUpsertTokens, ACLUpsert([token]))
     func secret(at agent: VirtualAgent) -> String? {
-      agent.server?.state.access.tokens.first { $0.name == "new" }?.secretID
+      agent.server?.state.access.tokens.filter { $0.name == "new" }.first?.secretID
     }
-    _ = story.simulation.run(for: .seconds(1), step: .nanoseconds(10_000)) { secret(at: leader) != nil }
+    _ = story.simulation.run(for: .seconds(1), step: .nanoseconds(50_000)) { secret(at: leader) != nil }
     let new = try #require(secret(at: leader))
     try #require(secret(at: follower) == nil)
-    let request = story.simulation.request(follower, [("GET", "/v1/operator/snapshot", [])], headers: headers(new))[0]
+    let request = story.simulation.request(
+      follower, [("GET", "/v1/operator/snapshot?region=away", [])], headers: [HTTPHeader("X-Nomad-Token", new)])[0]
     try story.wait("the snapshot") { follower.responses[request] != nil }
     #expect(follower.responses[request]?.status == 200)
   }
