@@ -62,7 +62,7 @@ private struct Verb {
     case .map(let map), .items(let map, _):
       for (key, element) in map.ordered { parts.append(try text(.string(key), &run) + ":" + text(element, &run)) }
       return isSyntax ? "\(value.typeName){\(parts.joined(separator: ", "))}" : "map[\(parts.joined(separator: " "))]"
-    case .string, .record: plain = string(value.text)
+    case .string, .binary, .record: plain = string(value.text)
     case .integer(let number): plain = integer(number)
     case .number(let number):
       try run.charge(TemplateRun.stepCost, times: 64 + (number.isNormal ? abs(number.exponent) : 1024))

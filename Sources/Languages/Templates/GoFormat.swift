@@ -71,6 +71,7 @@ enum GoFormat {
     case .map(let map), .items(let map, _), .record(let map, nil):
       let colon = margin == nil ? ":" : ": "
       return "{\(lines(map.ordered.map { "\(write(.string($0.key)))\(colon)\(write($0.value))" }))}"
+    case .binary: return write(.string(value.text))
     case .string(let text), .record(_, let text?):
       var result = "\""
       for scalar in text.unicodeScalars {

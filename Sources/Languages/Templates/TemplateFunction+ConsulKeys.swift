@@ -3,11 +3,11 @@ import JSON
 /// Functions that read Consul's key-value store.
 extension TemplateFunction {
   static let consulKeys: Table = [
-    "key": strings(1) { given, run throws(TemplateError) in .string(try key(given[0], waits: true, &run) ?? "") },
+    "key": strings(1) { given, run throws(TemplateError) in try key(given[0], waits: true, &run) ?? .string("") },
     "keyExists": strings(1) { given, run throws(TemplateError) in .bool(try key(given[0], waits: false, &run) != nil) },
     "keyOrDefault": strings(2) { given, run throws(TemplateError) in
-      let value = try key(given[0], waits: false, &run) ?? ""
-      return .string(value.isEmpty ? given[1] : value)
+      let value = try key(given[0], waits: false, &run) ?? .string("")
+      return value.isTrue ? value : .string(given[1])
     },
     "ls": pairs(isDeep: false, waits: false), "safeLs": pairs(isDeep: false, waits: true),
     "tree": pairs(isDeep: true, waits: false), "safeTree": pairs(isDeep: true, waits: true),
@@ -28,7 +28,8 @@ extension TemplateFunction {
     },
   ]
 
-  private static func key(_ text: String, waits: Bool, _ run: inout TemplateRun) throws(TemplateError) -> String? {
+  private static func key(_ text: String, waits: Bool, _ run: inout TemplateRun) throws(TemplateError) -> TemplateValue?
+  {
     guard !text.isEmpty else { return nil }
     let name = try ConsulName(text)
     let answer = try run.ask(name.query("kv/", label: waits ? "kv.block" : "kv.get"), waits: waits)
@@ -36,10 +37,11 @@ extension TemplateFunction {
     return try value(of: pair, &run)
   }
 
-  private static func value(of pair: JSONValue, _ run: inout TemplateRun) throws(TemplateError) -> String {
+  private static func value(of pair: JSONValue, _ run: inout TemplateRun) throws(TemplateError) -> TemplateValue {
     let text = pair["Value"]?.string ?? ""
     try run.charge(text.utf8.count)
-    return try decoded(text)
+    let bytes = try decodedBytes(text)
+    return String(validating: bytes, as: UTF8.self).map { .string($0) } ?? .binary(bytes)
   }
 
   private static func pairs(isDeep: Bool, waits: Bool) -> Self {
@@ -58,7 +60,7 @@ extension TemplateFunction {
         fields["Session"] = .string(pair["Session"]?.string ?? "")
         fields["Path"] = .string(path)
         fields["Key"] = .string(key)
-        fields["Value"] = .string(try value(of: pair, &run))
+        fields["Value"] = try value(of: pair, &run)
         list.append(.record(fields, label: nil))
       }
       return .list(list)

@@ -53,7 +53,7 @@ extension TemplateFunction {
     },
     "sprig_cat": words { $0 }, "sprig_quote": words { GoFormat.quoted($0) }, "sprig_squote": words { "'\($0)'" },
     "sprig_toString": Self(1) { given, _ in .string(given[0].text) },
-    "base64Encode": text(base64), "sprig_b64enc": text(base64),
+    "base64Encode": base64Encoder(forURLs: false), "sprig_b64enc": base64Encoder(forURLs: false),
     "base64Decode": text(decoded),
     "sprig_b64dec": text { text throws(TemplateError) in
       // Sprig prints the error instead of failing.
@@ -62,7 +62,7 @@ extension TemplateFunction {
         return error.text
       }
     },
-    "base64URLEncode": text { String(base64($0).map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 }) },
+    "base64URLEncode": base64Encoder(forURLs: true),
     "base64URLDecode": text { text throws(TemplateError) in
       try decoded(String(text.map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 }))
     },
@@ -160,16 +160,22 @@ extension TemplateFunction {
     }
   }
 
-  private static func base64(_ text: String) -> String {
-    let bytes = Array(text.utf8)
-    return Base64.encode(bytes.bytes)
+  private static func base64Encoder(forURLs: Bool) -> Self {
+    Self(1) { given, _ throws(TemplateError) in
+      let bytes = try given[0].bytes()
+      let text = Base64.encode(bytes.bytes)
+      return .string(forURLs ? String(text.map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 }) : text)
+    }
+  }
+
+  static func decodedBytes(_ text: String) throws(TemplateError) -> [UInt8] {
+    do throws(Base64Error) { return try Base64.decode(text) } catch {
+      throw TemplateError("illegal base64 data at input byte \(error.offset)")
+    }
   }
 
   static func decoded(_ text: String) throws(TemplateError) -> String {
-    let bytes: [UInt8]
-    do throws(Base64Error) { bytes = try Base64.decode(text) } catch {
-      throw TemplateError("illegal base64 data at input byte \(error.offset)")
-    }
+    let bytes = try decodedBytes(text)
     guard let result = String(validating: bytes, as: UTF8.self) else {
       throw TemplateError("data that is not UTF-8 text is not supported")
     }

@@ -48,6 +48,11 @@ struct TemplateFunction: Sendable {
     "toUnescapedJSONPretty", "sprig_sortAlpha", "splitToMap", "explodeMap",
   ]
 
+  /// The functions that may be given a `binary` value, besides the free ones, which only pick or measure values.
+  static let takingBinary: Set = [
+    "eq", "ne", "base64Encode", "base64URLEncode", "sprig_b64enc", "explode", "explodeMap", "byKey",
+  ]
+
   private static func refusal(_ text: String) -> Self {
     Self(0, to: .max) { _, _ throws(TemplateError) in throw TemplateError(text) }
   }
@@ -143,6 +148,7 @@ struct TemplateFunction: Sendable {
     switch value.underlying {
     case .null: 0
     case .string(let text): text.utf8.count
+    case .binary(let bytes): bytes.count
     case .list(let list): list.count
     default: try value.map().count
     }
@@ -157,6 +163,7 @@ struct TemplateFunction: Sendable {
     default:
       let index = Int(clamping: try key.integer())
       guard index >= 0, try index < length(value) else { throw TemplateError("index out of range") }
+      if case .binary(let bytes) = value { return .integer(Int64(bytes[index])) }
       guard case .string(let text) = value else { return try value.list()[index] }
       return .integer(Int64(text.utf8[text.utf8.index(text.startIndex, offsetBy: index)]))
     }

@@ -26,6 +26,8 @@ struct TemplateRun {
   private static let maximumDepth = 64
   /// Each may hold some megabytes.
   private static let maximumPatterns = 16
+  private static let binaryRefusal =
+    "a value is not UTF-8 text; pass it through base64Encode, and decode it in the task"
 
   init(_ template: Template, _ inputs: TemplateInputs?, budget: Int, maximumBytes: Int) {
     self.template = template
@@ -74,6 +76,7 @@ struct TemplateRun {
         throw TemplateError("a text is larger than \(maximumBytes >> 20) MiB")
       }
       try charge(cost, times: text.utf8.count)
+    case .binary(let bytes): try charge(cost, times: bytes.count)
     case .list(let list): for element in list { try charge(for: element, byteCost: byteCost, depth: depth + 1) }
     case .map(let map), .items(let map, _), .record(let map, _):
       for (key, element) in map {
@@ -99,6 +102,11 @@ struct TemplateRun {
     return result
   }
 
+  private mutating func write(_ value: TemplateValue) throws(TemplateError) {
+    guard !value.hasBinary else { throw TemplateError(Self.binaryRefusal) }
+    try write(value == .null ? "<no value>" : value.text)
+  }
+
   private mutating func write(_ text: String) throws(TemplateError) {
     guard output.utf8.count + text.utf8.count <= maximumBytes else {
       throw TemplateError("the output is larger than \(maximumBytes >> 20) MiB")
@@ -121,7 +129,7 @@ struct TemplateRun {
       case .jump(let kind): jump = kind
       case .value(let pipeline):
         let value = try evaluate(pipeline, dot)
-        if pipeline.variables.isEmpty { try write(value == .null ? "<no value>" : value.text) }
+        if pipeline.variables.isEmpty { try write(value) }
         // Variables it declares stay in scope until the end of the block.
         continue
       case .choice(let condition, let then, let otherwise):
@@ -248,6 +256,9 @@ struct TemplateRun {
       let argument = try value(of: operand, dot)
       if function.stopsAt == argument.isTrue { return argument }
       if !function.isFree { try charge(for: argument, byteCost: function.byteCost) }
+      if !function.isFree, argument.hasBinary, !TemplateFunction.takingBinary.contains(name) {
+        throw TemplateError("error calling \(name): \(Self.binaryRefusal)")
+      }
       arguments.append(argument)
     }
     do throws(TemplateError) {

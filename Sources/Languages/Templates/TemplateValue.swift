@@ -7,6 +7,9 @@ enum TemplateValue: Hashable, Sendable {
   case integer(Int64)
   case number(Double)
   case string(String)
+  /// A Go string that is not UTF-8, such as a keystore among Consul's keys. It can be passed over, measured, compared
+  /// and encoded. `TemplateRun` lets it reach no other function and no output, which both work on text.
+  case binary([UInt8])
   case list([TemplateValue])
   case map([String: TemplateValue])
   /// A Go struct: an unknown field is an error. With a label, it prints as that.
@@ -46,7 +49,17 @@ enum TemplateValue: Hashable, Sendable {
     case .string(let text): !text.isEmpty
     case .list(let list): !list.isEmpty
     case .map(let map), .items(let map, _): !map.isEmpty
-    case .record: true
+    case .record, .binary: true
+    }
+  }
+
+  /// Whether it is `binary`, or has such a part at any depth.
+  var hasBinary: Bool {
+    switch self {
+    case .binary: true
+    case .null, .bool, .integer, .number, .string: false
+    case .list(let list): list.contains(where: \.hasBinary)
+    case .map(let map), .items(let map, _), .record(let map, _): map.values.contains(where: \.hasBinary)
     }
   }
 
@@ -58,6 +71,7 @@ enum TemplateValue: Hashable, Sendable {
     case .integer(let number): "\(number)"
     case .number(let number): GoFormat.text(number)
     case .string(let text), .record(_, let text?): text
+    case .binary(let bytes): String(decoding: bytes, as: UTF8.self)
     case .list(let list): "[\(list.map(\.text).joined(separator: " "))]"
     case .map(let map), .items(let map, _):
       "map[\(map.ordered.map { "\($0.key):\($0.value.text)" }.joined(separator: " "))]"
@@ -71,7 +85,7 @@ enum TemplateValue: Hashable, Sendable {
     case .bool: "bool"
     case .integer: "int"
     case .number: "float64"
-    case .string: "string"
+    case .string, .binary: "string"
     case .list: "slice"
     case .map, .items: "map"
     case .record: "struct"
@@ -86,6 +100,10 @@ enum TemplateValue: Hashable, Sendable {
   func string() throws(TemplateError) -> String {
     guard case .string(let text) = self else { throw mismatch("string") }
     return text
+  }
+
+  func bytes() throws(TemplateError) -> [UInt8] {
+    if case .binary(let bytes) = self { bytes } else { Array(try string().utf8) }
   }
 
   func integer() throws(TemplateError) -> Int64 {
