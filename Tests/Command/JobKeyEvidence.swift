@@ -24,14 +24,6 @@ enum JobKeyEvidence {
     "volume.mount_options",
   ]
 
-  /// Keys that are passed to Consul or Vault, and that no test follows there yet. The list must shrink, never grow.
-  static let untested = words(
-    """
-    group.consul task.consul consul.namespace consul.cluster consul.partition vault.namespace template.vault_grace
-    service.identity check.expose
-    check.success_before_passing check.failures_before_critical check.failures_before_warning
-    """)
-
   /// The name of a test, and the keys whose effect it shows.
   static let tests: [(test: String, keys: [String])] = table.map { ($0.key, words($0.value)) }
 
@@ -42,6 +34,10 @@ enum JobKeyEvidence {
     weights.warning check.initial_status check.notes
     """,
     "a_canary_has_its_own_tags_and_meta_until_it_is_promoted": "service.canary_meta",
+    "a_deployment_waits_while_consul_counts_successes": "check.success_before_passing",
+    "check_restart_follows_consul": "check.failures_before_critical",
+    "a_key_that_this_consul_lacks_is_refused_by_name": "check.failures_before_warning",
+    "a_partition_that_this_consul_lacks_keeps_a_job_from_the_node": "consul.partition",
     // The scheduler.
     "decisions match the recordings": """
     job.type job.priority job.datacenters job.node_pool job.constraint job.affinity job.spread job.update
@@ -126,6 +122,14 @@ enum JobKeyEvidence {
       Unused("logs.enabled", task: "logs { enabled = false }"),
       Unused("vault.policies", task: #"vault { policies = ["a"] }"#),
       Unused("vault.cluster", task: #"vault { cluster = "other" }"#, words: #"Vault "other""#),
+      Unused("vault.namespace", task: #"vault { namespace = "a" }"#, words: "Vault namespaces requires"),
+      Unused("template.vault_grace", task: #"template {;data = "a";destination = "local/a";vault_grace = "5s";}"#),
+      Unused("group.consul", group: "consul {}", words: "group.consul has no effect"),
+      Unused("task.consul", task: "consul {}", words: "task.consul has no effect"),
+      Unused("consul.namespace", group: #"consul { namespace = "a" }"#, words: "consul.namespace"),
+      Unused("consul.cluster", group: #"consul { cluster = "other" }"#, words: "non-default Consul cluster"),
+      Unused("service.identity", group: #"service {;identity { aud = ["a"] };}"#, words: "do not use its identity"),
+      Unused("check.expose", group: #"service {;check {;type = "http";expose = true;};}"#, words: "expose has no"),
       Unused("secret.env", task: #"secret "a" {;provider = "nomad";path = "a";env { a = "b" };}"#),
       Unused("identity.service_name", task: #"identity { service_name = "a" }"#),
       Unused("identity.extra_claims", task: #"identity { extra_claims = { a = "b" } }"#),
@@ -146,6 +150,9 @@ enum JobKeyEvidence {
     Unused("artifact.headers", task: #"artifact {;source = "git::https://a/b";headers { a = "b" };}"#),
     Unused("template.destination", task: #"template {;data = "a";destination = "etc/a";}"#),
     Unused("volume_mount.propagation_mode", group: volume, task: mount + #"propagation_mode = "bidirectional";}"#),
+    Unused("consul.namespace", task: #"consul { namespace = "a" }"#, words: "consul.namespace"),
+    Unused("consul.cluster", task: #"consul { cluster = "other" }"#, words: "non-default Consul cluster"),
+    Unused("identity.name", task: #"identity { name = "consul_default" }"#, words: "no CONSUL_TOKEN"),
     Unused("identity.ttl", task: #"identity { ttl = "1h" }"#),
     Unused("identity.change_mode", task: #"identity { change_mode = "restart" }"#),
     Unused("identity.filepath", task: #"identity { filepath = "local/a" }"#),

@@ -60,7 +60,7 @@ import Testing
 
   @Test func `every declared key has a test of its effect, or is refused or warned about`() {
     let declared = Set(Self.declared.keys)
-    var covered = Set(Self.marked + JobKeyEvidence.untested)
+    var covered = Set(Self.marked)
     for row in JobKeyEvidence.tests { covered.formUnion(row.keys) }
     for row in JobKeyEvidence.unused { covered.insert(row.key) }
     #expect(declared.count > 200)
@@ -103,8 +103,9 @@ import Testing
     let context = JobRules.ValidationContext(
       hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: LaunchTime.timeZones,
       regularExpressionError: { _ in nil })
-    let admitted = try Admission().canonicalize(parsed.job)
-    let verdict = Admission().verdict(on: admitted, in: context)
+    var admission = Admission()
+    admission.settings.isVaultEnabled = true
+    let verdict = admission.verdict(on: try admission.canonicalize(parsed.job), in: context)
     return verdict.errorText + verdict.warningText + submitted.warnings.joined(separator: "\n")
   }
 
@@ -115,6 +116,23 @@ import Testing
       let name = row.words ?? String(row.key.drop { $0 != "." }.dropFirst())
       #expect(said.contains(name), "\(row.key): \(said)")
     }
+  }
+
+  @Test func `what a server has said is not said twice`() {
+    let merged = JobWarnings.merging(["ours", "both"], into: "2 warnings:\n\n* theirs\n* both")
+    #expect(merged == "3 warnings:\n\n* ours\n* theirs\n* both")
+  }
+
+  @Test func `only so many unused keys are listed`() {
+    let tasks: [JSONValue] = (1...130).map { ["Name": .string("t\($0)"), "Kind": "other"] }
+    let sentences = UnusedKeys(in: JobDefinition(["TaskGroups": [["Name": "g", "Tasks": .array(tasks)]]])).sentences
+    #expect(sentences.count == 101)
+    #expect(sentences.last == "30 more keys have no effect")
+  }
+
+  @Test(arguments: [["Namespace": ""], ["Namespace": "", "Cluster": "default", "Partition": ""]] as [JSONValue])
+  func `the consul block that others add to every group causes no warning`(block: JSONValue) {
+    #expect(UnusedKeys(in: JobDefinition(["TaskGroups": [["Name": "g", "Consul": block]]])).sentences == [])
   }
 
   @Test func `what servers fill in causes no warning when the job is posted again`() throws {

@@ -390,6 +390,20 @@ def grpc_checks_ask_as_they_are_told(desk):
         wait("a handshake", lambda: ("hello", "grpc.example") in handshakes)
 
 
+def the_api_names_keys_that_have_no_effect(desk):
+    """The agent that gets the job drops `DiskMB` and `MaxClientDisconnect` before the leader sees it."""
+    main = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "true"}, "Resources": {"DiskMB": 500}}
+    group = {"Name": "g", "Count": 0, "MaxClientDisconnect": 10**9, "Tasks": [main]}
+    job = {"ID": desk.job, "AllAtOnce": True, "TaskGroups": [group]}
+    for path in ("validate/job", f"job/{desk.job}/plan", "jobs"):
+        warnings = desk.servers[0].ask(path, {"Job": job})["Warnings"]
+        expect_in(warnings, "3 warnings:", "job: job.all_at_once has no effect",
+                  'group "g": group.max_client_disconnect has no effect',
+                  'task "t" in group "g": resources.disk has no effect')
+    stored = desk.servers[0].ask(f"job/{desk.job}") | {"AllAtOnce": False}
+    expect(desk.servers[0].ask("jobs", {"Job": stored})["Warnings"], "")
+
+
 def run(site):
     shell(f"""openssl req -x509 -newkey ed25519 -nodes -subj /CN=test -keyout {site.home}/self-signed.pem 2>/dev/null \
         >>{site.home}/certificate && cat {site.home}/certificate >>{site.home}/self-signed.pem""")
@@ -408,5 +422,5 @@ def run(site):
         templates_are_written_as_they_are_told, identities_are_made_as_they_are_told, secrets_come_from_every_level,
         services_are_listed_as_they_are_told, a_splay_puts_off_a_restart, outer_blocks_are_inherited,
         batch_work_ends_when_its_time_is_up, a_storage_plugin_is_refused,
-        a_task_overrides_the_restart_policy_of_its_group,
+        a_task_overrides_the_restart_policy_of_its_group, the_api_names_keys_that_have_no_effect,
         script_checks_run_in_their_task_and_restart_it, grpc_checks_ask_as_they_are_told], workers=5)

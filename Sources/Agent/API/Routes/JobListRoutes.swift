@@ -62,7 +62,10 @@ extension APIRequest {
     parameters.region = region == "global" ? settings.region : region
     parameters.namespace = [text("namespace"), posted.namespace, job.namespace].first { !$0.isEmpty } ?? "default"
     (job.region, job.namespace) = (parameters.region, parameters.namespace)
-    (request.job, request.isMerged, request.lacksPriority) = (Admission().submitted(job), true, job.priority == 0)
+    request.job = Admission().submitted(job)
+    request.isMerged = true
+    request.lacksPriority = job.priority == 0
+    request.unusedKeyWarnings = UnusedKeys(in: job).sentences
     return try write(projection, request, with: parameters)
   }
 

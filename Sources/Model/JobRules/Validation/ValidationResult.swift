@@ -3,7 +3,7 @@ public struct ValidationResult: Hashable, Sendable {
   /// A job with errors is not stored.
   public let errors: [String]
   /// Remarks that do not keep the job from being stored.
-  public let warnings: [String]
+  public var warnings: [String]
 
   /// All errors as one string: the body of a registration's 500 response, or `Error` in a validation response.
   public var errorText: String { errors.isEmpty ? "" : ErrorList(errors).text }

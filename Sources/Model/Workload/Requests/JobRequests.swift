@@ -113,6 +113,8 @@ public struct JobRegisterRequest: Record, Sendable {
   public var lacksPriority = false
   /// nomadd only: the job comes from `Admission.submitted`.
   public var isMerged = false
+  /// nomadd only: the warnings of `UnusedKeys` about the job as it was posted, since a merged job lacks some such keys.
+  public var unusedKeyWarnings: [String] = []
 
   public init() {}
 
@@ -124,6 +126,7 @@ public struct JobRegisterRequest: Record, Sendable {
     field("JobModifyIndex", &modifyIndex)
     field("LacksPriority", &lacksPriority, .sparse)
     field("NomaddMerged", &isMerged, .sparse)
+    field("NomaddUnusedKeys", &unusedKeyWarnings, .sparse)
     field("PolicyOverride", &overridesPolicies)
     field("PreserveCounts", &preservesCounts)
     field("PreserveResources", &preservesResources)

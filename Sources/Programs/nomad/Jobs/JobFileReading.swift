@@ -2,6 +2,8 @@ import Base
 import Flags
 import HTTP
 import JobFile
+import JobRules
+import JobSchema
 
 /// A parsed job file, with the source to store on the server.
 struct SubmittedJob {
@@ -12,8 +14,13 @@ struct SubmittedJob {
 
   var id: String { JSONValue.object(job).text("ID") }
 
-  /// What the command has to say about the job, besides the servers' warnings. One sentence each.
-  var warnings: [String] { JobWarnings.all(in: .object(job)) + UnusedKeys(in: self).sentences }
+  /// What the command has to say about the job, one sentence each. nomadd's servers name unused keys too, but there may
+  /// be no agent to ask, or one of an earlier version.
+  var warnings: [String] {
+    JobWarnings.all(in: .object(job))
+      + ignoredKeys.map { "job: constraint.\($0) has no effect; write operator = \($0.quoted)" }
+      + UnusedKeys(in: JobDefinition(job)).sentences
+  }
 
   /// A client for the job's namespace and region. As in Nomad, the file's own win over options and environment.
   func client(_ call: Invocation) -> APIClient? {
@@ -29,7 +36,8 @@ struct SubmittedJob {
     .init("var", .strings, "<name>=<value>", "Set an HCL variable. Repeatable."),
     .init("var-file", .strings, "<path>", "Read variables from a file. Repeatable."),
     .init("hcl2-strict", .switch, "", default: "true", "Reject values for undeclared variables."),
-    .init("consul-namespace", .string, "<name>", ""), .init("vault-namespace", .string, "<name>", ""),
+    .init("consul-namespace", .string, "<name>", "", use: .ignored("namespaces of Consul need Nomad Enterprise")),
+    .init("vault-namespace", .string, "<name>", "", use: .ignored("the clients' vault.namespace counts")),
   ]
 
   /// Reads the file that the first argument names. Returns `nil` after printing an error.

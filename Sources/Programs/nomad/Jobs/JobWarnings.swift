@@ -17,8 +17,11 @@ enum JobWarnings {
     }
   }
 
-  /// Adds sentences to the `Warnings` of a server, which are a count, an empty line and a list.
-  static func merging(_ own: [String], into text: String) -> String {
+  /// Adds sentences to the `Warnings` of a server, which are a count, an empty line and a list. What the server has
+  /// said already is not said twice.
+  static func merging(_ sentences: [String], into text: String) -> String {
+    let said = Set(text.split(separator: "\n"))
+    let own = sentences.filter { !said.contains("* \($0)") }
     guard !own.isEmpty else { return text }
     let theirs = text.firstRange(of: "\n\n").map { String(text[$0.upperBound...]) } ?? text
     let count = own.count + (Int(text.prefix(while: \.isNumber)) ?? (text.isEmpty ? 0 : 1))

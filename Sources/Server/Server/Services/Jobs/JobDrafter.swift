@@ -101,7 +101,7 @@ struct JobDrafter: Sendable {
 
   func validate(_ request: JobRegisterRequest) throws(JobRejection) -> Result {
     guard let posted = request.job else { throw JobRejection("missing job for validation") }
-    let (_, errors, warnings) = try judge(posted, isMerged: request.isMerged)
+    let (_, errors, warnings) = try judge(posted, of: request)
     return .verdict(errors: errors, warnings: warnings)
   }
 
@@ -195,7 +195,7 @@ struct JobDrafter: Sendable {
     JobDefinition, stored: JobDefinition?, warnings: String
   ) {
     guard let posted = request.job else { throw JobRejection(missing) }
-    var (job, errors, warnings) = try judge(posted, isMerged: request.isMerged)
+    var (job, errors, warnings) = try judge(posted, of: request)
     if !errors.isEmpty { throw JobRejection(RequestError.list(errors)) }
     if request.overridesPolicies { try submitter?.requireOverride(in: job.namespace) }
     let stored = state.job(job.key)?.definition
@@ -208,8 +208,16 @@ struct JobDrafter: Sendable {
     if let text = admission.exceededLimits(of: job).first { throw JobRejection(text, status: 400) }
   }
 
+  /// A nomadd agent has looked for unused keys before it merged the job. Nomad's agents and other callers have not.
   private func judge(
-    _ given: JobDefinition, isMerged: Bool
+    _ posted: JobDefinition, of request: JobRegisterRequest
+  ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
+    let unused = request.isMerged ? request.unusedKeyWarnings : UnusedKeys(in: posted).sentences
+    return try judge(posted, isMerged: request.isMerged, adding: unused)
+  }
+
+  private func judge(
+    _ given: JobDefinition, isMerged: Bool, adding warnings: [String] = []
   ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
     let job = admission.admitted(given, isMerged: isMerged)
     try submitter?.requirePermission(in: job.namespace)
@@ -219,7 +227,8 @@ struct JobDrafter: Sendable {
       hasNamespace: { [state] in state.hasNamespace($0) },
       hasNodePool: { [state] in $0.isEmpty || state.nodePool($0) != nil }, zones: zones,
       regularExpressionError: { patternErrors[$0] })
-    let verdict = admission.verdict(on: job, in: surroundings)
+    var verdict = admission.verdict(on: job, in: surroundings)
+    verdict.warnings += warnings
     var errors = verdict.errors
     if let namespace = state.namespace(job.key.namespace), let capabilities = namespace.capabilities {
       errors += capabilities.violations(to: job, in: namespace.name)

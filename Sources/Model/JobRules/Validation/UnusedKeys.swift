@@ -1,5 +1,5 @@
 import Base
-import HTTP
+import JSON
 import JobSchema
 
 /// The keys that a job sets and that do nothing, at all or in that place. They are accepted, because Nomad 1.11.3
@@ -7,16 +7,25 @@ import JobSchema
 ///
 /// This works on the job as it is posted, since servers drop some of these keys before they validate it. A value that
 /// servers fill in is no reason to warn: a stored job may be posted again.
-struct UnusedKeys {
-  /// One for each key and place.
-  private(set) var sentences: [String] = []
+public struct UnusedKeys {
+  /// A sentence repeats the names of its group and task, so a job could otherwise ask for a reply many times its size.
+  static let sentencesMax = 100
+
+  private var listed: [String] = []
+  private var unlistedCount = 0
+
+  /// One for each key and place, up to a hundred. A last one then counts the others.
+  public var sentences: [String] {
+    listed + (unlistedCount > 0 ? ["\(unlistedCount) more keys have no effect"] : [])
+  }
 
   /// The directories of the host that an `exec` task has unless its client's `chroot_env` says otherwise.
   private static let hostDirectories = ["bin", "etc", "lib", "lib32", "lib64", "sbin", "usr"]
+  /// Under Nomad, a `consul` block or an identity for Consul gives a task a token of its own.
+  private static let consulTokenAdvice = "tasks get no CONSUL_TOKEN, and templates read with the agent's token"
 
-  init(in submitted: SubmittedJob) {
-    let job = JobDefinition(submitted.job)
-    for key in submitted.ignoredKeys { note("constraint.\(key)", "job", "write operator = \(key.quoted)") }
+  /// Looks through a job, in time that is linear in its size.
+  public init(in job: JobDefinition) {
     if job.isAllAtOnce { note("job.all_at_once", "job", "what fits is placed, and the rest waits") }
     if job.has(\.userInterface) { note("job.ui", "job", "only Nomad's web page shows it") }
     check(job.update, "job")
@@ -42,7 +51,11 @@ struct UnusedKeys {
   }
 
   private mutating func note(_ key: String, _ place: String, _ advice: String) {
-    sentences.append("\(place): \(key) has no effect; \(advice)")
+    if listed.count < Self.sentencesMax {
+      listed.append("\(place): \(key) has no effect; \(advice)")
+    } else {
+      unlistedCount += 1
+    }
   }
 
   private mutating func check(_ update: UpdateStrategy, _ place: String) {
@@ -66,6 +79,11 @@ struct UnusedKeys {
     if group.has(\.legacyLostAfter) { note("group.max_client_disconnect", place, "use disconnect { lost_after }") }
     if group.legacyPreventsReplacement {
       note("group.prevent_reschedule_on_lost", place, "use disconnect { replace = false }")
+    }
+    // Servers and API libraries add a block to every group, but its cluster is `default`, or it has no such key.
+    if let consul = group.consul, consul.has(\.cluster), (consul.cluster + consul.namespace + consul.partition).isEmpty
+    {
+      note("group.consul", place, Self.consulTokenAdvice)
     }
     for volume in group.volumes.values where !["host", "csi"].contains(volume.type) {
       note("volume \(volume.name.quoted)", place, "give it type = \"host\"")
@@ -100,6 +118,7 @@ struct UnusedKeys {
       note("logs.enabled", place, "use logs { disabled }")
     }
     if task.vault?.policies.isEmpty == false { note("vault.policies", place, "the role in Vault has the policies") }
+    if task.consul?.partition.isEmpty == true { note("task.consul", place, Self.consulTokenAdvice) }
     if task.lifecycle?.hook == .poststop, task.lifecycle?.isSidecar == true {
       note("lifecycle.sidecar", place, "a poststop task runs once, after all others")
     }
@@ -140,6 +159,9 @@ struct UnusedKeys {
     for identity in [own] + task.identities {
       if !identity.path.isEmpty, !identity.isInFile { note("identity.filepath", place, "set file = true") }
       if !identity.serviceName.isEmpty { note("identity.service_name", place, "a task's identity names no service") }
+      if identity.name.hasPrefix("consul_"), !identity.isExposed {
+        note("identity \(identity.name.quoted)", place, Self.consulTokenAdvice)
+      }
       // Nomad's servers copy their own claims into the identities for Vault.
       if !identity.extraClaims.isEmpty, !identity.name.hasPrefix("vault_") {
         note("identity.extra_claims", place, "only the servers' vault { default_identity } adds claims")
