@@ -113,10 +113,12 @@ struct TaskTrouble {
       let ran = startedAt.map { event.time - $0 } ?? .zero
       func add(_ problem: Problem, ran: Interval) { found.append((problem, event.time, ran, position)) }
       switch event.type {
-      case "Started": (startedAt, isAsked) = (event.time, false)
+      case "Started":
+        startedAt = event.time
+        isAsked = false
       case "Restart Signaled":
         isAsked = true
-        if event.message.hasPrefix("healthcheck") { add(.killed(event.message), ran: ran) }
+        if event.isRestartByCheck { add(.killed(event.message), ran: ran) }
       case "Killing":
         isAsked = true
         guard event.details["fails_task"] == "true" else { continue }

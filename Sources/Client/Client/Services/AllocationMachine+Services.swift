@@ -208,7 +208,7 @@ extension AllocationMachine {
       // Nothing can answer yet while only prestart tasks run.
       if check.task.isEmpty, !tasks.contains(where: { $0.kind == .main && $0.phase == .running }) { continue }
       if check.task.isEmpty { isRestartingAll = true }
-      let reason = "healthcheck: check \(check.name.quoted) unhealthy"
+      let reason = TaskEvent.restartReason(forCheck: check.name)
       for index in tasks.indices where check.task.isEmpty || check.task == tasks[index].task.name {
         if restart(tasks[index].task.name, reason: reason, at: now, into: &out) { tasks[index].isUnhealthy = true }
       }

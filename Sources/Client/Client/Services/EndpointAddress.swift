@@ -31,7 +31,10 @@ public struct EndpointAddress: Hashable, Sendable {
     guard text.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else { return nil }
     usesTLS = text.hasPrefix("https://")
     if text.hasPrefix("unix:///") {
-      (host, port, authority, path) = (String(text.dropFirst("unix://".count)), nil, "localhost", "")
+      host = String(text.dropFirst("unix://".count))
+      port = nil
+      authority = "localhost"
+      path = ""
       return
     }
     guard usesTLS || text.hasPrefix("http://") else { return nil }

@@ -55,6 +55,19 @@ public struct TaskEvent: Record, Hashable, Sendable {
   private func number(_ detail: String) -> Int64 { Int64(text(detail)) ?? 0 }
 }
 
+extension TaskEvent {
+  private static let checkRestartPrefix = "healthcheck: "
+
+  /// The reason of the `Restart Signaled` event with which `check_restart` restarts a task, in Nomad's words.
+  public static func restartReason(forCheck name: String) -> String {
+    "\(checkRestartPrefix)check \(name.quoted) unhealthy"
+  }
+
+  /// Whether a check has asked for this restart, and not an operator, a template or a new token. The event of a Nomad
+  /// 1.11.3 client has no field for that, so the wording of its reason is part of the protocol, and is read only here.
+  public var isRestartByCheck: Bool { type == "Restart Signaled" && message.hasPrefix(Self.checkRestartPrefix) }
+}
+
 extension TaskState {
   /// How many events a client keeps for a task.
   public static let maximumEvents = 10
