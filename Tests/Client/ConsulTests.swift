@@ -173,6 +173,21 @@ private struct ConsulPlayer {
     #expect(world.consul.services[id]?["Tags"] == ["b"])
   }
 
+  @Test(arguments: ["passing", "warning", "critical"])
+  func `a changed check begins with the status of its instance, which proves nothing`(status: String) throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.probe(status)
+    world.run(seconds: 2)
+    try world.player.update(ConsulPlayer.allocation(path: "/other"))
+    world.run(seconds: 5)
+    #expect(world.consul.checks.members.map { $0.value["Status"] } == [.string(status)])
+    #expect(world.player.machine.services.problem != nil)
+    world.consul.probe("passing")
+    world.run(seconds: 6)
+    #expect(world.player.machine.services.problem == nil)
+  }
+
   @Test func `a check of an earlier version passes its state on to its successor`() throws {
     var world = try ConsulPlayer()
     world.run(seconds: 2)

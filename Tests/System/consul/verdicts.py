@@ -53,6 +53,22 @@ def an_update_in_place_is_judged_by_its_own_check(site):
     expect([each["Status"] for each in site.consul.ask("health/checks/changed")], ["critical"])
 
 
+def a_changed_or_added_check_takes_no_instance_out(site):
+    site.run("rechecked", check(interval="3s"), count=2)
+    site.await_deployment("rechecked")
+    eventually(lambda: expect(len(site.consul.healthy("rechecked")), 2))
+    script = 'check {\ntype = "script"\ntask = "t"\ncommand = "/bin/true"\ninterval = "5s"\ntimeout = "5s"\n}'
+    site.run("rechecked", check(interval="6s") + script, count=2)
+    counts = set()
+
+    def is_over():
+        counts.add(len(site.consul.healthy("rechecked")))
+        return site.deployment("rechecked") == "successful"
+
+    wait("the deployment", is_over, 150, pause=0.05)
+    expect((counts, len(site.allocations("rechecked"))), ({2}, 2))
+
+
 def a_redirect_to_an_error_is_a_failure(site):
     # The server redirects to the name with a slash, and has no index there. Consul follows.
     page("folder").mkdir()
@@ -70,6 +86,14 @@ def a_key_that_this_consul_lacks_is_refused_by_name(site):
     site.run("newer", check(more="failures_before_warning = 2"))
     site.await_deployment("newer", "failed")
     expect_in(site.events("newer"), "FailuresBeforeWarning")
+
+
+def a_partition_that_this_consul_lacks_keeps_a_job_from_the_node(site):
+    site.run("parted", group='consul { partition = "other" }')
+    failed = wait("the decision", lambda: [each["FailedTGAllocs"] for each in site.ask("job/parted/evaluations")
+                                           if each.get("FailedTGAllocs")])[0]
+    expect(failed["g"]["ConstraintFiltered"], {"${attr.consul.partition} = other": 1})
+    expect(site.allocations("parted"), [])
 
 
 def check_restart_follows_consul(site):
@@ -144,6 +168,13 @@ def the_keys_of_a_service_arrive_in_consul(site):
     eventually(lambda: expect(site.consul.instances("keys"), []))
 
 
+def a_name_is_split_from_its_port_and_a_missing_weight_is_one(site):
+    site.run("partial", 'tagged_addresses { named = "host.example:99" }\nweights { passing = 5 }')
+    service = wait("the service", lambda: site.consul.instances("partial"))[0]["Service"]
+    expect(service["TaggedAddresses"]["named"], {"Address": "host.example", "Port": 99})
+    expect(service["Weights"], {"Passing": 5, "Warning": 1})
+
+
 def a_canary_has_its_own_tags_and_meta_until_it_is_promoted(site):
     def listed():
         return sorted((each["Service"]["Tags"], each["Service"]["Meta"]["is"])
@@ -169,15 +200,31 @@ def templates_have_the_aggregated_status_and_reachable_datacenters(site):
     eventually(lambda: expect(site.rendered("rendered"), ["warning [dc1]"]))
 
 
+def a_value_that_is_no_text_disturbs_only_the_templates_that_print_it(site):
+    site.consul.ask("kv/app/a", 1)
+    source = ('{{ range ls "app" }}{{ if eq .Key "a" }}{{ .Value }}{{ end }}{{ end }} {{ len (tree "app" | explode) }} '
+              '{{ keyOrDefault "app/store" "" | base64Encode }}')
+    site.run("beside-bytes", None, template(source))
+    eventually(lambda: expect(site.rendered("beside-bytes"), ["1 1 "]))
+    site.consul.ask("txn", [{"KV": {"Verb": "set", "Key": "app/store", "Value": "/wD+"}}])
+    eventually(lambda: expect(site.rendered("beside-bytes"), ["1 2 /wD+"]))
+    site.run("of-bytes", None, template('{{ key "app/store" }}'))
+    eventually(lambda: expect_in(site.events("of-bytes"), "Template failed", "not UTF-8 text", "base64Encode"))
+
+
 def run(wanted):
     site = Site([wanted.nomadd], Consul(wanted.consul)).await_consul()
+    # In two rounds, because Consul syncs its disk for each registration, and takes them one at a time.
     return play([
         a_rolling_update_always_leaves_a_healthy_instance, a_version_that_consul_refuses_fails_and_replaces_no_other,
         an_update_in_place_is_judged_by_its_own_check, a_redirect_to_an_error_is_a_failure,
         a_deployment_waits_while_consul_counts_successes, a_key_that_this_consul_lacks_is_refused_by_name,
         check_restart_follows_consul, the_overview_says_what_consul_says, the_keys_of_a_service_arrive_in_consul,
         a_canary_has_its_own_tags_and_meta_until_it_is_promoted,
-        templates_have_the_aggregated_status_and_reachable_datacenters], site)
+        templates_have_the_aggregated_status_and_reachable_datacenters], site) + play([
+            a_changed_or_added_check_takes_no_instance_out, a_name_is_split_from_its_port_and_a_missing_weight_is_one,
+            a_partition_that_this_consul_lacks_keeps_a_job_from_the_node,
+            a_value_that_is_no_text_disturbs_only_the_templates_that_print_it], site)
 
 
 def compare(wanted):

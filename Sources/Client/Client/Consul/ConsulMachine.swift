@@ -59,6 +59,8 @@ public struct ConsulMachine: Sendable {
     var isAccepted = false
     /// The job has changed its tags, which then replace those that others have set.
     var hasNewTags = false
+    /// The job has changed the service in place, and Consul does not have all of the change yet.
+    var isRevised = false
     /// Until then it is not registered again, so that neither a refusal nor a rival makes the client spin.
     var quietUntil = Instant.start
   }
@@ -72,6 +74,8 @@ public struct ConsulMachine: Sendable {
   private var checks = NameMap<JSONValue>()
   /// The results of script checks that were sent, and when they must be sent again.
   private var sentResults: [String: (result: JSONValue, expiresAt: Instant)] = [:]
+  /// The checks whose status in Consul is the one that their service had before, and no result of their own.
+  private var unproven: Set<String> = []
   private var step: Step?
   /// The next step of the round that is under way.
   private var listing: Step?
@@ -128,6 +132,7 @@ public struct ConsulMachine: Sendable {
         var entry = entries[service.id] ?? Entry(service: service)
         if entry.service.revision != service.revision {
           entry = Entry(service: service, hasNewTags: entry.hasNewTags || entry.service.tags != service.tags)
+          entry.isRevised = true
         }
         entry.service = service
         return (name: service.id, value: entry)
@@ -182,6 +187,10 @@ public struct ConsulMachine: Sendable {
       services[id] = .none
       if case .failure(_, let words) = reply { events.append(.warning("cannot deregister \(id): \(words)")) }
     case (.removingCheck(let id), _): checks[id] = .none
+    case (.updatingCheck(let id), .success) where unproven.contains(id):
+      // A script's result may have no output. The status that it has caused is unknown until the next round.
+      unproven.remove(id)
+      checks[id] = ["ServiceID": checks[id]?["ServiceID"] ?? .null]
     case (.updatingCheck, _): break
     }
   }
@@ -207,6 +216,10 @@ public struct ConsulMachine: Sendable {
     listing = nil
     roundAt = now + interval
     sentResults = sentResults.filter { checks[$0.key] != nil && $0.value.expiresAt > now }
+    unproven = unproven.filter { checks[$0] != nil && checks[$0]?["Output"]?.string?.isEmpty != false }
+    for entry in entries.values where entry.isRevised && isRegistered(entry) {
+      entries[entry.service.id]?.isRevised = false
+    }
     for entry in entries.values where entry.isAccepted && services[entry.service.id] == nil {
       // Consul has lost it, or somebody has removed it.
       entries[entry.service.id] = Entry(service: entry.service)
@@ -291,11 +304,34 @@ public struct ConsulMachine: Sendable {
     result[key] = .string(id)
     // The check goes on under a new ID, and must not take its instance out of service until the next probe.
     if let status = checks[ConsulService.formerID(ofCheck: id)]?["Status"] { result["Status"] = status }
+    if let status = inheritedStatus(ofCheck: id, of: service) { result["Status"] = .string(status) }
     return result
+  }
+
+  /// The status with which a check begins that an update has changed or added; nil for Consul's default, `critical`.
+  ///
+  /// An update in place reaches all instances at once, and the first probe of Consul 1.7.3 comes up to an interval
+  /// later. So an instance that gets traffic keeps it until then, unless the job sets an `initial_status`.
+  private func inheritedStatus(ofCheck id: String, of service: ConsulService) -> String? {
+    guard entries[service.id]?.isRevised == true, services[service.id] != nil, checks[id] == nil,
+      service.checks[id]?["Status"] == nil
+    else { return nil }
+    var status = "passing"
+    for (other, listed) in checks
+    where other.hasPrefix(ConsulService.checkPrefix) && listed["ServiceID"]?.string == service.id {
+      switch listed["Status"]?.string {
+      case "passing": break
+      case "warning": status = "warning"
+      case nil where unproven.contains(other): break
+      default: return nil
+      }
+    }
+    return status
   }
 
   private mutating func accept(_ service: ConsulService, checks ids: [String], isWhole: Bool, at now: Instant) {
     events.append(.registered(services: isWhole ? 1 : 0, checks: ids.count))
+    unproven.formUnion(ids.filter { inheritedStatus(ofCheck: $0, of: service) != nil })
     if isWhole { services[service.id] = .object(service.definition) }
     // Their states are unknown until the next round.
     for id in ids where checks[id] == nil {
@@ -325,7 +361,7 @@ public struct ConsulMachine: Sendable {
     guard isRegistered(entry) else { return entry.refusal }
     var states: [String: ConsulCheck] = [:]
     for id in entry.service.checks.names {
-      guard let status = checks[id]?["Status"]?.string else { continue }
+      guard let status = checks[id]?["Status"]?.string, !unproven.contains(id) else { continue }
       let output = (checks[id]?["Output"]?.string ?? "").prefix(CheckRequest.maximumOutputBytes)
       states[id] = ConsulCheck(status: status, output: String(output))
     }

@@ -34,15 +34,12 @@ struct ConsulService: Hashable, Sendable {
     meta[Self.ownerKey] = .string(preparation.host.nodeID)
     var addresses = JSONObject()
     for (key, value) in block.taggedAddresses {
-      let address = SocketAddress(text(value))
-      addresses[text(key)] = [
-        "Address": .string(address.map { "\($0.host)" } ?? text(value)),
-        "Port": .integer(Int64(address?.port ?? service.port)),
-      ]
+      addresses[text(key)] = Self.taggedAddress(text(value), defaultPort: service.port)
     }
+    // A `weights` block has 0 for a key that it leaves out. Nomad 1.11.3 sends 1 for that.
     let weights: JSONValue = [
-      "Passing": .integer(block.weights?.passing ?? 1),
-      "Warning": .integer(block.weights?.warning ?? 1),
+      "Passing": .integer(max(1, block.weights?.passing ?? 1)),
+      "Warning": .integer(max(1, block.weights?.warning ?? 1)),
     ]
     var definition: JSONObject = [
       "ID": .string(id), "Name": .string(service.name), "Tags": .array(service.tags.map(JSONValue.string)),
@@ -87,6 +84,17 @@ struct ConsulService: Hashable, Sendable {
     // Without any output, a critical check would look like one that has not run yet.
     let output = outcome.output(of: .script)
     results[id] = ["Status": .string(status), "Output": .string(output.isEmpty ? outcome.problem ?? "" : output)]
+  }
+
+  /// Splits `host:port`, where the host is a name or an address. Any other text is the host as a whole.
+  private static func taggedAddress(_ text: String, defaultPort: UInt16) -> JSONValue {
+    let entry = { (host: String, port: UInt16) -> JSONValue in
+      ["Address": .string(host), "Port": .integer(Int64(port))]
+    }
+    if let address = SocketAddress(text) { return entry("\(address.host)", address.port) }
+    let parts = text.split(separator: ":", omittingEmptySubsequences: false)
+    guard parts.count == 2, let port = UInt16(parts[1]) else { return entry(text, defaultPort) }
+    return entry(String(parts[0]), port)
   }
 
   /// FNV-1a, without the sign.
