@@ -80,6 +80,7 @@ private struct ContainerWorld {
     case (.start, .running), (.interrupt, _), (.signal, _): break
     case (.start, _): (container, starts) = (.running, starts + 1)
     case (.remove, _): container = nil
+    case (.unpause, _): return .failure(EngineFailure(status: 500, text: "it is not paused"))
     case (.stop, _): if container == .running { container = .exited(137) }
     case (_, .created): return .success(["State": ["Status": "created"]])
     case (_, .running): return .success(["State": ["Status": "running", "Running": true]])

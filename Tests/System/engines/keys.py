@@ -106,6 +106,25 @@ def what_cannot_be_done_is_named(site):
     expect(site.engine.ask("/volumes/driven")["Driver"], "local")
 
 
+def keys_that_the_network_of_a_group_overrules_are_named(site):
+    job = site.start("true", group=BRIDGE, ipv4_address="172.26.1.99", network_aliases=["a"], ports=["absent"])
+    expect_in(job.finish().events(), "ipv4_address, network_aliases (the container is in the network of its group)",
+              "ports (its labels that no network block defines)")
+
+
+def an_empty_entrypoint_clears_that_of_the_image(site):
+    site.engine.add_image("entered:1", 'ENTRYPOINT ["/bin/echo", "entered"]')
+    expect(site.run("echo plain", image="entered:1", entrypoint=[]), "plain")
+
+
+def the_hosts_gateway_is_an_address_or_refused(site):
+    hosts = ["host.example:host-gateway"]
+    if site.engine.is_podman and site.engine.version.startswith("4."):
+        expect_in(site.refusal(extra_hosts=hosts), "host-gateway", "needs Podman 5")
+    else:
+        expect(site.run("grep -c '^[0-9.]*.host.example' /etc/hosts", extra_hosts=hosts), "1")
+
+
 @shows("volumes", "mount", "mounts", "mount.type", "mount.source", "mount.target", "mount.readonly",
        "mount.bind_options", "mount.propagation", "mount.tmpfs_options", "mount.size", "mount.mode",
        "mount.volume_options", "mount.no_copy", "mount.labels", "mount.driver_config", "docker.volumes.enabled",
@@ -244,6 +263,7 @@ def keys_of_the_podman_driver(site):
     if not site.engine.is_podman:
         expect("podman" in site.agent().ask("nodes")[0]["Drivers"], False)
         return
+    expect_in(site.refusal(driver="podman", tmpfs=["/scratch:size=1m"]), "tmpfs takes paths without options")
     is_unified = os.path.exists("/sys/fs/cgroup/cgroup.controllers")
     description = probe(site, [
         ({"working_dir": "/tmp"}, "pwd", "/tmp"),
@@ -281,4 +301,5 @@ ALL = [keys_about_the_process, a_terminal_is_given_on_request, keys_about_limits
        keys_about_mounts, ports_are_published, keys_about_a_network_of_the_engine,
        what_the_operator_allows_is_given_and_nothing_else, by_default_a_container_is_confined,
        privileges_need_consent, an_image_is_loaded_from_an_archive, keys_of_the_podman_driver,
-       settings_that_name_the_engine_count]
+       settings_that_name_the_engine_count, keys_that_the_network_of_a_group_overrules_are_named,
+       an_empty_entrypoint_clears_that_of_the_image, the_hosts_gateway_is_an_address_or_refused]

@@ -38,6 +38,14 @@ def a_container_that_has_the_tasks_name_is_replaced(site):
     expect(containers_of(site, job), [])
 
 
+def a_container_that_somebody_has_paused_is_stopped(site):
+    job = site.start(HOLD).reach()
+    wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
+    site.engine.ask(f"/containers/{job.container}/pause", method="POST")
+    job.agent.ask(f"job/{job.name}", method="DELETE")
+    eventually(lambda: expect([job.allocation()["ClientStatus"], containers_of(site, job)], ["complete", []]))
+
+
 @shows("docker.gc.container")
 def an_exited_container_stays_if_the_operator_wants_it(site):
     job = site.start("echo ran; exit 3", "particular", group=RESTARTS).end("failed")
@@ -66,6 +74,26 @@ def only_the_images_that_the_client_has_pulled_are_removed(site):
     expect([name for name in others if has_image(site, name)], others)
 
 
+def an_image_whose_tag_has_moved_on_stays_only_if_somebody_else_has_named_it(site):
+    def pull(repository, edition):
+        site.registry.editions[repository] = edition
+        job = site.start("cat /origin; until [ -e /alloc/data/go ]; do busybox sleep 0.1; done",
+                         image=f"{ADDRESS}/{repository}:1", force_pull=True)
+        wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
+        return job, site.engine.ask(f"/images/{ADDRESS}/{repository}:1/json")["Id"]
+
+    (first, named), (second, nameless) = pull("named", 1), pull("nameless", 1)
+    site.engine.ask(f"/images/{ADDRESS}/named:1/tag?repo={ADDRESS}/named&tag=kept", method="POST")
+    (third, _), (fourth, last) = pull("named", 2), pull("nameless", 2)
+    for job in (first, second, third):
+        job.finish()
+    eventually(lambda: expect(has_image(site, nameless), False))
+    # When this image has gone too, a later sweep has ended.
+    fourth.finish()
+    eventually(lambda: expect(has_image(site, last), False))
+    expect([has_image(site, name) for name in (named, f"{ADDRESS}/named:kept")], [True, True])
+
+
 @shows("docker.gc.dangling_containers.enabled", "docker.gc.dangling_containers.dry_run")
 def containers_of_a_lost_data_directory_are_removed_at_the_start(site):
     site.engine.add_image("forgotten:1", "VOLUME /data")
@@ -87,4 +115,5 @@ def containers_of_a_lost_data_directory_are_removed_at_the_start(site):
 
 ALL = [anonymous_volumes_go_with_their_container, a_container_that_has_the_tasks_name_is_replaced,
        an_exited_container_stays_if_the_operator_wants_it, only_the_images_that_the_client_has_pulled_are_removed,
-       containers_of_a_lost_data_directory_are_removed_at_the_start]
+       an_image_whose_tag_has_moved_on_stays_only_if_somebody_else_has_named_it,
+       a_container_that_somebody_has_paused_is_stopped, containers_of_a_lost_data_directory_are_removed_at_the_start]

@@ -1,5 +1,5 @@
 """What a container finds around it: name servers, host names, files and mounts."""
-from harness import eventually, expect, expect_in
+from harness import eventually, expect, expect_in, shell
 
 from .site import BRIDGE, HOLD, container_task, shows
 
@@ -31,6 +31,16 @@ def containers_of_a_group_share_their_hosts_file(site):
     output = site.run("grep example /etc/hosts", group=BRIDGE, beside=[first | PRESTART],
                       extra_hosts=["db.example:192.0.2.5", "own.example:192.0.2.7"])
     expect(output.splitlines(), ["192.0.2.5 db.example", "192.0.2.6 added.example", "192.0.2.7 own.example"])
+
+
+def the_jobs_own_resolver_and_hosts_files_count_in_a_group(site):
+    templates = [{"DestPath": "local/resolver", "EmbeddedTmpl": "nameserver 192.0.2.9\n"},
+                 {"DestPath": "local/hosts", "EmbeddedTmpl": "192.0.2.8 own.example\n"}]
+    job = site.start("cat /etc/resolv.conf /etc/hosts", group=BRIDGE, task={"Templates": templates},
+                     volumes=["local/resolver:/etc/resolv.conf"], dns_options=["ndots:2"], extra_hosts=["a:192.0.2.5"],
+                     mount=[{"type": "bind", "source": "local/hosts", "target": "/etc/hosts"}]).finish()
+    expect(job.output(), "nameserver 192.0.2.9\n192.0.2.8 own.example\n")
+    expect_in(job.events(), "dns_options (the task mounts its own", "extra_hosts (the task mounts its own")
 
 
 def a_file_that_is_mounted_by_itself_follows_its_template(site):
@@ -68,6 +78,20 @@ def a_sibling_cannot_turn_a_mount_into_a_path_of_the_host(site):
     expect(output.splitlines(), ["here", "touch: /alloc/logs/f: Read-only file system"])
 
 
+def containers_of_a_group_find_the_servers_behind_dnsmasq(site):
+    shell("""mv /run/systemd/resolve/resolv.conf /run/systemd/resolve/away
+        mkdir -p /run/dnsmasq && echo nameserver 192.0.2.54 >/run/dnsmasq/resolv.conf""")
+    try:
+        expect(site.run(RESOLVER, group=BRIDGE, dns_options=["ndots:2"]),
+               "nameserver 192.0.2.54\noptions ndots:2\nsearch lan.example")
+        shell("rm /run/dnsmasq/resolv.conf")
+        expect_in(site.start("true", group=BRIDGE, dns_options=["ndots:2"]).finish().events(), "has no name server")
+    finally:
+        shell("mv /run/systemd/resolve/away /run/systemd/resolve/resolv.conf")
+
+
+ALONE = [containers_of_a_group_find_the_servers_behind_dnsmasq]
 ALL = [containers_of_a_group_have_a_name_server_and_one_host_name, the_tasks_name_servers_count_in_any_network,
        containers_of_a_group_share_their_hosts_file, a_file_that_is_mounted_by_itself_follows_its_template,
-       a_tmpfs_is_open_to_any_user, a_sibling_cannot_turn_a_mount_into_a_path_of_the_host]
+       a_tmpfs_is_open_to_any_user, a_sibling_cannot_turn_a_mount_into_a_path_of_the_host,
+       the_jobs_own_resolver_and_hosts_files_count_in_a_group]

@@ -123,6 +123,11 @@ def the_stub_of_systemd_resolved_is_replaced_in_a_bridge(desk):
            "nameserver 192.0.2.53\nsearch lan.example\noptions edns0\n")
 
 
+def a_volume_may_be_the_resolver(desk):
+    reader = task("head -n 1 /etc/resolv.conf", driver="exec", more=mount("file", "/etc/resolv.conf"))
+    expect(output(desk, BRIDGE + volumes("file") + reader), "file\n")
+
+
 def the_command_reaches_the_agent_by_the_socket_of_a_task(desk):
     desk.nomad("var", "put", f"nomad/jobs/{desk.job}", "word=secret")
     script = "NOMAD_ADDR=$NOMAD_UNIX_ADDR %s node status -quiet | wc -l"
@@ -179,5 +184,5 @@ def run(site):
                volumes_go_into_read_only_volumes_in_any_order, impossible_destinations_are_named,
                programs_come_from_volumes, later_mounts_of_the_host_arrive_if_asked_for,
                the_name_servers_of_a_cni_network_count, the_stub_of_systemd_resolved_is_replaced_in_a_bridge,
-               the_command_reaches_the_agent_by_the_socket_of_a_task], workers=4)
+               the_command_reaches_the_agent_by_the_socket_of_a_task, a_volume_may_be_the_resolver], workers=4)
     return site.play([a_link_out_of_the_tree_still_gives_name_servers, a_task_is_told_when_it_can_reach_no_name_server])

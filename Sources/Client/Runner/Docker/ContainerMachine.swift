@@ -16,6 +16,8 @@ struct ContainerMachine {
     /// The task's own stop signal.
     case interrupt(String)
     case signal(String)
+    /// Lets a container go on that somebody has paused.
+    case unpause
   }
 
   enum Directive: Hashable {
@@ -177,9 +179,14 @@ struct ContainerMachine {
       guard case .enforcing(let seconds, _, let failures) = stop else { return }
       let pause = Self.stopPauses[min(failures, Self.stopPauses.count - 1)]
       stop = .enforcing(seconds: seconds, dueAt: now + pause, failures: failures + 1)
+      // Docker 20.10.24 stops a container that is paused. Podman 4.3.1 answers 500, as to most mistakes.
+      if failure.status == 500 { directives.append(.ask(.unpause)) }
+    case (.unpause, .success):
+      guard case .enforcing(let seconds, .some, let failures) = stop else { return }
+      stop = .enforcing(seconds: seconds, dueAt: now, failures: failures)
     case (.signal(let name), .failure(let failure)) where state != .ended:
       directives.append(.report(.message("Failed to send \(name): \(failure.text)", details: [:])))
-    case (.stop, _), (.interrupt, _), (.signal, _): break
+    case (.stop, _), (.interrupt, _), (.signal, _), (.unpause, _): break
     }
   }
 

@@ -18,7 +18,9 @@ extension ContainerRequest {
       host.add("VolumeDriver", config.volumeDriver)
     }
     for volume in config.volumes { binds.append(try bind(volume)) }
-    if try hosts() != nil { binds.append("\(directory.allocation)/\(GroupHosts.name):/etc/hosts") }
+    if try hosts() != nil, !hasOwnMount(at: Self.hostsPath) {
+      binds.append("\(directory.allocation)/\(GroupHosts.name):\(Self.hostsPath)")
+    }
     if !settings.selinuxLabel.isEmpty {
       binds = binds.map { "\($0)\($0.fields(separatedBy: ":").count > 2 ? "," : ":")\(settings.selinuxLabel)" }
     }
@@ -28,10 +30,10 @@ extension ContainerRequest {
     let ownTargets = binds.map { $0.fields(separatedBy: ":")[1] } + config.mounts.map(\.target)
     let targets = ownTargets + specification.mounts.map(\.destination)
     for volume in specification.mounts { mounts += self.mounts(of: volume, beside: targets) }
-    if hasResolver {
+    if hasResolver, !hasOwnMount(at: HostResolver.path) {
       mounts.append([
         "BindOptions": ["Propagation": "private"], "ReadOnly": true,
-        "Source": .string("\(directory.task)/\(TaskSpecification.resolverPath)"), "Target": "/etc/resolv.conf",
+        "Source": .string("\(directory.task)/\(TaskSpecification.resolverPath)"), "Target": .string(HostResolver.path),
         "Type": "bind",
       ])
     }
@@ -52,6 +54,14 @@ extension ContainerRequest {
           .driver, "Podman cannot mount \(path.quoted), which has a comma, a quote or a control character; rename it")
       }
     }
+  }
+
+  /// Whether the job itself mounts something at this path. Its file then takes the place of nomadd's, since the engines
+  /// refuse two mounts with one target.
+  func hasOwnMount(at path: String) -> Bool {
+    let ofVolumes = config.volumes.compactMap { $0.fields(separatedBy: ":").dropFirst().first }
+    let targets = ofVolumes + config.mounts.map(\.target) + specification.mounts.map(\.destination)
+    return targets.contains { "/\($0)".canonicalPath == path }
   }
 
   /// Bodies of `POST /volumes/create`. Podman 4.3.1 and 5.8.2 drop a container's volume options and volume driver, and

@@ -30,12 +30,22 @@ extension ContainerRequest {
 
   // MARK: Name servers
 
-  /// The keys about name servers that the task sets, each with the word for it in a `resolv.conf`.
-  var resolverKeys: [(key: String, word: String, values: [String])] {
-    [
-      ("dns_servers", "nameserver", config.dnsServers.filter { IPAddress($0) != nil }),
-      ("dns_search_domains", "search", config.dnsSearches), ("dns_options", "options", config.dnsOptions),
-    ].filter { !$0.2.isEmpty }
+  /// What the keys of the task's `config` say about name servers.
+  private var askedResolver: ResolverSettings {
+    var asked = ResolverSettings()
+    asked.servers = config.dnsServers.filter { IPAddress($0) != nil }
+    asked.searches = config.dnsSearches
+    asked.options = config.dnsOptions
+    return asked
+  }
+
+  /// The names of those keys, as far as the task sets them.
+  var resolverKeys: [String] {
+    let asked = askedResolver
+    let lists = [
+      ("dns_servers", asked.servers), ("dns_search_domains", asked.searches), ("dns_options", asked.options),
+    ]
+    return lists.filter { !$0.1.isEmpty }.map(\.0)
   }
 
   /// A container that joins a network gets the `resolv.conf` of the network's owner, whatever it asks for. The owner
@@ -47,30 +57,18 @@ extension ContainerRequest {
   /// Whether the container's `resolv.conf` is a file in the task's directory.
   var hasResolver: Bool { specification.hasResolver || needsOwnResolver }
 
-  /// The task's keys, and for the rest the host's settings. `host` reads a file of the host.
-  func resolverFile(host: (String) -> String?) -> TaskSpecification.File? {
-    guard needsOwnResolver else { return nil }
-    let values = { (text: String?, word: String) -> [[String]] in
-      (text ?? "").split(separator: "\n").map { $0.split(whereSeparator: \.isWhitespace).map(String.init) }
-        .filter { $0.first == word }.map { Array($0.dropFirst()) }
-    }
-    let file = host("/etc/resolv.conf")
-    // Nothing listens on the loopback addresses of the group's network. Behind its own, systemd-resolved has these.
-    let servers = [file, host("/run/systemd/resolve/resolv.conf")].map { text in
-      values(text, "nameserver").compactMap(\.first).filter { IPAddress($0)?.isLoopback == false }
-    }
-    var settings: NameMap<[String]> = [
-      "nameserver": servers.first { !$0.isEmpty } ?? [],
-      "search": values(file, "search").last ?? values(file, "domain").last ?? [],
-      "options": values(file, "options").flatMap(\.self),
-    ]
-    for given in resolverKeys { settings[given.word] = given.values }
-    var text = (settings["nameserver"] ?? []).map { "nameserver \($0)\n" }.joined()
-    for word in ["search", "options"] {
-      if let list = settings[word], !list.isEmpty { text += "\(word) \(list.joined(separator: " "))\n" }
-    }
-    return TaskSpecification.File(path: TaskSpecification.resolverPath, bytes: Array(text.utf8))
+  /// The task's keys, and for the rest the host's settings; nil if the container needs no file from them.
+  private var ownResolver: ResolverSettings? {
+    guard needsOwnResolver, !hasOwnMount(at: HostResolver.path) else { return nil }
+    return askedResolver.completed(by: HostResolver.forOtherNetworks())
   }
+
+  func resolverFile() -> TaskSpecification.File? {
+    ownResolver.map { TaskSpecification.File(path: TaskSpecification.resolverPath, bytes: Array($0.file.utf8)) }
+  }
+
+  /// The text of an event, if that file has no name server although the host has one.
+  var resolverWarning: String? { HostResolver.warning(about: ownResolver, of: specification) }
 }
 
 extension ContainerAddress {

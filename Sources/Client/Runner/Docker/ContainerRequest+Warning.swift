@@ -10,18 +10,31 @@ extension ContainerRequest {
 
   private var ignoredKeys: [(keys: [String], reason: String)] {
     let mode = config.texts["network_mode"] ?? ""
-    let resolver = resolverKeys.map(\.key)
+    let resolver = resolverKeys
     let hasOwnPeriod = config.numbers["cpu_cfs_period"] != nil && !config.flags.contains("cpu_hard_limit")
     let hasInvalidServer = config.dnsServers.contains { IPAddress($0) == nil }
+    let hasUnknownPort = config.ports.contains { label in !specification.ports.contains { $0.label == label } }
     return [
       (config.unusedKeys, "nomadd has no use for it"),
       (specification.hasResolver ? resolver : [], "the group's network names the resolver"),
       (!specification.hasResolver && mode.hasPrefix("container:") ? resolver : [], "the other container's counts"),
+      (hasOwnMount(at: HostResolver.path) ? resolver : [], "the task mounts its own resolv.conf"),
+      (
+        hasOwnMount(at: Self.hostsPath) && !config.extraHosts.isEmpty ? ["extra_hosts"] : [],
+        "the task mounts its own hosts"
+      ),
+      (groupNetwork == nil ? [] : endpointKeys, "the container is in the network of its group"),
+      (groupNetwork != nil && hasUnknownPort ? ["ports"] : [], "its labels that no network block defines"),
       (hasInvalidServer ? ["dns_servers"] : [], "its entries that are no IP addresses"),
       (hasOwnPeriod ? ["cpu_cfs_period"] : [], "it needs cpu_hard_limit"),
       (optionsOfOtherMounts, "it is for another type of mount"),
       (keysThatPodmanDrops, "this Podman drops it"),
     ]
+  }
+
+  private var endpointKeys: [String] {
+    ["ipv4_address", "ipv6_address"].filter { config.texts[$0]?.isEmpty == false }
+      + (config.networkAliases.isEmpty ? [] : ["network_aliases"])
   }
 
   private var optionsOfOtherMounts: [String] {
@@ -37,13 +50,13 @@ extension ContainerRequest {
 
   /// Seen with 4.3.1 and 5.8.2, which accept these without a word.
   private var keysThatPodmanDrops: [String] {
-    guard let version = podmanVersion else { return [] }
+    guard isPodman else { return [] }
     let volumes = config.mounts.filter { $0.type == "volume" }
     let uses = [
       ("no_copy", volumes.contains(where: \.isNotCopied)),
       ("volume_options without a source", volumes.contains { $0.source.isEmpty && $0.hasVolumeSettings }),
       ("runtime", config.texts["runtime"]?.isEmpty == false),
-      ("cgroupns", version < 5 && config.texts["cgroupns"]?.isEmpty == false),
+      ("cgroupns", isOldPodman && config.texts["cgroupns"]?.isEmpty == false),
     ]
     return uses.filter(\.1).map(\.0)
   }

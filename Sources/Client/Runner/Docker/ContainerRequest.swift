@@ -17,8 +17,10 @@ struct ContainerRequest {
   var podmanVersion: Int?
 
   var isPodman: Bool { podmanVersion != nil }
+  var isOldPodman: Bool { podmanVersion.map { $0 < 5 } ?? false }
 
   static let label = "com.hashicorp.nomad.alloc_id"
+  static let hostsPath = "/etc/hosts"
 
   /// Scripts and users rely on this format.
   static func name(_ id: TaskID) -> String {
@@ -30,7 +32,7 @@ struct ContainerRequest {
     var body = Members()
     body.add("Image", image)
     body.add("Cmd", try command())
-    if let entrypoint = config.entrypoint { body.object["Entrypoint"] = .array(entrypoint.map { .string($0) }) }
+    if let entrypoint { body.object["Entrypoint"] = .array(entrypoint.map { .string($0) }) }
     body.add("Env", specification.environment.map { "\($0.name)=\($0.value)" })
     body.add("User", specification.user)
     body.add("Hostname", hostname)
@@ -54,13 +56,16 @@ struct ContainerRequest {
     try addLimits(to: &host)
     try addFiles(to: &host)
     try addSecurity(to: &host)
-    addRest(to: &host)
+    try addRest(to: &host)
     body.object["HostConfig"] = .object(host.object)
     if let network = try endpoint() { body.object["NetworkingConfig"] = ["EndpointsConfig": .object(network)] }
     return .object(body.object)
   }
 
   var image: String { config.image.hasPrefix("https://") ? String(config.image.dropFirst(8)) : config.image }
+
+  /// An empty list clears the image's entrypoint, except on Podman 4.3.1, which does so only for one empty word.
+  private var entrypoint: [String]? { config.entrypoint == [] && isOldPodman ? [""] : config.entrypoint }
 
   private func command() throws(TaskFailure) -> [String] {
     let command = config.command
@@ -127,12 +132,15 @@ struct ContainerRequest {
       }
     }
     var endpoint = Members()
-    endpoint.add("Aliases", config.networkAliases)
     endpoint.add("MacAddress", config.texts["mac_address"]?.lowercased())
-    var addresses = Members()
-    addresses.add("IPv4Address", config.texts["ipv4_address"])
-    addresses.add("IPv6Address", config.texts["ipv6_address"])
-    endpoint.add("IPAMConfig", addresses.object)
+    // In a group's network Docker 20.10.24 drops these, and Podman 4.3.1 and 5.8.2 refuse them. An event names them.
+    if groupNetwork == nil {
+      endpoint.add("Aliases", config.networkAliases)
+      var addresses = Members()
+      addresses.add("IPv4Address", config.texts["ipv4_address"])
+      addresses.add("IPv6Address", config.texts["ipv6_address"])
+      endpoint.add("IPAMConfig", addresses.object)
+    }
     return endpoint.object.members.isEmpty
       ? nil : JSONObject(members: [.init(name: networkMode, value: .object(endpoint.object))])
   }
@@ -213,7 +221,7 @@ struct ContainerRequest {
 
   // MARK: Other settings
 
-  private func addRest(to host: inout Members) {
+  private func addRest(to host: inout Members) throws(TaskFailure) {
     host.add("NetworkMode", networkMode)
     if !hasResolver {
       // Invalid addresses are skipped, as in Nomad.
@@ -221,7 +229,13 @@ struct ContainerRequest {
       host.add("DnsSearch", config.dnsSearches)
       host.add("DnsOptions", config.dnsOptions)
     }
-    if groupNetwork == nil { host.add("ExtraHosts", config.extraHosts) }
+    if groupNetwork == nil {
+      // Podman 4.3.1 would write that word into /etc/hosts, in the place of the address.
+      if isOldPodman, let entry = config.extraHosts.first(where: { $0.hasSuffix(":host-gateway") }) {
+        throw TaskFailure(.driver, "extra_hosts has \(entry.quoted), which needs Podman 5; give the host's address")
+      }
+      host.add("ExtraHosts", config.extraHosts)
+    }
     host.add("GroupAdd", config.groups)
     host.add("Sysctls", config.sysctls)
     host.add("StorageOpt", config.storageOptions)

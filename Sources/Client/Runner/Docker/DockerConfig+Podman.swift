@@ -23,6 +23,9 @@ extension DockerConfig {
       case ("working_dir", _): config["work_dir"] = value
       case ("userns", _): config["userns_mode"] = value
       case ("tmpfs", .list(let paths)):
+        if let path = try value.texts(name).first(where: { $0.contains(":") }) {
+          throw TaskFailure.config("tmpfs takes paths without options, not \(path.quoted); use mount { tmpfs_options }")
+        }
         let others = try config["mounts"]?.blocks("mounts").map(DriverValue.map) ?? []
         config["mounts"] = .list(others + paths.map { .map(["type": .text("tmpfs"), "target": $0]) })
       case ("devices", _):

@@ -150,6 +150,7 @@ final class DockerTask: DriverTask {
     case .wait: wait = engine.ask("POST", path + "/wait?condition=not-running", within: nil, completion: finish)
     case .remove: engine.remove(container: machine.container, completion: finish)
     case .stop(let seconds): engine.ask("POST", path + "/stop?t=\(seconds)", completion: finish)
+    case .unpause: engine.ask("POST", path + "/unpause", completion: finish)
     case .interrupt(let name), .signal(let name):
       engine.ask("POST", path + "/kill?signal=\(name.percentEncoded())", completion: finish)
     }
@@ -217,6 +218,7 @@ final class DockerTask: DriverTask {
         prepared = (request, image)
         if machine.isPreparing { images.sweeper.heldImages[specification.id] = image }
         if machine.isPreparing, let warning = request.warning { report(.message(warning, details: [:])) }
+        if machine.isPreparing, let warning = request.resolverWarning { report(.message(warning, details: [:])) }
         step { $0.handleImage(isPodman: request.isPodman) }
       case .failure(let failure): step { $0.handleFailure(failure) }
       }
@@ -229,7 +231,7 @@ final class DockerTask: DriverTask {
     do throws(TaskFailure) {
       let body = try request.body()
       if let hosts = try request.hosts() { try directory.share(hosts) }
-      if let resolver = request.resolverFile(host: { FileBytes.read($0) }) { try directory.write(resolver) }
+      if let resolver = request.resolverFile() { try directory.write(resolver) }
       directory.noteMounts(of: request.config.hostSources)
       let pinned = try pins.pinSources(
         in: body, allowsVolumes: settings.allowsVolumes, hostVolumes: specification.mounts.map(\.source))

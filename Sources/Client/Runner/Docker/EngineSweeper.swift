@@ -147,11 +147,7 @@ final class EngineSweeper {
   /// has under another name stays, and one that was pulled under two names does not, as it would if asked for by ID.
   private func remove(image: String, names: ArraySlice<String>, hasRemovedName: Bool) {
     guard let name = names.first else {
-      if hasRemovedName { return forget(image: image) }
-      engine.ask("DELETE", "/images/\(image)") { [self] in
-        if ($0.failure?.status ?? 404) == 404 { forget(image: image) }
-      }
-      return
+      return hasRemovedName ? forget(image: image) : removeIfUntagged(image: image)
     }
     engine.ask("GET", "/images/\(name)/json") { [self] result in
       guard (result.failure?.status ?? 404) == 404 else { return }
@@ -160,6 +156,21 @@ final class EngineSweeper {
       }
       engine.ask("DELETE", "/images/\(name)") { [self] in
         if $0.failure == nil { remove(image: image, names: names.dropFirst(), hasRemovedName: true) }
+      }
+    }
+  }
+
+  /// For an image that has lost all the names under which this client fetched it. Asked to remove an image by its ID,
+  /// Docker 20.10.24 and Podman 4.3.1 and 5.8.2 take its last tag with it, and that tag is somebody else's.
+  private func removeIfUntagged(image: String) {
+    engine.ask("GET", "/images/\(image)/json") { [self] result in
+      guard let description = result.json, result.failure == nil else {
+        if result.failure?.status == 404 { forget(image: image) }
+        return
+      }
+      guard description["RepoTags"]?.array?.isEmpty ?? true else { return forget(image: image) }
+      engine.ask("DELETE", "/images/\(image)") { [self] in
+        if ($0.failure?.status ?? 404) == 404 { forget(image: image) }
       }
     }
   }

@@ -192,6 +192,8 @@ struct ExecRecipe: ProcessRecipe {
   /// The task's own name servers, or else the host's if the task would not find them: the host's file may be a link to
   /// a directory that the task does not see. The file is in the bundle, where no task can replace it with a link.
   private func addResolver(of task: TaskSpecification, to mounts: inout ExecMounts) throws(TaskFailure) {
+    // A volume that the job puts there is the job's choice of name servers.
+    if task.mounts.contains(where: { "/\($0.destination)".canonicalPath == HostResolver.path }) { return }
     // An empty file is the mount point of an earlier run.
     let isMissing = mounts.tree.resolve(HostResolver.path).map { $0.file?.size ?? 0 == 0 } ?? false
     guard let resolver = task.resolver ?? (isMissing ? HostResolver.read(HostResolver.path) : nil) else { return }
