@@ -39,11 +39,13 @@ def replay(machine, path, part, cases):
         except Exception as error:
             return [f"the replay failed: {error!r}"]
 
-    with ThreadPoolExecutor(part.AT_ONCE) as pool:
+    # Podman starts several programs for each request, and gets through fewer at a time.
+    with ThreadPoolExecutor(min(part.AT_ONCE, 4) if machine.engine.is_podman else part.AT_ONCE) as pool:
         results = {case["name"]: lines for case, lines in zip(cases, pool.map(play, cases)) if lines}
     player.close()
     print(f"{path.name}: {len(cases) - len(results)} of {len(cases)} agree")
-    reasons = {name: known.reason(path.name, name, lines) for name, lines in sorted(results.items())}
+    reasons = {name: known.reason(path.name, name, lines, machine.engine.is_podman)
+               for name, lines in sorted(results.items())}
     for name, reason in reasons.items():
         print(f"  {name}:", reason or "\n      ".join(["NOT KNOWN", *results[name]]))
     sys.stdout.flush()

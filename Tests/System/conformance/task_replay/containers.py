@@ -16,8 +16,17 @@ from .engine import credentials, route
 from .node import Node, await_quietly, cases, differences  # noqa: F401 (every part offers `cases`)
 
 AT_ONCE = 3
+# What Nomad allows without being asked, and nomadd only with the operator's consent.
+CONSENT = """
+    allow_devices = ["*"]
+    allow_security_opts = ["*"]"""
+MODES = """
+    cgroupns = ["*"]
+    network = ["*"]"""
+# nomadd ends a refusal with the setting that would allow it.
+REMEDY = re.compile(r"""; in \w+, [^;]+ needs [\w.]+ in the client's plugin "docker"$""")
 PLUGINS = {
-    "default": "",
+    "default": f"allowed_modes {{{MODES}\n}}",
     "open": """
         volumes { enabled = true }
         allow_privileged = true
@@ -33,7 +42,7 @@ PLUGINS = {
           pid = ["host"]
           uts = ["host"]
           userns = ["host"]
-          ipc = ["shareable"]
+          ipc = ["shareable"]""" + MODES + """
         }
         pids_limit = 100
         extra_labels = ["*"]
@@ -113,7 +122,7 @@ class Player:
     def play(self, case):
         key = threading.get_ident(), case["agent"]
         if key not in self.nodes:
-            self.nodes[key] = Node(self.machine, PLUGINS[case["agent"]])
+            self.nodes[key] = Node(self.machine, PLUGINS[case["agent"]] + CONSENT)
             if case["agent"] != "default":
                 self.nodes[key].oversubscribe()
         node = self.nodes[key]
@@ -150,7 +159,8 @@ class Player:
                             summary(json.loads(node.neutral(allocation, ours)), has_cores))
         lines += differences("driver", [event["text"] for event in case.get("driver_events", [])],
                              [event["Text"] for event in events if event["Type"] == "Driver"])
-        failures = [(event["Type"], event["Text"]) for event in events if "fail" in event["Type"].lower()][:1]
+        failures = [(event["Type"], REMEDY.sub("", event["Text"])) for event in events
+                    if "fail" in event["Type"].lower()][:1]
         if case["outcome"] != "failed" or case["event"]["type"] == "Terminated":
             return lines + differences("event", [], failures)
         failures = failures or [("client description of the allocation", allocation.get("ClientDescription"))]

@@ -1,6 +1,7 @@
 """A stand-in on the engine's socket: it records requests, and answers them or forwards them."""
 import base64
 import contextlib
+import functools
 import json
 import re
 import socket
@@ -21,6 +22,15 @@ def route(line):
 
 def credentials(headers):
     return json.loads(base64.urlsafe_b64decode(headers.get("X-Registry-Auth", "")) or "{}")
+
+
+@functools.cache
+def description(path):
+    """The real engine's whole answer about itself. Podman runs several programs for it, and every agent asks."""
+    with socket.socket(socket.AF_UNIX) as real:
+        real.connect("/run/docker.sock")
+        real.sendall(f"GET {path} HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n".encode())
+        return b"".join(iter(lambda: real.recv(65536), b""))
 
 
 class Request:
@@ -73,6 +83,8 @@ class Engine:
             body = (json.dumps({"message": text}) if status >= 400 else text).encode()
             head = f"HTTP/1.1 {status} -\r\nContent-Length: {len(body)}\r\n\r\n"
             return request.connection.sendall(head.encode() + body)
+        if route(request.line) in ("GET /info", "GET /version"):
+            return request.connection.sendall(description(request.line.split()[1]))
         with socket.socket(socket.AF_UNIX) as real:
             real.connect("/run/docker.sock")
             real.sendall(request.encode())

@@ -9,14 +9,17 @@ KNOWN = {
         ("config-block-twice", "Duplicate logging block", "Nomad adds a position in a text that the user never sees"),
         ("config-several-mistakes", "Invalid label", "nomadd reports only the first error"),
         ("group-network-none", r"request|Setup Failure", "on purpose: nomadd makes its pause image and pulls none"),
+        ("host-volume-bidirectional oom-score-adj-negative", r"request -|restarted|event -|event \+.* not (be|allowed)",
+         "on purpose: it needs the operator's consent, which this agent lacks"),
+        ("kill-signal-unknown", r"refusal -$|no node of this region knows",
+         "on purpose: the job is refused, where Nomad never places it"),
         ("image-pull-timeout-bad", "-Downloading image", "on purpose: the error is found before a download starts"),
         ("volumes-escape", r"Binds\.4", "the relative path leads to a directory of the recording machine"),
     ],
     "docker-life.jsonl": [
         ("agent-away-container-removed", "Failed Restoring Task", "on purpose: the task starts even without a server"),
         ("agent-start", "request .(GET|HEAD)", "on purpose: an idle client queries the engine less often"),
-        ("auth-file-host auth-file-hub auth-file-hub-named auth-file-old-key auth-file-token pull-progress", "login",
-         "on purpose: `credsStore` comes before `auths`, as in Docker"),
+        ("auth-file-token", r"login \+.*identitytoken", "on purpose: an `identitytoken` is sent, as by Docker"),
         ("auth-helper", "helper", "on purpose: a helper is asked for Docker Hub by its URL, as in Docker"),
         ("bridge-agent-killed", ENDING, "on purpose: the tasks keep running, where Nomad fails them"),
         ("bridge-all-drivers bridge-dns-exec bridge-no-docker", "output of e",
@@ -25,12 +28,16 @@ KNOWN = {
          "on purpose: the pause container is removed immediately"),
         ("bridge-dns-hosts", r"[xy]\.test", "on purpose: each task adds its extra_hosts, not only the first"),
         ("bridge-pause-image-missing", ENDING, "on purpose: nomadd makes its pause image and pulls none"),
+        ("cni-network-missing", "(?s)^refusal .*which no node of this region has",
+         "on purpose: the job is refused, where Nomad never places it"),
         ("engine-away-3s engine-away-3s-containers-end engine-away-health name-taken-by-running", ENDING + "|logs",
          "on purpose: a broken connection to the engine does not stop a task"),
         ("info-error", ENDING, "on purpose: a start does not ask for /info"),
         ("log-reader-gone", "logs -", "on purpose: no line is logged twice"),
         ("mode-none mode-none-no-docker", ENDING, "on purpose: the group runs, where Nomad fails"),
-        ("restart-and-signal", r"valid signal|-Signaling|\+(Received|Task Setup|Started)|code (-1|\+0)|answer \+$",
+        # With other events than the recorded ones, the replay cannot tell when to stop the job, so `Killing` may move.
+        ("restart-and-signal",
+         r"valid signal|-Signaling|\+(Received|Task Setup|Started)|code (-1|\+0)|answer \+$|Killing: Sent",
          "`USR1` is taken for `SIGUSR1`; an unknown signal is refused with different wording, and leaves no event"),
         ("start-error-conflict", "event|stop", "the recording has a stop that overtakes a start, which is a race"),
         ("start-while-engine-away", "event", "on purpose: the restart policy applies, where Nomad gives up"),
@@ -50,9 +57,24 @@ KNOWN = {
     ],
 }
 
+# Where Podman 4.3.1 or 5.8.2 does something else than the Docker that was recorded.
+ON_PODMAN = {
+    "docker-life.jsonl": [
+        ("bridge-docker-ports", f"conflicting options|-Not Restarting|{ENDING}",
+         "Podman accepts a `hostname` in the network of another container, where Docker refuses it"),
+        ("bridge-own-network-mode", r"ip6-|\+[\d.]+\s|-nameserver",
+         "Podman writes its own /etc/hosts, and no name server, for the network mode `none`"),
+        ("exec", r"exit code (-126|\+127)|executable file not found|uid=0 gid=0",
+         "Podman has another code and text for a missing program, and lists no groups for root"),
+        ("out-of-memory", "Exit Code: 137", "with cgroups v1, Podman 4.3.1 does not report a kill for memory"),
+        ("removed-outside", "-Terminated: Exit Code: 137|the container was removed",
+         "Podman may forget the exit code of a container that somebody removes"),
+    ],
+}
 
-def reason(part, name, lines):
-    for names, pattern, text in KNOWN[part]:
+
+def reason(part, name, lines, is_podman):
+    for names, pattern, text in KNOWN[part] + (ON_PODMAN.get(part, []) if is_podman else []):
         if (names == "*" or name in names.split()) and all(re.search(pattern, line) for line in lines):
             return text
     return None

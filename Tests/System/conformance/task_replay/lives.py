@@ -13,7 +13,7 @@ import signal
 import socket
 import time
 
-from harness import fetch, shell, wait
+from harness import Refusal, fetch, shell, wait
 
 from . import commands, node
 from .engine import credentials, route
@@ -60,8 +60,10 @@ class Player:
                    for host, name in [("https://index.docker.io/v1/", "auth-file-hub"),
                                       ("plain.test:5000", "auth-file-host")]}
         entries |= {"https://legacy.test/v1/": known["auth-file-old-key"], "tok.test": {"identitytoken": "t"}}
-        (home / "auth.json").write_text(
-            json.dumps({"auths": entries, "credHelpers": {"reg.test": "reg"}, "credsStore": "store"}))
+        logins_file = {"auths": entries, "credHelpers": {"reg.test": "reg"}}
+        (home / "auth.json").write_text(json.dumps(logins_file))
+        # The recording had one file. But nomadd follows Docker, which ignores `auths` if there is a `credsStore`.
+        (home / "store.json").write_text(json.dumps(logins_file | {"credsStore": "store"}))
 
     def close(self):
         shell("docker ps -aq | xargs -r docker rm -f")
@@ -74,11 +76,13 @@ class Player:
         if name.startswith("auth-helper"):
             docker = f'auth {{ helper = "{"ndh" if "fails" in name else name}" }}'
         elif name.startswith("auth") or name == "pull-progress":
-            docker = f'auth {{ config = "{home}/auth.json" }}'
+            docker = f'auth {{ config = "{home}/{"store" if name.endswith("creds-store") else "auth"}.json" }}'
         agent = Node(self.machine, docker, f'cni_config_dir = "{home}/cni"', wrapper=["env", f"CALLS={home}/{name}"],
                      has_engine="no engine" not in case["steps"][0].get("do", ""))
         try:
             return Life(case, agent).play()
+        except Refusal as error:
+            return [f"refusal {error.text}"]
         finally:
             agent.kill()
 

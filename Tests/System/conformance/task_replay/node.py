@@ -67,8 +67,13 @@ class Node(Host):
               }}
             }}
             {top}""", wrapper)
-        self.id = wait("the node", lambda: [node for node in self.ask("nodes") if node["Status"] == "ready" and (
-            "docker" if has_engine else "raw_exec") in (node["Drivers"] or {})])[0]["ID"]
+        driver = "docker" if has_engine else "raw_exec"
+        try:
+            self.id = wait("the node", lambda: [node for node in self.ask("nodes") if node["Status"] == "ready"
+                                                and driver in (node["Drivers"] or {})], 180)[0]["ID"]
+        except Failure:
+            self.kill()
+            raise
 
     def oversubscribe(self):
         self.ask("operator/scheduler/configuration", {"MemoryOversubscriptionEnabled": True}, "PUT")
