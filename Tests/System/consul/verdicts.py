@@ -50,7 +50,7 @@ def an_update_in_place_is_judged_by_its_own_check(site):
     site.run("changed", check("/missing", "3s"), deadline="8s")
     site.await_deployment("changed", "failed")
     expect(len(site.allocations("changed")), 1)
-    expect([each["Status"] for each in site.consul.ask("health/checks/changed")], ["critical"])
+    eventually(lambda: expect([each["Status"] for each in site.consul.ask("health/checks/changed")], ["critical"]))
 
 
 def a_changed_or_added_check_takes_no_instance_out(site):
