@@ -41,6 +41,8 @@ def by_default(options):
     expect(json.loads(server.request("/v1/overview", headers={"X-Nomad-Token": ""})[2])["Backups"], [])
     expect(server.request("/v1/operator/backup", b"", "PUT", {"X-Nomad-Token": ""})[0], 403)
 
+    # The first backup came by the clock, perhaps before the variable.
+    early = server.ask("operator/backup", {}, "PUT")["Path"]
     put(server, "late")
     path = re.search(r"written to (\S+) on plain", server.run(options.nomad, ["operator", "backup"]))[1]
     unpacked = pathlib.Path(sandbox.HOME, "unpacked")
@@ -48,7 +50,7 @@ def by_default(options):
     expect((unpacked / "ca-key.pem").read_text(), (server.data / "server/ca-key.pem").read_text())
     expect(*(json.loads((folder / "serf.keyring").read_text()) for folder in (unpacked, server.data / "server")))
     expect_in(server.run(options.nomad, ["operator", "snapshot", "inspect", path]), "Index")
-    server.run(options.nomad, ["operator", "snapshot", "restore", str(first)])
+    server.run(options.nomad, ["operator", "snapshot", "restore", early])
     expect([each["Path"] for each in server.ask("vars")], ["early"])
 
     (server.data / "server/ca-key.pem").write_text("no key")

@@ -173,8 +173,15 @@ def with_acls(options):
     logs = logs.replace(allocation, moved)
     bound = {"Name": "bound", "Rules": capabilities("read-logs"), "JobACL": {"Namespace": "default", "JobID": "j"}}
     server.ask("acl/policy/bound", bound)
-    brief = (second.data / "alloc" / moved / "t/secrets/nomad_brief.jwt").read_text()
-    expect([status(second, logs, secret) for secret in (secrets["logs"], brief)], [200, 200])
+
+    def current_identity():
+        """It lasts two seconds at most, so it may end between being read and being used."""
+        identity = (second.data / "alloc" / moved / "t/secrets/nomad_brief.jwt").read_text()
+        expect(status(second, logs, identity), 200)
+        return identity
+
+    brief = eventually(current_identity)
+    expect(status(second, logs, secrets["logs"]), 200)
     server.kill()
     time.sleep(3.1)  # Longer than token_ttl, and than the life of the identity in whole seconds.
     expect([status(second, logs, secret) == 200 for secret in (secrets["logs"], server.token)], [True, False])

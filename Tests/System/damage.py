@@ -20,6 +20,8 @@ BLOCK = 4096
 SMALL_LOG = 'raft_snapshot_threshold = 12\nraft_trailing_logs = 6\nraft_snapshot_interval = "10ms"'
 KEY = "5vWbNzTBzZUdJxF3FEEJfkGVKWhlh3Dqk0qDk6CR0Fs="
 WAYS = ("missing", "empty", "cut", "changed byte", "zeroed block", "older copy", "directory")
+# These files exist only between the writing of a new one and the removal of the oldest.
+PASSING = {"server/raft/snapshots/2", "backups/1"}
 
 
 def damage(path, way, older, draw):
@@ -114,7 +116,9 @@ class Subject:
         # A backup that the last case has damaged is set aside a moment after the start, and must then be made again.
         def current():
             self.prepare()
-            return files(self.agent)[role].read_bytes()
+            if not (found := files(self.agent).get(role)):
+                raise Failure(f"there is no {role}")
+            return found.read_bytes()
 
         older = eventually(current)
         self.work()
@@ -140,7 +144,7 @@ class Subject:
     def run(self):
         self.prepare()
         share, shares = map(int, self.options.share.split("/"))
-        for role in sorted(files(self.agent))[share::shares]:
+        for role in sorted(files(self.agent).keys() - PASSING)[share::shares]:
             if not re.search(self.options.files, role):
                 continue
             outcomes = []
@@ -343,7 +347,7 @@ class AllOfThree(OneOfThree):
             server.start()
         wait("three members", lambda: len(self.agent.ask("agent/members")["Members"]) == 3)
         for server in self.servers:
-            expect_in(eventually(lambda: server.ask("operator/quorum"))["Summary"], "has formed before")
+            eventually(lambda: expect_in(server.ask("operator/quorum")["Summary"], "has formed before"))
         self.agent.kill()
         # Its journal was moved aside as it was, so the last writes are lost. Those of `prepare` are in a snapshot.
         Subject.follow(self, f"'nomadd operator raft recover -data-dir {self.agent.data}'", None)

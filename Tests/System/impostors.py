@@ -68,11 +68,11 @@ def is_denied(server, method, token, context, fields):
     return False
 
 
-def speaks_raft(server, context):
-    """A server that takes the connection for Raft waits for its first message."""
+def speaks_raft(server, context, seconds):
+    """A server that takes the connection for Raft waits for its first message. Others close it within `seconds`."""
     with rpc.connect(server.address, context) as connection:
         connection.sendall(b"\x02")
-        connection.settimeout(2)
+        connection.settimeout(seconds)
         try:
             return connection.recv(1) != b""
         except socket.timeout:
@@ -105,7 +105,7 @@ def main():
         rpc.call(target.address, "Node.UpdateStatus", place.tokens["peer-jwt"], client.context(),
                  NodeID=place.things["peer"], Status="ready")
         rpc.call(target.address, "Keyring.Get", "", server.context(), **for_servers(place)[0][1])
-        if not speaks_raft(target, server.context()) or speaks_raft(target, client.context()):
+        if not speaks_raft(target, server.context(), 2) or speaks_raft(target, client.context(), 8):
             raise Failure(f"{target.name} does not keep Raft to servers")
         calls = for_servers(place) + ([] if options.leader else for_users(place) + attempts_as_node(place))
         cases = [(*thief, *call) for thief in thieves for call in calls]

@@ -13,7 +13,7 @@ import subprocess
 import threading
 import time
 
-from harness import Failure, expect, expect_in, rpc, sandbox, wait
+from harness import Failure, eventually, expect, expect_in, rpc, sandbox, wait
 
 PROGRAMS = None
 START = time.monotonic()
@@ -386,7 +386,8 @@ def as_a_service(stranger):
     clock.write_text("+8d")
     wait("the renewal", lambda: certificate.read_text() != old, 90)
     stranger.clock = ["faketime", "-f", "+15d"]
-    expect_in(stranger.run("nomad", "acl", "token", "self"), "management")
+    # The agent writes the file first, and shows the certificate afterwards.
+    eventually(lambda: expect_in(stranger.run("nomad", "acl", "token", "self"), "management"), 30)
 
 
 def report(text):

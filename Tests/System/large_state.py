@@ -77,13 +77,15 @@ def main():
     options, home = parser.parse_args(), sandbox.enter()
     nomadd, nomad, count = f"{options.bin}/nomadd", f"{options.bin}/nomad", options.count
     first = server(nomadd, 1, "bootstrap_expect = 1")
-    wait("a leader", lambda: first.ask("status/leader"))
+    first.await_root_key()
     subprocess.run([f"{options.bin}/nomad-bench", "scale", "-address", "127.0.0.1:4647", "-jobs", "1", "-count",
                     str(count), "-nodes", str(max(10, count // 30)), "-steps", "list"], check=True)
     # What does not compress makes the archive long enough to be sent, stored and restored in pieces.
     for number in range(200):
         first.ask(f"var/noise/{number}", {"Items": {"noise": random.randbytes(30_000).hex()}}, "PUT")
 
+    # A server that came before the first snapshot would be sent the log instead.
+    wait("a snapshot", lambda: int(first.ask("agent/self")["stats"]["raft"]["last_snapshot_index"]) > 0)
     second = server(nomadd, 2, 'server_join { retry_join = ["127.0.0.1"] }')
     # Only a server that has caught up gets a vote.
     wait("two voters", lambda: sum(one["Voter"] for one in first.ask("operator/raft/configuration")["Servers"]) == 2)

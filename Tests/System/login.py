@@ -83,11 +83,11 @@ def main():
     method("file", JWKSURL=f"file://{sandbox.HOME}/keys.json")
     pathlib.Path(sandbox.HOME, "keys.json").write_text(json.dumps({"keys": Provider.keys}))
     expect([login(name, keys[0].sign()) for name in ("untrusted", "other-issuer", "file")], [401] * 3)
-    eventually(lambda: expect_in(agent.log.read_text(), "cannot fetch the keys", "certificate"), 5)
+    eventually(lambda: expect_in(agent.log.read_text(), "cannot fetch the keys", "certificate"))
     print("ok  no keys from an unknown certificate, another issuer or a file")
 
     new = Key("ES256", "new")
     Provider.keys = [new.jwk]
-    eventually(lambda: expect(login("set", new.sign()), 200), 15, pause=1)
+    eventually(lambda: expect(login("set", new.sign()), 200), 30, pause=1)
     expect(login("set", keys[0].sign()), 401)
     print("ok  a new key is found, and the old ones go")

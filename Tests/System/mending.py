@@ -214,7 +214,7 @@ def a_restore_is_repeated():
     restore = f"nomadd init --from-backup {lost.root}/backup.tar"
     token = printed_tokens(new.run(restore))["c"]
     back.join(token)
-    expect_in(new.attempt("nomad status")[1], "has not found the restored cluster", away.address)
+    eventually(lambda: expect_in(new.attempt("nomad status")[1], "has not found the restored cluster", away.address))
     new.run_job("fresh", 200001, 1)
     expect(len(new.api("/v1/job/fresh/allocations")), 1)
     away.join(token)
@@ -435,7 +435,7 @@ def a_majority_was_only_cut_off():
     wait("the refusal", lambda: any("belongs to cluster" in each.journal.read_text() for each in cluster.servers), 90)
     eventually(lambda: expect(third.voters(), [third.address]))
     for server in (first, second):
-        expect(server.api("/v1/var/later")["Items"], {"value": "acknowledged"})
+        expect(eventually(lambda: server.api("/v1/var/later"))["Items"], {"value": "acknowledged"})
     expect_in(third.join(first.token("server")), "belongs to another cluster")
     cluster.check()
     expect(third.api("/v1/var/later")["Items"], {"value": "acknowledged"})

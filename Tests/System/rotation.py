@@ -14,7 +14,7 @@ import urllib.error
 import urllib.request
 
 import joining
-from harness import Failure, certificates, expect, expect_in, rpc, sandbox, wait
+from harness import Failure, certificates, eventually, expect, expect_in, rpc, sandbox, wait
 from joining import Machine, await_cluster, report, tokens
 
 JOB = """job "stay" {
@@ -284,7 +284,7 @@ def over_the_years():
         set_clock(machine, 3600)
     server.restart()
     wait("the verdict", lambda: "The cluster's CA expires on" in server.nomad("status"), 90, 1)
-    expect_in(server.log.read_text(), "The cluster's CA expires on")
+    eventually(lambda: expect_in(server.log.read_text(), "The cluster's CA expires on"))
     expect(49 < gauge(server, "tls.ca.expiration_seconds") / 86400 < 51, True)
     client.set_up("join", server.token("client"))
     wait("the client", lambda: re.search(r"young-client.*ready", server.nomad("node", "status")), 90, 1)
@@ -294,7 +294,7 @@ def over_the_years():
         set_clock(machine, 3655)
         machine.restart()
     wait("the extended CA", lambda: client.file("tls/ca.pem") != ended, 120)
-    expect_in(wait("a leader", lambda: server.nomad("status")), "The cluster's CA expires on")
+    eventually(lambda: expect_in(server.nomad("status"), "The cluster's CA expires on"))
     wait("the rotation", lambda: "1 of the clients" in rotate(server, "--yes"), 120)
     wait("the verdict to go", lambda: "expires" not in server.nomad("status"), 90, 1)
     for machine in (server, client):

@@ -10,6 +10,8 @@ from harness import eventually, expect, expect_in, rpc, wait
 from harness.websocket import WebSocket
 
 FOLLOWER = 'server {\n  enabled = true\n  server_join { retry_join = ["127.0.0.1"] }\n}\n'
+# The follower gets no vote, so that no election on a busy machine exchanges the two servers' parts.
+ONE_VOTER = 'autopilot { server_stabilization_time = "1h" }\n'
 SMALL = 'audit {\n  sink "file" {\n    rotate_bytes = 40000\n    rotate_max_files = 2\n  }\n}\n'
 RULES = """namespace "default" {
   policy = "write"
@@ -150,7 +152,8 @@ def flooded(follower, ada):
     for number in range(400):
         follower.request(f"/v1/job/{'n' * 150}{number}", method="DELETE")
     only(follower, job="n" * 150 + "399")
-    expect((len(files(follower)), max(file.stat().st_size for file in files(follower)) <= 40000), (5, True))
+    eventually(lambda: expect(len(files(follower)), 5))
+    expect(max(file.stat().st_size for file in files(follower)) <= 40000, True)
     expect({file.stat().st_mode & 0o777 for file in files(follower)}, {0o600})
 
 
@@ -169,8 +172,9 @@ def unwritable(leader, agent, ada, command):
 
 def every_write_and_every_exec_leaves_a_line(programs):
     agent, command = f"{programs}/nomadd", f"{programs}/nomad"
-    leader = start(agent, "leader", "127.0.0.1", SERVER + ACL)
+    leader = start(agent, "leader", "127.0.0.1", SERVER + ACL + ONE_VOTER)
     leader.token = eventually(lambda: leader.ask("acl/bootstrap", method="PUT"))["SecretID"]
+    leader.await_root_key()
     follower = start(agent, "follower", "127.0.0.2", FOLLOWER + ACL + SMALL)
     client = start(agent, "client", "127.0.0.3", CLIENT + ACL)
     follower.token = client.token = leader.token

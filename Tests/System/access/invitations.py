@@ -27,6 +27,7 @@ def an_invitation_gives_no_more_than_its_policy(programs):
     server, laptop = joining.Machine("server1", 1), joining.Machine("laptop", 50)
     server.set_up("init")
     eventually(lambda: server.nomad("namespace", "apply", "shop"))
+    eventually(lambda: server.nomad("var", "put", "-force", "root-key", "is=there"))
     home = pathlib.Path(sandbox.HOME, "ada")
     kept = home / ".config/nomadd/invitation"
 

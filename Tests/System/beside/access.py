@@ -15,7 +15,12 @@ def enable(site):
 
 
 def bootstrap(server):
-    eventually(lambda: server.ask("acl/bootstrap", {"BootstrapSecret": SECRET}))
+    def attempt():
+        # The answer to an earlier attempt may have been lost with its leader.
+        if status(server, "acl/tokens", SECRET) != 200:
+            server.ask("acl/bootstrap", {"BootstrapSecret": SECRET})
+
+    eventually(attempt)
 
 
 def status(agent, path, secret):

@@ -15,6 +15,9 @@ def run(site):
     access.bootstrap(servers[0])
     if not site.check("servers and clients of both form a region", region.form):
         return
+    # One of nomadd's servers may win the first election. Requests that meet its handover can fail.
+    site.check("Nomad's server leads", eventually, lambda: expect(
+        {server.ask("status/leader") for server in servers}, {f"{servers[0].address}:4647"}))
     # A further region of nomadd alone, with a leader and a follower.
     away = [site.server(number, False, [1, 11, 12], 2, "away", home) for number in (11, 12)]
     site.check("service job", region.roll_out)

@@ -7,7 +7,7 @@ import re
 import ssl
 import subprocess
 
-from harness import Agent, eventually, expect, expect_in, sandbox, shell, wait
+from harness import Agent, eventually, expect, expect_in, request, sandbox, shell, wait
 from harness.engines import Engine
 
 NUMBERS = itertools.count()
@@ -116,6 +116,7 @@ def a_task_owns_what_the_agent_writes_for_it(cluster):
     shell(f"mkdir -p {sandbox.HOME}/www/tree && cd {sandbox.HOME}/www && echo hi > tree/a && tar czf tree.tgz tree")
     server = subprocess.Popen(["busybox", "httpd", "-f", "-p", "8000", "-h", f"{sandbox.HOME}/www"])
     artifact = {"GetterSource": f"http://{sandbox.ADDRESS}:8000/tree.tgz", "RelativeDest": "local/deep/er"}
+    eventually(lambda: request(artifact["GetterSource"]))
     script = "cd local/deep && touch b er/b er/tree/b && cat er/tree/a"
     expect(cluster.run(script, task={"Artifacts": [artifact]}), "hi")
     server.kill()

@@ -87,6 +87,8 @@ def the_pause_container_runs_the_agents_own_image(cluster):
         # The container may exit, and kill the command, before that has ended.
         shell(f"docker exec {name} touch /alloc/data/seen || [ $? = 137 ]")
         run.join()
+        # An image cannot be removed while a container of it runs.
+        wait("the end of the pause container", lambda: not shell(f"docker ps -aq --filter name={name[2:]}"))
         return found.strip()
 
     first = image()

@@ -10,7 +10,7 @@ import subprocess
 
 import joining
 from client_access import through_socket
-from harness import Agent, Failure, expect, expect_in, rpc, sandbox, wait
+from harness import Agent, Failure, eventually, expect, expect_in, rpc, sandbox, wait
 
 SCRIPT = "echo $NOMAD_UNIX_ADDR $NOMAD_TOKEN > ../alloc/data/access; while :; do echo tick; sleep 1; done"
 TEMPLATE = '{{ with nomadVar "nomad/jobs/j" }}{{ .password }}{{ end }}'
@@ -61,6 +61,12 @@ class Joined:
         identity = re.search(rb"eyJ[\w-]+\.[\w-]+\.[\w-]+", state)[0].decode()
         task = wait("the task's identity", lambda: self.task_file("alloc/data/access").split()[1:])[0]
         return [secret, identity, task]
+
+    def working_credentials(self):
+        """The same, if all of them work. A new identity reaches the disk a moment after the server has issued it."""
+        found = self.credentials()
+        expect([self.works(token) for token in found], [True] * 3)
+        return found
 
     def works(self, token):
         """Whether a request over HTTPS is taken for its holder's."""
@@ -145,8 +151,7 @@ def a_node_returns_to_a_snapshot_from_before_its_new_secret(cluster):
 
 def a_ban_ends_a_clients_key_and_its_nodes_secret(cluster):
     api, client, allocation = cluster.api, cluster.client, cluster.allocation()
-    stolen = cluster.credentials()
-    expect([cluster.works(token) for token in stolen], [True] * 3)
+    stolen = eventually(cluster.working_credentials)
     thief = ssl.create_default_context(cafile=client.config / "tls/ca.pem")
     thief.check_hostname = False
     thief.load_cert_chain(client.config / "tls/agent.pem", client.config / "tls/agent-key.pem")
@@ -174,7 +179,7 @@ def a_ban_ends_a_clients_key_and_its_nodes_secret(cluster):
     expect([each["ID"] for each in json.loads(cluster.server.nomad("node", "status", "-json"))], [cluster.node])
     expect([cluster.works(token) for token in stolen], [False] * 3)
     wait("the end of the lost task", lambda: api.ask(f"allocation/{allocation}")["ClientStatus"] == "complete", 60)
-    expect([cluster.works(token) for token in cluster.credentials()], [True] * 3)
+    eventually(cluster.working_credentials)
 
 
 ALL = [

@@ -3,6 +3,7 @@ import base64
 import contextlib
 import http.client
 import re
+import select
 import socket
 import threading
 import time
@@ -25,6 +26,7 @@ class Tapped:
         advertised = f'advertise {{\nhttp = "127.0.0.1"\nserf = "127.0.0.1"\nrpc = "{RELAY}"\n}}\n'
         self.server = Agent([f"{options.bin}/nomadd"], "server", "127.0.0.1", SERVER + ACL + advertised).start()
         self.server.token = eventually(lambda: self.server.ask("acl/bootstrap", method="PUT"))["SecretID"]
+        self.server.await_root_key()
         words = options.client or f"{options.bin}/nomadd"
         settings = CLIENT.replace("127.0.0.1", RELAY) + ACL + 'log_level = "debug"\n'
         settings += "limits { http_max_conns_per_client = 0 }\n"
@@ -72,13 +74,15 @@ def a_callers_token_never_reaches_a_node(cluster):
                  f"client/fs/logs/{allocation}?task=t&type=stdout"):
         eventually(lambda: expect((path, status(server, path, server.token)), (path, 200)), 20)
     server.ask(f"client/metadata?node_id={node}", {"Meta": {"a": "b"}})
+    # The command could reach the node's own HTTP port. Once the task prints, it also ignores the signal.
+    eventually(lambda: expect_in(server.run(cluster.command, ["alloc", "logs", allocation]), "tick"))
     server.ask(f"client/allocation/{allocation}/signal", {"Signal": "SIGHUP"})
     expect(execute(server, allocation, server.token), "hello\n")
-    # The command could reach the node's own HTTP port.
-    expect_in(server.run(cluster.command, ["alloc", "logs", allocation]), "tick")
     expect("/v1/client/fs" in cluster.client.log.read_text(), False)
     expect(server.request(f"/v1/agent/monitor?node_id={node}&log_level=trace", is_stream=True)[0], 200)
     server.ask(f"client/allocation/{allocation}/restart", {})
+    wait("the second start", lambda: 2 == sum(
+        event["Type"] == "Started" for event in server.ask(f"allocation/{allocation}")["TaskStates"]["t"]["Events"]))
     expect_in(cluster.heard(), "Allocations.Restart", "Agent.Monitor", "FileSystem.Logs")
     expect(server.token in cluster.heard(), False)
 
@@ -123,23 +127,34 @@ def converse(agent, path, secret):
 
 def a_deleted_token_ends_on_connections_that_are_open(cluster):
     server, allocation = cluster.server, running(cluster.server)
-    rules = 'namespace "default" {\npolicy = "write"\ncapabilities = ["alloc-node-exec"]\n}\nagent { policy = "read" }'
+    rules = """namespace "default" {
+      policy = "write"
+      capabilities = ["alloc-node-exec"]
+      variables { path "watched" { capabilities = ["read"] } }
+    }
+    agent { policy = "read" }"""
     token = make_token(server, "reader", rules)
     secret, shell = token["SecretID"], "%5B%22sh%22,%22-c%22,%22echo%20hi;cat%22%5D"
     streams, queries = {}, []
+    # The queries wait for a variable, because the cluster changes its jobs by itself, as when a deployment ends.
+    server.ask("var/watched", {"Items": {"is": "old"}}, "PUT")
     for agent in (server, cluster.client, cluster.other):
+        code, headers, _ = agent.request("/v1/var/watched", headers={"X-Nomad-Token": secret})
+        expect(code, 200)
+        queries.append(http.client.HTTPConnection(agent.address, 4646, timeout=60))
+        queries[-1].request("GET", f"/v1/var/watched?index={headers['X-Nomad-Index']}",
+                            headers={"X-Nomad-Token": secret})
         for path in (f"client/fs/logs/{allocation}?task=t&type=stdout&follow=true", "agent/monitor",
                      f"client/fs/stream/{allocation}?path=alloc/logs/t.stdout.0", "event/stream?topic=Job&index=1"):
             streams[agent.name, path] = follow(agent, path, secret)
         for path in (f"client/allocation/{allocation}/exec?task=t&ws_handshake=true&command={shell}", "overview/live",
                      "logs/j"):
             streams[agent.name, path] = converse(agent, path, secret)
-        index = server.request("/v1/jobs")[1]["X-Nomad-Index"]
-        queries.append(http.client.HTTPConnection(agent.address, 4646, timeout=60))
-        queries[-1].request("GET", f"/v1/jobs?index={index}", headers={"X-Nomad-Token": secret})
 
+    expect(select.select([query.sock for query in queries], [], [], 0)[0], [])
     server.ask(f"acl/token/{token['AccessorID']}", method="DELETE")
     server.ask("jobs", {"Job": {"ID": "later", "TaskGroups": [{"Name": "g", "Count": 0, "Tasks": [TASK]}]}})
+    server.ask("var/watched", {"Items": {"is": "new"}}, "PUT")
     expect([query.getresponse().status for query in queries], [403] * 3)
     end = time.monotonic() + 40
     for name, read in streams.items():
@@ -153,12 +168,14 @@ def a_deleted_token_ends_on_connections_that_are_open(cluster):
 def one_address_cannot_keep_a_client_from_serving(cluster):
     query = "GET /v1/acl/auth-methods?index=999999&wait=5m HTTP/1.1\r\nHost: a\r\n\r\n"
     with contextlib.ExitStack() as stack:
+        connections = []
         for _ in range(140):
             connection = socket.create_connection((cluster.client.address, 4646), source_address=("127.0.0.7", 0))
             stack.enter_context(connection).sendall(16 * query.encode())
+            connections.append(connection)
         # Only a refusal comes back, and it shows that the address has all that it can get.
-        connection.settimeout(60)
-        expect_in(connection.recv(100).decode(), "429")
+        answered = wait("a refusal", lambda: select.select(connections, [], [], 0)[0])
+        expect_in(answered[0].recv(100).decode(), "429")
         expect(status(cluster.client, "jobs", cluster.server.token), 200)
 
 

@@ -29,15 +29,17 @@ def run_on(site, name, **options):
 def expect_use(site, name):
     run_on(site, name, task=template('{{ key "word" }}'))
     site.await_deployment(name)
-    expect(len(site.consul.healthy(name)), 1)
+    eventually(lambda: expect(len(site.consul.healthy(name)), 1))
     expect([each.read_text() for each in site.clients[name].data.glob("alloc/*/t/local/f")], ["found"])
 
 
 def expect_no_services(site, name, reason):
     eventually(lambda: expect_in(site.clients[name].log.read_text(), reason))
+    # The client warns at the first failure, and gives Consul up at the third.
+    eventually(lambda: expect(site.attributes(name).get("consul.version"), "0.0.0+unavailable"))
     run_on(site, name)
     failed = wait("a failed placement", lambda: [
-        each["FailedTGAllocs"] for each in site.ask(f"job/{name}/evaluations") if each.get("FailedTGAllocs")], 30)
+        each["FailedTGAllocs"] for each in site.ask(f"job/{name}/evaluations") if each.get("FailedTGAllocs")])
     expect_in(str(failed), "consul.version")
     expect(site.allocations(name), [])
 

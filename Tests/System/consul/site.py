@@ -67,6 +67,8 @@ class Site:
             server {{ enabled = true  bootstrap_expect = 1 }}
             {CLIENT % ""}""").start(ENVIRONMENT)
         self.ask = self.agent.ask
+        # The identities of services need it too, and no job is placed until it is there.
+        self.agent.await_root_key()
 
     def attributes(self, name=None):
         for node in self.ask("nodes"):

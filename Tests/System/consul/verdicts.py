@@ -30,7 +30,8 @@ def healthy_counts(site, name, interval):
 
 
 def a_rolling_update_always_leaves_a_healthy_instance(site):
-    expect(healthy_counts(site, "rolling", "10s"), [2, 1, 2, 1, 2])
+    # A first probe may come so soon that nobody sees the instance missing.
+    expect_in([[2, 1, 2, 1, 2], [2, 1, 2], [2]], healthy_counts(site, "rolling", "10s"))
 
 
 def a_version_that_consul_refuses_fails_and_replaces_no_other(site):
@@ -40,8 +41,9 @@ def a_version_that_consul_refuses_fails_and_replaces_no_other(site):
     site.run("refused", 'meta { consul-version = "2" }', 'env { VERSION = "2" }', count=2)
     site.await_deployment("refused", "failed")
     expect_in(site.events("refused"), 'Consul has refused the service "refused"', "consul-version", "reserved")
-    expect(len(site.consul.healthy("refused")), 1)
-    expect_in(" ".join(each["Cause"] for each in site.verdicts("refused")), "Consul has refused")
+    expect([each["JobVersion"] for each in site.allocations("refused") if each["DesiredStatus"] == "run"], [0, 1])
+    eventually(lambda: expect(len(site.consul.healthy("refused")), 1))
+    eventually(lambda: expect_in(" ".join(each["Cause"] for each in site.verdicts("refused")), "Consul has refused"))
 
 
 def an_update_in_place_is_judged_by_its_own_check(site):
@@ -79,7 +81,7 @@ def a_redirect_to_an_error_is_a_failure(site):
 def a_deployment_waits_while_consul_counts_successes(site):
     site.run("counted", check(more="success_before_passing = 8"))
     site.await_deployment("counted")
-    expect(len(site.consul.healthy("counted")), 1)
+    expect([each["Status"] for each in site.consul.local_checks("counted")], ["passing"])
 
 
 def a_key_that_this_consul_lacks_is_refused_by_name(site):
@@ -156,12 +158,12 @@ def the_keys_of_a_service_arrive_in_consul(site):
         }
         """ + check("/missing", "10000h", 'initial_status = "passing"'))
     site.await_deployment("keys")
-    service = site.consul.instances("keys")[0]["Service"]
+    service = wait("the service", lambda: site.consul.instances("keys"))[0]["Service"]
     expect([service[key] for key in ("Tags", "Address", "Kind", "EnableTagOverride", "Weights")],
            [["a", "keys"], "127.0.0.9", "api-gateway", True, {"Passing": 7, "Warning": 3}])
     expect((service["Meta"]["job"], service["TaggedAddresses"]["public"]),
            ("keys", {"Address": "192.0.2.1", "Port": 443}))
-    checks = {each["Name"]: each for each in site.consul.ask("health/checks/keys")}
+    checks = {each["Name"]: each for each in site.consul.local_checks("keys")}
     expect((checks["port"]["Notes"], checks["up"]["Status"]), ("for people", "passing"))
     expect((checks["script"]["Status"], checks["script"]["Output"]), ("warning", "slow\n"))
     site.ask("job/keys", method="DELETE")

@@ -22,7 +22,7 @@ def anonymous_volumes_go_with_their_container(site):
     before = site.engine.volumes()
     named = [{"type": "volume", "source": "kept", "target": "/kept"}]
     site.start("touch /data/f; exit 1", "open", image="database:1", mount=named, group=RESTARTS).end("failed")
-    expect(site.engine.volumes(), sorted([*before, "kept"]))
+    eventually(lambda: expect(site.engine.volumes(), sorted([*before, "kept"])))
     # Somebody removes the container without its volume.
     job = site.start(HOLD, image="database:1").reach()
     wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
@@ -35,7 +35,7 @@ def a_container_that_has_the_tasks_name_is_replaced(site):
     job = site.start("echo ran", beside=[container_task(HOLD, "first") | {"Lifecycle": {"Hook": "prestart"}}]).reach()
     site.engine.ask(f"/containers/create?name={job.container}", {"Image": "busybox:1", "Cmd": ["true"]})
     expect(job.finish().output(), "ran\n")
-    expect(containers_of(site, job), [])
+    eventually(lambda: expect(containers_of(site, job), []))
 
 
 def a_container_that_somebody_has_paused_is_stopped(site):

@@ -39,11 +39,20 @@ def size_of_log(job):
     return os.path.getsize(job.inspect()["LogPath"])
 
 
+def standbys(agent):
+    """The PIDs of the processes that copy output while the agent is away."""
+    return [number for number, line in processes().items() if " container-logs " in line and f"{agent.data}/" in line]
+
+
+def await_standby(job):
+    job.await_start()
+    wait("the standby", lambda: standbys(job.agent))
+
+
 def kill_standby(agent):
-    for number, line in processes().items():
-        if " container-logs " in line and f"{agent.data}/" in line:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(number, signal.SIGKILL)
+    for number in standbys(agent):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(number, signal.SIGKILL)
 
 
 def output_arrives_byte_for_byte(site):
@@ -69,7 +78,7 @@ def a_small_log_of_the_engine_rotates_without_loss(site):
         done; """
     job = site.start(script + HOLD, logging=[{"type": "json-file", "config": [{"max-size": "100k"}]}]).reach()
     expect(size_of_log(job) < 110_000, True)
-    expect(len(list(pathlib.Path(job.inspect()["LogPath"]).parent.glob(".nomadd-log.*"))), 1)
+    eventually(lambda: expect(len(list(pathlib.Path(job.inspect()["LogPath"]).parent.glob(".nomadd-log.*"))), 1))
     expect_numbers(job.finish().bytes(), 20_000)
 
 
@@ -87,6 +96,7 @@ def a_log_out_of_reach_is_followed_through_the_api(site):
     script = f"yes a | head -n 3; echo e >&2; {after('second')}; yes a | head -n 2; {after('third')}; seq 1 3"
     job = site.start(f"{script}; {ending(site)}", "open", logging=[logging])
     eventually(lambda: expect(job.output(), "a\n" * 3))
+    await_standby(job)
     job.agent.kill()
     job.signal("second")
     eventually(lambda: expect(job.output(), "a\n" * 5))
@@ -118,6 +128,8 @@ def numbered_lines_survive_the_death_of_agent_and_engine(site):
         site.await_driver(agent)
 
     eventually(lambda: expect(terminal.output(), "before\r\n"))
+    for each in (job, terminal):
+        await_standby(each)
     # The agent dies while it copies, and then its standby does.
     job.signal("go0")
     wait("the first lines", job.bytes, pause=0.001)
@@ -160,8 +172,7 @@ def output_that_the_engine_has_dropped_is_marked(site):
     job = site.start(f"echo first; {after('second')}; {steps}; echo last; {HOLD}",
                      logging=[{"type": "json-file", "config": [{"max-size": "100k"}]}])
     eventually(lambda: expect(job.output(), "first\n"))
-    wait("the standby", lambda: [line for line in processes().values() if f"{job.agent.data}/" in line
-                                 and " container-logs " in line])
+    await_standby(job)
     job.agent.kill()
     kill_standby(job.agent)
     job.signal("second")

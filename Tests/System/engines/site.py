@@ -185,6 +185,11 @@ class Job:
             raise Failure(f"{self.name} has failed: {self.events()}")
         return self
 
+    def await_start(self):
+        """Waits until the agent has reported the start. A container runs, and prints, a moment before that."""
+        wait(f"the start of {self.name}", lambda: self.allocation()["ClientStatus"] == "running")
+        return self
+
     def signal(self, name):
         """Makes a file in /alloc/data."""
         wait("the directory", (self.directory / "alloc/data").exists)

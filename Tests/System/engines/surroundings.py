@@ -49,6 +49,7 @@ def a_file_that_is_mounted_by_itself_follows_its_template(site):
     def put(word):
         agent.ask("var/mounted", {"Items": {"word": word}}, "PUT")
 
+    agent.await_root_key()
     put("the first")
     text = '{{ with nomadVar "mounted" }}{{ .word }}{{ end }}\n'
     templates = [{"DestPath": path, "EmbeddedTmpl": text, "ChangeMode": "signal", "ChangeSignal": "SIGHUP", "Splay": 0}

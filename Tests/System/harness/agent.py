@@ -9,7 +9,7 @@ import subprocess
 import urllib.parse
 
 from . import sandbox
-from .expectations import Failure
+from .expectations import Failure, eventually
 from .websocket import Closed, WebSocket
 
 
@@ -52,6 +52,17 @@ def fetch(url, body=None, method=None, **options):
     return data.decode()
 
 
+def favour(pid):
+    """Lets the main thread of a process, which is nomadd's loop, run before others. Its threads and tasks gain nothing.
+
+    A leader that gets no processor for half a second steps down, and tests that run side by side can cause that.
+    """
+    # Only root may do this, and an agent that refuses to start may have exited already.
+    with contextlib.suppress(PermissionError, ProcessLookupError):
+        os.sched_setscheduler(pid, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
+        os.setpriority(os.PRIO_PROCESS, pid, -10)
+
+
 class Agent:
     """`program` is the words that start it: nomadd, or Nomad and `agent`, perhaps behind words that wrap it.
 
@@ -89,6 +100,7 @@ class Agent:
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
                 [*self.program, "-config", file], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
+        favour(self.process.pid)
         return self
 
     def kill(self):
@@ -108,6 +120,11 @@ class Agent:
         if status >= 400:
             raise Refusal(f"{self.name}: {path}", status, data.decode(errors="replace"))
         return json.loads(data or "null")
+
+    def await_root_key(self):
+        """The first variable needs a new RSA key, which can take a busy machine longer than a request is held."""
+        eventually(lambda: self.ask("var/root-key", {"Items": {"is": "there"}}, "PUT"))
+        eventually(lambda: self.ask("var/root-key", method="DELETE"))
 
     def converse(self, path, messages, headers=None):
         """Sends short JSON messages over a plain WebSocket of `alloc exec`. Returns the output, and why it closed."""

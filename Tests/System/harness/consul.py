@@ -38,6 +38,10 @@ class Consul:
     def instances(self, service):
         return self.ask(f"health/service/{service}")
 
+    def local_checks(self, service):
+        """The checks as the agent has them now. The catalogue, which the other methods read, follows a moment later."""
+        return [each for each in self.ask("agent/checks").values() if each["ServiceName"] == service]
+
     def healthy(self, service):
         return self.ask(f"health/service/{service}?passing")
 

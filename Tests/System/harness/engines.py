@@ -75,7 +75,8 @@ class Engine:
         # Docker does not start while the number in this file is that of any process.
         pathlib.Path("/run/docker.pid").unlink(missing_ok=True)
         pathlib.Path(SOCKET).unlink(missing_ok=True)
-        self.process = subprocess.Popen(self.words, env=self.environment, **sandbox.log("engine"))
+        # Podman's monitor leaves a file `oom` in its working directory.
+        self.process = subprocess.Popen(self.words, env=self.environment, cwd=self.home, **sandbox.log("engine"))
         wait("the engine", lambda: self.ask("/version"), 180)
 
     def kill(self):

@@ -29,7 +29,10 @@ LENGTHS = {0xc4: "B", 0xc5: "H", 0xc6: "I", 0xd9: "B", 0xda: "H", 0xdb: "I", 0xd
 def unpack(file):
     """Reads one value. Bytes become text."""
     def number(form):
-        return struct.unpack(">" + form, file.read(struct.calcsize(form)))[0]
+        data = file.read(struct.calcsize(form))
+        if len(data) < struct.calcsize(form):
+            raise Failure("the server has hung up")
+        return struct.unpack(">" + form, data)[0]
 
     kind = number("B")
     if kind < 0x80 or kind >= 0xe0:

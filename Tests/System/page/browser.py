@@ -130,7 +130,8 @@ class Browser:
         self.confirm(command)
 
     def downloaded(self, name):
-        return eventually(lambda: (self.downloads / name).read_text(), 20, 0.05)
+        # Chromium may reserve the name with an empty file.
+        return wait(f"the download of {name}", (self.downloads / name).read_text, 40, 0.05)
 
     def settle(self):
         """Waits until the page has all that it asked for."""

@@ -111,6 +111,7 @@ class Cluster:
         """Healthy jobs, and one that crashes, one that does not fit, failing periodic runs and a waiting canary."""
         first = self.first
         self.nodes["pi"].kill()
+        first.await_root_key()
         wait("the node to be missed", lambda: first.ask(f"node/{self.node_id('pi')}")["Status"] == "down")
         spread = 'spread { attribute = "${node.unique.name}" }'
         run(first, job_file("web", count=3, memory=512, top=spread, group=PORT % "web"))
@@ -125,8 +126,11 @@ class Cluster:
         run(first, job_file("report", 'echo "report for $NOMAD_META_month"', group=once,
                             top='type = "batch"\nparameterized {\n meta_required = ["month"]\n}'))
         first.ask("job/backup/periodic/force", {})
+        forced = int(time.time())
         first.ask("var/nomad/jobs/web", {"Items": {"DB_USER": "shop", "DB_PASSWORD": "correct horse"}}, "PUT")
         wait("the first version", lambda: (first.ask("job/api/deployment") or {}).get("Status") == "successful")
+        # A run is named by its second, so two in the same one would be one run.
+        wait("the next second", lambda: int(time.time()) > forced)
         first.ask("job/backup/periodic/force", {})
         run(first, job_file("api", count=2, memory=1024, group=PORT % "api", canaries=1))
         wait("the canary", lambda: first.ask("job/api/deployment")["TaskGroups"]["app"]["HealthyAllocs"] == 1)

@@ -43,6 +43,8 @@ def five_machines(forming, variables, tokens, ban):
     key = re.search(r"admitted a client: name=stolen \S+ key=(\w+)", cluster.servers[2].journal.read_text())[1]
     node = next(node["ID"] for node in first.api("/v1/nodes") if node["Name"] == "stolen")
     ban.run(first, {"5f1c0e7a9b3d2c48": key})
+    for server in cluster.servers:
+        eventually(lambda: server.api(f"/v1/var/nomadd/banned/{key}?stale=true"))
     expect_in(stolen.run(f"nomadd join {named}", 1), "already been used")
     former = (stolen.config / "tls/agent-key.pem").read_text()
     stolen.join(many)

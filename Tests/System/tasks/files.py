@@ -147,6 +147,7 @@ def a_link_out_of_the_tree_still_gives_name_servers(desk):
         ln -sf /run/NetworkManager/resolv.conf /etc/resolv.conf""")
     desk.run(QUICK + task(f"cat /etc/resolv.conf; {FOREVER}", driver="exec"))
     [one] = desk.find("running")
+    becomes(lambda: desk.logs(one), "nameserver 192.0.2.7\n")
     desk.nomad("alloc", "restart", one)
     becomes(lambda: desk.logs(one), "nameserver 192.0.2.7\n" * 2)
 

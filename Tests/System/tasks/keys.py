@@ -373,7 +373,7 @@ def script_checks_run_in_their_task_and_restart_it(desk):
     eventually(lambda: expect([len((shared / name).read_text()) > 3 for name in ("lenient", "patient")], [True] * 2))
     becomes(lambda: [desk.state(one, name)["Restarts"] for name in ("first", "second", "lenient", "patient")],
             [1, 1, 0, 0])
-    expect(sorted(path.name for path in shared.glob("in-*")), ["in-lenient", "in-patient"])
+    becomes(lambda: sorted(path.name for path in shared.glob("in-*")), ["in-lenient", "in-patient"])
 
 
 @shows("check.grpc_service", "check.grpc_use_tls")

@@ -6,9 +6,10 @@ import json
 import os
 import pathlib
 import shutil
+import signal
 import subprocess
 
-from harness import Failure, eventually, expect, expect_in, sandbox, shell
+from harness import Failure, eventually, expect, expect_in, sandbox, shell, wait
 from workloads.desk import becomes, task
 
 from .site import QUICK, block, shows
@@ -92,9 +93,19 @@ def what_others_break_is_repaired(desk):
     reload = f"{flush}; iptables -X; iptables -t nat -X; echo 0 >/proc/sys/net/ipv4/ip_forward"
     change = "iptables-save | sed 's/:8080$/:9/' | iptables-restore; ip link set nomad down"
     files = f"ip netns delete {one}; rm {LEASES}/{own}; iptables -F"
+
+    def repairs():
+        return desk.clients[0].log.read_text().count(f"repaired the network of allocation {one}")
+
     for damage in (reload, change, files, f"ip link delete nomad; {flush}"):
+        earlier = repairs()
+        # A repair between two commands would make the second fail, as when a chain is in use again.
+        desk.clients[0].process.send_signal(signal.SIGSTOP)
         shell(damage)
+        desk.clients[0].process.send_signal(signal.SIGCONT)
         try:
+            # The line comes when the repair has ended. The port answers sooner, and the next damage must not meet it.
+            wait("the repair", lambda: repairs() > earlier, 45)
             answers(8002)
             becomes(rules, before)
             becomes(lambda: [os.path.exists(path) for path in (f"/run/netns/{one}", LEASES / own)], [True, True])
@@ -104,7 +115,6 @@ def what_others_break_is_repaired(desk):
     answers(8002)
     becomes(rules, before)
     expect((address(desk, one), desk.state(one)["Restarts"]), (own, 0))
-    expect_in(desk.clients[0].log.read_text(), f"repaired the network of allocation {one}")
     desk.nomad("job", "stop", desk.job)
     becomes(lambda: traces(one, own), [])
 
@@ -129,8 +139,8 @@ def only_what_nobody_uses_is_removed(desk):
     shell("iptables -A NOMAD-ADMIN -s 192.0.2.1 -j DROP; iptables -A CNI-FORWARD -s 10.88.0.2/32 -j ACCEPT")
     (neighbour, its_address), (ended, ended_address) = attach(NEIGHBOUR, 8004), attach(ENDED, 8005)
     kept = traces(NEIGHBOUR, its_address)
-    for lease in LEASES.iterdir():
-        os.utime(lease, (0, 0))
+    for leased in (its_address, ended_address):
+        os.utime(LEASES / leased, (0, 0))
     ended.communicate()
     becomes(lambda: traces(ENDED, ended_address), [])
     expect(traces(NEIGHBOUR, its_address), kept)

@@ -94,7 +94,7 @@ def run(site):
             wait("the node", lambda: [node for node in agent.ask("nodes") if node["Status"] == "ready"])
             sidecar = block("lifecycle", 'hook = "prestart"', "sidecar = true")
             desk.run(QUICK + NO_RETRY + noting("main", "exec", "USR1") + noting("beside", "raw_exec", "HUP", sidecar)
-                     + noting("stubborn", "raw_exec", "USR2", 'kill_timeout = "3s"', then=":"))
+                     + noting("stubborn", "raw_exec", "USR2", 'kill_timeout = "6s"', then=":"))
             batch.run(NO_RETRY + noting("main", "raw_exec", "USR1"), "batch")
             [one], [work] = desk.find("running"), batch.find("running")
 

@@ -64,6 +64,7 @@ class Site:
         self.agents.append(Agent([f"{programs or self.programs}/nomadd"], name, f"10.77.0.{number}", settings).start())
         wait(f"the node of {name}", lambda: number == sum(
             node["Status"] == "ready" and "exec" in (node["Drivers"] or {}) for node in self.agents[0].ask("nodes")))
+        self.agents[0].await_root_key()
         return self.agents[-1]
 
     def desk(self, job):

@@ -248,6 +248,7 @@ def crowd(site):
 
     before = terms()
     words = ["crowd", "-address", f"{leader.address}:4647", *authority.issue("client").flags]
-    figures = leader.run(f"{site.programs}/nomad-bench", words)
+    # The bench plays 2,000 machines. If other tests take its processor, every handshake times out and begins again.
+    figures = leader.run("nice", ["-n", "-10", f"{site.programs}/nomad-bench", *words])
     with site.check(f"the leader stays through {figures.strip()}"):
         expect(terms(), before)

@@ -3,7 +3,7 @@ import contextlib
 import json
 import signal
 
-from harness import Agent, Authority, eventually, expect, expect_in, sandbox
+from harness import Agent, Authority, Failure, eventually, expect, expect_in, sandbox
 
 
 class Host(Agent):
@@ -32,7 +32,8 @@ class Host(Agent):
         """Waits for a line with all these parts."""
         def attempt():
             lines = [line for line in self.log.read_text().splitlines() if parts[0] in line]
-            expect_in(lines[-1] if lines else "", *parts)
+            if not any(all(part in line for part in parts) for line in lines):
+                raise Failure(f"{self.name} has no line with {parts}, but {lines[-3:]}")
 
         eventually(attempt, 30)
 
@@ -82,7 +83,9 @@ class Site:
                 expect([member["Voter"] for member in members], [True] * len(servers))
             expect([node["Status"] for node in servers[0].ask("nodes")], ["ready"] * len(clients))
             leader = servers[0].ask("status/leader")
-            return next(server for server in servers if leader == f"{server.address}:4647")
+            by_address = {f"{server.address}:4647": server for server in servers}
+            expect_in(list(by_address), leader)
+            return by_address[leader]
 
         return eventually(attempt)
 

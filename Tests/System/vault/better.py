@@ -34,7 +34,7 @@ def a_short_lease_is_not_slow(region):
     task.lines(1)
     region.vault.ask("one/short", {"v": "new", "ttl": "5s"})
     # Five seconds, and time for a busy machine. Nomad takes four minutes.
-    wait("the new value", lambda: task.read("local/v") == "new\n", 12)
+    wait("the new value", lambda: task.read("local/v") == "new\n", 30)
     expect(task.lines(2), ["old", "new"])
 
 

@@ -125,6 +125,8 @@ class Task:
         return (self.folder / "t" / path).read_text()
 
     def restart(self):
+        # A task prints a moment before its client counts it as running.
+        wait(f"the start of {self.job}", lambda: self.state.get("State") == "running")
         self.region.server.ask(f"client/allocation/{self.id}/restart", {})
 
     def stop(self):

@@ -88,7 +88,7 @@ def a_registered_folder_stays(region):
 
 def a_node_is_chosen(region):
     first, second = region.clients
-    expect(region.create("twin", NodePool="edge")["NodeID"], second.id)
+    expect(region.ready(region.create("twin", NodePool="edge"))["NodeID"], second.id)
     refused(lambda: region.create("twin", second), "volume name already exists on this node")
     expect(region.create("twin")["NodeID"], first.id)
     refused(lambda: region.create("y", PluginID="absent"), 'could not place volume "y"', "2 nodes were infeasible")

@@ -12,7 +12,7 @@ import threading
 import time
 import urllib.request
 
-from harness import Failure, expect, expect_in, fetch, processes, shell
+from harness import Failure, eventually, expect, expect_in, fetch, processes, shell
 
 from .desk import FOREVER, NO_RESTART, Desk, becomes, task, template
 
@@ -84,16 +84,18 @@ def templates_follow_a_variable(desk, driver):
     text = 'WORD={{ with nomadVar "nomad/jobs/%s" }}{{ .word }}{{ end }}\n' % desk.job
     desk.nomad("var", "put", f"nomad/jobs/{desk.job}", "word=one")
     desk.run(QUICK % "" + task(f"echo $WORD; {FOREVER}", "main", driver, template(text, "secrets/env", "env = true"))
-             + task(f"trap 'cat $NOMAD_TASK_DIR/file' HUP; {FOREVER}", "signalled", driver,
+             + task(f"trap 'cat $NOMAD_TASK_DIR/file' HUP; echo ready; {FOREVER}", "signalled", driver,
                     template(text, "local/file", 'change_mode = "signal"\nchange_signal = "SIGHUP"')))
     [one] = desk.find("running")
+    becomes(lambda: (desk.logs(one), desk.logs(one, name="signalled")), ("one\n", "ready\n"))
     desk.nomad("var", "put", "-force", f"nomad/jobs/{desk.job}", "word=two")
-    becomes(lambda: (desk.logs(one), desk.logs(one, name="signalled")), ("one\ntwo\n", "WORD=two\n"))
+    becomes(lambda: (desk.logs(one), desk.logs(one, name="signalled")), ("one\ntwo\n", "ready\nWORD=two\n"))
 
 
 def exec_signal_and_restart(desk, driver):
     desk.run(QUICK % "" + task(f"trap 'echo signalled' USR1; echo started; {FOREVER}", driver=driver))
     [one] = desk.find("running")
+    becomes(lambda: desk.logs(one), "started\n")
     script = "cat; echo $NOMAD_TASK_NAME; exit 7"
     expect(desk.nomad("alloc", "exec", "-t=false", one, "/bin/sh", "-c", script, text="in\n", status=7), "in\nmain\n")
     desk.nomad("alloc", "signal", "-s", "SIGUSR1", one)
@@ -110,7 +112,7 @@ def variables_of_the_node(desk, driver):
     [done] = desk.find("complete")
     becomes(lambda: desk.logs(done).split()[:1], ["DC1"])
     if driver != "raw_exec":
-        expect_in(desk.logs(done), f"nameserver {desk.client_of(done).address}")
+        eventually(lambda: expect_in(desk.logs(done), f"nameserver {desk.client_of(done).address}"))
 
 
 def memory_limit(desk, driver):
@@ -136,7 +138,7 @@ def rolling_update_and_revert(desk):
         becomes(desk.versions, [version] * 3)
     desk.nomad("job", "revert", desk.job, "0")
     becomes(desk.versions, [2] * 3)
-    expect([desk.logs(one) for one in desk.find("running", 3)], ["v0\n"] * 3)
+    becomes(lambda: [desk.logs(one) for one in desk.find("running", 3)], ["v0\n"] * 3)
 
 
 def automatic_revert(desk):
@@ -245,8 +247,10 @@ def drain_moves_the_disk(desk):
     desk.run(QUICK % "" + 'ephemeral_disk { migrate = true }\nmigrate { min_healthy_time = "1s" }'
              + task(f"cd $NOMAD_ALLOC_DIR/data; echo $NOMAD_ALLOC_ID >>history; cat history; {FOREVER}"))
     [old] = desk.find("running")
+    becomes(lambda: desk.logs(old).split(), [old])
     node = desk.ask(f"allocation/{old}")["NodeID"]
     expect_in(desk.nomad("node", "drain", "-enable", "-yes", node), "Drain complete")
+    expect(desk.find("complete"), [old])
     [new] = desk.find("running")
     becomes(lambda: desk.logs(new).split(), [old, new])
     expect(desk.client_of(old) == desk.client_of(new), False)
@@ -306,7 +310,7 @@ def all_servers_restart(desk):
     becomes(lambda: [desk.logs(one) for one in before], ["started\n"] * 2)
     desk.nomad("job", "scale", desk.job, "3")
     expect(set(before) < set(desk.find("running", 3)), True)
-    expect([desk.logs(one) for one in before], ["started\n"] * 2)
+    becomes(lambda: [desk.logs(one) for one in before], ["started\n"] * 2)
 
 
 def servers_are_rebuilt_from_a_backup(desk):
@@ -323,7 +327,7 @@ def servers_are_rebuilt_from_a_backup(desk):
     desk.nomad("operator", "snapshot", "restore", backup)
     desk.nomad("job", "scale", desk.job, "2")
     expect(desk.find("running", 2)[0], one)
-    expect(desk.logs(one), "started\n")
+    becomes(lambda: desk.logs(one), "started\n")
 
 
 WITH_EACH_DRIVER = [batch_with_output, restarts_and_rescheduling, order_of_steps, leader_and_kill_timeout,
@@ -339,6 +343,7 @@ OURS_ONLY = [a_broken_log_is_an_error, servers_are_rebuilt_from_a_backup]
 def run(machine, command, is_ours):
     # Otherwise Nomad copies all of /usr for each `exec` task.
     servers, clients = machine.cluster(3, 2, f'client {{ chroot_env {{ "{machine.home}/image/bin" = "/bin" }} }}')
+    servers[0].await_root_key()
 
     def play(scenario, *driver):
         name, start = "-".join([scenario.__name__, *driver]).replace("_", "-"), time.monotonic()

@@ -57,8 +57,12 @@ class Desk:
 
     def find(self, status, count=1, job=None):
         """The IDs of the allocations with this status, oldest first, once there are `count` of them."""
-        becomes(lambda: len(self.allocations(status, job)), count)
-        return [one["ID"] for one in self.allocations(status, job)]
+        def attempt():
+            found = self.allocations(status, job)
+            expect(len(found), count)
+            return [one["ID"] for one in found]
+
+        return eventually(attempt)
 
     def versions(self):
         return sorted(one["JobVersion"] for one in self.allocations("running"))

@@ -6,7 +6,7 @@ import re
 import threading
 import time
 
-from harness import Failure, fetch, processes, shell, wait
+from harness import Failure, eventually, fetch, processes, shell, wait
 
 GROUPS = [("docker", "host"), ("docker", "bridge"), ("exec", "bridge"), ("raw_exec", "bridge")]
 COUNT = 2
@@ -15,7 +15,7 @@ COUNT = 2
 GROUP = """
   group "%(driver)s-%(mode)s" {
     count = %(count)d
-    shutdown_delay = "1s"
+    shutdown_delay = "3s"
     spread { attribute = "${node.unique.id}" }
     update { min_healthy_time = "1s" }
     network {
@@ -104,6 +104,14 @@ def deploy(server, version):
         (each["JobVersion"], each["Status"]) == (version, "successful") for each in server.ask("job/web/deployments")))
 
 
+def ports_in_dns(server, client):
+    """The ports of the SRV records, which must be those of the catalogue."""
+    ports = re.findall(r"= 1 1 (\d+)", shell(f"busybox nslookup -type=srv web.service.nomad {client.address}:4653"))
+    if sorted(map(int, ports)) != sorted(each["Port"] for each in server.ask("service/web")):
+        raise Failure(f"DNS and the catalogue differ: {ports}")
+    return ports
+
+
 def web_servers():
     return {number for number, command in processes().items() if command.startswith("busybox httpd")}
 
@@ -136,9 +144,7 @@ def run(machine):
     say("3 servers and 2 clients are ready")
     deploy(server, 0)
     say(f"v0 is healthy: {COUNT} allocations each of " + ", ".join(f"{driver} ({mode})" for driver, mode in GROUPS))
-    ports = re.findall(r"= 1 1 (\d+)", shell(f"busybox nslookup -type=srv web.service.nomad {clients[0].address}:4653"))
-    if sorted(map(int, ports)) != sorted(each["Port"] for each in server.ask("service/web")):
-        raise Failure(f"DNS and the catalogue differ: {ports}")
+    ports = eventually(lambda: ports_in_dns(server, clients[0]))
     say(f"web.service.nomad has {len(ports)} SRV records")
 
     load = Load(servers)
