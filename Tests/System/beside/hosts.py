@@ -84,6 +84,7 @@ def client_role(number, servers, more=""):
 
 class Host(Agent):
     """A running agent of either program, on a machine of its own."""
+    is_favoured = True
 
     def __init__(self, site, number, is_nomad, role, tls=""):
         self.site, self.number, self.is_nomad, self.role = site, number, is_nomad, role

@@ -28,9 +28,6 @@ class Open:
         self.inside, self.command = sandbox.add_machine("open", "10.0.0.31"), f"{options.bin}/nomad"
         self.agent = Agent([*self.inside, f"{options.bin}/nomadd"], "open", "10.0.0.31", SETTINGS).start()
         wait("a node", lambda: self.agent.ask("nodes"), 120)
-        # The first variable needs a new root key, which can take longer than a request is held.
-        put = [*self.inside, self.command, "var", "put", "-force", f"-address={self.agent.url}", "first", "is=here"]
-        wait("a root key", lambda: subprocess.call(put, **sandbox.log("put")) == 0)
 
     def stop(self):
         self.agent.kill()

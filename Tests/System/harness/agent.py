@@ -68,6 +68,9 @@ class Agent:
 
     `settings` is HCL, or a dictionary for JSON, besides the name, the address and the data directory.
     """
+    # For the servers of a test that an election would fail. Linux may share the processors between sessions first, so
+    # they get a session each as well as `favour`. Busy agents must not have this, or they would starve other tests.
+    is_favoured = False
 
     def __init__(self, program, name, address, settings=""):
         self.program, self.name, self.address, self.settings = program, name, address, settings
@@ -99,8 +102,10 @@ class Agent:
         file = self.write_settings()
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                [*self.program, "-config", file], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
-        favour(self.process.pid)
+                [*self.program, "-config", file], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment,
+                start_new_session=self.is_favoured)
+        if self.is_favoured:
+            favour(self.process.pid)
         return self
 
     def kill(self):
@@ -122,7 +127,7 @@ class Agent:
         return json.loads(data or "null")
 
     def await_root_key(self):
-        """The first variable needs a new RSA key, which can take a busy machine longer than a request is held."""
+        """The first variable needs a new RSA key, which can take a busy machine longer than a request waits."""
         eventually(lambda: self.ask("var/root-key", {"Items": {"is": "there"}}, "PUT"))
         eventually(lambda: self.ask("var/root-key", method="DELETE"))
 

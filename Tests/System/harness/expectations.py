@@ -18,7 +18,10 @@ def expect_in(text, *parts):
 
 
 def eventually(attempt, seconds=90, pause=0.3):
-    """Repeats `attempt` until it does not fail, and returns its result. After `seconds`, the last failure counts."""
+    """Repeats `attempt` until it does not fail, and returns its result. After `seconds`, the last failure counts.
+
+    Looking into an answer that is still null, or for an element that it still lacks, is a failure like any other.
+    """
     end = time.monotonic() + seconds
     while True:
         try:
@@ -26,6 +29,9 @@ def eventually(attempt, seconds=90, pause=0.3):
         except (Failure, OSError) as failure:
             if time.monotonic() > end:
                 raise Failure(f"after {seconds} s: {failure}") from failure
+        except (LookupError, TypeError) as error:
+            if time.monotonic() > end:
+                raise Failure(f"after {seconds} s: {error!r}") from error
         time.sleep(pause)
 
 

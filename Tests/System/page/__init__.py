@@ -33,6 +33,8 @@ def main():
     # Debian's Selenium is installed for Debian's Python.
     sandbox.COMMAND[sandbox.COMMAND.index(sys.executable)] = "/usr/bin/python3"
     os.environ["TMPDIR"] = sandbox.enter()
+    # As root, Chromium raises its own priority. In a session of its own that does not starve the tests beside it.
+    os.setsid()
     if options.pictures:
         os.makedirs(options.pictures, exist_ok=True)
     browser, cluster = Browser(), Cluster(os.path.abspath(f"{options.bin}/nomadd"))

@@ -94,6 +94,8 @@ class Cluster:
         self.program = program
         quick = ' heartbeat_grace = "4s"\n min_heartbeat_ttl = "2s"\n failover_heartbeat_ttl = "30s"\n'
         self.servers = [agent(program, f"server{number}", number, SERVER % (3, quick)) for number in (1, 2, 3)]
+        for server in self.servers:
+            server.is_favoured = True
         sizes = {"atlas": (8000, 8192), "birch": (6000, 4096), "cedar": (4000, 4096), "pi": (1500, 1024)}
         self.nodes = {name: agent(program, name, 11 + index, NODE % size)
                       for index, (name, size) in enumerate(sizes.items())}

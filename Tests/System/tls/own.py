@@ -240,6 +240,7 @@ def crowd(site):
               retry_join = ["127.0.1.1"]
             }}"""
         server.context = site.user.context()
+        server.is_favoured = True
         server.start()
     leader = site.formed(servers)
 
@@ -249,6 +250,6 @@ def crowd(site):
     before = terms()
     words = ["crowd", "-address", f"{leader.address}:4647", *authority.issue("client").flags]
     # The bench plays 2,000 machines. If other tests take its processor, every handshake times out and begins again.
-    figures = leader.run("nice", ["-n", "-10", f"{site.programs}/nomad-bench", *words])
+    figures = leader.run("setsid", ["nice", "-n", "-10", f"{site.programs}/nomad-bench", *words])
     with site.check(f"the leader stays through {figures.strip()}"):
         expect(terms(), before)

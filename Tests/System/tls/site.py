@@ -7,6 +7,8 @@ from harness import Agent, Authority, Failure, eventually, expect, expect_in, sa
 
 
 class Host(Agent):
+    is_favoured = True
+
     def __init__(self, site, name, role, program, region):
         site.count += 1
         address = f"10.0.0.{site.count}"

@@ -37,7 +37,9 @@ class Region:
             if number > 1 and all(servers):
                 role["num_schedulers"] = 0
             address = f"127.0.0.1{number}"
-            self.servers.append(Agent(program(is_nomad), f"s{number}", address, settings(address, server=role)).start())
+            server = Agent(program(is_nomad), f"s{number}", address, settings(address, server=role))
+            server.is_favoured = True
+            self.servers.append(server.start())
             if number == 1:
                 token = eventually(lambda: self.servers[0].ask("acl/bootstrap", {}))["SecretID"]
         for number, is_nomad in enumerate(clients, 1):

@@ -55,6 +55,7 @@ class Host(Agent):
     def __init__(self, machine, name, number, role, wrapper=(), program=None):
         super().__init__([*wrapper, *(program or machine.program)], name, f"10.77.0.{number}", role)
         self.machine = machine
+        self.is_favoured = name.startswith("server")
         shell(f"ip link add {name} up type bridge && ip address add {self.address}/32 dev {name}")
         self.start()
 

@@ -101,7 +101,8 @@ def deploy(server, version):
     } for driver, mode in GROUPS)
     server.ask("jobs", server.parse('job "web" {%s}' % groups))
     wait(f"the deployment of v{version}", lambda: any(
-        (each["JobVersion"], each["Status"]) == (version, "successful") for each in server.ask("job/web/deployments")))
+        (each["JobVersion"], each["Status"]) == (version, "successful") for each in server.ask("job/web/deployments")),
+        240)
 
 
 def ports_in_dns(server, client):
