@@ -46,6 +46,19 @@ def a_container_that_somebody_has_paused_is_stopped(site):
     eventually(lambda: expect([job.allocation()["ClientStatus"], containers_of(site, job)], ["complete", []]))
 
 
+def a_container_that_somebody_has_renamed_is_recovered(site):
+    agent = site.start_agent("renaming")
+    site.agents["renaming"] = agent
+    job = site.start(f"echo ran; {HOLD}", "renaming").reach()
+    wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
+    site.engine.ask(f"/containers/{job.container}/rename?name={job.id}-renamed", method="POST")
+    agent.kill()
+    agent.start()
+    site.await_driver(agent)
+    expect(job.finish().output(), "ran\n")
+    eventually(lambda: expect(containers_of(site, job), []))
+
+
 @shows("docker.gc.container")
 def an_exited_container_stays_if_the_operator_wants_it(site):
     job = site.start("echo ran; exit 3", "particular", group=RESTARTS).end("failed")
@@ -116,4 +129,5 @@ def containers_of_a_lost_data_directory_are_removed_at_the_start(site):
 ALL = [anonymous_volumes_go_with_their_container, a_container_that_has_the_tasks_name_is_replaced,
        an_exited_container_stays_if_the_operator_wants_it, only_the_images_that_the_client_has_pulled_are_removed,
        an_image_whose_tag_has_moved_on_stays_only_if_somebody_else_has_named_it,
-       a_container_that_somebody_has_paused_is_stopped, containers_of_a_lost_data_directory_are_removed_at_the_start]
+       a_container_that_somebody_has_paused_is_stopped, a_container_that_somebody_has_renamed_is_recovered,
+       containers_of_a_lost_data_directory_are_removed_at_the_start]

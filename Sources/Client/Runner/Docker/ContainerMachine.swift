@@ -119,8 +119,9 @@ struct ContainerMachine {
 
   mutating func start() { enter(.preparing) }
 
-  /// `exit` is what the run's record holds.
-  mutating func recover(exit: TaskExit?) {
+  /// `exit` and the container's `id` are what the run's record holds.
+  mutating func recover(exit: TaskExit?, id: String? = nil) {
+    container = id ?? container
     guard let exit else { return enter(.recovering) }
     state = .storing(exit)
     handleExitStored(true)

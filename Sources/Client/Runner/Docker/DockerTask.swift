@@ -60,7 +60,7 @@ final class DockerTask: DriverTask {
   func recover() {
     // An earlier version may have started it.
     if let config = try? DockerConfig(of: specification) { directory.noteMounts(of: config.hostSources) }
-    step { $0.recover(exit: record.exit) }
+    step { $0.recover(exit: record.exit, id: record.container) }
   }
 
   func stop(signal: String, within limit: Interval) { step { $0.stop(signal: signal, within: limit, at: now) } }
@@ -145,7 +145,9 @@ final class DockerTask: DriverTask {
       } catch {
         machine.handleFailure(error)
       }
-    case .start: requireFreePorts { [self] in engine.ask("POST", path + "/start", completion: finish) }
+    case .start:
+      record.note(container: machine.container)
+      requireFreePorts { [self] in engine.ask("POST", path + "/start", completion: finish) }
     case .inspect: engine.ask("GET", path + "/json", completion: finish)
     case .wait: wait = engine.ask("POST", path + "/wait?condition=not-running", within: nil, completion: finish)
     case .remove: engine.remove(container: machine.container, completion: finish)

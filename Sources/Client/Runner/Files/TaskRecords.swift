@@ -45,6 +45,18 @@ struct ContainerRecord {
     guard write("container") else { throw TaskDirectory.failure("write \(path)") }
   }
 
+  /// Anybody may rename a container, so the next agent looks for its ID. If this fails, it looks for the name.
+  func note(container id: String) { _ = write("container \(id)") }
+
+  /// Nil before the container has started and after its exit, and if an earlier version has written the record.
+  var container: String? {
+    let words = (FileBytes.read(path) ?? "").fields(separatedBy: "\n")[0].split(separator: " ")
+    guard words.count == 2, words[0] == "container", words[1].count == 64, words[1].allSatisfy(\.isHexDigit) else {
+      return nil
+    }
+    return String(words[1])
+  }
+
   func store(_ exit: TaskExit) -> Bool { write("ended \(exit.code) \(exit.isOutOfMemory) \(exit.message)") }
 
   var exit: TaskExit? {

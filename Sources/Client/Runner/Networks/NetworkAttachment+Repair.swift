@@ -105,7 +105,8 @@ extension NetworkAttachment {
     record["ownRules"] = .string(FirewallRules.saved(own))
     record["sharedRules"] = .string(
       FirewallRules.saved(own.isEmpty ? [] : firewall.sharedRules(bridge: settings.bridgeName)))
-    record["namespace"] = HostNetwork.inode(of: path).map { .string("\($0)") }
+    // If the file has just been deleted, the former inode is all that can bring it back.
+    if let inode = HostNetwork.inode(of: path) { record["namespace"] = .string("\(inode)") }
   }
 
   /// Without `recordedRules`, all that is known is that the mode `bridge` has rules in two tables.
