@@ -38,11 +38,11 @@ import Workload
     #expect(environment["VAULT_TOKEN"] == nil)
   }
 
-  @Test(arguments: [(["web"], false), (["web", "other"], true)])
-  func `mounts are pinned beside any other container`(names: [String], isExposed: Bool) throws {
+  @Test(arguments: [["web"], ["web", "other"]])
+  func `mounts are pinned beside any other container, and without one`(names: [String]) throws {
     let docker: (String, Tree) = ("Driver", "docker")
     let machine = try AllocationPlayer(TestAllocation(tasks: names.map { ($0, [docker]) })).machine
-    #expect(try TaskPreparation(machine, machine.tasks[0].task, Self.host).hasExposedPaths == isExposed)
+    #expect(try TaskPreparation(machine, machine.tasks[0].task, Self.host).hasExposedPaths)
   }
 
   @Test(arguments: ["CONSUL_HTTP_AUTH", "NOMAD_HTTP_AUTH", "BACKUP_KEY"])

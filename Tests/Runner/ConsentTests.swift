@@ -31,11 +31,14 @@ import Workload
     "mount": hostMounts, "mounts": hostMounts, "tmpfs": [list("/a,b")], "volume_driver": [.text("local")],
     "logging": [
       logging("path", "/srv/log"), logging("syslog-address", "unix:///srv/log"), logging("PATH", "/srv/log"),
-      logging("path=/srv/log", "x"),
+      logging("path=/srv/log", "x"), .map(["type": .text("passthrough")]),
     ],
     "devices": [device("/dev/sda"), device("/dev/dri/../sda"), device("/dev"), device("/srv/link")],
     "privileged": [.bool(true)], "oom_score_adj": [.integer(-1)], "cap_add": [list("sys_admin"), list("ALL")],
-    "ulimit": [.map(["rtprio": .text("0:99")]), .map(["nice": .text("-1")]), .map(["RTPRIO": .text("99")])],
+    "ulimit": [
+      .map(["rtprio": .text("0:99")]), .map(["nice": .text("-1")]), .map(["RTPRIO": .text("99")]),
+      .map(["größe": .text("1")]),
+    ],
     "runtime": [.text("other")], "security_opt": [list("seccomp=unconfined"), list("apparmor:unconfined")],
     "pid_mode": [.text("host")], "ipc_mode": [.text("host")], "uts_mode": [.text("host")],
     "userns_mode": [.text("host")], "userns": [.text("host")], "cgroupns": [.text("host"), .text("container:other")],
@@ -128,6 +131,18 @@ import Workload
     try request.requirePlainMounts(in: body)
     request.podmanVersion = 4
     #expect(((try? request.requirePlainMounts(in: body)) != nil) == (path == "/a b"))
+  }
+
+  @Test(arguments: ["/dev/a:b", "/dev/a"], ["PathOnHost", "PathInContainer"])
+  func `no path of a device brings fields of its own to Podman`(path: String, field: String) throws {
+    var request = ContainerRequest(
+      specification: TaskSpecification(id: Self.id), config: try DockerConfig(["image": .text("busybox")]),
+      settings: DockerSettings(), directory: TaskDirectory("/data", Self.id), readFile: { _ in nil })
+    let device = JSONObject(members: [.init(name: field, value: .string(path))])
+    let body: JSONValue = ["HostConfig": ["Devices": [.object(device)]]]
+    try request.requirePlainMounts(in: body)
+    request.podmanVersion = 4
+    #expect(((try? request.requirePlainMounts(in: body)) != nil) == (path == "/dev/a"))
   }
 
   @Test func `every key is declared once`() {

@@ -72,8 +72,6 @@ public struct ServerConfiguration: Sendable {
   public var clientsAwaitedUntil: WallTime?
   /// How long clients are awaited. A time that lies further ahead was stored under a wrong clock, and is ignored.
   public static let clientsAwaitedFor = Interval.minutes(15)
-  /// When `init --from-backup` made this cluster; nil if it did not.
-  var restoredAt: WallTime? { clientsAwaitedUntil.map { $0 - Self.clientsAwaitedFor } }
 
   public init(region: RegionConfiguration) { self.region = region }
 }

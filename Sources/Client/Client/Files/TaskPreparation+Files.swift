@@ -40,11 +40,9 @@ extension TaskPreparation {
     return artifact
   }
 
-  /// Whether a sibling could move a directory that is about to be mounted. Even a container with only the default
-  /// mounts can, because its image decides where they land. `raw_exec` has access to the host anyway.
-  var hasExposedPaths: Bool {
-    group.tasks.count > 1 && group.tasks.contains { DriverCapabilities(of: $0.driver).fileSystem != .host }
-  }
+  /// Whether another task could move a directory that is about to be mounted. That need not be a sibling: an earlier
+  /// run may have passed an open directory to another job. `raw_exec` has access to the host anyway.
+  var hasExposedPaths: Bool { group.tasks.contains { DriverCapabilities(of: $0.driver).fileSystem != .host } }
 
   func mounts() throws(TaskFailure) -> [TaskMount] {
     guard !task.volumeMounts.isEmpty else { return [] }

@@ -54,6 +54,13 @@ extension ContainerRequest {
           .driver, "Podman cannot mount \(path.quoted), which has a comma, a quote or a control character; rename it")
       }
     }
+    // The fields of a device go the same way, with colons between them.
+    for device in body["HostConfig"]?["Devices"]?.array ?? [] {
+      for path in [device["PathOnHost"]?.string, device["PathInContainer"]?.string].compactMap(\.self)
+      where path.utf8.contains(UInt8(ascii: ":")) {
+        throw TaskFailure(.driver, "Podman cannot add the device \(path.quoted), which has a colon; use another name")
+      }
+    }
   }
 
   /// Whether the job itself mounts something at this path. Its file then takes the place of nomadd's, since the engines

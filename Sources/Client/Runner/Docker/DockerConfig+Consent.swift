@@ -22,8 +22,10 @@ extension DockerConfig {
     if let score = numbers["oom_score_adj"], score < 0 {
       throw .withoutConsent("the score \(score) is not allowed", key: "oom_score_adj")
     }
-    // With these a process can raise its priority until nothing else runs. The engine ignores their case.
-    for (name, text) in limits where ["rtprio", "nice"].contains(where: name.lowercased().hasSuffix) {
+    // With these a process can raise its priority until nothing else runs. Engines fold the case of a name by rules
+    // of their own, so only names in ASCII are judged.
+    for (name, text) in limits
+    where !name.allSatisfy(\.isASCII) || ["rtprio", "nice"].contains(where: name.lowercased().hasSuffix) {
       guard text.fields(separatedBy: ":").contains(where: { Int64($0) != 0 }) else { continue }
       throw .withoutConsent("the limit \(name.quoted) is not allowed", key: "ulimit")
     }
@@ -54,6 +56,10 @@ extension DockerConfig {
   private func refuseHostFiles(in directory: TaskDirectory) throws(TaskFailure) {
     if hostArchive.isAbsolutePath, AllocationPath(host: hostArchive, allocation: directory.allocation) == nil {
       throw .withoutConsent("the archive \(hostArchive.quoted) is not allowed", key: "image", driver: "podman")
+    }
+    // With these drivers of Podman, the task gets the engine's own standard output.
+    if let logType, logType.lowercased().hasPrefix("passthrough") || !logType.allSatisfy(\.isASCII) {
+      throw .withoutConsent("the log driver \(logType.quoted) is not allowed", key: "logging")
     }
     for (name, value) in logOptions where Self.namesHostFile(logOption: name, value) {
       throw .withoutConsent("the option \(name.quoted) is not allowed", key: "logging")

@@ -144,9 +144,7 @@ extension PlanningService {
     let recorded = core.replica.state.lastLaunch(of: job.key)?.wall
     // A time in the future comes from a wrong clock, and must not keep the job waiting until then.
     let now = core.now.wall
-    // A backup does not know which launches were made after it, so those before the restore are not made up for.
-    let restored = [core.replica.replacedAt, core.configuration.restoredAt]
-    let last = ([recorded, job.submitTime] + restored).compactMap { $0 }.filter { !$0.isAhead(of: now) }.max()
+    let last = [recorded ?? job.submitTime, job.submitTime].filter { !$0.isAhead(of: now) }.max()
     launches[job.key] = NextLaunch(schedule, after: recorded?.isAhead(of: now) == true ? now : last ?? now)
   }
 
