@@ -33,6 +33,8 @@ import Wire
 
   @Test func `a client does not return to the lost servers while the recovered one is away`() {
     loseMajority()
+    // Machines that were suspended have not noticed that server 1 has left them.
+    for server in others { server.list = [1, 2, 3] }
     let polls = others.map { $0.count(.nodeGetClientAllocations) }
     world.kill(1)
     world.run(.minutes(30))
@@ -47,6 +49,16 @@ import Wire
     next.addServer(2, list: [2, 3]).raftCluster = "first"
     next.run(.minutes(30))
     #expect(!next.client.status.isRegistered && next.count(.nodeGetClientAllocations) == 0)
+  }
+
+  @Test func `a client that is younger than the recovery does not go to the founding servers`() {
+    let young = World(World.configuration([1, 2]))
+    young.addServer(1, list: [1]).raftCluster = "second"
+    young.run(.seconds(5))
+    young.addServer(2, list: [2, 3]).raftCluster = "state"
+    young.kill(1)
+    young.run(.minutes(30))
+    #expect(young.client.persisted.raftCluster == "second")
   }
 
   @Test func `it returns once the recovered server has joined them`() {

@@ -296,7 +296,8 @@ final class FakeServer {
     if holds.contains(method) { return }
     if garbles { return rpc.respond(to: id, at: now, effects: &effects) { $0.pack("garbage") } }
     if let error = errors[method] { return rpc.fail(id, error: error, at: now, effects: &effects) }
-    if !raftCluster.isEmpty, body.contains("\(ClusterMismatch.raftField)".utf8), !body.contains(raftCluster.utf8) {
+    let key = "\(ClusterMismatch.raftField)".packed
+    if !raftCluster.isEmpty, body.contains(key), !body.contains(key + raftCluster.packed) {
       let refusal = ClusterMismatch(cluster: "state", raftCluster: raftCluster, servers: list.map(World.address))
       return rpc.fail(id, error: refusal.text, at: now, effects: &effects)
     }

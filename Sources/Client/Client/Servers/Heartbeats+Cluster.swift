@@ -51,7 +51,14 @@ extension Heartbeats {
 
   /// Whether `other` was recovered from the client's cluster, as far as the client can tell.
   func isRecovery(_ other: ClusterMismatch, _ core: ClientCore) -> Bool {
-    other.cluster == core.persisted.cluster && !core.persisted.formerRaftClusters.contains(other.raftCluster)
+    other.cluster == core.persisted.cluster && !isPredecessor(other, core)
+  }
+
+  /// Whether the client's cluster was recovered from `other`. A client that is younger than the recovery knows the
+  /// founding cluster all the same, because only there the two IDs are equal.
+  private func isPredecessor(_ other: ClusterMismatch, _ core: ClientCore) -> Bool {
+    other.cluster == core.persisted.cluster
+      && (other.raftCluster == other.cluster || core.persisted.formerRaftClusters.contains(other.raftCluster))
   }
 
   /// After a round in which no server accepted the node: true if the client gives up its cluster for one that answered.
@@ -62,7 +69,7 @@ extension Heartbeats {
     let mayBeAlive = failures.contains { if case .refusal = $0.cause { true } else { false } }
     for failure in failures {
       guard case .otherCluster(let other?) = failure.cause,
-        let reason = reasonToFollow(other, mayBeAlive: mayBeAlive, core)
+        let reason = reasonToFollow(other, at: failure.address, mayBeAlive: mayBeAlive, core)
       else { continue }
       effects.log.log(
         .warn, ClientCore.logModule, "moving to another cluster",
@@ -77,9 +84,13 @@ extension Heartbeats {
   }
 
   /// Nil if the client stays. `mayBeAlive`: a server has answered that may be of the client's own cluster.
-  private func reasonToFollow(_ other: ClusterMismatch, mayBeAlive: Bool, _ core: ClientCore) -> String? {
+  private func reasonToFollow(_ other: ClusterMismatch, at address: SocketAddress, mayBeAlive: Bool, _ core: ClientCore)
+    -> String?
+  {
     if isRecovery(other, core), !mayBeAlive || isCutOff(core) { return "it was recovered from this client's cluster" }
     if isRedirected { return mayBeAlive ? nil : "the operator named its servers" }
+    // Lost servers that wake up still list the recovered one, so only that one itself can say that it has joined them.
+    if isPredecessor(other, core), !core.persisted.servers.contains(address) { return nil }
     // Without most of its addresses, the old cluster cannot have a quorum.
     let hasTakenOver = core.persisted.servers.count(where: other.servers.contains) * 2 > core.persisted.servers.count
     return hasTakenOver ? "it has the addresses of this client's servers" : nil
