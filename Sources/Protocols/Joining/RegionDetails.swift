@@ -11,6 +11,8 @@ public struct RegionDetails: Record, Hashable, Sendable {
   public var raftCluster = ""
   /// For a server: the ID of the server that answers.
   public var serverID = ""
+  /// For a server: its name, without the region.
+  public var serverName = ""
   /// For a server: the Raft configuration; empty before the first quorum.
   public var members: [AgentIdentity] = []
   /// For a server: the Raft addresses of the servers that gossip shows alive, by their names without the region.
@@ -42,6 +44,7 @@ public struct RegionDetails: Record, Hashable, Sendable {
     field("RaftCluster", &raftCluster, .omitEmpty)
     field("ReplicationToken", &replicationToken, .omitEmpty)
     field("ServerID", &serverID, .omitEmpty)
+    field("ServerName", &serverName, .omitEmpty)
     field("StateCluster", &stateCluster, .omitEmpty)
   }
 

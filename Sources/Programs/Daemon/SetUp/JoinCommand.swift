@@ -261,12 +261,12 @@ struct JoinCommand {
   }
 
   /// Throws if a running server has this one's name, which this one would take from it at its next restart. Gossip
-  /// goes on showing a server that has moved or was replaced, so the other one has to answer. Call it while this
-  /// machine's agent is paused.
+  /// goes on showing a server that has moved or was replaced, and another may have its address by now, so the
+  /// other one has to say its name itself. Call it while this machine's agent is paused.
   private func checkName(_ admission: ReceivedGrant, _ credential: JoinDialer.Credential) throws {
     let name = inquiry.given.name
     guard let address = admission.grant.details?.addressesByName[name].flatMap({ SocketAddress($0) }),
-      try inquiry.serverID(at: address, credential, key: admission.key) != nil
+      try inquiry.details(at: address, credential, key: admission.key)?.serverName == name
     else { return }
     throw StartFailure(
       sentence: "the running server at \(address) has the name \(name.quoted) too; repeat this command with --name "
@@ -291,7 +291,7 @@ struct JoinCommand {
     if let listed = admission.grant.details?.members.first(where: { $0.id == former.id }),
       listed.address != identity?.address, let address = SocketAddress(listed.address)
     {
-      former.isCopy = try inquiry.serverID(at: address, credential, key: admission.key) == identity?.id
+      former.isCopy = try inquiry.details(at: address, credential, key: admission.key)?.serverID == identity?.id
     }
     if SmallFile.exists(secrets.copyFile.path) { former.isCopy = true }
     switch former.fate(in: admission.grant.details) {

@@ -98,11 +98,12 @@ struct JoinInquiry {
     }
   }
 
-  /// The ID of the server that answers at `address` itself; nil if none does.
-  func serverID(at address: SocketAddress, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> String? {
+  /// What the server at `address` itself says; nil if none answers there.
+  func details(at address: SocketAddress, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> RegionDetails?
+  {
     let dialer = try ask(credential, key: key, patience: .zero, at: [address])
     guard case .success(let grant) = dialer.outcome, dialer.server == address else { return nil }
-    return grant.details?.serverID
+    return grant.details
   }
 
   /// Where the server on this machine listens.

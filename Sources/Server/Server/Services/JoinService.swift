@@ -163,6 +163,7 @@ extension ServerMachine {
     details.stateCluster = core.replica.state.cluster?.clusterID ?? ""
     details.raftCluster = core.region.raft.cluster ?? ""
     details.serverID = core.configuration.region.id
+    details.serverName = core.configuration.region.serverName
     details.members = servers.map { AgentIdentity(id: $0.id, address: $0.address) }
     for entry in core.region.directory.localAlive {
       details.addressesByName[Overview.Cluster.name(entry.gossipName, in: entry.region)] = "\(entry.address)"
