@@ -193,9 +193,12 @@ import Workload
     StreamPiece.encode(Array(saved[reader.offset...]), isLast: true, into: &upload)
     #expect(launches(afterSleeping: .hours(1)) == 1)
 
+    let restoredAt = server.now.wall
     let stream = server.open(.operatorSnapshotRestore, [:], as: "").stream
     server.drive { $0.sendStream(stream, upload, at: $1, effects: &$2) }
     #expect(launches(afterSleeping: .zero) == 0)
+    // The state itself says so, for the next leader. Launches that are missed from here on are made up for.
+    #expect(try #require(server.state.lastLaunch(of: JobKey(id: "web"))).wall >= restoredAt)
     #expect(launches(afterSleeping: .hours(1)) == 1)
   }
 

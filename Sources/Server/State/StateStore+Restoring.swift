@@ -19,4 +19,19 @@ extension StateStore {
       _ = apply(index: lastIndex + 1, entry.bytes, waking: &watches)
     }
   }
+
+  /// Prepares a backup for its restore at `now`. The launches of periodic jobs that were due since the backup may have
+  /// been made, so they count as made. False if that changes nothing.
+  @discardableResult
+  public mutating func skipLaunches(until now: WallTime) -> Bool {
+    var earlier: [PeriodicLaunch] = []
+    for position in 0..<work.launches.count where work.launches[at: position].time.wall < now {
+      earlier.append(work.launches[at: position])
+    }
+    for var launch in earlier {
+      launch.time = GoTime(now)
+      work.launches.store(launch)
+    }
+    return !earlier.isEmpty
+  }
 }

@@ -68,6 +68,7 @@ struct BackupSeed {
     // A state with records that only Nomad can write out again stays as it is.
     if state.canSnapshot {
       state.awaitNodes(in: given.region, at: Loop.wallNow())
+      state.skipLaunches(until: Loop.wallNow())
       bytes = storage.snapshots.makeSpool()
       try state.writeSnapshot { piece in
         bytes.append(piece)

@@ -10,8 +10,6 @@ struct Replica: Sendable {
   var state: StateStore
   /// Stays the same for as long as `state` changes only by log entries, and so cannot go back. See `NodeDigest`.
   var epoch: UInt64 = 0
-  /// When `state` was last replaced by a snapshot that another server or an operator has sent.
-  var replacedAt: WallTime?
   var watches = WatchTable()
   /// The state is wrong: this server answers no reads, leads only if nobody else can, and asks for another.
   var isDoubted = false

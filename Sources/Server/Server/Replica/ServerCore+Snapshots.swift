@@ -121,7 +121,6 @@ extension ServerCore {
     replica.snapshots.isNoOp = replica.snapshots.isEncoding
     pending.release(through: replica.appliedIndex)
     replica.epoch &+= 1
-    replica.replacedAt = now.wall
     replica.watches.wakeAll()
     replica.watches.journal.restart()
     return true

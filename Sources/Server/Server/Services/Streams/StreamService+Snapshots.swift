@@ -209,8 +209,8 @@ extension StreamService {
     guard let archive = tasks[id]?.archive else { return }
     tasks[id]?.archive = Spool()
     isArchiving = true
-    core.offLoop("unpack") { [empty = effects.makeSpool()] in
-      Result { try UnpackedSnapshot(archive, into: empty) }
+    core.offLoop("unpack") { [empty = effects.makeSpool(), spare = effects.makeSpool(), now = core.now.wall] in
+      Result { try UnpackedSnapshot(archive, into: empty, spare: spare, at: now) }
     } then: { server, result, effects in
       server.streams.unpacked(result, for: id, &server.core, &effects)
     }
@@ -299,12 +299,24 @@ struct UnpackedSnapshot: Sendable {
   let state: Box<StateStore>
 
   /// Everything that can be wrong with an archive is found here, before anything is touched. Blocks.
-  init(_ archive: Spool, into empty: Spool) throws {
+  ///
+  /// `spare` is an empty spool too, for a state that has to be written anew because it has periodic jobs.
+  init(_ archive: Spool, into empty: Spool, spare: Spool, at now: WallTime) throws {
     var bytes = empty
     let metadata = try SnapshotArchive.read(archive) { piece in
       bytes.append(piece)
       bytes.spill()
     }
-    (self.bytes, state) = (bytes, Box(try StateStore(snapshot: bytes, index: metadata.index.value)))
+    var state = try StateStore(snapshot: bytes, index: metadata.index.value)
+    // A state with records that only Nomad can write out again stays as it is.
+    if state.canSnapshot, state.skipLaunches(until: now) {
+      bytes = spare
+      try state.writeSnapshot { piece in
+        bytes.append(piece)
+        bytes.spill()
+      }
+    }
+    self.bytes = bytes
+    self.state = Box(state)
   }
 }
