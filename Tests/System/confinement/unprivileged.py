@@ -29,8 +29,8 @@ def an_agent_that_may_not_mount_passes_on_no_source_that_a_sibling_can_replace(c
     own = {"Templates": [{"DestPath": "local/conf", "EmbeddedTmpl": "mine"}]}
     script = "cat /conf; echo; grep -c ' /alloc/logs ' /proc/self/mounts"
     expect(cluster.run(script, "docker", own, beside=[SIBLING], volumes=["local/conf:/conf"]).split(), ["mine", "0"])
-    # A task that is alone has nobody to race with.
-    expect(cluster.run(script, "docker", own, volumes=["local/conf:/conf", "../alloc/data:/x"]).split(), ["mine", "1"])
+    # A task that is alone may have passed the directory to another job.
+    expect_in(cluster.run("true", "docker", volumes=["../alloc/data:/x"]), "failed: ", "may not mount")
 
 
 def a_containers_own_ports_take_none_from_a_program_of_the_host(cluster):
