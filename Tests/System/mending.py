@@ -94,6 +94,7 @@ def servers_return():
     first, second, third = cluster.servers
     before = third.journal.read_text().count("Log data will stream")
     expect_in(third.join(first.token("server")), "is in the cluster")
+    expect_in(third.run(f"nomadd join {first.token('server')} --name {second.name}", 1), "with --name")
     expect(third.journal.read_text().count("Log data will stream"), before)
 
     third.kill()

@@ -225,7 +225,9 @@ struct JoinCommand {
     if !grant.gossipKey.isEmpty, try !isPresent || setUp.configuration().gossipKey == nil {
       try setUp.useGossipKey(grant.gossipKey)
     }
-    if !isPresent {
+    if isPresent {
+      try checkName(admission, credential, unlessHeldBy: identity()?.id)
+    } else {
       var origin = ServerOrigin(hasFormed: grant.bootstrapExpect == 0, region: grant.region)
       origin.clientsAwaitedUntil = grant.details?.clientsAwaitedUntil ?? 0
       origin.servers = try setUp.useGossipAddresses(grant.servers)
@@ -262,11 +264,14 @@ struct JoinCommand {
 
   /// Throws if a running server has this one's name, which this one would take from it at its next restart. Gossip
   /// goes on showing a server that has moved or was replaced, and another may have its address by now, so the
-  /// other one has to say its name itself. Call it while this machine's agent is paused.
-  private func checkName(_ admission: ReceivedGrant, _ credential: JoinDialer.Credential) throws {
+  /// other one has to say its name itself. `own` is the ID of this machine's agent, unless that is paused.
+  private func checkName(
+    _ admission: ReceivedGrant, _ credential: JoinDialer.Credential, unlessHeldBy own: String? = nil
+  ) throws {
     let name = inquiry.given.name
     guard let address = admission.grant.details?.addressesByName[name].flatMap({ SocketAddress($0) }),
-      try inquiry.details(at: address, credential, key: admission.key)?.serverName == name
+      let holder = try inquiry.details(at: address, credential, key: admission.key), holder.serverName == name,
+      holder.serverID != own
     else { return }
     throw StartFailure(
       sentence: "the running server at \(address) has the name \(name.quoted) too; repeat this command with --name "
