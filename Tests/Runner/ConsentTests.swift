@@ -27,11 +27,13 @@ import Workload
 
   /// For each key that needs consent, values that need it.
   private static let reaching: [String: [DriverValue]] = [
-    "volumes": [list("/srv:/a"), list("../..:/a"), list("local:/a:ro,unusual"), list("local:/a:rshared")],
+    "volumes": [
+      list("/srv:/a"), list("../..:/a"), list("local:/a:ro,unusual"), list("local:/a:rshared"), list("local:/a:U"),
+    ],
     "mount": hostMounts, "mounts": hostMounts, "tmpfs": [list("/a,b")], "volume_driver": [.text("local")],
     "logging": [
       logging("path", "/srv/log"), logging("syslog-address", "unix:///srv/log"), logging("PATH", "/srv/log"),
-      logging("path=/srv/log", "x"), .map(["type": .text("passthrough")]),
+      logging("path=/srv/log", "x"), logging("driver", "x"), .map(["type": .text("passthrough")]),
     ],
     "devices": [device("/dev/sda"), device("/dev/dri/../sda"), device("/dev"), device("/srv/link")],
     "privileged": [.bool(true)], "oom_score_adj": [.integer(-1)], "cap_add": [list("sys_admin"), list("ALL")],

@@ -50,7 +50,7 @@ extension DockerConfig {
   /// is writable even if the container has it read-only.
   fileprivate static let inwardPropagation: Set<String> = ["", "private", "rprivate", "slave", "rslave"]
   private static let plainVolumeOptions = inwardPropagation.union([
-    "ro", "rw", "z", "Z", "nocopy", "noexec", "nosuid", "nodev", "cached", "delegated", "consistent", "U",
+    "ro", "rw", "z", "Z", "nocopy", "noexec", "nosuid", "nodev", "cached", "delegated", "consistent",
   ])
 
   private func refuseHostFiles(in directory: TaskDirectory) throws(TaskFailure) {
@@ -82,6 +82,8 @@ extension DockerConfig {
   private static func namesHostFile(logOption name: String, _ value: String) -> Bool {
     // Podman 4.3.1 ignores the case of a name, and ends it at the first `=`. So only the plain spelling is judged.
     guard name.utf8.allSatisfy("abcdefghijklmnopqrstuvwxyz0123456789-_.".utf8.contains) else { return true }
+    // Podman takes this option for the log driver itself.
+    if name == "driver" { return true }
     let pathNames = ["*path", "*-file", "*-cert", "*-key"]
     if name != "max-file", DockerSettings.matches(name, pathNames) { return true }
     return DockerSettings.matches(value.lowercased(), ["unix:*", "unixgram:*"])
