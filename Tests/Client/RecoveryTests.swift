@@ -69,6 +69,17 @@ import Wire
     #expect(world.client.persisted.raftCluster == "first" && world.client.persisted.servers.count == 3)
   }
 
+  @Test func `it returns also where it reaches that server at another address than the advertised one`() {
+    let tunnelled = World(World.configuration([9]))
+    let server = tunnelled.addServer(9, list: [1])
+    server.raftCluster = "second"
+    tunnelled.run(.seconds(5))
+    server.raftCluster = "state"
+    server.list = [1, 2, 3]
+    tunnelled.run(.minutes(1))
+    #expect(tunnelled.client.persisted.raftCluster == "state")
+  }
+
   @Test(arguments: [(14, "first"), (50, "second")])
   func `it waits for an election, but not for servers that never get a leader`(seconds: Int64, cluster: String) {
     for server in others {

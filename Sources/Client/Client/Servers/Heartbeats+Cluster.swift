@@ -90,7 +90,7 @@ extension Heartbeats {
     if isRecovery(other, core), !mayBeAlive || isCutOff(core) { return "it was recovered from this client's cluster" }
     if isRedirected { return mayBeAlive ? nil : "the operator named its servers" }
     // Lost servers that wake up still list the recovered one, so only that one itself can say that it has joined them.
-    if isPredecessor(other, core), !core.persisted.servers.contains(address) { return nil }
+    if isPredecessor(other, core), address != acceptedAt, !core.persisted.servers.contains(address) { return nil }
     // Without most of its addresses, the old cluster cannot have a quorum.
     let hasTakenOver = core.persisted.servers.count(where: other.servers.contains) * 2 > core.persisted.servers.count
     return hasTakenOver ? "it has the addresses of this client's servers" : nil

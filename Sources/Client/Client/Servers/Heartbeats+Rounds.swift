@@ -201,6 +201,7 @@ extension Heartbeats {
     if kind == .heartbeat || losses == 0 { backoff.reset() }
     givesUpAt = nil
     hasAcceptedSessions = true
+    acceptedAt = address
     core.status.nodeCount = max(0, Int(response.numNodes))
     // The answer may be older than a push that overtook it.
     if lastPushAt.map({ $0 < core.now - latency }) ?? true {

@@ -32,7 +32,9 @@ struct Heartbeats: Sendable {
   var losses = 0
   /// The start of the first round that has failed since a server last accepted the node.
   var failingSince: Instant?
-  /// How often servers have refused the node's secret since then.
+  /// Where a server last accepted it. Behind NAT that is none of the advertised addresses.
+  var acceptedAt: SocketAddress?
+  /// How often servers have refused the node's secret since it was last accepted.
   var secretRefusals = 0
   /// When `retry_max` is exhausted; nil once a server has answered.
   var givesUpAt: Instant?
