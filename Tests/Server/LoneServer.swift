@@ -12,7 +12,7 @@ import Wire
 /// A single-server cluster whose disk and planner respond immediately; the test controls its clock.
 final class LoneServer {
   private(set) var machine: ServerMachine
-  private var now = Moment(
+  private(set) var now = Moment(
     instant: .start + .seconds(1), wall: WallTime(unixNanoseconds: 1_800_000_000_000_000_000))
   private var effects = Effects(seed: 1, minimumLogLevel: .error)
   private let disk = MemoryLog()

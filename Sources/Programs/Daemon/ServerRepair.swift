@@ -3,6 +3,7 @@ import Configuration
 import Crypto
 import Durable
 import Raft
+import Reactor
 import Server
 
 /// Opens a server's directory, and deals with whatever is damaged in it before Raft sees any of it.
@@ -236,7 +237,9 @@ struct ServerRepair {
       configurationIndex: 1, cluster: try found.summary.cluster(recoveredAs: members))
     let snapshots = try SnapshotStore(directory: directory + "/raft/snapshots")
     var bytes = snapshots.makeSpool()
-    try found.state.writeSnapshot { piece in
+    var state = found.state
+    state.skipLaunches(until: Loop.wallNow())
+    try state.writeSnapshot { piece in
       bytes.append(piece)
       bytes.spill()
     }
