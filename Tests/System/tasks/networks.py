@@ -155,6 +155,7 @@ def networks_go_with_a_lost_data_directory(desk):
 
     def wipe():
         shell(f"ip netns pids {one} | xargs kill -9; umount {agent.data}/alloc/*/*/secrets")
+        shell(f"umount --recursive {agent.data}/alloc/.mounts.*/*")
         eventually(lambda: shutil.rmtree(agent.data))
 
     restart(agent, wipe)

@@ -315,6 +315,8 @@ struct UnpackedSnapshot: Sendable {
         bytes.append(piece)
         bytes.spill()
       }
+      // A spool tells only its reader that the disk was full, and that must not be Raft.
+      try bytes.forEachPiece { _ in }
     }
     self.bytes = bytes
     self.state = Box(state)
