@@ -208,6 +208,11 @@ public final class SecureScenario: Scenario {
     simulation.wait(upTo: .seconds(90))
     simulation.jumpClock(of: victim, by: .hours(24) * -days)
     if simulation.random.chance(0.5) { simulation.restart(victim, within: .seconds(2)) }
+    // Its open connections make it a member, but a command that dials it needs a certificate for the right time.
+    simulation.demand("a current certificate", within: Self.recoveryTime, step: .seconds(1)) {
+      let certificate = try? Certificate.all(inPEM: victim.credentials?.files[.certificate] ?? "").first
+      return certificate?.isCurrent(at: simulation.moment(victim).wall) == true ? nil : "\(victim.plan.name) has none"
+    }
   }
 
   // MARK: The operator
