@@ -28,6 +28,54 @@ import Workload
     story.simulation.demandSuccess("PUT", "/v1/operator/snapshot", backup)
   }
 
+  private func runPeriodic(_ id: String, _ schedule: String) {
+    story.simulation.runJob(
+      id, type: "batch", tasks: [.batch], job: #""Periodic": {"Spec": "\#(schedule)", "SpecType": "cron"},"#)
+  }
+
+  /// While the disk is busy with another write, a launch and the restore's barrier gather in one batch. So the planner
+  /// is free for the next launch in the very turn in which the restore can begin.
+  @Test func `nothing that was decided from the former state is written on top of a restore`() throws {
+    let server = story.servers[0]
+    let backup = backUp()
+    // Otherwise the launch's evaluation would come before the next launch.
+    let pause = #"{"PauseEvalBroker": true}"#
+    story.simulation.demandSuccess("PUT", "/v1/operator/scheduler/configuration", Array(pause.utf8))
+    for number in 0..<3 { runPeriodic("later\(number)", "* * * * * * *") }
+    let fraction = story.simulation.moment(server).wall.unixNanoseconds % 1_000_000_000
+    story.run(.nanoseconds(1_900_000_000 - fraction))
+    server.diskHangsUntil = story.simulation.now + .seconds(2)
+    _ = story.simulation.request(server, "PUT", "/v1/namespace", #"{"Name": "other"}"#)
+    story.run(.milliseconds(500))
+    restore(backup)
+    story.run(.seconds(5))
+    var jobs: [String] = []
+    state?.forEachJob { jobs.append($0.key.id) }
+    #expect(jobs == [])
+    #expect(state?.workCounts.allocations == 0 && state?.workCounts.evaluations == 0)
+  }
+
+  @Test(arguments: [false, true])
+  func `a restore under a slow clock repeats no launch`(restartsServer: Bool) throws {
+    let server = story.servers[0]
+    let parent = JobKey(id: "report")
+    runPeriodic(parent.id, "*/2 * * * *")
+    let backup = backUp()
+    try story.wait("a launch", within: .minutes(3)) { state?.children(of: parent).isEmpty == false }
+    story.run(.seconds(10))
+    story.simulation.jumpClock(of: server, by: .seconds(-100))
+    restore(backup)
+    if restartsServer {
+      story.simulation.crash(server)
+      story.simulation.start(server)
+    }
+    story.run(.seconds(20))
+    story.simulation.jumpClock(of: server, by: .seconds(100))
+    story.run(.seconds(20))
+    #expect(state?.children(of: parent).count == 0)
+    try story.wait("the next launch", within: .seconds(80)) { state?.children(of: parent).count == 1 }
+  }
+
   @Test func `a volume that was deleted after the backup does not stay ready`() throws {
     let volume = #"{"Volume": {"Name": "data", "PluginID": "mkdir", "NodeID": "\#(client.nodeID)"}}"#
     client.process?.machine.setVolumePlugins(

@@ -43,6 +43,14 @@ extension ServerMachine {
     return true
   }
 
+  /// Replaces the state in the log and in memory in one step, between which no service runs. Precondition: `drainRaft`
+  /// has nothing to do.
+  mutating func installRestore(_ effects: inout Effects) -> Bool {
+    guard streams.installRestore(&core, &effects) else { return false }
+    _ = drainRaft(&effects)
+    return true
+  }
+
   private mutating func apply(_ entries: [LogEntry], _ effects: inout Effects) {
     let couldSnapshot = core.replica.state.canSnapshot
     for entry in entries {

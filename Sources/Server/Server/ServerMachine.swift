@@ -194,8 +194,8 @@ public struct ServerMachine: ~Copyable {
   mutating func settle(_ effects: inout Effects) {
     while true {
       let worked =
-        core.region.settle(&effects) || drainRegion(&effects) || drainRaft(&effects) || serveDeferred(&effects)
-        || drainRPC(&effects) || jobs.drafts.resumeNext(&core)
+        core.region.settle(&effects) || drainRegion(&effects) || drainRaft(&effects) || installRestore(&effects)
+        || serveDeferred(&effects) || drainRPC(&effects) || jobs.drafts.resumeNext(&core)
         || keyring.takeOrders(&core, &effects) || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked || volumes.advance(&planning, &core, &effects) { continue }
       // All requests of this turn are proposed: they travel together.

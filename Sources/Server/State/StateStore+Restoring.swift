@@ -21,17 +21,19 @@ extension StateStore {
   }
 
   /// Prepares a backup for its restore at `now`. The launches of periodic jobs that were due since the backup may have
-  /// been made, so they count as made. False if that changes nothing.
+  /// been made, so they count as made. So do those that `former` records, which lie ahead if the clock is slow. False
+  /// if that changes nothing.
   @discardableResult
-  public mutating func skipLaunches(until now: WallTime) -> Bool {
-    var earlier: [PeriodicLaunch] = []
-    for position in 0..<work.launches.count where work.launches[at: position].time.wall < now {
-      earlier.append(work.launches[at: position])
+  public mutating func skipLaunches(until now: WallTime, replacing former: StateStore? = nil) -> Bool {
+    var changed: [PeriodicLaunch] = []
+    for position in 0..<work.launches.count {
+      var launch = work.launches[at: position]
+      let time = max(now, former?.lastLaunch(of: launch.key)?.wall ?? now)
+      guard launch.time.wall < time else { continue }
+      launch.time = GoTime(time)
+      changed.append(launch)
     }
-    for var launch in earlier {
-      launch.time = GoTime(now)
-      work.launches.store(launch)
-    }
-    return !earlier.isEmpty
+    for launch in changed { work.launches.store(launch) }
+    return !changed.isEmpty
   }
 }

@@ -160,6 +160,9 @@ extension PlanningService {
     let now = core.now.wall
     let due = launches.filter { $0.value.time <= now && !core.isChanging($0.key) }
     guard let (key, next) = due.min(by: { ($0.value.time, $0.key) < ($1.value.time, $1.key) }) else { return false }
+    // The recorded launch was ahead of a slow clock when this one was scheduled, and may have covered it.
+    noteLaunch(of: key, core)
+    guard launches[key]?.time == next.time else { return true }
     // A late launch counts as now, so that it covers all missed launches.
     let time = now - next.time > .seconds(1) ? now : next.time
     launches[key] = NextLaunch(next.schedule, after: time)

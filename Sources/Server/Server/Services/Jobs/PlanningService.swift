@@ -99,6 +99,9 @@ struct PlanningService: Service {
   // MARK: Leadership
 
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
+    // These are empty unless a restore has replaced the state under this leader.
+    let formerLaunches = launches
+    for caller in dryRuns.callers { core.fail(caller, "the state was restored while planning; try again", &effects) }
     self = PlanningService()
     followClock(core)
     core.replica.watches.trackChanges(true)
@@ -119,6 +122,12 @@ struct PlanningService: Service {
     state.forEachJob { job in
       scheduleLaunch(of: job, core)
       if job.type == .system, !job.isStopped { systemJobs.insert(job.key) }
+    }
+    // The restored state was prepared a moment ago, and does not know what has been launched since.
+    for (key, former) in formerLaunches {
+      if let next = launches[key], next.time <= former.last {
+        launches[key] = NextLaunch(next.schedule, after: former.last)
+      }
     }
     isDrainDue = !draining.isEmpty
     collectAt = core.now.instant + core.configuration.retention.interval

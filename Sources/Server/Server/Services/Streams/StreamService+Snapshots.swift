@@ -209,8 +209,10 @@ extension StreamService {
     guard let archive = tasks[id]?.archive else { return }
     tasks[id]?.archive = Spool()
     isArchiving = true
-    core.offLoop("unpack") { [empty = effects.makeSpool(), spare = effects.makeSpool(), now = core.now.wall] in
-      Result { try UnpackedSnapshot(archive, into: empty, spare: spare, at: now) }
+    let empty = effects.makeSpool()
+    let spare = effects.makeSpool()
+    core.offLoop("unpack") { [former = core.replica.state, now = core.now.wall] in
+      Result { try UnpackedSnapshot(archive, into: empty, spare: spare, replacing: former, at: now) }
     } then: { server, result, effects in
       server.streams.unpacked(result, for: id, &server.core, &effects)
     }
@@ -238,36 +240,47 @@ extension StreamService {
     startQueued(&core, &effects)
   }
 
-  /// Entries up to `index` are applied: continues with the restores that waited for them.
+  /// Entries up to `index` are applied: answers the restores that a majority now has.
   mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
     guard !restores.isEmpty else { return }
-    for waited in restores.keys.filter({ $0 <= index }).sorted() {
-      guard let restore = restores.removeValue(forKey: waited) else { continue }
-      guard let snapshot = restore.snapshot else {
-        answerRestore(restore.task, &core, &effects)
-        continue
-      }
-      var state = snapshot.state.value
-      defer { core.discard(state) }
-      // Change nothing if the caller has disconnected.
-      guard let task = tasks[restore.task], task.stage != .ending else { continue }
-      // An upload can last for longer than its token. From here on the snapshot's own tokens count.
-      guard task.grant == nil || reader(of: restore.task, &core) != nil else {
-        failStream(restore.task, 403, Permission.denied, &core, &effects)
-        continue
-      }
-      tasks[restore.task]?.grant = nil
-      do throws(RaftError) {
-        let confirmed = try core.region.raft.restore(
-          snapshot.bytes, above: LogIndex(state.lastIndex), at: core.now.instant, effects: &effects)
-        state.move(to: core.region.raft.snapshotIndex.value)
-        core.replica.snapshots.checked = Box(state)
-        restores[confirmed] = PendingRestore(task: restore.task)
-      } catch {
-        let busy = "the leader is busy with another restore or with its log; nothing was changed, try again"
-        failRestore(restore.task, error == .busy ? busy : error.text, &core, &effects)
-      }
+    for (waited, restore) in restores.sorted(by: { $0.key < $1.key }) where waited <= index && restore.snapshot == nil {
+      restores[waited] = nil
+      answerRestore(restore.task, &core, &effects)
     }
+  }
+
+  /// Hands Raft a snapshot whose barrier is applied. False if there is none.
+  ///
+  /// From here until `.restoreSnapshot` is handled, the log belongs to the new state and the services still see the
+  /// former one, so whatever they wrote would land on top of the restore. The caller therefore has no other event of
+  /// Raft pending, and handles that one next.
+  mutating func installRestore(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+    guard !restores.isEmpty else { return false }
+    let applied = core.replica.appliedIndex
+    guard let barrier = restores.filter({ $0.key <= applied && $0.value.snapshot != nil }).keys.min(),
+      let restore = restores.removeValue(forKey: barrier), let snapshot = restore.snapshot
+    else { return false }
+    var state = snapshot.state.value
+    defer { core.discard(state) }
+    // Change nothing if the caller has disconnected.
+    guard let task = tasks[restore.task], task.stage != .ending else { return true }
+    // An upload can last for longer than its token. From here on the snapshot's own tokens count.
+    guard task.grant == nil || reader(of: restore.task, &core) != nil else {
+      failStream(restore.task, 403, Permission.denied, &core, &effects)
+      return true
+    }
+    tasks[restore.task]?.grant = nil
+    do throws(RaftError) {
+      let confirmed = try core.region.raft.restore(
+        snapshot.bytes, above: LogIndex(state.lastIndex), at: core.now.instant, effects: &effects)
+      state.move(to: core.region.raft.snapshotIndex.value)
+      core.replica.snapshots.checked = Box(state)
+      restores[confirmed] = PendingRestore(task: restore.task)
+    } catch {
+      let busy = "the leader is busy with another restore or with its log; nothing was changed, try again"
+      failRestore(restore.task, error == .busy ? busy : error.text, &core, &effects)
+    }
+    return true
   }
 
   private mutating func answerRestore(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
@@ -301,7 +314,7 @@ struct UnpackedSnapshot: Sendable {
   /// Everything that can be wrong with an archive is found here, before anything is touched. Blocks.
   ///
   /// `spare` is an empty spool too, for a state that has to be written anew because it has periodic jobs.
-  init(_ archive: Spool, into empty: Spool, spare: Spool, at now: WallTime) throws {
+  init(_ archive: Spool, into empty: Spool, spare: Spool, replacing former: StateStore, at now: WallTime) throws {
     var bytes = empty
     let metadata = try SnapshotArchive.read(archive) { piece in
       bytes.append(piece)
@@ -309,7 +322,7 @@ struct UnpackedSnapshot: Sendable {
     }
     var state = try StateStore(snapshot: bytes, index: metadata.index.value)
     // A state with records that only Nomad can write out again stays as it is.
-    if state.canSnapshot, state.skipLaunches(until: now) {
+    if state.canSnapshot, state.skipLaunches(until: now, replacing: former) {
       bytes = spare
       try state.writeSnapshot { piece in
         bytes.append(piece)
