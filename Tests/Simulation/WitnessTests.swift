@@ -1,9 +1,10 @@
 import Base
 import Server
-import Simulator
 import State
 import Testing
 import Wire
+
+@testable import Simulator
 
 /// Two full servers, and a witness at a third site.
 @Suite struct WitnessTests {
@@ -54,6 +55,31 @@ import Wire
     #expect(!story.logs("this server is a witness, transferring leadership").isEmpty)
   }
 
+  @Test(arguments: UInt64(1)...3)
+  func `a leader that cannot replicate does not win again beside a witness`(_ seed: UInt64) throws {
+    let (story, witness) = try formed(seed: seed)
+    try story.wait("a leader that is no witness") { story.leader.map { $0 !== witness } ?? false }
+    let faulty = try #require(story.leader)
+    // With an odd seed the other full server lacks an entry, so that only the witness can win.
+    let other = try #require(story.servers.first { $0 !== faulty && $0 !== witness })
+    if !seed.isMultiple(of: 2) {
+      story.simulation.isolate([other.number])
+      try story.register(1, through: faulty)
+    }
+    try story.expectOneElection(afterLargePacketsOf: faulty)
+  }
+
+  @Test(arguments: UInt64(1)...3)
+  func `a leader that cannot replicate does not win again beside one that has given way`(_ seed: UInt64) throws {
+    let story = Story(seed: seed)
+    try story.form()
+    let first = try #require(story.leader)
+    first.diskHangsUntil = story.simulation.now + .seconds(22)
+    story.run(.seconds(25))
+    try story.wait("another leader") { story.leader.map { $0 !== first } ?? false }
+    try story.expectOneElection(afterLargePacketsOf: try #require(story.leader))
+  }
+
   @Test func `a leaving server does not hand over to the witness`() throws {
     let (story, witness) = try formed()
     let fourth = story.addServer("s3", join: [story.servers[0]])
@@ -83,5 +109,22 @@ import Wire
     }
     story.simulation.start(leader)
     try story.wait("it leads no longer") { leader.server?.region.raft.role == .leader }
+  }
+}
+
+extension Story {
+  /// The leader's link drops large packets while a large write waits, so its log is the longest of all.
+  fileprivate func expectOneElection(afterLargePacketsOf faulty: VirtualAgent) throws {
+    faulty.dropsLargePacketsUntil = simulation.now + .minutes(5)
+    let namespace = #"{"Name": "large", "Meta": {"padding": "\#(String(repeating: "x", count: 5000))"}}"#
+    _ = simulation.request(faulty, "PUT", "/v1/namespace", namespace)
+    run(.milliseconds(100))
+    simulation.heal()
+    try wait("it gives way") { faulty.server?.region.raft.role != .leader }
+    let leadsAgain = simulation.run(for: .seconds(20), step: .milliseconds(10)) {
+      faulty.server?.region.raft.role == .leader
+    }
+    #expect(!leadsAgain)
+    #expect(try request(#require(leader), "PUT", "/v1/namespace", namespace).status == 200)
   }
 }

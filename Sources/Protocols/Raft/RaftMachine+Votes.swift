@@ -10,7 +10,7 @@ extension RaftMachine {
     let candidate = address(of: request.header, or: request.candidate)
     let standing = standing(of: request.header, address: candidate, request.lastIndex, request.lastTerm)
     if standing == .unknown { return refuseVote(token) }
-    if let leader, leader.address != candidate, !request.leadershipTransfer {
+    if let leader = followedLeader(at: now), leader.address != candidate, !request.leadershipTransfer {
       effects.log.log(
         .warn, "nomad.raft", "rejecting vote request since we have a leader",
         ["from": candidate, "leader": leader.address])
@@ -47,7 +47,7 @@ extension RaftMachine {
   mutating func handleRequestPreVote(_ request: RequestPreVoteRequest, _ token: ReplyToken, at now: Instant) {
     let candidate = address(of: request.header, or: "")
     let standing = standing(of: request.header, address: candidate, request.lastIndex, request.lastTerm)
-    let hasOtherLeader = leader != nil && leader?.address != candidate
+    let hasOtherLeader = followedLeader(at: now).map { $0.address != candidate } ?? false
     let granted =
       standing == .voter && !hasOtherLeader && request.term >= term && promisedUntil.map { now >= $0 } ?? true
       && isUpToDate(request.lastIndex, request.lastTerm)
@@ -70,6 +70,14 @@ extension RaftMachine {
   }
 
   // MARK: Helpers
+
+  /// The leader for whose sake other candidates are refused. A follower forgets a silent leader when it stands for
+  /// election itself. One that stands last does that late, and must not keep the others from winning until then, so it
+  /// refuses them only for the `heartbeatTimeout` that it has promised.
+  private func followedLeader(at now: Instant) -> RaftLeader? {
+    guard role == .follower, isElectionDelayed, let lastContact else { return leader }
+    return now - lastContact < pace.heartbeatTimeout ? leader : nil
+  }
 
   private enum Standing { case voter, nonvoter, unknown }
 

@@ -31,6 +31,8 @@ struct RaftMachine {
   var markedIndex: LogIndex = 0
   /// When a server that is not leader starts an election.
   var electionDeadline: Instant
+  /// Whether `electionDeadline` lets the other servers go first.
+  var isElectionDelayed = false
   /// When a leader last reached us successfully.
   var lastContact: Instant?
   /// The timeouts currently in effect on this server.
@@ -208,7 +210,8 @@ struct RaftMachine {
   static let lastFactor = 4
 
   mutating func restartElectionTimer(at now: Instant, effects: inout Effects) {
-    let shortest = pace.heartbeatTimeout * (standsLast || now < yieldsUntil ? Self.lastFactor : 1)
+    isElectionDelayed = standsLast || now < yieldsUntil
+    let shortest = pace.heartbeatTimeout * (isElectionDelayed ? Self.lastFactor : 1)
     electionDeadline = now + effects.random.interval(shortest, shortest + (timings.timeoutSpread ?? shortest))
   }
 

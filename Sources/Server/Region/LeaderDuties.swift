@@ -98,6 +98,7 @@ extension RegionMachine {
       departed = [:]
     case .leaderChanged(let leader):
       if let leader {
+        if leader.address != lastLeader { leaderBeforeLast = lastLeader }
         lastLeader = leader.address
         effects.log.log(.info, "nomad.raft", "leader known", ["address": leader.address])
       } else {

@@ -30,7 +30,8 @@ extension RegionMachine {
   }
 
   /// Raft ID of the voter that should lead after this server: the best that answers, and of those the one with the
-  /// longest log.
+  /// longest log. A leader that stands last hands over at once after an election, and avoids the server that it has
+  /// replaced, which may have given way because it cannot replicate.
   var successor: String? { successorProgress?.id }
 
   private var successorProgress: RaftPeerProgress? {
@@ -38,7 +39,9 @@ extension RegionMachine {
       peer.isVoter && peer.lastContact < raft.heartbeatTimeout
     }
     let best = peers.map { aptitude($0.id) }.max()
-    return peers.filter { aptitude($0.id) == best }.max { $0.matchIndex < $1.matchIndex }
+    let candidates = peers.filter { aptitude($0.id) == best }
+    let preferred = candidates.filter { !$0.isStalled && !(raft.standsLast && $0.address == leaderBeforeLast) }
+    return (preferred.isEmpty ? candidates : preferred).max { $0.matchIndex < $1.matchIndex }
   }
 
   /// Decides again whether others should lead rather than this server. The last leader does not count: if there is an

@@ -55,6 +55,8 @@ public struct RegionMachine {
   var nameVerdict: (verdict: NameVerdict, at: Instant)?
   /// Address of the leader that was known last.
   var lastLeader: String?
+  /// Address of the other leader that was known before that one.
+  var leaderBeforeLast: String?
   var announcement: Announcement
   /// What `announce(expiries:)` was last given.
   var expiries = ""
