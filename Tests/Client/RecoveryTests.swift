@@ -61,6 +61,25 @@ import Wire
     #expect(young.client.persisted.raftCluster == "second")
   }
 
+  @Test(arguments: [("lost.100", "own.200"), ("lost", "own.200"), ("recovered.300", "recovered.300")])
+  func `a client that has seen no other cluster follows only to a later generation`(other: String, chosen: String) {
+    let young = World(World.configuration([1, 2]))
+    young.addServer(1, list: [1]).raftCluster = "own.200"
+    young.run(.seconds(5))
+    young.addServer(2, list: [2, 3]).raftCluster = other
+    young.kill(1)
+    young.run(.minutes(30))
+    #expect(young.client.persisted.raftCluster == chosen)
+  }
+
+  @Test func `a generation is above the former one, whatever the clock says`() {
+    let now = WallTime(unixNanoseconds: 500_000_000_000)
+    #expect(RecoveryGeneration.raftCluster("new", succeeding: "founders", at: now) == "new.500")
+    #expect(RecoveryGeneration.raftCluster("new", succeeding: "old.900", at: now) == "new.901")
+    #expect(RecoveryGeneration.raftCluster("new", succeeding: "old.7", at: nil) == "new.8")
+    #expect(RecoveryGeneration.raftCluster("new", succeeding: "old.\(Int64.max)", at: now) == "new.\(Int64.max)")
+  }
+
   @Test func `it returns once the recovered server has joined them`() {
     loseMajority()
     recovered.raftCluster = "first"

@@ -3,9 +3,10 @@ import concurrent.futures
 import itertools
 import shutil
 import ssl
+import time
 
 from harness import eventually, expect, expect_in, wait
-from harness.host import Host, form, printed_tokens, sleepers
+from harness.host import JOB, Host, form, printed_tokens, sleepers
 from harness.parts import run_parts
 
 
@@ -425,6 +426,52 @@ def the_lost_servers_return():
         eventually(lambda: expect(server.api("/v1/var/theirs")["Items"], {"value": "acknowledged"}))
 
 
+def a_cluster_is_recovered_twice():
+    """A recovery makes up for no periodic launch, and a client that has missed the first of two knows the later one"""
+    cluster = form(3, 1)
+    *lost, kept = cluster.servers
+    client = cluster.clients[0]
+    due = int(time.time()) + 8
+    periodic = time.strftime('periodic { crons = ["%S %M %H * * * *"] }\n  group', time.gmtime(due))
+    job = JOB.format(name="daily", type="batch", seconds=0).replace("group", periodic)
+    (kept.root / "daily.hcl").write_text(job)
+    kept.ask("nomad job run daily.hcl")
+    eventually(lambda: kept.api("/v1/job/daily?stale=true"))
+
+    def recover():
+        kept.run("nomadd operator raft recover -data-dir /var/lib/nomadd -yes")
+        kept.start()
+
+    for machine in (client, *cluster.servers):
+        machine.kill()
+    latest = max(due, time.time())
+    wait("the launch to be due", lambda: time.time() > latest + 1)
+    recovered_at = int(time.time())
+    recover()
+    for server in lost:
+        server.join(kept.ask("nomadd join-token server").strip())
+    eventually(lambda: expect(len(kept.voters()), 3), 180, 1)
+    launches = [int(job["ID"].rpartition("-")[2]) for job in kept.api("/v1/jobs?prefix=daily/")]
+    expect([launch for launch in launches if launch >= recovered_at], [])
+
+    for server in cluster.servers:
+        server.kill()
+    recover()
+    client.start()
+    cluster.servers = [kept]
+    cluster.check()
+
+    for machine in (kept, client):
+        machine.kill()
+    for server in lost:
+        server.start()
+    lost[0].ask("nomad var put theirs value=acknowledged")
+    client.start()
+    wait("the refusal", lambda: "is a server of another cluster" in client.journal.read_text().rpartition("==>")[2])
+    kept.start()
+    cluster.check()
+
+
 def a_majority_was_only_cut_off():
     """A server that is recovered alone leaves the writes of a majority as they are, and `join` brings it back"""
     cluster = form(3, 0)
@@ -447,4 +494,4 @@ def main():
         a_server_is_not_what_the_others_think, a_single_machine_is_copied, a_majority_was_only_cut_off,
         regions_are_connected_again, servers_return, a_blocked_server, a_moving_server_is_killed, inits_are_killed,
         joins_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated, clients_are_copied_or_damaged,
-        wrong_clocks, the_lost_servers_return, an_old_image_is_started])
+        wrong_clocks, the_lost_servers_return, a_cluster_is_recovered_twice, an_old_image_is_started])

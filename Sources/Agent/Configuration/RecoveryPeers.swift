@@ -90,7 +90,8 @@ public enum RecoveryPeers {
       case ("address", .text(let text)): address = try Self.address(text, at: item.value.place)
       case ("non_voter", .boolean(let flag)): isVoter = !flag
       case ("cluster", .text(let text)):
-        guard text.utf8.count == 36 else {
+        // The UUID may be followed by a `RecoveryGeneration`.
+        guard text.utf8.prefix(while: { $0 != UInt8(ascii: ".") }).count == 36, text.utf8.count <= 64 else {
           throw ConfigurationError("the cluster is no UUID; run `nomadd operator raft recover` again", at: item.place)
         }
         cluster = text

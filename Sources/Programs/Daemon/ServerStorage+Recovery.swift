@@ -2,7 +2,9 @@ import Base
 import Configuration
 import Crypto
 import Durable
+import RPC
 import Raft
+import Reactor
 import Server
 import State
 import Wire
@@ -52,8 +54,11 @@ extension ServerStorage {
         sentence: "\(file.path): this server has no log and no snapshot, so there is nothing to recover; remove the "
           + "file and let the server join, or put it on a server that has the data")
     }
-    let state = try replay(restored, through: summary.lastIndex)
     let cluster: String? = if let named { named } else { try summary.cluster(recoveredAs: after) }
+    // The lost servers may have launched what this one knows nothing of. Several survivors must arrive at the same
+    // state, so they cannot each go by their clock.
+    let skipsLaunches = after.servers.count == 1 && summary.configuration.voterCount > 1
+    let state = try replay(restored, through: summary.lastIndex, skipsLaunches: skipsLaunches)
     let metadata = SnapshotMetadata(
       index: summary.lastIndex, term: summary.lastTerm, configuration: after, configurationIndex: 1,
       cluster: cluster)
@@ -97,7 +102,7 @@ extension ServerStorage {
 
   /// The state with the whole log applied, encoded, and as it will be read at the next start.
   private func replay(
-    _ restored: ServerRestoredState, through last: LogIndex
+    _ restored: ServerRestoredState, through last: LogIndex, skipsLaunches: Bool
   ) throws(StartFailure) -> (bytes: Spool, store: StateStore) {
     var state = restored.state
     var watches = WatchTable()
@@ -118,6 +123,7 @@ extension ServerStorage {
         sentence: "\(directory)/raft: the log holds work that this version does not model, and a recovery would lose "
           + "it; recover on a Nomad server in this region")
     }
+    if skipsLaunches { state.skipLaunches(until: Loop.wallNow()) }
     do {
       var bytes = snapshots.makeSpool()
       try state.writeSnapshot { piece in
@@ -170,11 +176,10 @@ struct RaftSummary {
   /// server would depose their leader and overwrite what they have acknowledged; under a new one both sides stay as
   /// they are. Several survivors cannot decide that each for itself; see `sharedCluster(recoveredAs:)`.
   func cluster(recoveredAs after: RaftConfiguration) throws(StartFailure) -> String? {
-    guard cluster != nil, after.servers.count == 1, configuration.voterCount > configuration.quorum else {
-      return cluster
-    }
+    guard let cluster else { return nil }
+    guard after.servers.count == 1, configuration.voterCount > configuration.quorum else { return cluster }
     guard let id = SecureRandom.uuid() else { throw StartFailure(sentence: "the system gives no random bytes") }
-    return id
+    return RecoveryGeneration.raftCluster(id, succeeding: cluster, at: Loop.wallNow())
   }
 
   /// The new ID that `peers.json` names for several survivors; nil unless a majority is left out. Their logs may differ
@@ -184,7 +189,7 @@ struct RaftSummary {
     guard let cluster, after.servers.count > 1, leftOut >= configuration.quorum else { return nil }
     let text = ([cluster] + after.servers.map(\.id).sorted()).joined(separator: " ")
     guard let digest = SHA256.digest(Array(text.utf8)) else { throw StartFailure(sentence: "SHA-256 is not available") }
-    return Array(digest.prefix(16)).uuidText
+    return RecoveryGeneration.raftCluster(Array(digest.prefix(16)).uuidText, succeeding: cluster, at: nil)
   }
 }
 

@@ -54,11 +54,12 @@ extension Heartbeats {
     other.cluster == core.persisted.cluster && !isPredecessor(other, core)
   }
 
-  /// Whether the client's cluster was recovered from `other`. A client that is younger than the recovery knows the
-  /// founding cluster all the same, because only there the two IDs are equal.
+  /// Whether the client's cluster has taken the place of `other`. Where earlier versions made both IDs, there are no
+  /// generations, and the client knows only the clusters that it was in and the founding one, whose two IDs are equal.
   private func isPredecessor(_ other: ClusterMismatch, _ core: ClientCore) -> Bool {
-    other.cluster == core.persisted.cluster
-      && (other.raftCluster == other.cluster || core.persisted.formerRaftClusters.contains(other.raftCluster))
+    guard other.cluster == core.persisted.cluster else { return false }
+    return RecoveryGeneration(of: other.raftCluster) < RecoveryGeneration(of: core.persisted.raftCluster)
+      || other.raftCluster == other.cluster || core.persisted.formerRaftClusters.contains(other.raftCluster)
   }
 
   /// After a round in which no server accepted the node: true if the client gives up its cluster for one that answered.
@@ -71,9 +72,11 @@ extension Heartbeats {
       guard case .otherCluster(let other?) = failure.cause,
         let reason = reasonToFollow(other, at: failure.address, mayBeAlive: mayBeAlive, core)
       else { continue }
+      let hasSameState = other.cluster == core.persisted.cluster
+      let from = hasSameState ? core.persisted.raftCluster : core.persisted.cluster
       effects.log.log(
         .warn, ClientCore.logModule, "moving to another cluster",
-        ["why": reason, "from": core.persisted.cluster, "to": other.cluster])
+        ["why": reason, "from": from, "to": hasSameState ? other.raftCluster : other.cluster])
       core.persisted.cluster = other.cluster
       core.persisted.move(toRaftCluster: other.raftCluster)
       core.emit(.identityChanged)

@@ -4,6 +4,7 @@ import Configuration
 import Crypto
 import Durable
 import Joining
+import RPC
 import Raft
 import Reactor
 import Server
@@ -77,9 +78,10 @@ struct BackupSeed {
     }
     try beforeWriting()
 
-    guard let id = SecureRandom.uuid(), let cluster = SecureRandom.uuid() else {
+    guard let id = SecureRandom.uuid(), let uuid = SecureRandom.uuid() else {
       throw StartFailure(sentence: "the system gives no random bytes")
     }
+    let cluster = RecoveryGeneration.raftCluster(uuid, succeeding: backup?.manifest.cluster ?? "", at: Loop.wallNow())
     for file in [storage.bootstrapFile, storage.gossipFile] { try file.remove() }
     try secrets.identityFile.replace(Array(id.utf8))
     if let keys = backup?.gossipKeys, !keys.isEmpty { try storage.keyringFile.replace(KeyringFile.encode(keys)) }

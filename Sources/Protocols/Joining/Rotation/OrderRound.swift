@@ -133,7 +133,9 @@ public struct OrderRound: Sendable {
       case .tls(.hungUp, _), .tls(.notTLS, _):
         .refused("it does not have the CA's key: it is a Nomad server, or has a certificate of your own")
       case .tls(.untrusted, _):
-        .refused("its certificate is not of this CA: it was away when the CA was last replaced, or has another")
+        .refused(
+          "its certificate is not a current one of this CA: it was away when the CA was last replaced, has another, "
+            + "or has had a wrong clock")
       case .tls(.timedOut, _), .timedOut: .unreachable("it does not answer")
       case .tls(let failure, _): .refused("\(failure)")
       case .refused: .unreachable("nothing listens there")
