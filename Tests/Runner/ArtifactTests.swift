@@ -64,7 +64,24 @@ import Testing
     #expect(host.text("t/local/d/l") == "hi\n")
   }
 
+  @Test func `an archive keeps its modes, except those that give privileges`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    #expect(try download(host, "mkdir -m 777 d; touch f; chmod 6775 f; bsdtar -czf a.tgz d f") == nil)
+    let modes = ["t/local/d", "t/local/f"].map { FileTree.status(host.path($0))?.st_mode ?? 0 }
+    #expect(modes.map { $0 & 0o7777 } == [0o777, 0o775])
+  }
+
+  @Test(arguments: ["local", "secrets"]) func `a name need not be UTF-8`(destination: String) throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let script = #"n=$(printf 'caf\351'); echo hi >"$n"; ln -s "$n" l; tar -czf a.tgz "$n" l"#
+    #expect(try download(host, to: destination, script) == nil)
+    #expect(host.text("t/\(destination)/l") == "hi\n")
+  }
+
   @Test(arguments: [
+    ("", "local", #"n=$(printf 'caf\351'); ln -s /etc "$n"; tar -czf a.tgz "$n""#, "points outside"),
     ("", "../other", "ln -s local/x hosts; bsdtar -czf a.tgz hosts", "another task"),
     ("", "../other/local", "mkdir d; ln -s x d/conf; bsdtar -czf a.tgz d", "another task"),
     ("", "local", "ln -s /etc f; bsdtar -czf a.tgz f", "points outside"),

@@ -57,7 +57,7 @@ struct Fetcher {
     try FileTree.inspect(result, owner: owner)
     try checkLinks(in: result)
     try directory.withParent(of: request.artifact.destination, owner: owner) { parent, name throws(TaskFailure) in
-      try FileTree.move(result, to: name, in: parent)
+      try FileTree.move(BytePath(result), to: BytePath(name), in: parent)
     }
   }
 
@@ -66,9 +66,9 @@ struct Fetcher {
     guard let parts = try? directory.path(request.artifact.destination).parts,
       let top = parts.first, top != "alloc", !top.utf8.elementsEqual(request.task.task.utf8)
     else { return }
-    try FileTree.walk(result) { path, status, _ throws(TaskFailure) in
+    try FileTree.walk(BytePath(result)) { path, status, _ throws(TaskFailure) in
       guard status.map({ $0.st_mode & S_IFMT }) == S_IFLNK else { return }
-      let name = path.pathParts.last.map { String($0) } ?? ""
+      let name = path.text.pathParts.last.map { String($0) } ?? ""
       throw TaskFailure(.setup, "the link \(name.quoted) cannot be put into the directory of another task")
     }
   }
@@ -96,7 +96,8 @@ struct Fetcher {
       try FetchTool(["bsdcat", Self.download], output: "file").run(watching: "file", bytesMax: limits.unpackedBytesMax)
       return "file"
     case .archive:
-      try unpack(["--no-same-owner", "--no-same-permissions"])
+      // Nomad 1.11.3 keeps the modes too. `FileTree.inspect` takes set-user-ID and set-group-ID away.
+      try unpack(["-p", "--no-same-owner"])
         .run(watching: Self.tree, bytesMax: limits.unpackedBytesMax, filesMax: limits.unpackedFilesMax)
       return try choose()
     }

@@ -6,17 +6,25 @@ import Glibc
 enum FileTree {
   /// Sorted, without `.` and `..`. Looks at `maximum` entries at most, for directories that a task can fill.
   static func names(in path: String, startingWith prefix: String = "", maximum: Int = .max) -> [String] {
-    guard let listing = unsafe opendir(path) else { return [] }
+    entries(in: BytePath(path), maximum: maximum).map(\.text).filter { $0.utf8.starts(with: prefix.utf8) }.sorted()
+  }
+
+  /// The exact names in a directory, in no order and without `.` and `..`.
+  private static func entries(in path: BytePath, maximum: Int = .max) -> [BytePath] {
+    guard let listing = unsafe opendir(path.cString) else { return [] }
     defer { unsafe closedir(listing) }
-    var names: [String] = []
+    let skipped = [BytePath("."), BytePath("..")]
+    var names: [BytePath] = []
     for _ in 0..<maximum {
       guard let entry = unsafe readdir(listing) else { break }
       let name = unsafe withUnsafePointer(to: &entry.pointee.d_name) {
-        unsafe $0.withMemoryRebound(to: CChar.self, capacity: 256) { unsafe String(cString: $0) }
+        unsafe $0.withMemoryRebound(to: CChar.self, capacity: 256) {
+          unsafe BytePath(bytes: Array(UnsafeBufferPointer(start: $0, count: strlen($0))))
+        }
       }
-      if name != ".", name != "..", name.utf8.starts(with: prefix.utf8) { names.append(name) }
+      if !skipped.contains(name) { names.append(name) }
     }
-    return names.sorted()
+    return names
   }
 
   /// For directories that a task can fill.
@@ -29,27 +37,28 @@ enum FileTree {
     }.sorted()
   }
 
-  static func status(_ path: String) -> stat? {
+  static func status(_ path: String) -> stat? { status(BytePath(path)) }
+
+  private static func status(_ path: BytePath) -> stat? {
     var status = stat()
-    return unsafe lstat(path, &status) == 0 ? status : nil
+    return unsafe lstat(path.cString, &status) == 0 ? status : nil
   }
 
   static func isDirectory(_ path: String) -> Bool { status(path).map { $0.st_mode & S_IFMT } == S_IFDIR }
 
-  /// Does not follow links. The status is nil for paths that are too long or not UTF-8.
+  /// Does not follow links. The status is nil for paths that are too long.
   static func walk<Failure>(
-    _ path: String, depth: Int = 0, _ visit: (String, stat?, _ depth: Int) throws(Failure) -> Void
+    _ path: BytePath, depth: Int = 0, _ visit: (BytePath, stat?, _ depth: Int) throws(Failure) -> Void
   ) throws(Failure) {
-    // A name with a replacement character could refer to another file.
-    let status = path.unicodeScalars.contains("\u{FFFD}") ? nil : status(path)
+    let status = status(path)
     try visit(path, status, depth)
     guard status.map({ $0.st_mode & S_IFMT }) == S_IFDIR else { return }
-    for name in names(in: path) { try walk("\(path)/\(name)", depth: depth + 1, visit) }
+    for name in entries(in: path) { try walk(path.appending(name), depth: depth + 1, visit) }
   }
 
   static func measure(_ path: String) -> (bytes: Double, files: Int64) {
     var (bytes, files) = (0.0, Int64(-1))
-    walk(path) { _, status, _ in
+    walk(BytePath(path)) { _, status, _ in
       files += 1
       if let status, status.st_mode & S_IFMT == S_IFREG { bytes += Double(status.st_size) }
     }
@@ -58,27 +67,27 @@ enum FileTree {
 
   /// Rejects anything that could let a task escape its directory, and sets the owner of the rest.
   static func inspect(_ root: String, owner: (user: uid_t, group: gid_t)?) throws(TaskFailure) {
-    try walk(root) { path, status, depth throws(TaskFailure) in
-      let name = String(path.utf8.dropFirst(root.utf8.count + 1))?.quoted ?? ""
+    try walk(BytePath(root)) { path, status, depth throws(TaskFailure) in
+      let name = String(path.text.utf8.dropFirst(root.utf8.count + 1))?.quoted ?? ""
       guard let mode = status?.st_mode, [S_IFDIR, S_IFREG, S_IFLNK].contains(mode & S_IFMT) else {
         throw TaskFailure(.setup, "\(name) is not a file, a directory or a link with a usable name")
       }
       if mode & S_IFMT == S_IFLNK, !staysInside(path, depth: depth) {
         throw TaskFailure(.setup, "the link \(name) points outside the artifact")
       }
-      if let owner, unsafe lchown(path, owner.user, owner.group) != 0 {
+      if let owner, unsafe lchown(path.cString, owner.user, owner.group) != 0 {
         throw TaskDirectory.failure("change the owner of \(name)")
       }
-      if mode & 0o6000 != 0, unsafe chmod(path, mode & 0o777) != 0 {
+      if mode & 0o6000 != 0, unsafe chmod(path.cString, mode & 0o777) != 0 {
         throw TaskDirectory.failure("change the mode of \(name)")
       }
     }
   }
 
   /// `..` may only come first: after another link it could lead anywhere.
-  private static func staysInside(_ link: String, depth: Int) -> Bool {
+  private static func staysInside(_ link: BytePath, depth: Int) -> Bool {
     var target = [CChar](repeating: 0, count: Int(PATH_MAX))
-    let count = unsafe readlink(link, &target, Int(PATH_MAX))
+    let count = unsafe readlink(link.cString, &target, Int(PATH_MAX))
     guard count > 0, target[0] != 0x2F else { return false }
     let parts = target[..<count].split(separator: 0x2F).filter { $0 != [0x2E] }
     let rise = parts.prefix { $0 == [0x2E, 0x2E] }.count
@@ -86,43 +95,49 @@ enum FileTree {
   }
 
   /// Moves a file or tree into a directory that tasks may be modifying; existing directories are merged.
-  static func move(_ path: String, to name: String, in directory: Int32) throws(TaskFailure) {
+  static func move(_ path: BytePath, to name: BytePath, in directory: Int32) throws(TaskFailure) {
+    let isDirectory = status(path).map { $0.st_mode & S_IFMT } == S_IFDIR
     let existing =
-      unsafe isDirectory(path) ? openat(directory, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1
+      unsafe isDirectory ? openat(directory, name.cString, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1
     guard existing >= 0 else {
-      guard unsafe renameat(AT_FDCWD, path, directory, name) == 0 else {
+      guard unsafe renameat(AT_FDCWD, path.cString, directory, name.cString) == 0 else {
         if errno == EXDEV { return try copy(path, to: name, in: directory) }
-        throw TaskDirectory.failure("write \(name.quoted)")
+        throw TaskDirectory.failure("write \(name.text.quoted)")
       }
       return
     }
     defer { close(existing) }
-    for inner in names(in: path) { try move("\(path)/\(inner)", to: inner, in: existing) }
+    for inner in entries(in: path) { try move(path.appending(inner), to: inner, in: existing) }
   }
 
   /// For `secrets/`, which is a small separate file system.
-  private static func copy(_ path: String, to name: String, in directory: Int32) throws(TaskFailure) {
-    let operation = "write \(name.quoted)"
+  private static func copy(_ path: BytePath, to name: BytePath, in directory: Int32) throws(TaskFailure) {
+    let operation = "write \(name.text.quoted)"
     guard let status = status(path) else { throw TaskDirectory.failure(operation) }
     let kind = status.st_mode & S_IFMT
-    unsafe unlinkat(directory, name, 0)
+    unsafe unlinkat(directory, name.cString, 0)
     if kind == S_IFLNK {
       var target = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
-      guard unsafe readlink(path, &target, Int(PATH_MAX)) > 0, unsafe symlinkat(target, directory, name) == 0 else {
+      guard unsafe readlink(path.cString, &target, Int(PATH_MAX)) > 0,
+        unsafe symlinkat(target, directory, name.cString) == 0
+      else {
         throw TaskDirectory.failure(operation)
       }
       return
     }
-    if kind == S_IFDIR, unsafe mkdirat(directory, name, 0o700) != 0 { throw TaskDirectory.failure(operation) }
+    if kind == S_IFDIR, unsafe mkdirat(directory, name.cString, 0o700) != 0 { throw TaskDirectory.failure(operation) }
     let flags = kind == S_IFDIR ? O_RDONLY | O_DIRECTORY : O_WRONLY | O_CREAT | O_EXCL
-    let file = unsafe openat(directory, name, flags | O_NOFOLLOW | O_CLOEXEC, 0o600)
+    let file = unsafe openat(directory, name.cString, flags | O_NOFOLLOW | O_CLOEXEC, 0o600)
     guard file >= 0 else { throw TaskDirectory.failure(operation) }
     defer { close(file) }
     if kind == S_IFDIR {
-      for inner in names(in: path) { try copy("\(path)/\(inner)", to: inner, in: file) }
+      for inner in entries(in: path) { try copy(path.appending(inner), to: inner, in: file) }
     } else {
-      guard let bytes = FileBytes.readAll(path) else {
-        throw TaskFailure(.setup, "\(name.quoted) is too large for secrets/")
+      let source = unsafe open(path.cString, O_RDONLY | O_CLOEXEC)
+      guard source >= 0 else { throw TaskDirectory.failure(operation) }
+      defer { close(source) }
+      guard let bytes = FileBytes.readAll("/proc/self/fd/\(source)") else {
+        throw TaskFailure(.setup, "\(name.text.quoted) is too large for secrets/")
       }
       guard FileBytes.write(bytes, to: file) else { throw TaskDirectory.failure(operation) }
     }
