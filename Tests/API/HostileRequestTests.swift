@@ -66,6 +66,8 @@ import Testing
 
   @Test(arguments: [
     ("/v1/acl/token/48f37e7b-0000", "/v1/acl/token/REDACTED"), ("/v1/acl/token/self", "/v1/acl/token/self"),
+    ("/v1//acl/token/48f37e7b-0000", "/v1/acl/token/REDACTED"),
+    ("/v1/v1/acl//token/48f37e7b-0000", "/v1/acl/token/REDACTED"),
     ("/v1/jobs?48f37e7b-0000&stale&c2VjcmV0==", "/v1/jobs?REDACTED&stale&REDACTED"),
   ])
   func `a secret in the wrong place of a target is not logged`(target: String, logged: String) throws {

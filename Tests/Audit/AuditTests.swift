@@ -71,6 +71,9 @@ extension AuditEntry {
   @Test func `a field that the handler does not read cannot pass for the object`() {
     let request: JSONObject = ["JobID": "decoy", "Namespace": "decoy", "Job": ["ID": "web", "id": "decoy"]]
     #expect(entry(.jobRegister, request).object == ["job": "web"])
+    #expect(entry(.jobRegister, ["Job": ["id": "web"]]).object == ["job": "web"])
+    let variable: JSONObject = ["Namespace": "own", "Var": ["Path": "db", "namespace": "decoy"]]
+    #expect(entry(.variablesApply, variable).object == ["namespace": "own", "variable": "db"])
   }
 
   @Test func `a line stays short whatever the request names`() {

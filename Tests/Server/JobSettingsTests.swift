@@ -28,6 +28,19 @@ import Workload
     }
   }
 
+  @Test(arguments: [false, true]) func `a job cannot name another region than its server's`(isMerged: Bool) throws {
+    let server = try LoneServer()
+    var request = registration("web", ["Region": "elsewhere"])
+    if isMerged {
+      _ = try server.call(.jobRegister, registration())
+      var stored = try #require(server.state.job(web)).definition
+      stored.region = "elsewhere"
+      request = ["Job": .object(stored.tree), "NomaddMerged": true]
+    }
+    _ = try server.call(.jobRegister, request)
+    #expect(server.state.job(web)?.definition.region == "global")
+  }
+
   @Test func `a file above job_max_source_size is not kept`() throws {
     let server = try LoneServer { $0.retention.sourceBytesMax = 100 }
     try server.run(source: String(repeating: "x", count: 101))

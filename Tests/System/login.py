@@ -78,12 +78,13 @@ def main():
         raise Failure(f"forged tokens have caused {Provider.fetches} fetches")
     print(f"ok  {len(keys)} algorithms with three sources of keys; forged tokens cause no flood of fetches")
 
-    method("untrusted", JWKSURL=f"{ISSUER}/keys")
+    method("untrusted", JWKSURL=f"{ISSUER}/keys?signature=hush")
     method("other-issuer", OIDCDiscoveryURL=f"{ISSUER}/other", DiscoveryCaPem=[authority])
     method("file", JWKSURL=f"file://{sandbox.HOME}/keys.json")
     pathlib.Path(sandbox.HOME, "keys.json").write_text(json.dumps({"keys": Provider.keys}))
     expect([login(name, keys[0].sign()) for name in ("untrusted", "other-issuer", "file")], [401] * 3)
     eventually(lambda: expect_in(agent.log.read_text(), "cannot fetch the keys", "certificate"))
+    expect("hush" in agent.log.read_text(), False)
     print("ok  no keys from an unknown certificate, another issuer or a file")
 
     new = Key("ES256", "new")

@@ -41,8 +41,10 @@ extension HTTPRequest {
 
   /// Whether the path has a token's accessor. A secret looks the same, and is often given in its place by mistake.
   fileprivate var namesToken: Bool {
-    path.hasPrefix(Self.tokenPath)
-      && !["", "self", "onetime", "onetime/exchange"].contains(path.dropFirst(Self.tokenPath.count))
+    // A mistake in the address can double a slash, or put something before the path.
+    let rest = path.split(separator: "/").drop { $0 != "acl" }.dropFirst()
+    return rest.first == "token"
+      && !["", "self", "onetime", "onetime/exchange"].contains(rest.dropFirst().joined(separator: "/"))
   }
 
   /// Whether the body may have a token's accessor.

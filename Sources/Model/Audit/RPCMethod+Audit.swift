@@ -120,12 +120,12 @@ extension RawSpan {
   /// stands for its first elements. What cannot be decoded has no values, and its handler will refuse it.
   func values(at path: String) -> [JSONValue] {
     var found: [JSONValue] = []
-    try? collect(path.split(separator: ".")[...], at: 0, isElement: false, into: &found)
+    try? collect(path.split(separator: ".")[...], at: 0, isElement: false, isInJob: false, into: &found)
     return found
   }
 
   private func collect(
-    _ path: ArraySlice<Substring>, at offset: Int, isElement: Bool, into found: inout [JSONValue]
+    _ path: ArraySlice<Substring>, at offset: Int, isElement: Bool, isInJob: Bool, into found: inout [JSONValue]
   ) throws(WireError) {
     var reader = MessagePackReader(self, at: offset)
     switch try reader.peekKind() {
@@ -133,20 +133,23 @@ extension RawSpan {
       guard !isElement else { return }
       let count = try reader.readArrayHeader()
       for _ in 0..<Swift.min(count, Self.listedMax) where found.count < Self.listedMax {
-        try collect(path, at: reader.offset, isElement: true, into: &found)
+        try collect(path, at: reader.offset, isElement: true, isInJob: isInJob, into: &found)
         try reader.skip()
       }
       if count > Self.listedMax { found.append(.string("and \(count - Self.listedMax) more")) }
     case .map:
-      guard let key = path.first, let start = try offsetOfMember(String(key), at: offset) else { return }
-      try collect(path.dropFirst(), at: start, isElement: false, into: &found)
+      guard let key = path.first, let start = try offsetOfMember(String(key), at: offset, ignoresCase: isInJob) else {
+        return
+      }
+      try collect(path.dropFirst(), at: start, isElement: false, isInJob: isInJob || key == "Job", into: &found)
     default:
       if path.isEmpty, let value = scalar(at: offset), value != "" { found.append(value) }
     }
   }
 
-  /// Like the readers of requests, it takes the last of repeated keys, and another case only without the exact one.
-  private func offsetOfMember(_ name: String, at offset: Int) throws(WireError) -> Int? {
+  /// Like the readers of requests, it takes the last of repeated keys. Only the reader of a job takes a key in another
+  /// case, and only without the exact one.
+  private func offsetOfMember(_ name: String, at offset: Int, ignoresCase: Bool) throws(WireError) -> Int? {
     var reader = MessagePackReader(self, at: offset)
     var exact: Int?
     var similar: Int?
@@ -155,7 +158,7 @@ extension RawSpan {
       let start = reader.offset
       if try reader.readNil() { continue }
       try reader.skip()
-      if key == name { exact = start } else if key.equalsIgnoringCase(name) { similar = start }
+      if key == name { exact = start } else if ignoresCase, key.equalsIgnoringCase(name) { similar = start }
     }
     return exact ?? similar
   }

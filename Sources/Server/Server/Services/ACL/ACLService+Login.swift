@@ -81,18 +81,19 @@ extension ACLService {
     of method: String, _ settings: AuthMethod.Settings, within age: Interval, _ request: borrowing Request,
     _ core: inout ServerCore, _ effects: inout Effects
   ) throws(RequestError) -> JSONValue? {
-    // Anybody may try to log in, and is not told about our network.
-    func failure(_ url: String, _ reason: String) -> RequestError {
+    // Anybody may try to log in, and is not told about our network. The log leaves the address out, which can have a
+    // password or a signature.
+    func failure(_ reason: String) -> RequestError {
       effects.log.logSparingly(
-        .warn, "nomad.acl", "cannot fetch the keys of an auth method", ["method": method, "url": url, "error": reason],
+        .warn, "nomad.acl", "cannot fetch the keys of an auth method", ["method": method, "error": reason],
         at: core.now.instant)
       return ForeignToken.refusal("the keys of the auth method cannot be fetched; the leader's log says why")
     }
     func fetch(_ url: String, _ authorities: String, within age: Interval) throws(RequestError) -> JSONValue? {
       switch try lookups.answer(to: .document(url: url, authorities: authorities), within: age, for: request, &core) {
       case nil: return nil
-      case .failure(let error): throw failure(url, error.text)
-      case .success(let bytes): do { return try JSONValue(parsing: bytes) } catch { throw failure(url, error.text) }
+      case .failure(let error): throw failure(error.text)
+      case .success(let bytes): do { return try JSONValue(parsing: bytes) } catch { throw failure(error.text) }
       }
     }
     guard settings.keySetURL.isEmpty else {
@@ -102,7 +103,7 @@ extension ACLService {
     let url = (issuer.hasSuffix("/") ? issuer : issuer + "/") + ".well-known/openid-configuration"
     guard let provider = try fetch(url, authorities, within: Lookups.lifeMax) else { return nil }
     guard provider["issuer"]?.string == issuer, let keys = provider["jwks_uri"]?.string else {
-      throw failure(url, "it must have a jwks_uri, and an issuer that equals OIDCDiscoveryURL")
+      throw failure("it must have a jwks_uri, and an issuer that equals OIDCDiscoveryURL")
     }
     return try fetch(keys, authorities, within: age)
   }

@@ -219,7 +219,9 @@ struct JobDrafter: Sendable {
   private func judge(
     _ given: JobDefinition, isMerged: Bool, adding warnings: [String] = []
   ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
-    let job = admission.admitted(given, isMerged: isMerged)
+    var job = admission.admitted(given, isMerged: isMerged)
+    // The HTTP API has seen to this, but not for a caller of the RPC. Identities name the region that the job has.
+    job.region = admission.settings.region
     try submitter?.requirePermission(in: job.namespace)
     let patternErrors = Pattern.errors(
       in: Admission.regularExpressions(in: job), of: "a job", sizeMax: Pattern.sizePerJobMax)
