@@ -10,6 +10,9 @@ import Workload
 /// The agent starts itself with this command for each artifact.
 public func runTaskFetcher() -> Int32 { runFetcher() }
 
+/// The agent starts itself with this command for each ephemeral disk that another node fetches.
+public func runTaskArchiver(arguments: ArraySlice<String>) -> Int32 { runArchiver(arguments: Array(arguments)) }
+
 /// Tasks of other users must reach their directories. Everything else in there is closed by itself.
 func letTasksPass(through directory: String) {
   var status = stat()

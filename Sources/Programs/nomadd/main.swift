@@ -10,5 +10,6 @@ if words.first == "task-supervisor" { exit(runTaskSupervisor()) }
 if words.first == "container-logs" { exit(runStandbyLogger(arguments: words.dropFirst())) }
 if words.first == "task-mounts" { exit(runMountPreparation(arguments: words.dropFirst())) }
 if words.first == "task-fetcher" { exit(runTaskFetcher()) }
+if words.first == "task-archiver" { exit(runTaskArchiver(arguments: words.dropFirst())) }
 // `exit` would tear OpenSSL down under a thread that has outlasted the shutdown. The agent buffers no output.
 _exit(runSetUp(arguments: words) ?? runAgent(arguments: Array(words)))

@@ -30,6 +30,9 @@ struct AllocationTree: Sendable {
 
   init(_ allocations: String, _ id: AllocationID) { root = "\(allocations)/\(id)" }
 
+  /// `root` is the allocation's directory on the host.
+  init(root: String) { self.root = root }
+
   /// Opens a file or directory without reading it. With `creates`, missing parts become directories, which
   /// belong to `owner`, or else to the agent.
   func resolve(_ path: AllocationPath, links: Links, creates: Bool = false, owner: Owner? = nil) throws(Failure)

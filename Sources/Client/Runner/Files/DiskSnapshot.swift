@@ -13,7 +13,6 @@ final class DiskSnapshot {
   private var run: ProgramRun?
   private var failure: String?
   private var timer: DelayedCall?
-  private var directories: [FoundFile] = []
 
   init(
     of id: AllocationID, tasks: [String], number: Int, _ settings: RunnerSettings, on loop: Loop,
@@ -24,21 +23,10 @@ final class DiskSnapshot {
     self.ended = ended
     guard let pipe = ProgramRun.makePipe() else { throw TaskDirectory.failure("create a pipe") }
     reader = pipe.reader
-    // Tasks may still be running, so the archiver gets the open directories, and their names are put in afterwards.
-    let tree = AllocationTree(settings.allocations, id)
-    var (renamings, paths) = ([String](), [String]())
-    for (owner, name) in Self.places(tasks) {
-      guard let directory = try? tree.resolve(owner, links: .refused),
-        FoundFile(name, in: directory.descriptor)?.kind == S_IFDIR
-      else { continue }
-      directories.append(directory)
-      let escaped = "\(owner)".unicodeScalars.map { $0 == "\\" || $0 == "~" ? "\\\($0)" : "\($0)" }.joined()
-      renamings += ["-s", #"/^\#(directory.descriptor)\([^0-9]\)/\#(escaped)\1/S"#]
-      paths.append("\(directory.descriptor)/\(name)")
-    }
+    let root = AllocationTree(settings.allocations, id).root
     let command = ProcessCommand(
-      program: "bsdtar", arguments: ["-cf", "-", "--no-xattrs", "--no-read-sparse"] + renamings + paths,
-      directory: "/proc/\(getpid())/fd", environment: ["LC_ALL": "C.UTF-8", "PATH": FetchSettings.path])
+      program: settings.supervisor.first ?? "", arguments: [DiskArchive.word, root] + tasks, directory: "/",
+      environment: [:])
     do throws(TaskFailure) {
       run = try ProgramRun(
         command, output: pipe.writer, within: settings.fetching.httpTimeout,
@@ -83,6 +71,6 @@ final class DiskSnapshot {
     timer?.cancel()
     run?.cancel()
     if reader >= 0 { Glibc.close(reader) }
-    (reader, directories) = (-1, [])
+    reader = -1
   }
 }

@@ -23,6 +23,15 @@ final class FoundFile: Sendable {
     self.init(descriptor: unsafe openat(directory, name, Self.pathOnly | O_NOFOLLOW | O_CLOEXEC), path: path)
   }
 
+  /// The same for a name that need not be UTF-8.
+  convenience init?(bytes name: [UInt8], in directory: FoundFile) {
+    let text = name.map { CChar(truncatingIfNeeded: $0) } + [0]
+    let descriptor = withExtendedLifetime(directory) {
+      unsafe openat(directory.descriptor, text, Self.pathOnly | O_NOFOLLOW | O_CLOEXEC)
+    }
+    self.init(descriptor: descriptor, path: .root)
+  }
+
   /// Follows links. Nil sets `errno`.
   convenience init?(onHost name: String) {
     self.init(descriptor: unsafe open(name, Self.pathOnly | O_CLOEXEC), path: .root)
@@ -59,10 +68,11 @@ final class FoundFile: Sendable {
   var link: String { "/proc/self/fd/\(descriptor)" }
 
   /// The resolved path on the host.
-  var place: String? { withLink { Self.readLink($0, in: AT_FDCWD) } }
+  var place: String? { withLink { Self.readLink($0, in: AT_FDCWD) }.flatMap(Self.text) }
 
   /// What a link points to.
-  var target: String? { withExtendedLifetime(self) { Self.readLink("", in: descriptor) } }
+  var target: String? { targetBytes.flatMap(Self.text) }
+  var targetBytes: [UInt8]? { withExtendedLifetime(self) { Self.readLink("", in: descriptor) } }
 
   var status: stat? {
     var status = stat()
@@ -89,9 +99,11 @@ final class FoundFile: Sendable {
     return String(validating: file.read(at: 0, Int(size)), as: UTF8.self)
   }
 
-  private static func readLink(_ name: String, in directory: Int32) -> String? {
+  private static func text(_ bytes: [UInt8]) -> String? { String(validating: bytes, as: UTF8.self) }
+
+  private static func readLink(_ name: String, in directory: Int32) -> [UInt8]? {
     var buffer = [CChar](repeating: 0, count: Int(PATH_MAX))
     let count = unsafe readlinkat(directory, name, &buffer, Int(PATH_MAX))
-    return count > 0 ? String(validating: buffer[..<count].map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self) : nil
+    return count > 0 ? buffer[..<count].map { UInt8(truncatingIfNeeded: $0) } : nil
   }
 }
