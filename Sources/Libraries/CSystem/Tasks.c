@@ -168,13 +168,38 @@ int csystem_enter_own_mounts(void) {
   return unshare(CLONE_NEWNS) == 0 && mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) == 0 ? 0 : -1;
 }
 
-int csystem_make_mounts_read_only(const char *path) {
-  // The kernel's `struct mount_attr`, `MOUNT_ATTR_RDONLY` and `AT_RECURSIVE`, which older headers lack.
+int csystem_enter_mounts_of(int process) {
+  char path[64];
+  snprintf(path, sizeof path, "/proc/%d/ns/mnt", process);
+  int file = open(path, O_RDONLY | O_CLOEXEC);
+  if (file < 0) return -1;
+  int result = setns(file, CLONE_NEWNS);
+  int error = errno;
+  close(file);
+  errno = error;
+  return result;
+}
+
+// The kernel's `MOUNT_ATTR_RDONLY`, `MOUNT_ATTR_NOSYMFOLLOW` and `AT_RECURSIVE`, which older headers lack.
+enum { attribute_read_only = 1, attribute_no_links = 0x200000, recursive = 0x8000 };
+
+static int change_mounts(const char *path, uint64_t set, uint64_t clear) {
+  // The kernel's `struct mount_attr`.
   struct {
     uint64_t set, clear, propagation, user_namespace;
-  } attributes = {.set = 1};
-  enum { recursive = 0x8000 };
+  } attributes = {.set = set, .clear = clear};
   return (int)syscall(SYS_mount_setattr, AT_FDCWD, path, recursive, &attributes, sizeof attributes);
+}
+
+int csystem_make_mounts_read_only(const char *path) { return change_mounts(path, attribute_read_only, 0); }
+
+int csystem_set_mounts_follow_links(const char *path, int follows) {
+  // Linux 5.12 and 5.13 have the call without the attribute. They refuse it before they look at the path.
+  if (change_mounts("", attribute_no_links, 0) != 0 && errno == EINVAL) {
+    errno = ENOSYS;
+    return -1;
+  }
+  return follows ? change_mounts(path, 0, attribute_no_links) : change_mounts(path, attribute_no_links, 0);
 }
 
 void csystem_unmount(const char *path) { umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW); }

@@ -208,6 +208,15 @@ extension HostSystem {
   /// Makes a mount and all mounts in it read-only, in one step. False sets `errno`, to `ENOSYS` before Linux 5.12.
   public static func makeMountsReadOnly(_ path: String) -> Bool { unsafe csystem_make_mounts_read_only(path) == 0 }
 
+  /// Sets whether the kernel follows symbolic links in a mount and in all mounts in it. False sets `errno`, to `ENOSYS`
+  /// before Linux 5.14.
+  public static func setMounts(at path: String, followLinks: Bool) -> Bool {
+    unsafe csystem_set_mounts_follow_links(path, followLinks ? 1 : 0) == 0
+  }
+
+  /// Moves this process, which must have one thread, into the mount namespace of another. False sets `errno`.
+  public static func enterMounts(of process: Int32) -> Bool { csystem_enter_mounts_of(process) == 0 }
+
   /// Deletes a directory with all that is in it. Does not follow links or leave the file system; blocks.
   public static func removeTree(_ path: String) { unsafe csystem_remove_tree(path) }
 }

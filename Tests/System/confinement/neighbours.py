@@ -7,7 +7,9 @@ import http.client
 import http.server
 import json
 import os
+import pathlib
 import re
+import shutil
 import socket
 import subprocess
 import threading
@@ -15,7 +17,7 @@ import time
 
 import joining
 from client_access import running
-from harness import expect, expect_in, shell, wait
+from harness import expect, expect_in, sandbox, shell, wait
 
 from .jobs import CONFIGURATION, DISKS
 
@@ -71,6 +73,38 @@ def the_agents_files_are_covered_wherever_a_mount_lands(cluster):
     script = f"ls /elsewhere/passwd; ls /elsewhere/{CONFIGURATION.name}"
     expect(cluster.run(script, beside=[link]), "/elsewhere/passwd")
     expect([line for line in shell("cat /proc/self/mounts").splitlines() if "/views" in line], [])
+
+
+def the_runtime_follows_no_link_that_a_task_can_make(cluster):
+    home, runtime = pathlib.Path(sandbox.HOME), shutil.which("runc")
+    shutil.copy(runtime, home / "runc")
+    (home / "noting").write_text(
+        f'#!/bin/sh\n[ "$3" != run ] || cat /proc/self/mounts >{home}/mounts\nexec {home}/runc "$@"\n')
+    group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks"}}}
+    task = {"VolumeMounts": [{"Volume": "v", "Destination": "/v"}]}
+    script = """for place in /local /alloc/data '/v/second disk'; do ln -sfn /etc "$place/link"; cd "$place/link"; done
+        rm '/v/second disk/link'; grep -c nosymfollow /proc/self/mounts"""
+    shell(f"chmod 755 {home}/noting && mount --bind {home}/noting {runtime}")
+    try:
+        expect(cluster.run(script, task=task, group=group), "0")
+    finally:
+        shell(f"umount --lazy {runtime}")
+    # Linux before 5.14 has no such barrier.
+    if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (5, 14):
+        options = {line.split()[1]: line.split()[3] for line in (home / "mounts").read_text().splitlines()}
+        places = [place for place in options if re.search(r"/\.mounts\.t-[^/]*/[01]$|/views/\d+.*disk$", place)]
+        expect((len(places) >= 3, [place for place in places if "nosymfollow" not in options[place]]), (True, []))
+    link = {"Name": "link", "Driver": "docker", "Lifecycle": {"Hook": "prestart"}, "Resources": {"MemoryMB": 64},
+            "Config": {"image": "busybox:1", "command": "ln", "args": ["-s", "local", "/t/dev"],
+                       "volumes": ["../t:/t"]}}
+    expect_in(cluster.run("true", beside=[link]), "failed: ", "/dev is no longer a directory")
+
+
+def a_job_chooses_no_address_on_the_bridge(cluster):
+    for name, value in (("MAC", "02:00:00:00:00:42"), ("IP", "172.26.64.42")):
+        group = {"Networks": [{"Mode": "bridge", "CNI": {"Args": {name: value}}}]}
+        expect_in(cluster.run("true", group=group), "failed: ", f"the bridge takes no {name}")
+    expect(cluster.run("echo ran", group={"Networks": [{"Mode": "bridge", "CNI": {"Args": {"TEAM": "a"}}}]}), "ran")
 
 
 def a_container_cannot_mount_the_directory_that_keeps_local_users_out(cluster):
@@ -209,6 +243,7 @@ def strangers_have_little_room_for_large_bodies(cluster):
 ALL = [
     a_read_only_volume_is_read_only_in_all_its_file_systems, the_engine_gets_no_path_in_a_read_only_volume,
     no_text_of_a_job_becomes_an_option_of_the_engine, the_agents_files_are_covered_wherever_a_mount_lands,
+    the_runtime_follows_no_link_that_a_task_can_make, a_job_chooses_no_address_on_the_bridge,
     a_container_cannot_mount_the_directory_that_keeps_local_users_out, the_pause_container_runs_the_agents_own_image,
     a_job_takes_no_port_from_a_program_of_the_host, a_stream_at_a_servers_own_client_ends_with_its_token,
     a_secured_client_looks_for_no_consul,

@@ -107,8 +107,7 @@ struct NetworkAttachment: Sendable {
         try PortHolder.requireFree(request.ports, everywhere: request.publishesEverywhere, trusted: trustedPorts)
       }
       if !plugins.isEmpty { clear() }
-      let arguments = request.arguments.map { "\($0.name)=\($0.value.filter { $0 != ";" && $0 != "=" })" }
-        .joined(separator: ";")
+      let arguments = try settings.arguments(for: request)
       record = [
         "arguments": .string(arguments), "hasContainer": .bool(request.hasContainers), "plugins": .array(plugins),
       ]

@@ -77,6 +77,21 @@ extension NetworkSettings {
     }
   }
 
+  /// The value of `CNI_ARGS`.
+  ///
+  /// All jobs share the bridge, and with the address of another allocation a job would take that one off it. So the
+  /// bridge's plugins get only the agent's own arguments. They have no use for any others but these two.
+  func arguments(for request: NetworkRequest) throws(TaskFailure) -> String {
+    let isBridge = request.mode == "bridge"
+    if isBridge, let name = request.arguments.names.first(where: ["IP", "MAC"].contains) {
+      throw TaskFailure(
+        .setup, "the bridge takes no \(name) in cni { args }; remove it, or use a network of the mode \"cni/NAME\"")
+    }
+    let plain = { (text: String) in String(text.unicodeScalars.filter { $0 != ";" && $0 != "=" }) }
+    return request.arguments.filter { !isBridge || $0.name == "IgnoreUnknown" || $0.name.hasPrefix("NOMAD_") }
+      .map { "\(plain($0.name))=\(plain($0.value))" }.joined(separator: ";")
+  }
+
   private static func plugins(in list: JSONValue) -> [JSONValue] {
     (list["plugins"]?.array ?? [list]).map { plugin in
       var config = plugin.object ?? JSONObject()

@@ -9,10 +9,17 @@ struct ExecMounts {
   private(set) var list: [JSONValue] = []
   private(set) var views: HostViews
   private(set) var tree: TaskTree
+  let root: String
 
-  /// Begins with what every task has. `shared` is where the runtime finds the allocation's shared directory.
-  init(_ directory: TaskDirectory, shared: String, views: HostViews) throws(TaskFailure) {
+  /// Begins with what every task has. The runtime finds the task's directory at `root`, and the shared one at `shared`.
+  init(_ directory: TaskDirectory, root: String, shared: String, views: HostViews) throws(TaskFailure) {
+    self.root = root
     self.views = views
+    self.views.taskPaths = [root, shared]
+    // With the `LinkBarrier` this only names the cause. Without, it is all that protects the host.
+    if let devices = FoundFile(bytes: Array("dev".utf8), in: try directory.open("")), devices.kind != S_IFDIR {
+      throw TaskFailure(.setup, "\(directory.task)/dev is no longer a directory")
+    }
     tree = try TaskTree(directory, hiding: views.hiddenPaths)
     let safe = ["nosuid", "noexec", "nodev"]
     append("/proc", "proc", "proc", safe)
@@ -21,7 +28,7 @@ struct ExecMounts {
     append("/dev/shm", "tmpfs", "shm", safe + ["mode=1777", "size=65536k"])
     append("/dev/mqueue", "mqueue", "mqueue", safe)
     append("/sys", "sysfs", "sysfs", safe + ["ro"])
-    append("/alloc", "bind", shared, ["rbind", "rw"])
+    append("/alloc", "bind", shared, ["rbind"])
     for path in ["/proc", "/dev", "/sys"] { tree.mount(nil, at: path) }
   }
 
@@ -33,7 +40,8 @@ struct ExecMounts {
     let path = try prepare(destination, isDirectory: file.kind == S_IFDIR)
     let view = views.add(source, isReadOnly: isReadOnly)
     tree.mount(file, at: path, view: isReadOnly ? view.number : nil)
-    append(path, "bind", view.path, ["rbind", isReadOnly ? "ro" : "rw"] + options)
+    // The view is read-only by itself. With `ro` or `rw` the runtime would mount it again, without the `LinkBarrier`.
+    append(path, "bind", view.path, ["rbind"] + options)
   }
 
   /// Shows a file that the agent has written for the task, read-only.

@@ -133,8 +133,8 @@ struct ExecRecipe: ProcessRecipe {
         "uid": .integer(Int64(user.id)), "umask": 18,
       ],
     ]
-    let root = try pins.pin(directory.task)
     return [
+      "hooks": LinkBarrier.hooks(root: mounts.root, in: mounts.views.directory),
       "linux": [
         "cgroupsPath": .string("/\(ControlGroup.parentName)/\(name(task))"),
         "maskedPaths": [
@@ -148,7 +148,7 @@ struct ExecRecipe: ProcessRecipe {
       ],
       "mounts": .array(mounts.list), "ociVersion": "1.0.2",
       "process": process,
-      "root": ["path": .string(root), "readonly": false],
+      "root": ["path": .string(mounts.root), "readonly": false],
     ]
   }
 
@@ -175,7 +175,9 @@ struct ExecRecipe: ProcessRecipe {
   private func mounts(of task: TaskSpecification, in directory: TaskDirectory, _ views: HostViews) throws(TaskFailure)
     -> ExecMounts
   {
-    var mounts = try ExecMounts(directory, shared: try pins.pin("\(directory.allocation)/alloc"), views: views)
+    var mounts = try ExecMounts(
+      directory, root: try pins.pin(directory.task), shared: try pins.pin("\(directory.allocation)/alloc"),
+      views: views)
     for (source, target) in shown where unsafe access(source, F_OK) == 0 {
       try mounts.addView(of: source, at: target, isReadOnly: true)
     }

@@ -3,9 +3,13 @@ import Glibc
 import Reactor
 
 /// `nomadd task-mounts`: prepares what an `exec` task sees of the host, and then becomes the runtime. Returns only if
-/// it has failed.
+/// it has failed, or if the runtime has called it as the hook of the `LinkBarrier`.
 public func runTaskMounts(arguments: [String]) -> Int32 {
   do throws(TaskFailure) {
+    if arguments.count == 2, arguments[0] == LinkBarrier.liftingWord {
+      try LinkBarrier.lift(from: arguments[1])
+      return 0
+    }
     guard let (views, command) = HostViews.parse(arguments) else {
       throw TaskFailure(.setup, "this command is for internal use by the agent")
     }
@@ -47,6 +51,8 @@ struct HostViews {
   /// Absolute paths without links.
   let hiddenPaths: [String]
   private(set) var views: [View] = []
+  /// Where the runtime finds the task's directory and the shared one.
+  var taskPaths: [String] = []
 
   init(in directory: String, hiding hiddenPaths: [String]) {
     self.directory = directory
@@ -64,7 +70,7 @@ struct HostViews {
 
   /// What follows `word`, to make the views and then run `command`.
   func arguments(running command: [String]) -> [String] {
-    var pairs = hiddenPaths.map { ["hide", $0] }
+    var pairs = hiddenPaths.map { ["hide", $0] } + taskPaths.map { ["task", $0] }
     for view in views {
       pairs.append([view.isReadOnly ? "ro" : "rw", view.source])
       pairs += view.mountPoints.map { [$0.isDirectory ? "directory" : "file", $0.path] }
@@ -77,11 +83,13 @@ struct HostViews {
     var rest = arguments[...]
     guard let directory = rest.popFirst() else { return nil }
     var hidden: [String] = []
+    var taskPaths: [String] = []
     var views: [View] = []
     while let kind = rest.popFirst(), kind != "--" {
       guard let path = rest.popFirst() else { return nil }
       switch kind {
       case "hide": hidden.append(path)
+      case "task": taskPaths.append(path)
       case "directory", "file":
         guard let last = views.indices.last else { return nil }
         views[last].mountPoints.append(Entry(path: path, isDirectory: kind == "directory"))
@@ -90,6 +98,7 @@ struct HostViews {
     }
     var result = HostViews(in: directory, hiding: hidden)
     result.views = views
+    result.taskPaths = taskPaths
     return rest.isEmpty ? nil : (result, Array(rest))
   }
 
@@ -114,6 +123,7 @@ struct HostViews {
     for point in points where point.path.utf8.starts(with: parent.utf8) {
       if readOnly.contains(where: { point.path.path(below: $0) != nil }) { try Self.makeReadOnly(point) }
     }
+    try LinkBarrier.raise(on: taskPaths, views: parent)
   }
 
   private func bind(_ given: String, to place: String) throws(TaskFailure) {

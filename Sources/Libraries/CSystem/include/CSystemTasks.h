@@ -28,6 +28,14 @@ int csystem_enter_own_mounts(void);
 /// before Linux 5.12.
 int csystem_make_mounts_read_only(const char *path);
 
+/// Sets whether the kernel follows symbolic links in the mount at `path` and in all mounts in it. Returns 0, or -1 with
+/// errno set; `ENOSYS` before Linux 5.14.
+int csystem_set_mounts_follow_links(const char *path, int follows);
+
+/// Moves this process, which must have one thread, into the mount namespace of another. Returns 0, or -1 with errno
+/// set.
+int csystem_enter_mounts_of(int process);
+
 /// The start time of a process as in its record; 0 if there is no such process.
 uint64_t csystem_process_start(int process);
 

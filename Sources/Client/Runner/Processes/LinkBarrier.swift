@@ -1,0 +1,60 @@
+import Base
+import Client
+import Glibc
+import HTTP
+import Reactor
+
+/// Keeps the runtime from following links while it builds the root of an `exec` task.
+///
+/// The runtime works there as root and by paths, with the host's files still in reach, and other tasks can replace any
+/// part of such a path with a link. So until all mounts are made, the task's directory and its volumes are mounted
+/// with `nosymfollow`. The runtime can still read a link and resolve it within the root, as it means to. A hook lifts
+/// the barrier before the task's program is looked for.
+///
+/// Linux before 5.14 cannot do that. There the task starts without a barrier.
+enum LinkBarrier {
+  /// Follows `HostViews.word`, and is followed by the task's root.
+  static let liftingWord = "--follow-links"
+
+  /// The hooks of the runtime's specification. `directory` is that of the `HostViews`.
+  static func hooks(root: String, in directory: String) -> JSONValue {
+    let words = ["nomadd", HostViews.word, liftingWord, root]
+    return ["createRuntime": [["args": .array(words.map { .string($0) }), "path": .string(program(in: directory))]]]
+  }
+
+  private static func program(in directory: String) -> String { "\(directory)/program" }
+
+  /// Raises the barrier on `paths` and on the `HostViews` in `directory`, and provides the hook's program. Call it in a
+  /// mount namespace of the runtime's own.
+  static func raise(on paths: [String], views directory: String) throws(TaskFailure) {
+    // The agent's file may have been replaced by an upgrade, but the supervisor still runs the same program.
+    let parent = "/proc/\(getppid())/exe"
+    guard let own = FoundFile(onHost: "/proc/self/exe")?.place,
+      unsafe symlink(FoundFile(onHost: parent)?.place == own ? parent : own, program(in: directory)) == 0
+    else { throw TaskDirectory.failure("provide the hook of the runtime") }
+    // Only the top of a mount can be changed.
+    for path in paths where unsafe mount(path, path, nil, UInt(MS_BIND | MS_REC), nil) != 0 {
+      throw TaskDirectory.failure("mount \(path)")
+    }
+    let views = FileTree.numbers(in: directory, after: "").map { "\(directory)/\($0)" }
+    for path in paths + views where !set(path, followsLinks: false) {
+      throw TaskDirectory.failure("keep the runtime from following links in \(path)")
+    }
+  }
+
+  /// The hook. The runtime writes the container's state to its standard input.
+  static func lift(from root: String) throws(TaskFailure) {
+    var state: [UInt8] = []
+    while let line = readLine() { state += line.utf8 }
+    guard let process = EngineRequest.json(state)?["pid"]?.integer else {
+      throw TaskFailure(.setup, "the runtime has not named the task's process")
+    }
+    guard HostSystem.enterMounts(of: Int32(clamping: process)), set(root, followsLinks: true) else {
+      throw TaskDirectory.failure("let the task follow links")
+    }
+  }
+
+  private static func set(_ path: String, followsLinks: Bool) -> Bool {
+    HostSystem.setMounts(at: path, followLinks: followsLinks) || errno == ENOSYS
+  }
+}
