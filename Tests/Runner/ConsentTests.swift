@@ -29,22 +29,29 @@ import Workload
   private static let reaching: [String: [DriverValue]] = [
     "volumes": [
       list("/srv:/a"), list("../..:/a"), list("local:/a:ro,unusual"), list("local:/a:rshared"), list("local:/a:U"),
+      list("local:/sys/a"), list("local:/a/../proc/a"),
     ],
     "mount": hostMounts, "mounts": hostMounts, "tmpfs": [list("/a,b")], "volume_driver": [.text("local")],
     "logging": [
       logging("path", "/srv/log"), logging("syslog-address", "unix:///srv/log"), logging("PATH", "/srv/log"),
       logging("path=/srv/log", "x"), logging("driver", "x"), .map(["type": .text("passthrough")]),
+      .map(["type": .text("future")]), logging("future", "x"), logging("fluentd-address", "/srv/log"),
+      logging("awslogs-endpoint", "https://logs.example"), logging("awslogs-region", "a.b"),
     ],
+    "storage_opt": [.map(["future": .text("1")])], "group_add": [list("keep-groups"), list("a,b")],
+    "sysctl": [.map(["vm.swappiness": .text("1")]), .map(["net.ipv4.a=b": .text("1")])],
+    "mac_address": [.text("02:00:00:00:00:42")],
     "devices": [device("/dev/sda"), device("/dev/dri/../sda"), device("/dev"), device("/srv/link")],
     "privileged": [.bool(true)], "oom_score_adj": [.integer(-1)], "cap_add": [list("sys_admin"), list("ALL")],
     "ulimit": [
       .map(["rtprio": .text("0:99")]), .map(["nice": .text("-1")]), .map(["RTPRIO": .text("99")]),
-      .map(["größe": .text("1")]),
+      .map(["größe": .text("1")]), .map(["future": .text("0")]),
     ],
     "runtime": [.text("other")], "security_opt": [list("seccomp=unconfined"), list("apparmor:unconfined")],
     "pid_mode": [.text("host")], "ipc_mode": [.text("host")], "uts_mode": [.text("host")],
     "userns_mode": [.text("host")], "userns": [.text("host")], "cgroupns": [.text("host"), .text("container:other")],
-    "network_mode": [.text("container:other"), .text("ns:/run/netns/other")], "selinux_opts": [list("disable")],
+    "network_mode": [.text("container:other"), .text("ns:/run/netns/other"), .text("a,b")],
+    "selinux_opts": [list("disable")],
     "apparmor_profile": [.text("unconfined")], "image": [.text("docker-archive:/srv/image.tar")],
   ]
 
@@ -147,6 +154,48 @@ import Workload
     #expect(((try? request.requirePlainMounts(in: body)) != nil) == (path == "/dev/a"))
   }
 
+  @Test func `with SELinux a job has no tree labelled unless the operator does`() throws {
+    let config = try DockerConfig(["image": .text("busybox"), "volumes": Self.list("local:/a:z")])
+    let directory = TaskDirectory("/data", Self.id)
+    var settings = DockerSettings()
+    settings.hasSELinux = true
+    #expect(throws: TaskFailure.self) { try config.requireConsent(of: settings, in: directory, of: Self.id.allocation) }
+    settings.selinuxLabel = "z"
+    try config.requireConsent(of: settings, in: directory, of: Self.id.allocation)
+  }
+
+  @Test(arguments: ["/dev/other", "/local/device", "/dev/shm/device", "/dev/../local/device"])
+  func `a device is made only where no task can write`(target: String) {
+    let text = refusal("docker", "devices", .map(["container_path": .text(target), "host_path": .text("/dev/zero")]))
+    #expect((text?.contains("allow_privileged") ?? false) == (target != "/dev/other"))
+  }
+
+  @Test(arguments: [("/srv/a", "/sys/a", false), ("/sys", "/sys", true), ("/srv/a", "/etc", false)])
+  func `a host volume replaces nothing that the runtime relies on`(source: String, target: String, isAllowed: Bool)
+    throws
+  {
+    var task = TaskSpecification(id: Self.id)
+    task.mounts = [TaskMount(source: source, destination: target, isReadOnly: true, propagation: "rprivate")]
+    let request = ContainerRequest(
+      specification: task, config: try DockerConfig(["image": .text("busybox")]), settings: DockerSettings(),
+      directory: TaskDirectory("/data", Self.id), readFile: { _ in nil }, podmanVersion: 5)
+    #expect(((try? request.body()) != nil) == isAllowed)
+  }
+
+  @Test func `what Podman adds to a container by itself is judged`() {
+    let refused: [JSONValue] = [
+      ["Config": ["SystemdMode": true]], ["Config": [:], "HostConfig": ["Tmpfs": ["/run": "rw,tmpcopyup"]]],
+      ["Config": ["Labels": ["io.containers.autoupdate": "local", "PODMAN_SYSTEMD_UNIT": "a.service"]]], [:],
+    ]
+    for description in refused { #expect(PodmanAdditions.refusal(ofContainer: description) != nil, "\(description)") }
+    let ordinary: JSONValue = [
+      "Config": ["Labels": ["PODMAN_SYSTEMD_UNIT": "podman.service"]], "HostConfig": ["Tmpfs": ["/run": "rw,nodev"]],
+    ]
+    #expect(PodmanAdditions.refusal(ofContainer: ordinary) == nil)
+    #expect(PodmanAdditions.refusal(ofImage: ["Annotations": ["org.systemd.property.Description": "'a'"]]) != nil)
+    #expect(PodmanAdditions.refusal(ofImage: ["Annotations": ["org.opencontainers.image.version": "1"]]) == nil)
+  }
+
   @Test func `every key is declared once`() {
     for (driver, keys) in DriverKeys.all {
       #expect(Set(keys.names).count == keys.names.count, "\(driver)")
@@ -163,6 +212,10 @@ import Workload
         ("ulimit", .map(["memlock": .text("-1"), "nofile": .text("65536"), "rtprio": .text("0")])),
         ("security_opt", Self.list("no-new-privileges")), ("oom_score_adj", .integer(500)),
         ("volumes", Self.list("local/a.conf:/etc/a.conf:ro,z")), ("cgroupns", .text("private")),
+        ("sysctl", .map(["net.core.somaxconn": .text("1024"), "net.ipv4.ip_unprivileged_port_start": .text("0")])),
+        ("group_add", Self.list("video", "44")), ("storage_opt", .map(["size": .text("1G")])),
+        ("volumes", Self.list("local:/dev/shm", "local:/etc/app", "local:/devices")),
+        ("logging", Self.logging("fluentd-address", "localhost:24224")), ("logging", .map(["type": .text("loki")])),
         ("logging", Self.logging("max-file", "3")), ("logging", Self.logging("syslog-address", "udp://10.0.0.1:514")),
       ]
     for (key, value) in ordinary { #expect(refusal("docker", key, value) == nil, "\(key) = \(value)") }

@@ -42,7 +42,7 @@ def namespace(kind):
 
 @shows("command", "args", "entrypoint", "hostname", "work_dir", "labels", "sysctl", "cap_drop", "group_add", "init",
        "interactive", "readonly_rootfs", "shm_size", "pids_limit", "ulimit", "oom_score_adj", "security_opt",
-       "mac_address", "healthchecks", "healthchecks.disable")
+       "healthchecks", "healthchecks.disable")
 def keys_about_the_process(site):
     site.engine.ask("/containers/create?name=checked", {
         "Image": "busybox:1", "Cmd": ["true"], "Healthcheck": {"Test": ["CMD-SHELL", "true"]}})
@@ -64,7 +64,6 @@ def keys_about_the_process(site):
         ({"ulimit": [{"nofile": "500:600", "nproc": "5000"}]}, "ulimit -Sn; ulimit -Hn", "500 600"),
         ({"oom_score_adj": 900}, "cat /proc/self/oom_score_adj", "900"),
         ({"security_opt": ["no-new-privileges"]}, "grep NoNewPrivs /proc/self/status", "NoNewPrivs: 1"),
-        ({"mac_address": "02:00:00:00:00:42"}, "cat /sys/class/net/eth0/address", "02:00:00:00:00:42"),
         ({"extra_hosts": ["db.example:192.0.2.5"]}, "grep db.example /etc/hosts", "192.0.2.5 db.example"),
     ], image="localhost/checked:1", labels=[{"team": "blue"}], healthchecks=[{"disable": True}])
     expect(description["Config"]["Labels"]["team"], "blue")
@@ -227,6 +226,13 @@ def by_default_a_container_is_confined(site):
     probe(site, probes, group=BRIDGE)
 
 
+@shows("mac_address")
+def a_hardware_address_needs_consent(site):
+    address = "02:00:00:00:00:42"
+    expect_in(site.refusal(mac_address=address), "in mac_address, ", "allow_caps")
+    expect(site.run("cat /sys/class/net/eth0/address", "particular", mac_address=address), address)
+
+
 @shows("privileged", "docker.allow_privileged")
 def privileges_need_consent(site):
     expect_in(site.refusal(privileged=True), "allow_privileged")
@@ -302,4 +308,5 @@ ALL = [keys_about_the_process, a_terminal_is_given_on_request, keys_about_limits
        what_the_operator_allows_is_given_and_nothing_else, by_default_a_container_is_confined,
        privileges_need_consent, an_image_is_loaded_from_an_archive, keys_of_the_podman_driver,
        settings_that_name_the_engine_count, keys_that_the_network_of_a_group_overrules_are_named,
-       an_empty_entrypoint_clears_that_of_the_image, the_hosts_gateway_is_an_address_or_refused]
+       an_empty_entrypoint_clears_that_of_the_image, the_hosts_gateway_is_an_address_or_refused,
+       a_hardware_address_needs_consent]

@@ -25,8 +25,13 @@ extension ContainerRequest {
       binds = binds.map { "\($0)\($0.fields(separatedBy: ":").count > 2 ? "," : ":")\(settings.selinuxLabel)" }
     }
     host.add("Binds", binds)
+    if !settings.allowsVolumes { try requireUsualTargets() }
     var mounts: [JSONValue] = []
-    for mount in config.mounts { mounts.append(try self.mount(mount)) }
+    for mount in config.mounts {
+      let entry = try self.mount(mount)
+      if !(isPodman && mount.type == "tmpfs") { mounts.append(entry) }
+    }
+    host.add("Tmpfs", try podmanTmpfs())
     let ownTargets = binds.map { $0.fields(separatedBy: ":")[1] } + config.mounts.map(\.target)
     let targets = ownTargets + specification.mounts.map(\.destination)
     for volume in specification.mounts { mounts += self.mounts(of: volume, beside: targets) }
@@ -41,6 +46,26 @@ extension ContainerRequest {
     var devices: [JSONValue] = []
     for device in config.devices { devices.append(try self.device(device)) }
     host.add("Devices", devices)
+  }
+
+  private func requireUsualTargets() throws(TaskFailure) {
+    let isUnusual = { (target: String) in !UsualValues.has(mountTarget: target, isPodman: isPodman) }
+    let own =
+      config.volumes.map { (key: "volumes", target: $0.fields(separatedBy: ":")[1]) }
+      + config.mounts.filter { $0.type == "bind" }.map { (key: "mount", target: $0.target) }
+    for (key, target) in own where isUnusual(target) {
+      throw .withoutConsent("the target \(target.quoted) is not allowed", key: key)
+    }
+    // The operator may offer the host's own `/sys`, for example.
+    for mount in specification.mounts
+    where isUnusual(mount.destination)
+      && mount.source.canonicalPath.pathParts.first != mount.destination.canonicalPath.pathParts.first
+    {
+      throw TaskFailure(
+        .driver,
+        "a volume may not be at \(mount.destination.quoted); in volume_mount, that destination needs volumes.enabled "
+          + "in the client's plugin \"docker\"")
+    }
   }
 
   /// Podman 4.3.1 writes the fields of a mount as a line of comma-separated values and reads that again, so a path
@@ -147,8 +172,7 @@ extension ContainerRequest {
     case "tmpfs":
       guard mount.source.isEmpty else { throw TaskFailure(.driver, "invalid source, must be \"\" for tmpfs") }
       options.add("SizeBytes", mount.tmpfsSize)
-      // Podman 4.3.1 and 5.8.2 take a missing mode for 0, where Docker gives 1777.
-      options.add("Mode", mount.tmpfsMode == 0 && isPodman ? 0o1777 : mount.tmpfsMode)
+      options.add("Mode", mount.tmpfsMode)
       result.object["TmpfsOptions"] = .object(options.object)
     case "volume":
       guard settings.allowsVolumes else {

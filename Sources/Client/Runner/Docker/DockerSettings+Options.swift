@@ -56,6 +56,7 @@ extension DockerSettings {
   /// Without an endpoint, uses the first Docker or Podman socket that this user may open.
   public mutating func findEngine(endpoint: String?, environment: NameMap<String>) throws(TaskFailure) {
     hasSwappiness = unsafe access("/sys/fs/cgroup/memory/memory.swappiness", F_OK) == 0
+    hasSELinux = unsafe access("/sys/fs/selinux/enforce", F_OK) == 0
     if let endpoint, !endpoint.hasPrefix("unix://") {
       throw TaskFailure(.setup, "the Docker endpoint is \(endpoint.quoted), but nomadd needs a socket: \"unix://PATH\"")
     }

@@ -51,6 +51,8 @@ public struct DockerSettings: Sendable {
   public var coreCount: Int64 = 1
   /// The kernel supports `memory.swappiness`, as with cgroups v1.
   public var hasSwappiness = false
+  /// SELinux is enabled on this machine.
+  var hasSELinux = false
 
   public init() {}
 

@@ -147,7 +147,9 @@ final class DockerTask: DriverTask {
       }
     case .start:
       record.note(container: machine.container)
-      requireFreePorts { [self] in engine.ask("POST", path + "/start", completion: finish) }
+      judgeAdditions(failed: finish) { [self] in
+        requireFreePorts { [self] in engine.ask("POST", path + "/start", completion: finish) }
+      }
     case .inspect: engine.ask("GET", path + "/json", completion: finish)
     case .wait: wait = engine.ask("POST", path + "/wait?condition=not-running", within: nil, completion: finish)
     case .remove: engine.remove(container: machine.container, completion: finish)
@@ -155,6 +157,24 @@ final class DockerTask: DriverTask {
     case .unpause: engine.ask("POST", path + "/unpause", completion: finish)
     case .interrupt(let name), .signal(let name):
       engine.ask("POST", path + "/kill?signal=\(name.percentEncoded())", completion: finish)
+    }
+  }
+
+  /// Refuses the start for what Podman has added to the container, unless the operator allows privileged ones.
+  private func judgeAdditions(
+    failed: @escaping (Result<HTTPResponse, EngineFailure>) -> Void, then next: @escaping () -> Void
+  ) {
+    guard let (request, image) = prepared, request.isPodman, !settings.allowsPrivileged else { return next() }
+    func judge(_ path: String, by refusal: @escaping (JSONValue) -> TaskFailure?, then next: @escaping () -> Void) {
+      engine.ask("GET", path) { [self] result in
+        guard machine.isStarting else { return }
+        guard result.failure == nil else { return failed(result) }
+        if let refusal = refusal(result.json ?? .null) { step { $0.handleStartRefused(refusal) } } else { next() }
+      }
+    }
+    judge(PodmanAdditions.path(ofContainer: machine.container), by: PodmanAdditions.refusal(ofContainer:)) {
+      guard request.isOldPodman else { return next() }
+      judge(PodmanAdditions.path(ofImage: image), by: PodmanAdditions.refusal(ofImage:), then: next)
     }
   }
 
@@ -238,7 +258,7 @@ final class DockerTask: DriverTask {
       let pinned = try pins.pinSources(
         in: body, allowsVolumes: settings.allowsVolumes, hostVolumes: specification.mounts.map(\.source))
       try request.requirePlainMounts(in: pinned)
-      return pinned
+      return try pins.provide(request.tmpfsMounts, in: pinned)
     } catch {
       guard error.step == .driver else { throw error }
       let subject = "image \"\(request.config.image)\" (\"\(image)\")"

@@ -36,9 +36,7 @@ final class PinnedMounts {
     guard var result = body.object, var host = body["HostConfig"]?.object else { return body }
     let binds = (host["Binds"]?.array ?? []).compactMap { $0.string?.fields(separatedBy: ":") }
     var mounts = (host["Mounts"]?.array ?? []).compactMap(\.object)
-    guard binds.count + mounts.count <= Self.sourcesMax else {
-      throw TaskFailure(.driver, "a container can have \(Self.sourcesMax) mounts; mount a directory in place of many")
-    }
+    guard binds.count + mounts.count <= Self.sourcesMax else { throw Self.tooMany }
     // This mount can be left out: the logs are seen through `/alloc`, and the agent does not trust what is there.
     let logs = ["\(directory.allocation)/alloc/logs", "/alloc/logs"]
     var pinned: [[String]] = []
@@ -63,6 +61,47 @@ final class PinnedMounts {
     host["Mounts"] = .array(mounts.map { .object($0) })
     result["HostConfig"] = .object(host)
     return .object(result)
+  }
+
+  /// Mounts each tmpfs of the container where no task can reach it, and gives it to the engine as a directory. Takes
+  /// and returns the body from `pinSources`, which stays as it is if the agent may not mount.
+  ///
+  /// After mounting a tmpfs, a runtime may work on its target by path, where another task can have put a link by then.
+  func provide(_ tmpfsMounts: [TmpfsMount], in body: JSONValue) throws(TaskFailure) -> JSONValue {
+    guard pins, !tmpfsMounts.isEmpty, var result = body.object, var host = body["HostConfig"]?.object else {
+      return body
+    }
+    guard tmpfsMounts.count <= Self.sourcesMax else { throw Self.tooMany }
+    var binds = host["Binds"]?.array ?? []
+    for tmpfs in tmpfsMounts {
+      let place = makePlace(isDirectory: true)
+      let flags = MS_NOSUID | MS_NODEV | (tmpfs.allowsPrograms ? 0 : MS_NOEXEC)
+      guard unsafe mount("tmpfs", place, "tmpfs", UInt(flags), tmpfs.options) == 0 else {
+        if Self.isNotPermitted { return body }
+        throw TaskDirectory.failure("mount a tmpfs with \(tmpfs.options) for \(tmpfs.target)")
+      }
+      // With SELinux, a container may use only what has its label.
+      binds.append(.string("\(place):\(tmpfs.target):\(tmpfs.isReadOnly ? "ro" : "rw"),z"))
+    }
+    host["Binds"] = .array(binds)
+    host["Mounts"] = .array((host["Mounts"]?.array ?? []).filter { $0["Type"]?.string != "tmpfs" })
+    host["Tmpfs"] = .object(JSONObject())
+    result["HostConfig"] = .object(host)
+    return .object(result)
+  }
+
+  private static let tooMany = TaskFailure(
+    .driver, "a container can have \(sourcesMax) mounts; mount a directory in place of many")
+
+  /// Whether `errno` says that the agent may not mount at all.
+  private static var isNotPermitted: Bool { [EPERM, EACCES, ENOSYS].contains(errno) }
+
+  private func makePlace(isDirectory: Bool) -> String {
+    let place = "\(parent)/\(count)"
+    unsafe mkdir(parent, 0o700)
+    if isDirectory { unsafe mkdir(place, 0o700) } else { FileBytes.replace(place, with: []) }
+    count += 1
+    return place
   }
 
   /// Returns the path to mount in place of `source`. With `creates`, a missing source becomes a directory.
@@ -126,14 +165,11 @@ final class PinnedMounts {
   private func bind(_ file: FoundFile, as source: String, isRecursive: Bool, propagation: Int) throws(TaskFailure)
     -> String?
   {
-    let place = "\(parent)/\(count)"
-    unsafe mkdir(parent, 0o700)
-    if file.kind == S_IFDIR { unsafe mkdir(place, 0o700) } else { FileBytes.replace(place, with: []) }
-    count += 1
+    let place = makePlace(isDirectory: file.kind == S_IFDIR)
     guard file.withLink({ unsafe mount($0, place, nil, UInt(MS_BIND | (isRecursive ? MS_REC : 0)), nil) }) == 0,
       unsafe mount(nil, place, nil, UInt(propagation | MS_REC), nil) == 0
     else {
-      if [EPERM, EACCES, ENOSYS].contains(errno) { return nil }
+      if Self.isNotPermitted { return nil }
       throw TaskDirectory.failure("mount \(source)")
     }
     return place

@@ -47,21 +47,25 @@ public struct DriverKeys: Sendable {
 
   private static let docker = DriverKeys(
     confined: [
-      "image", "command", "args", "entrypoint", "ports", "port_map", "labels", "sysctl", "storage_opt",
-      "cap_drop", "group_add", "dns_servers", "dns_search_domains", "dns_options", "extra_hosts", "network_aliases",
-      "cpuset_cpus", "hostname", "image_pull_timeout", "ipv4_address", "ipv6_address", "isolation", "load",
-      "mac_address", "work_dir", "advertise_ipv6_address", "auth_soft_fail", "cpu_hard_limit", "force_pull", "init",
-      "interactive", "readonly_rootfs", "tty", "container_exists_attempts", "cpu_cfs_period", "memory_hard_limit",
-      "pids_limit", "shm_size", "auth", "healthchecks",
+      "image", "command", "args", "entrypoint", "ports", "port_map", "labels", "cap_drop", "dns_servers",
+      "dns_search_domains", "dns_options", "extra_hosts", "network_aliases", "cpuset_cpus", "hostname",
+      "image_pull_timeout", "ipv4_address", "ipv6_address", "isolation", "load", "work_dir", "advertise_ipv6_address",
+      "auth_soft_fail", "cpu_hard_limit", "force_pull", "init", "interactive", "readonly_rootfs", "tty",
+      "container_exists_attempts", "cpu_cfs_period", "memory_hard_limit", "pids_limit", "shm_size", "auth",
+      "healthchecks",
     ],
     guarded: [
       "volumes": hostMount, "mount": hostMount, "mounts": hostMount,
       "volume_driver": Consent(uses: "any driver", setting: "volumes.enabled"),
-      "logging": Consent(uses: "an option that names a file or socket of the host", setting: "volumes.enabled"),
+      "logging": Consent(uses: "a driver or option that is not one of the usual ones", setting: "volumes.enabled"),
+      "storage_opt": Consent(uses: "an option other than size and inodes", setting: "volumes.enabled"),
+      "sysctl": Consent(uses: "a parameter that is not one of the usual ones", setting: "allow_privileged"),
+      "group_add": Consent(uses: "keep-groups or an unusual name", setting: "allow_privileged"),
+      "mac_address": Consent(uses: "any address, like the capability net_admin,", setting: "allow_caps"),
       "devices": Consent(uses: "a device that is not one of the usual ones", setting: "allow_devices"),
       "privileged": Consent(uses: "a privileged container", setting: "allow_privileged"),
       "oom_score_adj": Consent(uses: "a negative score", setting: "allow_privileged"),
-      "ulimit": Consent(uses: "a limit for rtprio or nice", setting: "allow_privileged"),
+      "ulimit": Consent(uses: "a limit for rtprio or nice, or an unknown one,", setting: "allow_privileged"),
       "cap_add": Consent(uses: "a capability beyond the usual ones", setting: "allow_caps"),
       "runtime": Consent(uses: "a runtime other than runc and nvidia", setting: "allow_runtimes"),
       "security_opt": Consent(uses: "an option other than no-new-privileges", setting: "allow_security_opts"),
@@ -69,7 +73,7 @@ public struct DriverKeys: Sendable {
       "ipc_mode": Consent(uses: "any mode", setting: "allowed_modes.ipc"),
       "uts_mode": Consent(uses: "any mode", setting: "allowed_modes.uts"),
       "userns_mode": userNamespace,
-      "cgroupns": Consent(uses: "the mode host", setting: "allowed_modes.cgroupns"),
+      "cgroupns": Consent(uses: "a mode other than private", setting: "allowed_modes.cgroupns"),
       "network_mode": Consent(uses: "a namespace outside the allocation", setting: "allowed_modes.network"),
     ],
     blocks: [
@@ -81,7 +85,7 @@ public struct DriverKeys: Sendable {
     ], required: "image")
 
   private static let hostMount = Consent(
-    uses: "a path of the host, a named volume or an unusual option", setting: "volumes.enabled")
+    uses: "a path of the host, a named volume, or an unusual option or target", setting: "volumes.enabled")
   private static let userNamespace = Consent(uses: "any mode", setting: "allowed_modes.userns")
   private static let securityOption = Consent(uses: "any value", setting: "allow_security_opts")
 

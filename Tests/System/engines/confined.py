@@ -1,0 +1,43 @@
+"""What an engine would do for a container as root, in places that other tasks can change."""
+from harness import expect, expect_in
+
+from .site import HOLD, container_task
+
+PRESTART = {"Lifecycle": {"Hook": "prestart"}}
+
+
+def a_tmpfs_starts_empty_and_is_mounted_by_the_agent(site):
+    fill = container_task("cd /alloc/data; mkdir filled tmp; touch filled/marker", "fill")
+    job = site.start(f"ls /alloc/data/filled; touch /alloc/data/filled/new; {HOLD}", beside=[fill | PRESTART],
+                     readonly_rootfs=True, volumes=["../alloc/data:/var"],
+                     mount=[{"type": "tmpfs", "target": "/alloc/data/filled"}])
+    job.reach()
+    sources = {each["Destination"]: each["Source"] for each in job.inspect()["Mounts"]}
+    # Podman adds three to a read-only root.
+    places = ["/alloc/data/filled"] + ["/run", "/tmp", "/var/tmp"] * site.engine.is_podman
+    expect([place for place in places if "/.mounts." not in sources.get(place, "")], [])
+    expect("marker" in job.finish().output(), False)
+    expect([each.name for each in (job.directory / "alloc/data/filled").iterdir()], ["marker"])
+
+
+def a_tmpfs_that_the_engine_mounts_starts_empty_too(site):
+    fill = container_task("cd /alloc/data; mkdir filled tmp; touch filled/first tmp/second", "fill")
+    output = site.run("find /alloc/data/filled /var/tmp -type f", "open", beside=[fill | PRESTART],
+                      readonly_rootfs=True, volumes=["../alloc/data:/var"],
+                      mount=[{"type": "tmpfs", "target": "/alloc/data/filled"}])
+    expect(output, "" if site.engine.is_podman else "/var/tmp/second")
+
+
+def podmans_systemd_mode_needs_consent(site):
+    if not site.engine.is_podman:
+        return
+    script = {"Templates": [{"DestPath": "local/systemd", "EmbeddedTmpl": "#!/bin/sh\n", "Perms": "755"}]}
+    expect_in(site.refusal(task=script, command="/local/systemd"), "systemd mode", "allow_privileged")
+
+
+def files_of_a_task_do_not_replace_what_the_runtime_relies_on(site):
+    expect_in(site.refusal(volumes=["local:/sys/firmware"]), 'the target "/sys/firmware"', "volumes.enabled")
+
+
+ALL = [a_tmpfs_starts_empty_and_is_mounted_by_the_agent, a_tmpfs_that_the_engine_mounts_starts_empty_too,
+       podmans_systemd_mode_needs_consent, files_of_a_task_do_not_replace_what_the_runtime_relies_on]
