@@ -48,6 +48,9 @@ extension AgentMachine {
 
     var attributes = membership.renewal == nil ? [] : [NodeAttribute(CertificateRenewal.attribute, "1")]
     if server == nil, !found.isEmpty { attributes.append(NodeAttribute(Expiry.attribute, text)) }
+    if let key = membership.expiries.certificate?.publicKey {
+      attributes.append(NodeKey.attribute(for: key.fingerprint))
+    }
     if attributes != membership.expiries.attributes {
       membership.expiries.attributes = attributes
       client?.setAttributes(attributes, of: .certificates, at: now.instant)

@@ -40,10 +40,11 @@ final class HookRunner {
   func perform(_ hook: TaskHook, for id: TaskID, in task: (any DriverTask)?) {
     switch hook {
     case .download(let artifact): queue.append(FetchRequest(id, artifact, settings))
-    case .fetchDisk(let url, let token, let tasks):
+    case .fetchDisk(let url, let token, let nodeKey, let tasks):
       var request = FetchRequest(id, Artifact(source: url, destination: ""), settings)
       if !token.isEmpty { request.artifact.headers["X-Nomad-Token"] = token }
       (request.diskTasks, request.credentials) = (tasks, nodeCredentials)
+      request.nodeKey = nodeKey
       queue.append(request)
     case .cancelFetch:
       queue.removeAll { $0.task == id }

@@ -182,9 +182,44 @@ def a_ban_ends_a_clients_key_and_its_nodes_secret(cluster):
     eventually(cluster.working_credentials)
 
 
+def a_disk_is_fetched_only_from_the_key_of_its_node(cluster):
+    api, spare = cluster.api, joining.Machine("spare", 23)
+    spare.config.mkdir(parents=True)
+    (spare.config / "own.hcl").write_text((cluster.client.config / "own.hcl").read_text())
+    spare.set_up("join", cluster.server.token("client"))
+
+    def move(machine):
+        """Returns the nodes that the disk has been on, and the events of the task."""
+        script = f"echo {machine.name} >> ../alloc/data/trail; touch local/{machine.name}; exec sleep 600"
+        task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "sh", "args": ["-c", script]}}
+        place = {"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": machine.name}
+        before = {each["ID"] for each in api.ask("allocations")}
+        api.ask("jobs", {"Job": {"ID": "walker", "TaskGroups": [{
+            "Name": "g", "Tasks": [task], "Constraints": [place],
+            "EphemeralDisk": {"Migrate": True, "Sticky": True}}]}})
+        found = wait("the task", lambda: [each for each in api.ask("job/walker/allocations")
+                                          if each["ID"] not in before and each["ClientStatus"] == "running"], 120)[0]
+        directory = machine.data / "alloc" / found["ID"]
+        wait("its file", (directory / "t/local" / machine.name).exists)
+        return (directory / "alloc/data/trail").read_text().split(), str(found["TaskStates"]["t"]["Events"])
+
+    try:
+        move(spare)
+        expect(move(cluster.client)[0], ["spare", "worker"])
+        # The server's certificate is as valid as that of the node which has the disk.
+        subprocess.check_call([*spare.inside, "iptables", "-t", "nat", "-A", "OUTPUT", "-p", "tcp", "-d",
+                               cluster.client.address, "-j", "DNAT", "--to-destination", cluster.server.address])
+        trail, events = move(spare)
+        expect(trail, ["spare"])
+        expect_in(events, "pinned public key")
+    finally:
+        api.ask("job/walker", method="DELETE")
+        spare.stop()
+
+
 ALL = [
     without_any_secret_a_stranger_learns_little, a_tasks_socket_needs_a_valid_token_on_every_path,
     local_users_read_neither_the_data_directory_nor_an_allocations,
     a_snapshot_gives_nothing_once_its_secrets_are_replaced, a_node_returns_to_a_snapshot_from_before_its_new_secret,
-    a_ban_ends_a_clients_key_and_its_nodes_secret,
+    a_ban_ends_a_clients_key_and_its_nodes_secret, a_disk_is_fetched_only_from_the_key_of_its_node,
 ]

@@ -11,7 +11,7 @@ enum DiskMove: Hashable, Sendable {
   /// -> located, done
   case locating(node: String)
   /// -> fetching
-  case located(url: String, token: String)
+  case located(url: String, token: String, nodeKey: String)
   /// -> done
   case fetching
   case done
@@ -33,9 +33,9 @@ extension AllocationMachine {
         disk = .awaitingEnd
         noteDisk("Waiting for the ephemeral disk of allocation \(previous)", at: now)
       }
-    case .located(let url, let token):
+    case .located(let url, let token, let nodeKey):
       disk = .fetching
-      out.append(hook(.fetchDisk(url: url, token: token, tasks: tasks.map(\.task.name)), of: 0))
+      out.append(hook(.fetchDisk(url: url, token: token, nodeKey: nodeKey, tasks: tasks.map(\.task.name)), of: 0))
     case .awaitingEnd, .locating, .fetching, .done: break
     }
     return disk == .done

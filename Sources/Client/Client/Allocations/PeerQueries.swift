@@ -115,12 +115,14 @@ private struct PeerQueryReply: Record {
   var allocations: [Allocation] = []
   var httpAddress = ""
   var servesHTTPS = false
+  var attributes: NameMap<String> = [:]
 
   mutating func declare(_ field: inout Fields) {
     field.converted("Alloc", allocations.first) { if let one = $0 { allocations = [one] } }
     field("Allocations", &allocations)
     field.embed(&meta)
     field.group("Node") { field in
+      field("Attributes", &attributes)
       field("HTTPAddr", &httpAddress)
       field("TLSEnabled", &servesHTTPS)
     }
@@ -148,7 +150,8 @@ extension AllocationMachine {
         return finishDisk(failure: "the node of the previous allocation no longer exists", at: now)
       }
       let origin = (reply.servesHTTPS ? "https://" : "http://") + reply.httpAddress
-      disk = .located(url: "\(origin)/v1/client/allocation/\(previous)/snapshot", token: token)
+      let key = reply.attributes[NodeKey.attribute] ?? ""
+      disk = .located(url: "\(origin)/v1/client/allocation/\(previous)/snapshot", token: token, nodeKey: key)
     }
   }
 }

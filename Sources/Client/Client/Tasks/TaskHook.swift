@@ -7,8 +7,9 @@ import Workload
 public enum TaskHook: Hashable, Sendable {
   /// `.downloaded`
   case download(Artifact)
-  /// Fetches the ephemeral disk of an allocation on another node: `.diskFetched`.
-  case fetchDisk(url: String, token: String, tasks: [String])
+  /// Fetches the ephemeral disk of an allocation on another node: `.diskFetched`. `nodeKey` is that node's
+  /// `NodeKey.attribute`, and empty if it has none.
+  case fetchDisk(url: String, token: String, nodeKey: String, tasks: [String])
   /// Cancels either of those, without an outcome.
   case cancelFetch
   /// Answers a template's query about this machine: `.answered`. A Consul query gets `.readFromConsul` on every change,

@@ -13,6 +13,8 @@ struct FetchRequest {
   var diskTasks: [String] = []
   /// For a disk behind HTTPS.
   var credentials: NodeCredentials?
+  /// The SHA-256 of the other node's public key, in Base64; empty if that node has not named its key.
+  var nodeKey = ""
 
   static let variable = "NOMADD_FETCH"
 
@@ -40,6 +42,7 @@ struct FetchRequest {
     limits.unpackedFilesMax = json["unpackedFiles"]?.integer ?? 0
     diskTasks = json["disk"]?.array?.compactMap(\.string) ?? []
     credentials = NodeCredentials(json["credentials"])
+    nodeKey = text("nodeKey")
   }
 
   var text: String {
@@ -53,6 +56,7 @@ struct FetchRequest {
       "insecure": .bool(artifact.isInsecure), "downloadBytes": .integer(limits.downloadBytesMax),
       "unpackedBytes": .integer(limits.unpackedBytesMax), "unpackedFiles": .integer(limits.unpackedFilesMax),
       "disk": .array(diskTasks.map(JSONValue.string)), "credentials": credentials?.json ?? .null,
+      "nodeKey": .string(nodeKey),
     ]
     return json.text()
   }

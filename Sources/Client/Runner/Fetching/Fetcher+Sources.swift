@@ -40,9 +40,10 @@ extension Fetcher {
     guard let credentials = request.credentials else {
       throw TaskFailure(.setup, "the other node speaks HTTPS, and this one has no tls block; give it a certificate")
     }
+    let pin = request.nodeKey.isEmpty ? [] : ["--pinnedpubkey", "sha256//" + request.nodeKey]
     for (position, name) in credentials.names.enumerated() {
       let (url, options) = credentials.request(source.url, as: name)
-      do throws(TaskFailure) { return try get(url, to: file, bytesMax: limit, options: options) } catch {
+      do throws(TaskFailure) { return try get(url, to: file, bytesMax: limit, options: options + pin) } catch {
         guard error.text.contains("curl: (60)"), position + 1 < credentials.names.count else { throw error }
       }
     }
