@@ -56,6 +56,34 @@ import Workload
     }
   }
 
+  @Test(
+    arguments: [
+      ("bridge", "web", "", "", false), ("bridge", "8123", "", "alloc", false),
+      ("bridge", "web", "a.example", "host", false),
+      ("bridge", "web", "127.0.0.1", "", true), ("bridge", "8123", "127.0.0.1", "", true),
+      ("none", "web", "", "alloc", true),
+    ] as [(String, String, String, String, Bool)])
+  func `checks do not reach the host's network for a namespace that forbids it`(
+    network: String, port: String, address: String, mode: String, isRefused: Bool
+  ) throws {
+    let check: JSONValue = [
+      "AddressMode": .string(mode), "Interval": 10_000_000_000, "Timeout": 1_000_000_000, "Type": "tcp",
+    ]
+    let service: JSONValue = [
+      "Address": .string(address), "AddressMode": address.isEmpty ? "alloc" : "auto", "Checks": [check], "Name": "web",
+      "PortLabel": .string(port), "Provider": "nomad",
+    ]
+    let job = registration(
+      group: ["Networks": [["DynamicPorts": [["Label": "web"]], "Mode": .string(network)]], "Services": [service]],
+      task: ["Driver": "exec", "Config": ["command": "/bin/true"]])
+    let server = try LoneServer()
+    _ = try server.call(
+      .namespaceUpsertNamespaces, ["Namespaces": [["Name": "default", "Capabilities": Self.withoutHost[0]]]])
+    var text = ""
+    do { _ = try server.call(.jobRegister, job) } catch let error as RPCErrorMessage { text = error.text }
+    #expect(isRefused ? text.contains("forbids the host's network") : text.isEmpty, "\(text)")
+  }
+
   @Test func `an engine's network counts by its name`() throws {
     #expect(try isRefused(["EnabledNetworkModes": ["cni/a"]], "docker", block: nil))
     #expect(try isRefused(["EnabledNetworkModes": ["cni/a"]], "docker", block: "cni/a", ["network_mode": "backend"]))

@@ -9,15 +9,36 @@ extension NamespaceCapabilities {
   func violations(byTasksOf job: JobDefinition, in namespace: String) -> [String] {
     guard !enabledModes.isEmpty || !disabledModes.isEmpty else { return [] }
     return job.groups.flatMap { group in
-      group.tasks.compactMap { task in
-        let isContainer = ["docker", "podman"].contains(task.driver)
-        var config: NameMap<DriverValue> = [:]
-        if isContainer, case .map(let given) = DriverValue(task.config) { config = given }
-        let reason = refusal(ofConfig: config) ?? refusal(ofDefault: group, config, isContainer: isContainer)
-        return reason.map {
-          "the network of task \(task.name.quoted) in group \(group.name.quoted) is not allowed in namespace "
-            + "\(namespace.quoted): \($0)"
+      let ofChecks = allows("host") ? [] : Self.violations(byChecksOf: group, in: namespace)
+      return ofChecks
+        + group.tasks.compactMap { task in
+          let isContainer = ["docker", "podman"].contains(task.driver)
+          var config: NameMap<DriverValue> = [:]
+          if isContainer, case .map(let given) = DriverValue(task.config) { config = given }
+          let reason = refusal(ofConfig: config) ?? refusal(ofDefault: group, config, isContainer: isContainer)
+          return reason.map {
+            "the network of task \(task.name.quoted) in group \(group.name.quoted) is not allowed in namespace "
+              + "\(namespace.quoted): \($0)"
+          }
         }
+    }
+  }
+
+  /// Checks connect from the host's network, so they may go only to the allocation's own address or ports.
+  private static func violations(byChecksOf group: JobGroup, in namespace: String) -> [String] {
+    let hasAddress = group.networks.first.map { $0.mode == "bridge" || $0.mode.hasPrefix("cni/") }
+    return group.allServices.flatMap { service in
+      service.checks.filter { $0.type != "script" }.compactMap { check in
+        let port = check.port.isEmpty ? service.port : check.port
+        let isInside = ["alloc", "driver"].contains(check.addressMode)
+        if isInside, hasAddress == true { return nil }
+        let isLabel = Int(port) == nil && !port.utf8.contains(UInt8(ascii: "{"))
+        let hasOtherAddress = check.addressMode.isEmpty && !service.address.isEmpty
+        // In the mode `none` the allocation's address is empty, which stands for the host's loopback.
+        if isLabel, !hasOtherAddress, !isInside || hasAddress == nil { return nil }
+        return "the target of check \(check.name.quoted) of service \(service.name.quoted) is not allowed in namespace "
+          + "\(namespace.quoted), which forbids the host's network: give the check a port's label and "
+          + "address_mode = \"host\", or address_mode = \"alloc\" in a bridge network"
       }
     }
   }
