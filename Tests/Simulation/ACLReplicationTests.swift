@@ -97,6 +97,34 @@ import Wire
     #expect(indexes() == before)
   }
 
+  @Test func `a server that is cut off soon shows secrets only on its own machine`() throws {
+    try start()
+    try awaitCopies()
+    story.run(.seconds(30))
+    func read(_ target: String, from host: IPAddress) throws -> (status: Int, text: String) {
+      let headers = [HTTPHeader("X-Nomad-Token", Self.secret)]
+      let id = try #require(
+        story.simulation.request(away[0], [("GET", target, [])], headers: headers, from: host).first)
+      try story.wait("an answer") { away[0].responses[id] != nil }
+      let response = try #require(away[0].responses[id])
+      return (response.status, String(decoding: response.body, as: UTF8.self))
+    }
+    // Only the servers of this story have ACLs, so their HTTP APIs still ask for a trusted host.
+    let elsewhere = away[1].plan.host
+    story.simulation.isolate([1])
+    story.run(.seconds(20))
+    #expect(try read("/v1/var/absent?stale", from: elsewhere).status == 404)
+    story.run(.minutes(1))
+    for target in ["/v1/var/absent?stale", "/v1/operator/snapshot?stale"] {
+      #expect(try read(target, from: elsewhere).text.contains("only from its own machine"), "\(target)")
+    }
+    #expect(try read("/v1/var/absent?stale", from: .loopback).status == 404)
+    #expect(try read("/v1/nodes?stale", from: elsewhere).status == 200)
+    story.simulation.heal()
+    story.run(.minutes(1))
+    #expect(try read("/v1/var/absent?stale", from: elsewhere).status == 404)
+  }
+
   /// Without a valid token the list of policies is an error or, worse, shorter.
   @Test func `a token that is demoted deletes nothing`() throws {
     try start()

@@ -15,10 +15,11 @@ struct VirtualCaller {
 
 extension Simulation {
   /// Sends requests to the HTTP API of an agent over one connection, all at once, as pipelining clients do. The
-  /// responses appear in `responses`.
+  /// responses appear in `responses`. `host` is where the connection comes from.
   @discardableResult
   public func request(
-    _ agent: VirtualAgent, _ lines: [(method: String, target: String, body: [UInt8])], headers: [HTTPHeader] = []
+    _ agent: VirtualAgent, _ lines: [(method: String, target: String, body: [UInt8])], headers: [HTTPHeader] = [],
+    from host: IPAddress = .loopback
   ) -> [VirtualRequest] {
     guard let process = agent.process else { return [] }
     var bytes: [UInt8] = []
@@ -31,7 +32,7 @@ extension Simulation {
     let id = process.machine.effects.outbox.makeConnectionID()
     agent.callers[id] = VirtualCaller(waiting: requests)
     nextPort = nextPort == .max ? 30_000 : nextPort + 1
-    let from = SocketAddress(.v4(0x7F00_0001), port: nextPort)
+    let from = SocketAddress(host, port: nextPort)
     turn(agent) {
       $0.handleAccepted(id, from: from, on: .http, at: $1)
       $0.handleReceived(id, bytes.bytes, at: $1)

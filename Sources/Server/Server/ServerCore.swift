@@ -32,6 +32,8 @@ struct ServerCore: ~Copyable {
   private var postponed: [[UInt8]] = []
   /// The server's deadline, remembered while only gossip without news arrives: finding it costs more than a ping.
   var quietUntil: Instant?
+  /// Since when this server has known no leader; nil while it knows one.
+  private(set) var leaderlessSince: Instant?
   /// Saves parsing the leader's address for every forwarded request.
   var parsedLeader: (text: String, address: SocketAddress?)?
   /// The writes that have arrived at the RPC port, until they are answered.
@@ -67,6 +69,7 @@ struct ServerCore: ~Copyable {
     self.now = now
     region.now = now
     quietUntil = nil
+    leaderlessSince = region.raft.role == .leader || region.raft.leader != nil ? nil : leaderlessSince ?? now.instant
   }
 
   func isDue(_ deadline: Instant?) -> Bool { deadline.map { $0 <= now.instant } ?? false }

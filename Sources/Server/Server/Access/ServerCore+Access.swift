@@ -116,7 +116,10 @@ extension ServerCore {
       return caller
     }
     try Self.requireUnambiguous(body)
-    if let caller, try isAllowed(caller, method, options, body) { return caller }
+    if let caller, try isAllowed(caller, method, options, body) {
+      try requireCurrentTokens(for: method, from: origin)
+      return caller
+    }
     // As in Nomad, whoever may not read an allocation does not learn that it exists.
     if method == .allocationGetAllocation, caller != nil { throw .unknownAllocation(body.text(at: .allocationID)) }
     guard let caller else { throw .forbidden(.invalidToken) }
@@ -124,6 +127,21 @@ extension ServerCore {
     if permission.object == .namespace { named.namespace = body.text(at: .name) }
     if permission.object == .nodePool { named.name = body.text(at: .name) }
     throw .forbidden(caller.denial(lacking: permission, on: named))
+  }
+
+  /// How long a server without a leader trusts its own record of tokens for everything.
+  private static let leaderlessGrace = Interval.minutes(1)
+
+  /// A server that is cut off from the others does not learn that a token was deleted. It goes on answering those who
+  /// look into the outage, but hands out secrets and runs commands only for the users of its own machine.
+  private func requireCurrentTokens(for method: RPCMethod, from origin: Origin) throws(RequestError) {
+    guard let since = leaderlessSince, now.instant - since >= Self.leaderlessGrace, !route.isOpen,
+      [.allocationsExec, .operatorSnapshotSave, .variablesRead, .aclGetToken, .aclGetTokens].contains(method),
+      !origin.host.isLoopback, origin.host != region.configuration.gossipAdvertise.host
+    else { return }
+    throw .refused(
+      "No cluster leader: this server cannot tell whether the token is still valid, and allows \(method.name) only "
+        + "from its own machine; run the command there")
   }
 
   private func isAllowed(
