@@ -1,3 +1,4 @@
+import Client
 import Flags
 import Testing
 
@@ -143,6 +144,31 @@ import Testing
     #expect(vault.address == "http://proxy:1" && vault.namespace == "n" && !vault.tls.verifiesCertificate)
     let strict = outcome(environment, "vault {\nenabled = true\ntls_skip_verify = false\n}")
     #expect(strict.configuration?.client.rules.vault.tls.verifiesCertificate == true)
+  }
+
+  @Test(
+    arguments: [
+      ("http://vault.example:8200", "", "plain"), ("https://vault.example", "", "secure"),
+      ("http://localhost:8200", "", nil), ("http://127.0.0.2", "", nil), ("unix:///run/vault.sock", "", nil),
+      ("http://vault.example", "*", nil), ("http://Vault.example", "other, EXAMPLE", nil),
+      ("http://vault.example", "ample", "plain"), ("http://vault.example", ".vault.example", "plain"),
+      ("http://vault.example", "*.example", nil), ("http://vault.example:1", "vault.example:1", nil),
+      ("http://vault.example:1", "vault.example:2", "plain"), ("http://10.1.2.3", "10.0.0.0/8", nil),
+      ("http://10.1.2.3", "2.3,10.1.2.3:1", "plain"), ("http://[fd00::1]:1", "fd00::1", nil),
+    ] as [(String, String, String?)])
+  func `the environment chooses a proxy`(address: String, exceptions: String, proxy: String?) throws {
+    let environment = ["HTTP_PROXY": "plain:3128", "https_proxy": "http://a:b@secure:3128/", "NO_PROXY": exceptions]
+    let rules = try #require(outcome(environment, "vault { enabled = true }").configuration).client.rules
+    let peer = try #require(EndpointAddress(address))
+    #expect(rules.vault.proxies.proxy(for: peer)?.address.host == proxy)
+    #expect(rules.consul.proxies.proxy(for: peer)?.address.host == proxy)
+  }
+
+  @Test func `Vault's own proxy takes every call to Vault, and none to Consul`() throws {
+    let environment = ["VAULT_PROXY_ADDR": "http://own:1", "NO_PROXY": "*"]
+    let rules = try #require(outcome(environment, "vault { enabled = true }").configuration).client.rules
+    let peer = try #require(EndpointAddress("https://localhost:8200"))
+    #expect(rules.vault.proxies.proxy(for: peer)?.address.host == "own" && rules.consul.proxies.proxy(for: peer) == nil)
   }
 
   @Test func `an address of Consul that cannot be used stops the start`() {

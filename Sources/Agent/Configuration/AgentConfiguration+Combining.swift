@@ -180,6 +180,7 @@ extension AgentConfiguration {
       }
     }
     try completeConsul(settings, host: host)
+    client.rules.vault.proxies = EndpointProxies(environment: host.environment, isForVault: true)
     guard node.dynamicPortMin <= node.dynamicPortMax else {
       throw settings.refused(
         "min_dynamic_port (\(node.dynamicPortMin)) is above max_dynamic_port (\(node.dynamicPortMax)); change one of "
@@ -210,6 +211,7 @@ extension AgentConfiguration {
     let secrets = [consul.token, consul.tokenFile, consul.credentials]
     consul.isNamed = settings.text("consul.address") != nil || address.usesTLS || secrets.contains { !$0.isEmpty }
     consul.isCalled = consul.isNamed || !(acl.isEnabled || tls.rpc || tls.http)
+    consul.proxies = EndpointProxies(environment: host.environment, isForVault: false)
     client.rules.consul = consul
   }
 

@@ -1,3 +1,5 @@
+import Client
+
 /// The environment variables that Nomad's agent reads through the libraries of Consul, Vault and Docker. Each one
 /// stands for a setting, or is named in a warning.
 extension Settings {
@@ -39,6 +41,11 @@ extension Settings {
     }
     for name in Self.unreadVariables where given[name] != nil {
       warn("ignored: the environment variable \(name): nomadd does not use it")
+    }
+    for name in EndpointProxies.variables + EndpointProxies.vaultVariables {
+      guard usesVault || text("consul.address") != nil, let url = given[name], EndpointProxies.Proxy(url) == nil
+      else { continue }
+      warn("ignored: the environment variable \(name): nomadd reaches Consul and Vault only through an http:// proxy")
     }
     if given["DOCKER_HOST"]?.hasPrefix("unix://") == false {
       warn("ignored: the environment variable DOCKER_HOST: nomadd reaches an engine only at unix://PATH")

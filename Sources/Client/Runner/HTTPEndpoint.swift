@@ -12,6 +12,7 @@ final class HTTPEndpoint {
   let address: EndpointAddress
   /// Sent with every request.
   var headers: [HTTPHeader] = []
+  var proxies = EndpointProxies()
   private let loop: Loop
   private let tls: EndpointTLS
   /// The block of the agent's configuration that errors name.
@@ -67,14 +68,21 @@ final class HTTPEndpoint {
     body: [UInt8] = [], within limit: Interval, completion: @escaping Completion
   ) {
     let peer = other ?? address
-    let bytes = HTTPClient.request(
-      method, peer.path + target, host: peer.authority, headers: [HTTPHeader("Connection", "close")] + headers + more,
-      body: body)
-    guard let port = peer.port else { return send(bytes, to: peer, at: peer.host, within: limit, completion) }
-    if let host = IPAddress(peer.host) {
+    let proxy = proxies.proxy(for: peer)
+    var path = peer.path + target
+    var all = [HTTPHeader("Connection", "close")] + headers + more
+    // A proxy reads a request without TLS, and needs its whole URL. With TLS it only opens a tunnel.
+    if let proxy, !peer.usesTLS {
+      path = "http://\(peer.authority)\(path)"
+      all += Self.login(at: proxy)
+    }
+    let bytes = HTTPClient.request(method, path, host: peer.authority, headers: all, body: body)
+    let hop = proxy?.address ?? peer
+    guard let port = hop.port else { return send(bytes, to: peer, at: hop.host, within: limit, completion) }
+    if let host = IPAddress(hop.host) {
       return send(bytes, to: peer, at: "\(SocketAddress(host, port: port))", within: limit, completion)
     }
-    loop.resolve(peer.host) { [self] result in
+    loop.resolve(hop.host) { [self] result in
       let hosts = (try? result.get()) ?? []
       if hosts.allSatisfy(avoided.contains) { avoided.subtract(hosts) }
       let candidates = hosts.filter { !avoided.contains($0) }.map { SocketAddress($0, port: port) }
@@ -95,7 +103,8 @@ final class HTTPEndpoint {
   ) {
     guard !isClosed else { return }
     guard let socket = sockets.first else {
-      return completion(.failure(EngineFailure(status: 0, text: "the name \(peer.host) has no address")))
+      let name = (proxies.proxy(for: peer)?.address ?? peer).host
+      return completion(.failure(EngineFailure(status: 0, text: "the name \(name) has no address")))
     }
     let end = loop.now + limit
     send(bytes, to: peer, at: "\(socket)", within: limit) { [self] result in
@@ -120,9 +129,20 @@ final class HTTPEndpoint {
     key = ObjectIdentifier(request)
     requests[ObjectIdentifier(request)] = request
     request.acceptsAnyStatus = true
+    if peer.usesTLS, let port = peer.port, let proxy = proxies.proxy(for: peer) {
+      let target = peer.host.contains(":") ? "[\(peer.host)]:\(port)" : "\(peer.host):\(port)"
+      request.tunnelRequest = HTTPClient.request("CONNECT", target, host: target, headers: Self.login(at: proxy))
+    }
     let name = tls.serverName.isEmpty ? peer.host : tls.serverName
     let handshake = TLSHandshake.dialHost(name: name, verifies: tls.verifiesCertificate, offering: nil)
     request.begin(socket, bytes, within: limit, securing: context.map { (handshake, $0) })
+  }
+
+  private static func login(at proxy: EndpointProxies.Proxy) -> [HTTPHeader] {
+    guard !proxy.credentials.isEmpty else { return [] }
+    let pair = proxy.credentials + (proxy.credentials.contains(":") ? "" : ":")
+    let bytes = Array((percentDecoded(pair[...], plusIsSpace: false) ?? pair).utf8)
+    return [HTTPHeader("Proxy-Authorization", "Basic " + Base64.encode(bytes.bytes))]
   }
 
   private func read<Value>(

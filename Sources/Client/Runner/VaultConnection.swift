@@ -30,6 +30,7 @@ public final class VaultConnection {
     self.settings = settings
     endpoint = HTTPEndpoint(
       address, settings.tls, block: "vault", maximumAnswerBytes: Self.maximumAnswerBytes, on: loop)
+    endpoint.proxies = settings.proxies
     endpoint.headers = [HTTPHeader("X-Vault-Request", "true")]
     if !settings.namespace.isEmpty { endpoint.headers.append(HTTPHeader("X-Vault-Namespace", settings.namespace)) }
     try readCertificates()

@@ -1,9 +1,12 @@
 """Clients that are told of one Consul in different ways. It has ACLs, a socket, and TLS with client certificates."""
+import base64
 import pathlib
+import socket
 
 from harness import Agent, eventually, expect, expect_in, sandbox, wait
 from harness.consul import Consul
 from harness.issuer import openssl
+from harness.proxy import Proxy
 
 from .site import CLIENT, ENVIRONMENT, Site, play, template
 
@@ -35,8 +38,7 @@ def expect_use(site, name):
 
 def expect_no_services(site, name, reason):
     eventually(lambda: expect_in(site.clients[name].log.read_text(), reason))
-    # The client warns at the first failure, and gives Consul up at the third.
-    eventually(lambda: expect(site.attributes(name).get("consul.version"), "0.0.0+unavailable"))
+    expect(site.attributes(name).get("consul.version"), "0.0.0+unavailable")
     run_on(site, name)
     failed = wait("a failed placement", lambda: [
         each["FailedTGAllocs"] for each in site.ask(f"job/{name}/evaluations") if each.get("FailedTGAllocs")])
@@ -68,6 +70,31 @@ def with_tls_from_the_environment(site):
     expect_use(site, start_client(
         site, 14, CONSUL_HTTP_ADDR="https://127.0.0.1:8501", CONSUL_HTTP_TOKEN="root", CONSUL_CACERT=site.certificate,
         CONSUL_CLIENT_CERT=site.certificate, CONSUL_CLIENT_KEY=site.key, CONSUL_TLS_SERVER_NAME="localhost"))
+
+
+def through_a_proxy(site):
+    proxy = Proxy()
+    block = 'address = "consul.invalid:8510"\ntoken = "root"'
+    expect_use(site, start_client(site, 18, block, HTTP_PROXY=proxy.address))
+    expect_in(proxy.heads[0], "GET http://consul.invalid:8510/v1/agent/self ")
+
+
+def through_the_tunnel_of_a_proxy_with_a_password(site):
+    proxy = Proxy()
+    expect_use(site, start_client(
+        site, 19, CONSUL_HTTP_ADDR="https://consul.invalid:8501", CONSUL_HTTP_TOKEN="root",
+        CONSUL_CACERT=site.certificate, CONSUL_CLIENT_CERT=site.certificate, CONSUL_CLIENT_KEY=site.key,
+        CONSUL_TLS_SERVER_NAME="localhost", https_proxy=f"http://me:a%40b@{proxy.address}"))
+    expect_in(proxy.heads[0], "CONNECT consul.invalid:8501 ", base64.b64encode(b"me:a@b").decode())
+    expect([head for head in proxy.heads if "X-Consul-Token" in head], [])
+
+
+def a_client_whose_consul_is_silent_takes_no_services_from_the_start(site):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        name = start_client(site, 20, f'address = "127.0.0.1:{silent.getsockname()[1]}"')
+        # The node has just become ready, and its first call takes five seconds to fail.
+        expect(site.attributes(name).get("consul.version"), "0.0.0+unavailable")
+        expect_no_services(site, name, "deadline exceeded")
 
 
 def a_client_that_does_not_trust_its_consul_takes_no_services(site):
@@ -105,4 +132,6 @@ def run(wanted):
     return play([
         by_a_host_name, by_a_socket_and_a_token_file, with_tls_from_the_configuration, with_tls_from_the_environment,
         a_client_that_does_not_trust_its_consul_takes_no_services, a_client_with_an_unknown_token_takes_no_services,
-        a_token_that_may_only_read_fails_the_deployment], site)
+        a_token_that_may_only_read_fails_the_deployment, through_a_proxy,
+        through_the_tunnel_of_a_proxy_with_a_password,
+        a_client_whose_consul_is_silent_takes_no_services_from_the_start], site)

@@ -6,6 +6,8 @@ public struct ConsulSettings: Hashable, Sendable {
   public var usesTLS = false
   /// Counts only for an address with TLS.
   public var tls = EndpointTLS()
+  /// From the agent's environment.
+  public var proxies = EndpointProxies()
   /// Consul's ACL token, and the path of a file that holds it. Either may be empty, and the token takes precedence.
   public var token = "", tokenFile = ""
   /// `user:password` for HTTP's basic authentication; empty for none.

@@ -15,6 +15,8 @@ public struct VaultSettings: Hashable, Sendable {
   public var role = ""
   /// Counts only for an address with TLS.
   public var tls = EndpointTLS()
+  /// From the agent's environment.
+  public var proxies = EndpointProxies()
   /// How often Vault may refuse a secret before a task that waits for it fails: for about five minutes. 0: for ever.
   public var attempts = 35
   /// The first and the longest pause after a failed call.

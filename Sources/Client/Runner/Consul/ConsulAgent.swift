@@ -30,6 +30,7 @@ public final class ConsulAgent {
     self.settings = settings
     self.notify = notify
     endpoint = HTTPEndpoint(address, settings.tls, block: "consul", maximumAnswerBytes: 64 << 20, on: loop)
+    endpoint.proxies = settings.proxies
     reader = ConsulReader(endpoint, on: loop)
     machine = ConsulMachine(isNamed: settings.isNamed)
     try readFiles()

@@ -75,6 +75,10 @@ final class DockerEngine {
 final class EngineRequest {
   /// For callers that need the headers of an error.
   var acceptsAnyStatus = false
+  /// The `CONNECT` that asks a proxy for a tunnel, before TLS begins. Set it before `begin`.
+  var tunnelRequest: [UInt8]?
+  /// The proxy's answer so far; nil once the tunnel is open, and without one.
+  private var tunnelAnswer: [UInt8]?
   private let loop: Loop
   private var parser: HTTPClient
   private var tls: TLSSession?
@@ -105,14 +109,20 @@ final class EngineRequest {
     let address = SocketAddress(socket)
     // These closures retain the request; ending it releases them.
     let connection = PipeEndpoint(on: loop, isTCP: address != nil) {
-      if let tls = self.tls { self.decrypt($0, tls) } else { self.received($0) }
+      guard let tls = self.tls else { return self.received($0) }
+      if self.tunnelAnswer == nil { self.decrypt($0, tls) } else { self.openTunnel($0, tls) }
     } ended: {
       self.ended($0)
     }
     self.connection = connection
     if let tls {
       unsent = bytes
-      decrypt([], tls)
+      if let tunnelRequest {
+        tunnelAnswer = []
+        connection.write(tunnelRequest)
+      } else {
+        decrypt([], tls)
+      }
     } else {
       connection.write(bytes)
     }
@@ -143,6 +153,21 @@ final class EngineRequest {
     connection = nil
     timer?.cancel()
     timer = nil
+  }
+
+  /// The peer is silent until the handshake begins, so nothing follows the head of an answer that opens the tunnel.
+  private func openTunnel(_ bytes: [UInt8], _ tls: TLSSession) {
+    let answer = (tunnelAnswer ?? []) + bytes
+    tunnelAnswer = answer
+    guard answer.count <= 16 << 10 else { return ended("the proxy's answer is too large") }
+    guard let lineEnd = answer.firstIndex(of: 0x0D) else { return }
+    let line = String(decoding: answer[..<lineEnd].prefix(100), as: UTF8.self)
+    guard line.split(separator: " ").dropFirst().first == "200" else {
+      return ended("the proxy has refused a tunnel: \(line.quoted)")
+    }
+    guard answer.suffix(4).elementsEqual("\r\n\r\n".utf8) else { return }
+    tunnelAnswer = nil
+    decrypt([], tls)
   }
 
   private func decrypt(_ bytes: [UInt8], _ tls: TLSSession) {
