@@ -209,6 +209,64 @@ private struct ConsulPlayer {
     #expect(world.consul.services.members.count == (isDecided ? 1 : 2) && world.consul.services["other"] != .none)
   }
 
+  @Test(arguments: [("here", 0), ("elsewhere", 1), ("", 1)])
+  func `a client with a new node ID removes the services that it had before`(installation: String, left: Int) throws {
+    var world = try ConsulPlayer()
+    var host = TaskHost()
+    host.installation = "here"
+    let mark = try #require(ConsulService.installationMark(of: host))
+    world.consul.services["old"] = [
+      "Meta": [ConsulService.ownerKey: "former", ConsulService.installationKey: .string(mark)]
+    ]
+    world.consul.services["foreign"] = ["Meta": [:]]
+    host.installation = installation
+    let wanted = ConsulAnnouncement(nodeID: "new", installationMark: ConsulService.installationMark(of: host))
+    world.machine.announce(wanted, at: .start)
+    while let call = world.machine.nextCall(at: .start) { world.machine.handle(world.consul.answer(call), at: .start) }
+    #expect(world.consul.services.members.count == left + 1 && world.consul.services["foreign"] != .none)
+  }
+
+  @Test(arguments: [
+    ("_service_maintenance:x", true, "the instance is in maintenance"),
+    ("_node_maintenance", false, "its node is in maintenance"),
+    ("theirs", true, "the check \"disk\", which is not the job's, is critical"),
+    ("theirs", false, "the check \"disk\" of its node is critical"),
+  ])
+  func `a new instance that others keep out of service is not healthy`(id: String, isOfService: Bool, why: String)
+    throws
+  {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.probe("passing")
+    let service = try #require(world.consul.services.members.first?.name)
+    world.consul.checks[id] = ["ServiceID": .string(isOfService ? service : ""), "Name": "disk", "Status": "critical"]
+    world.run(seconds: 20)
+    #expect(world.isHealthy == nil && world.player.take() == [])
+    #expect(world.player.status.hasSuffix("Consul sends the service \"web\" no traffic: \(why)"))
+    world.consul.checks[id] = .none
+    world.run(seconds: 12)
+    #expect(world.isHealthy == true && world.player.status == "running: Tasks are running")
+  }
+
+  @Test func `maintenance fails no update in place, and other services' checks do not count`() throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.probe("passing")
+    world.consul.checks["theirs"] = ["ServiceID": "other", "Status": "critical"]
+    world.consul.checks["mild"] = ["ServiceID": "", "Status": "warning"]
+    world.run(seconds: 10)
+    #expect(world.isHealthy == true && world.player.status == "running: Tasks are running")
+    world.consul.checks["_node_maintenance"] = ["ServiceID": "", "Status": "critical"]
+    world.run(seconds: 12)
+    var allocation = ConsulPlayer.allocation()
+    allocation.deployment = "11111111-1111-4111-8111-111111111111"
+    allocation.index += 1
+    try world.player.update(allocation)
+    #expect(world.isHealthy == nil)
+    world.run(seconds: 5)
+    #expect(world.isHealthy == true && world.player.status.hasSuffix("its node is in maintenance"))
+  }
+
   @Test func `a task is stopped only when Consul has let go of its service`() throws {
     var world = try ConsulPlayer()
     world.run(seconds: 2)

@@ -215,6 +215,7 @@ struct ClientCore: Sendable {
     let node = configuration.node
     var host = TaskHost()
     host.nodeID = persisted.nodeID
+    host.installation = "\(machineDescription) \(configuration.allocationsDirectory)"
     host.nodeName = node.name
     host.nodeClass = node.nodeClass
     host.nodePool = node.nodePool.isEmpty ? "default" : node.nodePool

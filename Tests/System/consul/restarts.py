@@ -74,12 +74,43 @@ def services_return_to_a_consul_that_has_lost_its_data(site):
     expect(site.restarts("kept"), 0)
 
 
+def a_rolling_update_waits_while_the_node_is_in_maintenance(site):
+    site.run("held", count=2)
+    site.await_deployment("held")
+    site.consul.ask("agent/maintenance?enable=true", "")
+    site.await_cause("held", "its node is in maintenance")
+    site.run("held", task='env { VERSION = "2" }', count=2)
+
+    def successors():
+        return [each for each in site.allocations("held") if each["JobVersion"] == 1]
+
+    # The event comes five seconds after Consul has listed the service, which is well past `min_healthy_time`.
+    eventually(lambda: expect_in(str([each["TaskStates"] for each in successors()]), "its node is in maintenance"))
+    expect((len(successors()), site.deployment("held")), (1, "running"))
+    site.consul.ask("agent/maintenance?enable=false", "")
+    site.await_deployment("held")
+
+
+def services_go_with_a_lost_data_directory(site):
+    neighbour = Site(site.agent.program, site.consul, address="127.0.0.3").await_consul()
+    neighbour.run("neighbour")
+    neighbour.await_deployment("neighbour")
+    wait("the neighbour's instance", lambda: site.consul.instances("neighbour"))
+    # While it is down, it cannot bring back a service that was removed by mistake.
+    neighbour.agent.kill()
+    site.agent.kill()
+    site.agent.data.rename(site.agent.data.with_name("lost"))
+    site.agent.start(ENVIRONMENT)
+    eventually(lambda: expect({each["Service"] for each in site.consul.ask("agent/services").values()}, {"neighbour"}))
+
+
 def run(wanted):
     site = Site([wanted.nomadd], Consul(wanted.consul)).await_consul()
     begin(site)
     return sum(play([case], site) for case in [
         what_others_have_set_survives_a_restart_of_the_agent, the_absence_of_consul_empties_no_template,
-        services_return_to_a_consul_that_has_lost_its_data])
+        services_return_to_a_consul_that_has_lost_its_data, a_rolling_update_waits_while_the_node_is_in_maintenance,
+        services_go_with_a_lost_data_directory])
 
 
 def an_upgrade_takes_no_instance_out_of_service(site):

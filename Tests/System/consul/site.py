@@ -3,7 +3,7 @@ import json
 import pathlib
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import Agent, Failure, eventually, expect, sandbox
+from harness import Agent, Failure, eventually, expect, expect_in, sandbox
 
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
 CLIENT = """client {
@@ -143,3 +143,6 @@ class Site:
 
     def verdicts(self, name):
         return [each for each in self.ask("overview")["Verdicts"] or [] if each["JobID"] == name]
+
+    def await_cause(self, name, text):
+        eventually(lambda: expect_in(" ".join(each["Cause"] for each in self.verdicts(name)), text))

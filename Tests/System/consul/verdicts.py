@@ -127,6 +127,21 @@ def the_overview_says_what_consul_says(site):
     eventually(lambda: expect(site.verdicts("watched"), []))
 
 
+def the_overview_says_what_others_have_set_in_consul(site):
+    site.run("excluded")
+    site.await_deployment("excluded")
+    service = wait("the service", lambda: site.consul.instances("excluded"))[0]["Service"]["ID"]
+    site.consul.ask("agent/check/register", {"Name": "theirs", "ServiceID": service, "TTL": "1h"})
+    site.await_cause("excluded", 'the check "theirs", which is not the job\'s, is critical')
+    site.consul.ask("agent/check/pass/theirs", "")
+    site.consul.ask(f"agent/service/maintenance/{service}?enable=true", "")
+    site.await_cause("excluded", "the instance is in maintenance")
+    site.run("excluded", 'tags = ["in-place"]')
+    site.await_deployment("excluded")
+    site.consul.ask(f"agent/service/maintenance/{service}?enable=false", "")
+    eventually(lambda: expect(site.verdicts("excluded"), []))
+
+
 def the_keys_of_a_service_arrive_in_consul(site):
     site.run("keys", """
         tags = ["a", "${NOMAD_JOB_NAME}"]
@@ -226,6 +241,7 @@ def run(wanted):
         templates_have_the_aggregated_status_and_reachable_datacenters], site) + play([
             a_changed_or_added_check_takes_no_instance_out, a_name_is_split_from_its_port_and_a_missing_weight_is_one,
             a_partition_that_this_consul_lacks_keeps_a_job_from_the_node,
+            the_overview_says_what_others_have_set_in_consul,
             a_value_that_is_no_text_disturbs_only_the_templates_that_print_it], site)
 
 

@@ -125,6 +125,7 @@ struct AllocationMachine: Sendable {
     for index in tasks.indices { tasks[index].artifacts = tasks[index].task.artifacts[...] }
     for index in tasks.indices { tasks[index].note("Received", "Task received by client", at: now) }
     if HealthWatch.isNeeded(job.type, allocation) { health = HealthWatch(allocation, group, at: now.instant) }
+    health?.mustGetTraffic = !job.type.runsEverywhere
     setExpiry(at: now)
   }
 
@@ -222,7 +223,9 @@ struct AllocationMachine: Sendable {
       }
     } else {
       allocation.health?.isHealthy = nil
+      let mustGetTraffic = health?.mustGetTraffic ?? false
       health = HealthWatch.isNeeded(job.type, fresh) ? HealthWatch(fresh, group, at: now.instant) : nil
+      health?.mustGetTraffic = mustGetTraffic
     }
     setExpiry(at: now)
     isChanged = true

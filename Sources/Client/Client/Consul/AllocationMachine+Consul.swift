@@ -38,6 +38,14 @@ extension AllocationServices {
     return nil
   }
 
+  /// The first service that gets no traffic because of what others have set in Consul.
+  var exclusion: (service: OfferedService, text: String)? {
+    for service in inConsul where consul.state(of: service) != nil {
+      if let found = consul.statuses[service.id]?.exclusion { return (service, found.text(service: service.name)) }
+    }
+    return nil
+  }
+
   /// Whether Consul is away or has not spoken yet, so that the allocation may well be serving.
   var awaitsConsul: Bool { registrationProblem != nil && refusal == nil }
 
@@ -66,7 +74,7 @@ extension AllocationServices {
       else { continue }
       return (service, "Consul finds the check \(run.check.name.quoted) of the service \(service.name.quoted) critical")
     }
-    return nil
+    return exclusion
   }
 
   /// Whether Consul has spoken about every service, so that a lack of trouble is good news.

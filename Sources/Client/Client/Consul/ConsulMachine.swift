@@ -257,7 +257,7 @@ public struct ConsulMachine: Sendable {
   private mutating func nextChange(at now: Instant) -> (Step, Call)? {
     guard isAvailable, let announcement else { return nil }
     for (id, listed) in services where entries[id] == nil {
-      guard listed["Meta"]?[ConsulService.ownerKey]?.string == announcement.nodeID,
+      guard announcement.owns(listed),
         !announcement.undecided.contains(where: { id.hasPrefix(OfferedService.idPrefix(of: $0)) })
       else { continue }
       return (.removingService(id: id), Call(path: "service/deregister/\(id.percentEncoded())", body: .null))
@@ -376,10 +376,18 @@ public struct ConsulMachine: Sendable {
         current[allocation, default: [:]][id] = status
       }
     }
+    // By the ID of the service, which is empty for a check of the whole node.
+    var exclusions: [String: ConsulStatus.Exclusion] = [:]
+    for (id, listed) in checks {
+      guard let exclusion = ConsulStatus.Exclusion(listed, id: id) else { continue }
+      exclusions[listed["ServiceID"]?.string ?? ""] = exclusion
+    }
     for entry in entries.values {
       guard let state = state(of: entry) else { continue }
       let service = entry.service
-      current[service.allocation, default: [:]][service.id] = ConsulStatus(revision: service.revision, state: state)
+      var status = ConsulStatus(revision: service.revision, state: state)
+      if status.isRegistered { status.exclusion = exclusions[service.id] ?? exclusions[""] }
+      current[service.allocation, default: [:]][service.id] = status
     }
     for id in Set(current.keys).union(reported.keys).sorted() where current[id] != reported[id] {
       events.append(.statuses(id, current[id] ?? [:]))

@@ -22,6 +22,10 @@ struct ConsulService: Hashable, Sendable {
 
   /// The `Meta` key that distinguishes this client's services from others on the same Consul agent.
   static let ownerKey = "nomadd-node"
+  /// The `Meta` key by which a client that has lost its node ID knows the services that it had before.
+  static let installationKey = "nomadd-installation"
+  /// Consul 1.7.3 refuses a service with more keys.
+  private static let metaKeysMax = 64
   /// Distinguishes this client's checks from those that others have added to its services.
   static let checkPrefix = "_nomad-check-"
 
@@ -32,6 +36,9 @@ struct ConsulService: Hashable, Sendable {
     var meta: JSONObject = ["external-source": "nomad"]
     for (key, value) in isCanary ? block.canaryMeta : block.meta { meta[text(key)] = .string(text(value)) }
     meta[Self.ownerKey] = .string(preparation.host.nodeID)
+    if meta.members.count < Self.metaKeysMax, let mark = Self.installationMark(of: preparation.host) {
+      meta[Self.installationKey] = .string(mark)
+    }
     var addresses = JSONObject()
     for (key, value) in block.taggedAddresses {
       addresses[text(key)] = Self.taggedAddress(text(value), defaultPort: service.port)
@@ -60,6 +67,11 @@ struct ConsulService: Hashable, Sendable {
 
   var tags: JSONValue? { definition["Tags"] }
   var allowsTagOverride: Bool { definition["EnableTagOverride"] == true }
+
+  /// The value of `installationKey`. It is a checksum, because whoever may find a service can read it.
+  static func installationMark(of host: TaskHost) -> String? {
+    host.installation.isEmpty ? nil : String(checksum(host.installation), radix: 16)
+  }
 
   /// The ID of a check without the checksum of its definition, which is how earlier versions of nomadd registered it.
   static func formerID(ofCheck id: String) -> String { String(id.prefix { $0 != "." }) }

@@ -1,4 +1,5 @@
 import Base
+import JSON
 import Workload
 
 /// What Consul says about one service of an allocation.
@@ -13,9 +14,43 @@ public struct ConsulStatus: Hashable, Sendable {
     case unavailable(String)
   }
 
+  /// What somebody other than the client has set in Consul.
+  enum Exclusion: Hashable, Sendable {
+    case serviceMaintenance, nodeMaintenance
+    /// A critical check of the service, or of Consul's whole node.
+    case check(name: String, isOfNode: Bool)
+
+    /// Consul 1.7.3 keeps maintenance as a critical check with one of these IDs. Nil unless `check`, an entry of
+    /// `/v1/agent/checks`, is critical and somebody else's.
+    init?(_ check: JSONValue, id: String) {
+      guard !id.hasPrefix(ConsulService.checkPrefix), check["Status"]?.string == "critical" else { return nil }
+      if id == "_node_maintenance" {
+        self = .nodeMaintenance
+      } else if id.hasPrefix("_service_maintenance:") {
+        self = .serviceMaintenance
+      } else {
+        let name = String((check["Name"]?.string ?? id).prefix(100))
+        self = .check(name: name, isOfNode: check["ServiceID"]?.string?.isEmpty != false)
+      }
+    }
+
+    func text(service: String) -> String {
+      let reason =
+        switch self {
+        case .serviceMaintenance: "the instance is in maintenance"
+        case .nodeMaintenance: "its node is in maintenance"
+        case .check(let name, true): "the check \(name.quoted) of its node is critical"
+        case .check(let name, false): "the check \(name.quoted), which is not the job's, is critical"
+        }
+      return "Consul sends the service \(service.quoted) no traffic: \(reason)"
+    }
+  }
+
   /// The `ConsulService.revision` that this is about. It says nothing about another version of the service.
   let revision: Int
   let state: State
+  /// Why Consul sends the instance no traffic, whatever its own checks say; nil if nothing else keeps it out.
+  var exclusion: Exclusion?
 
   var isRegistered: Bool { if case .registered = state { true } else { false } }
 }
@@ -35,8 +70,16 @@ public struct ConsulCheck: Hashable, Sendable {
 public struct ConsulAnnouncement: Hashable, Sendable {
   /// Marks the services in Consul that this client may remove.
   var nodeID = ""
+  /// Marks those too that it has registered under a former node ID.
+  var installationMark: String?
   /// Sorted by their IDs.
   var services: [ConsulService] = []
   /// Allocations that do not know their services yet, as after a restart of the agent. What Consul has of them stays.
   var undecided: Set<AllocationID> = []
+
+  /// Whether an entry of `/v1/agent/services` is this client's. Other clients may use the same Consul agent.
+  func owns(_ listed: JSONValue) -> Bool {
+    if listed["Meta"]?[ConsulService.ownerKey]?.string == nodeID { return true }
+    return installationMark != nil && listed["Meta"]?[ConsulService.installationKey]?.string == installationMark
+  }
 }

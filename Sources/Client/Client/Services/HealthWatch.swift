@@ -14,6 +14,9 @@ struct HealthWatch: Hashable, Sendable {
   private let usesChecks: Bool
   /// When all tasks became healthy.
   private var since: Instant?
+  /// The allocation is to take over the traffic of another, so it is not healthy while others' checks or maintenance
+  /// keep it out of service in Consul. An allocation that stays where it was takes nothing away by being kept out.
+  var mustGetTraffic = false
 
   /// Nil when the operator sets health manually.
   init?(_ allocation: Allocation, _ group: JobGroup, at now: Instant) {
@@ -54,8 +57,9 @@ struct HealthWatch: Hashable, Sendable {
     let isUp = watched.allSatisfy { ($0.state.state == .running && !$0.isRestartWanted) || ($0.isDead && mayExit($0)) }
     if let failure = services.failure { return .unhealthy(failure.text) }
     if let refusal = services.refusal, refusal.isFinal { return .unhealthy(refusal.text) }
+    let exclusion = mustGetTraffic ? services.exclusion?.text : nil
     // Whatever counts as health, a version that Consul does not list must not replace one that it does.
-    let problem = usesChecks ? services.problem : services.registrationProblem
+    let problem = usesChecks ? services.problem ?? exclusion : services.registrationProblem
     if isUp, problem == nil { since = since ?? now } else { since = nil }
     if let since, now >= since + minimum { return .healthy }
     guard now >= end else { return nil }

@@ -33,6 +33,7 @@ struct ServiceCatalogue: Sendable {
     guard core.allocations.host.rules.consul.isCalled else { return }
     var wanted = ConsulAnnouncement(
       nodeID: core.allocations.host.nodeID, undecided: core.allocations.restored.unclaimed)
+    wanted.installationMark = ConsulService.installationMark(of: core.allocations.host)
     for machine in core.allocations.machines.values {
       wanted.services += machine.services.forConsul(isAwaited: machine.health != nil || machine.turn != .none)
       if machine.services.isStale, !machine.hasEnded { wanted.undecided.insert(machine.id) }

@@ -93,6 +93,9 @@ public struct TaskHost: Hashable, Sendable {
   var isFingerprinted = true
   /// For `${node.unique.id}`.
   public var nodeID = ""
+  /// Names the place of this client: its machine, name, address and directory. Unlike `nodeID` it outlasts the data
+  /// directory, and no two clients that run at the same time have the same. Empty if it is not known.
+  var installation = ""
   /// For `${node.unique.name}`.
   public var nodeName = ""
   /// For `${node.class}`; empty if the node has none.
