@@ -11,6 +11,7 @@ from .site import HOLD, shows
 
 LARGE_LOGS = {"LogConfig": {"MaxFiles": 10, "MaxFileSizeMB": 10}}
 GAP = "[nomadd: output may be missing here"
+WARNING = "The task's logs may miss lines"
 
 
 def after(name):
@@ -62,6 +63,14 @@ def output_arrives_byte_for_byte(site):
     job = site.start(script).finish()
     expect(job.output(), numbers + "same\n" * 500 + '\n\n"\\<\t\001\r\né€😀\n' + "x" * 40000 + "\nhalfway\nno end")
     expect(job.output("stderr"), numbers[:numbers.index("301\n")] + "nor")
+    expect(WARNING in job.events(), False)
+
+
+def a_log_that_may_drop_lines_is_named_in_an_event(site):
+    # The mode is Docker's.
+    if not site.engine.is_podman:
+        job = site.start("true", logging=[{"type": "json-file", "config": [{"mode": "non-blocking"}]}]).end()
+        expect_in(job.events(), WARNING, "non-blocking")
 
 
 def each_run_of_a_task_adds_its_output(site):
@@ -107,6 +116,7 @@ def a_log_out_of_reach_is_followed_through_the_api(site):
     site.engine.start()
     job.finish()
     expect([job.output(), job.output("stderr")], ["a\n" * 5 + "1\n2\n3\n", "e\n"])
+    expect(job.events().count(WARNING), 1)
 
 
 def numbered_lines_survive_the_death_of_agent_and_engine(site):
@@ -222,6 +232,7 @@ def rates(site):
 
 
 SIDE_BY_SIDE = [output_arrives_byte_for_byte, each_run_of_a_task_adds_its_output,
-                a_small_log_of_the_engine_rotates_without_loss, output_is_not_collected_where_the_operator_says_so]
+                a_small_log_of_the_engine_rotates_without_loss, output_is_not_collected_where_the_operator_says_so,
+                a_log_that_may_drop_lines_is_named_in_an_event]
 ALONE = [output_that_the_engine_has_dropped_is_marked, numbered_lines_survive_the_death_of_agent_and_engine,
          a_log_out_of_reach_is_followed_through_the_api]

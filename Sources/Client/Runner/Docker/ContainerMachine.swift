@@ -27,6 +27,8 @@ struct ContainerMachine {
     case ask(Call)
     /// Copy its output from now on; a second one changes nothing. `path` is the engine's log file, or empty.
     case followLogs(path: String)
+    /// Tell the job if the output of the container that has just started cannot be copied exactly.
+    case checkLogs(driver: String, dropsWhenFull: Bool)
     /// The names of the volumes that the container has.
     case noteVolumes([String])
     /// `handleLogsDrained`
@@ -288,6 +290,9 @@ struct ContainerMachine {
     }
     if let report { directives.append(.report(report)) }
     directives.append(.followLogs(path: Self.logPath(description)))
+    if report == .started, let log = description["HostConfig"]?["LogConfig"], let driver = log["Type"]?.string {
+      directives.append(.checkLogs(driver: driver, dropsWhenFull: log["Config"]?["mode"]?.string == "non-blocking"))
+    }
     let volumes = (description["Mounts"]?.array ?? []).filter { $0["Type"]?.string == "volume" }
     if !volumes.isEmpty { directives.append(.noteVolumes(volumes.compactMap { $0["Name"]?.string })) }
     enter(.running)
@@ -311,10 +316,13 @@ struct ContainerMachine {
     directives.append(.end(outcome))
   }
 
-  /// Empty unless the log driver writes a file that `EngineLogRecord` can read.
+  /// The log drivers that write a file that `EngineLogRecord` can read.
+  static let fileLogDrivers = ["json-file", "k8s-file"]
+
+  /// Empty unless the log driver is one of those.
   private static func logPath(_ description: JSONValue) -> String {
     let driver = description["HostConfig"]?["LogConfig"]?["Type"]?.string ?? ""
-    return ["json-file", "k8s-file"].contains(driver) ? description["LogPath"]?.string ?? "" : ""
+    return fileLogDrivers.contains(driver) ? description["LogPath"]?.string ?? "" : ""
   }
 
   private static func exit(code: Int?, _ state: JSONValue?) -> TaskExit {

@@ -116,6 +116,7 @@ final class DockerTask: DriverTask {
     case .prepare: do throws(TaskFailure) { try prepare() } catch { machine.handleFailure(error) }
     case .ask(let call): ask(call)
     case .followLogs(let path): followLogs(at: path)
+    case .checkLogs(let driver, let dropsWhenFull): checkLogs(driver: driver, dropsWhenFull: dropsWhenFull)
     case .noteVolumes(let names): images.sweeper.adopt(volumes: names.filter(isAnonymous(volume:)))
     case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
     case .store(let exit): machine.handleExitStored(record.store(exit))
@@ -272,6 +273,23 @@ final class DockerTask: DriverTask {
     let hasTerminal = (try? specification.config["tty"]?.flag("tty")) == true
     standby.follow(
       specification, LogSource(container: machine.container, path: path, isPodman: isPodman, hasTerminal: hasTerminal))
+  }
+
+  /// No mark in the task's logs can show what is lost in these ways, so an event says beforehand that it may happen.
+  private func checkLogs(driver: String, dropsWhenFull: Bool) {
+    guard settings.collectsLogs(of: specification), driver != "none" else { return }
+    let viaAPI = "through the engine's API, which skips what the log has dropped"
+    let reason: String
+    if !ContainerMachine.fileLogDrivers.contains(driver) {
+      reason = "the log driver \(driver.quoted) is read \(viaAPI); the driver \"json-file\" is copied exactly"
+    } else if standby.followsThroughAPI(specification.id) {
+      reason = "the agent cannot keep the engine's log file, and reads it \(viaAPI)"
+    } else if dropsWhenFull {
+      reason = "in the mode \"non-blocking\", the engine drops output when its buffer is full"
+    } else {
+      return
+    }
+    report(.message("The task's logs may miss lines: \(reason)", details: [:]))
   }
 
   /// The engine makes up 64 hexadecimal digits for a volume that an image or a job asks for without naming it.

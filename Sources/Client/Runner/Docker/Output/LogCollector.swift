@@ -55,6 +55,8 @@ final class LogCollector {
 
   var isEmpty: Bool { logs.isEmpty }
 
+  func followsThroughAPI(_ id: TaskID) -> Bool { logs[id]?.follower is LogAPIFollower }
+
   /// Does nothing if that container is being followed already.
   func follow(_ task: TaskSpecification, _ given: LogSource) {
     guard logs[task.id]?.container != given.container else { return }

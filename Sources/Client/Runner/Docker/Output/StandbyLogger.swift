@@ -45,6 +45,8 @@ public final class StandbyLogger {
     if lifeline == nil { start() }
   }
 
+  func followsThroughAPI(_ id: TaskID) -> Bool { collector.followsThroughAPI(id) }
+
   /// The task's container has exited. Calls back, possibly at once, when its last output has been copied.
   func drain(_ id: TaskID, then next: @escaping () -> Void) { collector.drain(id, then: next) }
 
