@@ -1,6 +1,7 @@
 #define _GNU_SOURCE
 #include "CSystem.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/magic.h>
@@ -53,6 +54,72 @@ int csystem_network_enter(const char *path) {
   int result = setns(file, CLONE_NEWNET) == 0 ? 0 : -errno;
   close(file);
   return result;
+}
+
+struct reading {
+  const char *path, *file;
+  char *buffer;
+  long size, result;
+};
+
+/// Runs on its own thread, which ends in the namespace.
+static void *read_in_namespace(void *argument) {
+  struct reading *reading = argument;
+  reading->result = csystem_network_enter(reading->path);
+  if (reading->result < 0) return NULL;
+  int file = open(reading->file, O_RDONLY | O_CLOEXEC);
+  ssize_t count = file < 0 ? -1 : 1;
+  while (count > 0 && reading->result < reading->size) {
+    count = read(file, reading->buffer + reading->result, (size_t)(reading->size - reading->result));
+    if (count > 0) reading->result += count;
+  }
+  if (count < 0) reading->result = -errno;
+  if (file >= 0) close(file);
+  return NULL;
+}
+
+long csystem_network_read(const char *path, const char *file, void *buffer, long size) {
+  struct reading reading = {.path = path, .file = file, .buffer = buffer, .size = size};
+  pthread_t thread;
+  int error = pthread_create(&thread, NULL, read_in_namespace, &reading);
+  if (!error) error = pthread_join(thread, NULL);
+  return error ? -error : reading.result;
+}
+
+int csystem_route_add(int device, unsigned address, int prefix_length) {
+  if (prefix_length < 1 || prefix_length > 32) return -EINVAL;
+  int handle = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
+  if (handle < 0) return -errno;
+  struct {
+    struct nlmsghdr head;
+    struct rtmsg route;
+    struct {
+      struct rtattr head;
+      uint32_t value;
+    } attributes[3];
+  } request = {
+      .head = {.nlmsg_len = sizeof request,
+               .nlmsg_type = RTM_NEWROUTE,
+               .nlmsg_flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL},
+      .route = {.rtm_family = AF_INET,
+                .rtm_dst_len = (unsigned char)prefix_length,
+                .rtm_table = RT_TABLE_MAIN,
+                .rtm_protocol = RTPROT_KERNEL,
+                .rtm_scope = RT_SCOPE_LINK,
+                .rtm_type = RTN_UNICAST},
+      .attributes = {{{RTA_LENGTH(4), RTA_DST}, htonl(address & (~0u << (32 - prefix_length)))},
+                     {{RTA_LENGTH(4), RTA_PREFSRC}, htonl(address)},
+                     {{RTA_LENGTH(4), RTA_OIF}, (uint32_t)device}}};
+  struct {
+    struct nlmsghdr head;
+    struct nlmsgerr outcome;
+  } answer;
+  ssize_t count = send(handle, &request, sizeof request, 0);
+  if (count >= 0) count = recv(handle, &answer, sizeof answer, 0);
+  int error = errno;
+  close(handle);
+  if (count < 0) return -error;
+  return count == (ssize_t)sizeof answer && answer.head.nlmsg_type == NLMSG_ERROR ? answer.outcome.error : -EPROTO;
 }
 
 // sysfs has the same facts, but shows the devices of the namespace in which it was mounted.

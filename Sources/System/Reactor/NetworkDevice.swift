@@ -18,4 +18,12 @@ public struct NetworkDevice: Hashable, Sendable {
     guard code == 0 else { throw LoopError(code, "cannot look up the network device \(name)") }
     return NetworkDevice(index: Int(link.index), master: Int(link.master), isUp: link.is_up != 0)
   }
+
+  /// Adds the route to the subnet of one of the device's IPv4 addresses, unless the host has one. Returns whether it
+  /// has done so, and throws if the kernel refuses.
+  public func restoreRoute(from address: UInt32, prefixLength: Int) throws(LoopError) -> Bool {
+    let code = csystem_route_add(Int32(clamping: index), address, Int32(clamping: prefixLength))
+    guard code == 0 || code == -EEXIST else { throw LoopError(code, "cannot add a route") }
+    return code == 0
+  }
 }

@@ -12,6 +12,15 @@ public enum NetworkNamespace {
   /// Unmounts the namespace and deletes its file. Errors are ignored.
   public static func release(_ path: String) { unsafe csystem_network_release(path) }
 
+  /// The first 64 KiB of a file of `/proc/net`, such as `route`, in the namespace at the path. Throws if the namespace
+  /// cannot be entered.
+  public static func table(_ name: String, in path: String) throws(LoopError) -> String {
+    var bytes = [UInt8](repeating: 0, count: 64 << 10)
+    let count = unsafe csystem_network_read(path, "/proc/thread-self/net/\(name)", &bytes, 64 << 10)
+    guard count >= 0 else { throw LoopError(Int32(count), "cannot read \(name) in the network namespace \(path)") }
+    return String(decoding: bytes.prefix(count), as: UTF8.self)
+  }
+
   /// Whether a namespace is mounted at the path; a plain file there does not count.
   public static func exists(_ path: String) -> Bool { unsafe csystem_is_namespace(path) != 0 }
 }

@@ -73,6 +73,10 @@ extension AllocationMachine {
     request.hostname = interpolation.replacing(wanted.hostname)
     request.ports = preparation.resources.ports
     request.publishesEverywhere = host.rules.publishesPortsEverywhere
+    request.isManagedByTasks = group.tasks.contains { task in
+      // The values may have variables, so it is enough that a task has such a key.
+      task.driver == "raw_exec" || task.config["cap_add"] != nil || task.config["privileged"] != nil
+    }
     request.hasContainers = group.tasks.contains { DriverCapabilities(of: $0.driver).needsPauseContainer }
     request.arguments["IgnoreUnknown"] = "true"
     for name in ["NOMAD_REGION", "NOMAD_NAMESPACE", "NOMAD_JOB_ID", "NOMAD_GROUP_NAME", "NOMAD_ALLOC_ID"] {

@@ -14,6 +14,8 @@ public struct NetworkRequest: Hashable, Sendable {
   public var publishesEverywhere = true
   /// Containers can only join the namespace of another container.
   public var hasContainers = false
+  /// A task may have the right to change the addresses and routes in the namespace, so these are not repaired.
+  public var isManagedByTasks = true
   /// For the CNI plugins.
   public var arguments: NameMap<String> = [:]
 }

@@ -63,10 +63,27 @@ enum HostNetwork {
 
   /// The IPv4 addresses in the network namespace of a process, which is given by its directory in `/proc`.
   static func addresses(of process: String) -> Set<String> {
+    addresses(inTrie: FileBytes.read("\(process)/net/fib_trie", maximum: 64 << 20) ?? "")
+  }
+
+  /// A line for each IPv4 address and each route of the main table in the namespace at `path`, sorted.
+  static func addressesAndRoutes(in path: String) throws(TaskFailure) -> [String] {
+    do throws(LoopError) {
+      let own = addresses(inTrie: try NetworkNamespace.table("fib_trie", in: path))
+      // The columns are the device, the destination, the gateway, flags, two counters, the metric and the mask.
+      let rows = try NetworkNamespace.table("route", in: path).split(separator: "\n").dropFirst()
+      let routes = rows.map { $0.split(separator: "\t") }.filter { $0.count > 7 }
+      return (own.map { "address \($0)" } + routes.map { "route \($0[0]) \($0[1])/\($0[7]) \($0[2])" }).sorted()
+    } catch {
+      throw TaskFailure(.setup, "\(error)")
+    }
+  }
+
+  private static func addresses(inTrie text: String) -> Set<String> {
     // The table of routes has a line `|-- ADDRESS`, and below it `/32 host LOCAL` if the namespace has that address.
     var found: Set<String> = []
     var address = ""
-    for line in (FileBytes.read("\(process)/net/fib_trie", maximum: 64 << 20) ?? "").split(separator: "\n") {
+    for line in text.split(separator: "\n") {
       let words = line.split(separator: " ")
       if words.first == "|--", let last = words.last { address = String(last) }
       if words == ["/32", "host", "LOCAL"] { found.insert(address) }

@@ -5,8 +5,8 @@ import HTTP
 import Reactor
 import Workload
 
-/// Comparing a complete network with its record, and restoring what others have removed or changed. Only the host's
-/// side is compared: a task that may change its own namespace, such as a VPN, means to.
+/// Comparing a complete network with its record, and restoring what others have removed or changed. The inside of
+/// the namespace is compared only if no task may change it: one that does, such as a VPN, means to.
 extension NetworkAttachment {
   /// Whether the plugins have all succeeded, and the namespace has not gone since, as it does at a reboot.
   var isLive: Bool { record["completeFor"] != nil && NetworkNamespace.exists(path) }
@@ -34,10 +34,8 @@ extension NetworkAttachment {
     return true
   }
 
-  /// What is wrong with the host's devices, as a sentence; nil if nothing is.
+  /// What is wrong with the devices on either side, as a sentence; nil if nothing is.
   func deviceFault() throws(TaskFailure) -> String? {
-    let bridge = plugin(ofType: "bridge")
-    let bridgeName = bridge.map { $0["bridge"]?.string ?? "cni0" }
     var master: NetworkDevice?
     if let bridgeName { master = try Self.device(bridgeName) }
     for name in hostDevices {
@@ -45,11 +43,43 @@ extension NetworkAttachment {
       guard device.isUp else { return "the device \(name) was down" }
       if let master, cables.contains(name), device.master != master.index { return "\(name) was not on its bridge" }
     }
-    let gateways = (record["result"]?["ips"]?.array ?? []).compactMap { $0["gateway"]?.string }
-    guard bridge?["isGateway"]?.bool == true, let gateway = gateways.first(where: { !$0.contains(":") }) else {
-      return nil
+    if let address = gateway?.address, !HostNetwork.has(address) { return "the bridge had lost its address \(address)" }
+    guard let wanted = record["inside"]?.array?.compactMap(\.string) else { return nil }
+    let found = try HostNetwork.addressesAndRoutes(in: path)
+    guard let missing = wanted.first(where: { !found.contains($0) }) else { return nil }
+    return missing.hasPrefix("route") ? "its namespace had lost a route" : "its namespace had lost the \(missing)"
+  }
+
+  /// Notes the addresses and routes that the namespace has now as those that it should have. Plugins other than
+  /// `bridge` may have a daemon that changes them.
+  mutating func recordInside() throws(TaskFailure) {
+    guard record["comparesInside"]?.bool == true, bridgeName != nil else { return }
+    record["inside"] = .array(try HostNetwork.addressesAndRoutes(in: path).map(JSONValue.string))
+  }
+
+  /// Gives the host its route to the bridge's subnet again. Returns whether it has done so. The plugins cannot: the
+  /// kernel makes that route only when the bridge gets its address.
+  func restoreRoute() throws(TaskFailure) -> Bool {
+    // The routes of a bridge that belongs to a VRF are not in the main table.
+    guard let gateway, case .v4(let address)? = IPAddress(gateway.address), let bridgeName,
+      let bridge = try Self.device(bridgeName), bridge.master == 0
+    else { return false }
+    do throws(LoopError) { return try bridge.restoreRoute(from: address, prefixLength: gateway.prefixLength) } catch {
+      throw TaskFailure(.setup, "the bridge \(bridgeName): \(error)")
     }
-    return HostNetwork.has(gateway) ? nil : "the bridge had lost its address \(gateway)"
+  }
+
+  private var bridgeName: String? { plugin(ofType: "bridge").map { $0["bridge"]?.string ?? "cni0" } }
+
+  /// The IPv4 address of the bridge, if the plugin gives it one.
+  private var gateway: (address: String, prefixLength: Int)? {
+    for entry in needsForwarding ? record["result"]?["ips"]?.array ?? [] : [] {
+      guard let address = entry["gateway"]?.string, !address.contains(":"),
+        let length = entry["address"]?.string?.split(separator: "/").last.flatMap({ Int($0) })
+      else { continue }
+      return (address, length)
+    }
+    return nil
   }
 
   private static func device(_ name: String) throws(TaskFailure) -> NetworkDevice? {

@@ -111,6 +111,7 @@ struct NetworkAttachment: Sendable {
       record = [
         "arguments": .string(arguments), "hasContainer": .bool(request.hasContainers), "plugins": .array(plugins),
       ]
+      record["comparesInside"] = .bool(!request.isManagedByTasks)
       try store()
       try keepNamespace(container?.namespace ?? "")
       try addPlugins(arguments: arguments, isRecorded: true)
@@ -129,7 +130,7 @@ struct NetworkAttachment: Sendable {
 
   /// With `isRecorded`, the record is stored after each plugin.
   mutating func addPlugins(arguments: String, isRecorded: Bool) throws(TaskFailure) {
-    for key in ["result", "dns", "ownRules", "sharedRules"] { record[key] = nil }
+    for key in ["result", "dns", "inside", "ownRules", "sharedRules"] { record[key] = nil }
     for plugin in plugins {
       let result = try call("ADD", plugin, arguments: arguments)
       record["result"] = result
@@ -138,6 +139,7 @@ struct NetworkAttachment: Sendable {
       if isRecorded { try store() }
     }
     if isBridge { try allowForwarding() }
+    try recordInside()
     // Rules that cannot be read now, or are gone already, are left to the next comparison.
     if !plugins.isEmpty, let firewall = try? HostNetwork.firewall(), !lacksRules(in: firewall) {
       recordRules(in: firewall)

@@ -74,6 +74,7 @@ struct NetworkReconciler: Sendable {
     if try attachment.restoreNamespace() { note(repairOf: attachment, "the file of its namespace was gone") }
     guard attachment.isLive else { return }
     if let fault = try attachment.deviceFault() { try reconnect(&attachment, because: fault) }
+    if try attachment.restoreRoute() { note(repairOf: attachment, "the host had lost its route to the bridge") }
     if try attachment.restoreLease() { note(repairOf: attachment, "the lease of its address was gone") }
   }
 
