@@ -18,6 +18,19 @@ LEASES = pathlib.Path("/run/cni/nomad")
 OUTSIDE = ["nsenter", "--net=/run/netns/outside"]
 # An allocation of another agent on the same host, and one that has ended.
 NEIGHBOUR, ENDED = "11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222"
+SENDER = """
+import socket, sys
+sender = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+sender.bind(("", 7000))
+sender.settimeout(1)
+sender.sendto(b"x", (sys.argv[1], 8007))
+print(sender.recv(9).decode())"""
+ECHO = """
+import socket, sys
+echo = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+echo.bind(("", int(sys.argv[1])))
+while True:
+    echo.sendto(sys.argv[1].encode(), echo.recvfrom(9)[1])"""
 
 
 def web(port, word="hello"):
@@ -97,7 +110,10 @@ def what_others_break_is_repaired(desk):
     def repairs():
         return desk.clients[0].log.read_text().count(f"repaired the network of allocation {one}")
 
-    for damage in (reload, change, files, f"ip link delete nomad; {flush}"):
+    inside = f"nsenter --net=/run/netns/{one}"
+    routes = f"ip route delete 172.26.64.0/20; {inside} ip route delete default"
+    for damage in (reload, change, files, routes, f"{inside} ip address flush dev eth0",
+                   f"ip link delete nomad; {flush}"):
         earlier = repairs()
         # A repair between two commands would make the second fail, as when a chain is in use again.
         desk.clients[0].process.send_signal(signal.SIGSTOP)
@@ -117,6 +133,48 @@ def what_others_break_is_repaired(desk):
     expect((address(desk, one), desk.state(one)["Restarts"]), (own, 0))
     desk.nomad("job", "stop", desk.job)
     becomes(lambda: traces(one, own), [])
+
+
+def the_routes_of_a_task_that_may_change_them_stay(desk):
+    script = "ip route delete default; exec sleep 600"
+    desk.run(QUICK + block("network", 'mode = "bridge"') + task(script, driver="raw_exec"))
+    [one] = desk.find("running")
+    own = address(desk, one)
+
+    def default_routes():
+        return shell(f"nsenter --net=/run/netns/{one} ip route show default").split()
+
+    becomes(default_routes, [])
+    # The lease is looked at after the routes, so its return shows that they have been compared.
+    (LEASES / own).unlink()
+    wait("the lease", (LEASES / own).exists, 45)
+    expect(default_routes(), [])
+
+
+def a_udp_sender_that_keeps_its_port_follows_the_rules(desk):
+    def answer():
+        words = [*OUTSIDE, "python3", "-c", SENDER, sandbox.ADDRESS]
+        return subprocess.run(words, capture_output=True, text=True).stdout
+
+    desk.run(web(8007))
+    [one] = desk.find("running")
+    answers(8007)
+    echoes = [subprocess.Popen([*place, "python3", "-c", ECHO, port])
+              for place, port in (([], "8007"), (["nsenter", f"--net=/run/netns/{one}"], "8080"))]
+    try:
+        desk.clients[0].process.send_signal(signal.SIGSTOP)
+        try:
+            shell("iptables -t nat -F")
+            eventually(lambda: expect(answer(), "8007\n"))
+        finally:
+            desk.clients[0].process.send_signal(signal.SIGCONT)
+        eventually(lambda: expect(answer(), "8080\n"), 45)
+        desk.nomad("job", "stop", desk.job)
+        eventually(lambda: expect(answer(), "8007\n"), 45)
+    finally:
+        for echo in echoes:
+            echo.kill()
+            echo.wait()
 
 
 def saved_rules_do_not_keep_a_port(desk):
@@ -178,5 +236,6 @@ def run(site):
         expect(desk.state(one)["Restarts"], 0)
 
     return site.play([networks_of_an_earlier_version_are_repaired] * bool(site.former) + [
-        a_rolling_update_keeps_one_static_port, what_others_break_is_repaired, saved_rules_do_not_keep_a_port,
-        only_what_nobody_uses_is_removed, networks_go_with_a_lost_data_directory])
+        a_rolling_update_keeps_one_static_port, what_others_break_is_repaired,
+        the_routes_of_a_task_that_may_change_them_stay, a_udp_sender_that_keeps_its_port_follows_the_rules,
+        saved_rules_do_not_keep_a_port, only_what_nobody_uses_is_removed, networks_go_with_a_lost_data_directory])

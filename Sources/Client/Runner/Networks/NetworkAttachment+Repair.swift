@@ -139,6 +139,17 @@ extension NetworkAttachment {
     if let inode = HostNetwork.inode(of: path) { record["namespace"] = .string("\(inode)") }
   }
 
+  /// A UDP sender that keeps its port would otherwise keep, for as long as it sends, the translation that it got while
+  /// the rules were different.
+  func resetFlows() throws(TaskFailure) {
+    let mappings = plugins.flatMap { $0["runtimeConfig"]?["portMappings"]?.array ?? [] }
+    let ports = mappings.compactMap { $0["hostPort"]?.integer.flatMap { UInt16(exactly: $0) } }
+    guard case .v4(let source)? = IPAddress(address) else { return }
+    do throws(LoopError) { try TrackedFlows.deleteUDP(from: source, orTo: ports) } catch {
+      throw TaskFailure(.setup, "\(error)")
+    }
+  }
+
   /// Without `recordedRules`, all that is known is that the mode `bridge` has rules in two tables.
   func lacksRules(in firewall: FirewallRules) -> Bool {
     isBridge && Set(firewall.rules(of: allocation, address: address).map(\.table)) != ["filter", "nat"]

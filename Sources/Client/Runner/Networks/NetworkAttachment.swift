@@ -158,7 +158,10 @@ struct NetworkAttachment: Sendable {
   /// Returns what could not be removed.
   func undo() -> [String] {
     defer { NetworkNamespace.release(path) }
-    return deletePlugins()
+    let failures = deletePlugins()
+    // A kernel that does not list its flows must not keep a network from being forgotten.
+    try? resetFlows()
+    return failures
   }
 
   func forget() {

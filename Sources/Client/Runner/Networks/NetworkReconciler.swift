@@ -115,6 +115,7 @@ struct NetworkReconciler: Sendable {
       return
     }
     note(repairOf: attachment, "its firewall rules were gone or changed")
+    try attachment.resetFlows()
   }
 
   // MARK: Removing

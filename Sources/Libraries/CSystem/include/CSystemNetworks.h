@@ -10,13 +10,17 @@ int csystem_is_namespace(const char *path);
 /// Moves the calling thread into the namespace. Returns 0 or a negative errno.
 int csystem_network_enter(const char *path);
 
-/// Reads up to `size` bytes of a file as a thread in the namespace at `path` sees it. Returns their number or a negative
-/// errno.
+/// Reads up to `size` bytes of a file as a thread in the namespace at `path` sees it. Returns their number or a
+/// negative errno.
 long csystem_network_read(const char *path, const char *file, void *buffer, long size);
 
 /// Adds the route that the kernel gives a device for its IPv4 address, which is in host byte order. Returns 0 or a
 /// negative errno, which is -EEXIST if the main table has a route to that subnet.
 int csystem_route_add(int device, unsigned address, int prefix_length);
+
+/// Deletes the kernel's entries for IPv4 UDP flows that were begun from `source`, or to one of `ports`. All are in host
+/// byte order. Returns 0 or a negative errno.
+int csystem_udp_flows_delete(unsigned source, const unsigned short *ports, long port_count);
 
 /// A network device of the calling thread's namespace.
 struct csystem_link {
