@@ -51,6 +51,13 @@ def a_tag_is_pulled_again_only_on_request(site):
     expect([edition(), edition(force_pull=True)], ["1", "2"])
 
 
+def a_forced_pull_that_is_refused_does_not_start_the_local_image(site):
+    image = f"{PRIVATE}/private/forced:1"
+    expect(pull(site, "private/forced", "open", auth=[{"username": USER, "password": PASSWORD}]), "private/forced 1")
+    expect_in(site.refusal("open", image=image, force_pull=True, auth=[{"username": USER, "password": "expired"}]),
+              "Failed to pull")
+
+
 @shows("image_pull_timeout", "docker.image_pull_timeout", "docker.pull_activity_timeout")
 def a_pull_that_stalls_is_given_up(site):
     def hasty(name, key):
@@ -68,4 +75,5 @@ def a_pull_that_stalls_is_given_up(site):
 
 
 ALL = [a_login_of_the_job_or_of_a_helper_is_used, the_file_of_logins_is_read_by_dockers_rules,
-       a_tag_is_pulled_again_only_on_request, a_pull_that_stalls_is_given_up]
+       a_tag_is_pulled_again_only_on_request, a_pull_that_stalls_is_given_up,
+       a_forced_pull_that_is_refused_does_not_start_the_local_image]

@@ -44,11 +44,11 @@ final class ImageStore {
       if let id, !image.isLatest, !config.flags.contains("force_pull") { return completion(.success(id)) }
       let finish = { [self] (error: String?) in
         identify(image) { [self] fresh, _ in
-          guard let fresh else {
+          guard let fresh, error == nil || !config.flags.contains("force_pull") else {
             let text = "Failed to pull `\(config.image)`: \(error ?? "image not found after the download")"
             return completion(.failure(TaskFailure(.driver, text, isFinal: false)))
           }
-          // An unreachable registry must not prevent using a local image.
+          // An unreachable registry must not prevent using a local image, unless the job has asked for a fresh one.
           if let error { note("Image could not be updated; using the local one: \(error)") }
           if fresh != id { sweeper.adopt(image: fresh, named: image.name) }
           completion(.success(fresh))
