@@ -56,6 +56,15 @@ struct TaskUsage: Sendable {
     }
   }
 
+  /// Kills a process and all below it, or those of them that are in the cgroup with the name `group`. Blocks.
+  static func kill(below first: Int32, in group: String? = nil) {
+    let found = measure([("", .below(first))]).flatMap(\.processes).map(\.id).filter { id in
+      id > 1 && group.map { FileBytes.read("/proc/\(id)/cgroup")?.contains($0) == true } != false
+    }
+    // A shell must not go on with its next command when it sees the last one die.
+    for signal in [SIGSTOP, SIGKILL] { for id in found { Glibc.kill(id, signal) } }
+  }
+
   private static func select(_ place: TaskProcesses?, from all: [Process], groups: inout [Int32: String]) -> [Process] {
     switch place {
     case nil: return []

@@ -99,7 +99,7 @@ class Site:
                 self.agents[name] = self.start_agent(name, PLUGINS[name].replace("HOME", str(self.home)))
             return self.agents[name]
 
-    def start_agent(self, name, plugins="", program=None, is_healthy=True):
+    def start_agent(self, name, plugins="", program=None, is_healthy=True, client=""):
         """Returns a new agent that is server and client. `program` is the words that start it."""
         role = f"""
             server {{
@@ -113,6 +113,7 @@ class Site:
               bridge_network_subnet = "172.26.{(number := next(NUMBERS)) % 250}.0/24"
               cpu_total_compute = 4000
               gc_disk_usage_threshold = 100
+              {client}
               options {{ "fingerprint.denylist" = "env_aws,env_gce,env_azure,env_digitalocean" }}
             }}
             {plugins}"""

@@ -1,6 +1,7 @@
 """What a container finds around it: name servers, host names, files and mounts."""
 from harness import eventually, expect, expect_in, shell
 
+from . import hosts
 from .site import BRIDGE, HOLD, container_task, shows
 
 RESOLVER = "grep -v -e '^#' -e '^$' /etc/resolv.conf | sort"
@@ -95,4 +96,4 @@ ALONE = [containers_of_a_group_find_the_servers_behind_dnsmasq]
 ALL = [containers_of_a_group_have_a_name_server_and_one_host_name, the_tasks_name_servers_count_in_any_network,
        containers_of_a_group_share_their_hosts_file, a_file_that_is_mounted_by_itself_follows_its_template,
        a_tmpfs_is_open_to_any_user, a_sibling_cannot_turn_a_mount_into_a_path_of_the_host,
-       the_jobs_own_resolver_and_hosts_files_count_in_a_group]
+       the_jobs_own_resolver_and_hosts_files_count_in_a_group, *hosts.ALL]

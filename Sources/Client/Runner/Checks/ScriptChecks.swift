@@ -26,10 +26,11 @@ extension ExecSession {
 }
 
 extension DockerEngine {
-  /// Runs a script check in a container. The returned closure only stops waiting; the engine cannot kill the script.
+  /// Runs a script check in a container. The returned closure stops waiting, and kills the script.
   func check(_ words: [String], in container: String, completion: @escaping (CheckOutcome) -> Void) -> () -> Void {
     var request: EngineRequest?
     var frames: [UInt8] = []
+    var running: String?
     func step(
       _ method: String, _ path: String, _ body: JSONValue?, isOutput: Bool = false,
       then next: @escaping (JSONValue?) -> Void
@@ -46,15 +47,33 @@ extension DockerEngine {
     let body: JSONValue = ["AttachStdout": true, "AttachStderr": true, "Cmd": .array(words.map(JSONValue.string))]
     step("POST", "/containers/\(container)/exec", body) { created in
       let path = "/exec/\(created?["Id"]?.string ?? "")"
+      running = path
       step("POST", path + "/start", ["Detach": false], isOutput: true) { _ in
+        running = nil
         step("GET", path + "/json", .none) { state in
           completion(.exited(code: Int(state?["ExitCode"]?.integer ?? -1), output: Self.text(of: frames)))
         }
       }
     }
-    return {
+    return { [self] in
       request?.cancel()
       request = nil
+      if let path = running.take() { killScript(at: path, in: container) }
+    }
+  }
+
+  /// No engine has a call for this, but each tells the script's process. That number may be of another PID namespace
+  /// than the agent's, so only what is in the container's cgroup is killed.
+  private func killScript(at path: String, in container: String) {
+    ask("GET", path + "/json") { [loop] result in
+      guard result.json?["Running"]?.bool == true,
+        let id = result.json?["Pid"]?.integer.flatMap({ Int32(exactly: $0) }),
+        id > 1
+      else { return }
+      loop.submitWork {
+        TaskUsage.kill(below: id, in: container)
+      } completion: {
+      }
     }
   }
 

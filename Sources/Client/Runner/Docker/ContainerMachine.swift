@@ -302,8 +302,10 @@ struct ContainerMachine {
   private mutating func beginStop(at now: Instant) {
     guard case .wanted(let signal, let limit) = stop else { return }
     if signal.isEmpty {
-      stop = .enforcing(seconds: Int(limit.seconds), dueAt: nil, failures: 0)
-      directives.append(.ask(.stop(seconds: Int(limit.seconds))))
+      // The engines count whole seconds. With 0, Podman 4.3.1 sends no signal before it kills.
+      let seconds = max(Int(limit.seconds), isPodman && limit > .zero ? 1 : 0)
+      stop = .enforcing(seconds: seconds, dueAt: nil, failures: 0)
+      directives.append(.ask(.stop(seconds: seconds)))
     } else {
       stop = .enforcing(seconds: 0, dueAt: now + limit, failures: 0)
       directives.append(.ask(.interrupt(signal)))

@@ -13,6 +13,8 @@ struct ContainerRequest {
   let readFile: (String) -> String?
   /// Finds what is mounted inside a directory of the host.
   var submounts: (String) -> Submounts = { _ in Submounts() }
+  /// Whether a path of the host is known not to exist.
+  var isMissing: (String) -> Bool = { _ in false }
   /// The major version; nil for Docker.
   var podmanVersion: Int?
 
@@ -38,6 +40,7 @@ struct ContainerRequest {
     body.add("Hostname", hostname)
     // Docker 20.10.24 ignores the address in the network's endpoint, where later versions and Podman look for it.
     if !isPodman { body.add("MacAddress", config.texts["mac_address"]?.lowercased()) }
+    if isPodman { body.add("StopTimeout", Self.engineStopTimeout) }
     body.add("WorkingDir", config.texts["work_dir"])
     body.add("Tty", config.flags.contains("tty"))
     body.add("OpenStdin", config.flags.contains("interactive"))
@@ -55,6 +58,7 @@ struct ContainerRequest {
     host.add("PortBindings", JSONObject(members: ports.map { .init(name: $0.name, value: .array($0.value)) }))
     try addLimits(to: &host)
     try addFiles(to: &host)
+    try adaptMountsToPodman(&host)
     try addSecurity(to: &host)
     try addRest(to: &host)
     body.object["HostConfig"] = .object(host.object)

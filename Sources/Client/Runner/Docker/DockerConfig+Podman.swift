@@ -20,6 +20,9 @@ extension DockerConfig {
         if isArchive { archive = image.fields(separatedBy: ":")[1] }
         config[name] = .text(archive.isEmpty ? String(image.trimmingPrefix("docker://")) : "archive")
       case ("entrypoint", .text): config[name] = .list([value])
+      case ("network_mode", .text(let mode)) where mode.hasPrefix("task:"):
+        let other = TaskID(allocation: task.id.allocation, task: String(mode.trimmingPrefix("task:")))
+        config[name] = .text("container:" + ContainerRequest.name(other))
       case ("working_dir", _): config["work_dir"] = value
       case ("userns", _): config["userns_mode"] = value
       case ("tmpfs", .list(let paths)):

@@ -18,7 +18,7 @@ struct EngineFailure: Error {
 /// The Docker engine's HTTP API on its Unix socket. Each request has its own connection, so that slow ones do not block
 /// others.
 final class DockerEngine {
-  private let loop: Loop
+  let loop: Loop
   private let socket: String
 
   init(on loop: Loop, socket: String) {

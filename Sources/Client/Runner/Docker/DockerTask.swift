@@ -154,7 +154,10 @@ final class DockerTask: DriverTask {
     case .inspect: engine.ask("GET", path + "/json", completion: finish)
     case .wait: wait = engine.ask("POST", path + "/wait?condition=not-running", within: nil, completion: finish)
     case .remove: engine.remove(container: machine.container, completion: finish)
-    case .stop(let seconds): engine.ask("POST", path + "/stop?t=\(seconds)", completion: finish)
+    case .stop(let seconds):
+      // The answer comes when the container has exited, and a second request would send it a second signal.
+      let limit = DockerEngine.limit + .seconds(Int64(Int32(clamping: seconds)))
+      engine.ask("POST", path + "/stop?t=\(seconds)", within: limit, completion: finish)
     case .unpause: engine.ask("POST", path + "/unpause", completion: finish)
     case .interrupt(let name), .signal(let name):
       engine.ask("POST", path + "/kill?signal=\(name.percentEncoded())", completion: finish)
@@ -237,7 +240,7 @@ final class DockerTask: DriverTask {
         let request = ContainerRequest(
           specification: specification, config: config, settings: settings, directory: directory,
           readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },
-          podmanVersion: images.podmanVersion)
+          isMissing: { FoundFile(onHost: $0) == nil && errno == ENOENT }, podmanVersion: images.podmanVersion)
         prepared = (request, image)
         if machine.isPreparing { images.sweeper.heldImages[specification.id] = image }
         if machine.isPreparing, let warning = request.warning { report(.message(warning, details: [:])) }

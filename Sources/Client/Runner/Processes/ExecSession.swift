@@ -158,6 +158,16 @@ final class ExecSession {
     kill()
   }
 
+  /// Like `close`, but a runtime passes signals only to the program itself, and this also ends its children.
+  func closeWithChildren() {
+    guard !isClosed, !hasExited, let id = process?.id else { return close() }
+    loop.submitWork {
+      TaskUsage.kill(below: id)
+    } completion: { [self] in
+      close()
+    }
+  }
+
   private func pollSoon() {
     delay = Self.shortest
     if process != nil, !isClosed { schedule() }

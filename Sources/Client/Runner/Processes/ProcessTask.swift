@@ -187,7 +187,7 @@ final class ProcessTask: DriverTask {
       return try ExecSession.check(
         try command(words, hasTerminal: false), record: "\(record).check\(checkCount)", settings.supervisor, on: loop,
         completion: completion
-      ).close
+      ).closeWithChildren
     } catch {
       completion(.failed(error.text))
       return {}

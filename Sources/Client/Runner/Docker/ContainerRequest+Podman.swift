@@ -1,0 +1,51 @@
+import Base
+import Client
+import HTTP
+import Workload
+
+/// Where Podman's API gives a request another meaning than Docker's. Seen with Podman 4.3.1 and 5.8.2.
+extension ContainerRequest {
+  /// Docker's default, in seconds. Without one, `podman stop` of 4.3.1 kills a container at once.
+  static let engineStopTimeout: Int64 = 10
+
+  /// Call it after `addFiles`.
+  func adaptMountsToPodman(_ host: inout Members) throws(TaskFailure) {
+    guard isPodman else { return }
+    try requireSources()
+    // An entry of `Mounts` lacks the file systems below its source, and one of `Binds` has them, as both do on Docker.
+    var binds = host.object["Binds"]?.array ?? []
+    var mounts: [JSONValue] = []
+    for mount in host.object["Mounts"]?.array ?? [] {
+      if mount["Type"]?.string == "bind", mount["BindOptions"]?["NonRecursive"]?.bool != true,
+        let source = mount["Source"]?.string, submounts(source).exist
+      {
+        binds.append(.string(try Self.bind(source, like: mount)))
+      } else {
+        mounts.append(mount)
+      }
+    }
+    host.object["Binds"] = .array(binds)
+    if host.object["Mounts"] != nil { host.object["Mounts"] = .array(mounts) }
+  }
+
+  /// Podman makes a missing source as an empty directory, where Docker refuses the container.
+  private func requireSources() throws(TaskFailure) {
+    let own = config.mounts.filter { $0.type == "bind" && $0.source.isAbsolutePath }.map(\.source)
+    // A job without consent to the host's paths has been refused by now, so it learns nothing about them here.
+    guard let missing = (specification.mounts.map(\.source) + own).first(where: isMissing) else { return }
+    throw TaskFailure(.driver, "bind source path does not exist: \(missing)")
+  }
+
+  private static func bind(_ source: String, like mount: JSONValue) throws(TaskFailure) -> String {
+    let target = mount["Target"]?.string ?? ""
+    let propagation = mount["BindOptions"]?["Propagation"]?.string ?? "rprivate"
+    guard ["private", "slave", "shared"].contains(String(propagation.trimmingPrefix("r"))) else {
+      throw TaskFailure(.driver, "invalid propagation \(propagation.quoted); use rprivate, rslave or rshared")
+    }
+    for path in [source, target] where !path.isAbsolutePath || path.utf8.contains(UInt8(ascii: ":")) {
+      throw TaskFailure(
+        .driver, "Podman cannot mount \(path.quoted) with the file systems in it; use an absolute path without a colon")
+    }
+    return "\(source):\(target):\(mount["ReadOnly"]?.bool == true ? "ro" : "rw"),\(propagation)"
+  }
+}
