@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # engine-gate.sh PROGRAM: what the gates `engines`, `podman-4` and `podman-5` run on their engine. FULL=1 adds every key
 # and the logins, a million lines, Nomad's rate beside ours, the daily scenarios and the promises of SECURITY.md.
-# Exits with 77 if the engine cannot be run.
+# If the directory CORPUS is there, some of its recordings of Nomad are replayed, and with FULL=1 all. Exits with 77 if
+# the engine cannot be run.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -10,9 +11,18 @@ if [[ $EUID != 0 ]] || ! engine=$(command -v "$1"); then
   exit 77
 fi
 suite() { python3 Tests/System "$@" --bin "${BIN:-.build/dist}" --engine "$engine"; }
+replay() {
+  local corpus=${CORPUS:-../shared/corpus}
+  if [[ -f $corpus/docker.jsonl ]]; then
+    suite conformance tasks "$corpus" "$@"
+  else
+    echo "the replay is skipped: there is no corpus in $corpus; set CORPUS"
+  fi
+}
 
 if [[ -z ${FULL:-} ]]; then
   suite engines --short
+  replay --short
   exit
 fi
 options=(--lines 1000000)
@@ -22,6 +32,7 @@ if command -v micromamba >/dev/null; then
   options+=(--nomad "$prefix/bin/nomad")
 fi
 suite engines "${options[@]}"
+replay
 # On Docker, other gates run these.
 if [[ $1 != dockerd ]]; then
   suite workloads --daily

@@ -17,6 +17,10 @@ from workloads.machine import Machine
 from .task_replay import containers, job_files, known, lives, processes
 
 PARTS = {"docker.jsonl": containers, "docker-life.jsonl": lives, "exec.jsonl": processes, "jobs": job_files}
+# A few cases of each kind, none of which depends on the speed of the machine.
+SHORT = ["smallest", "image-absent-pulled", "auth", "ports-dynamic-to", "volumes-relative", "mount-bind", "host-volume",
+         "cap-drop", "dns-group", "template-env", "end-0-batch", "auth-file-host", "working-directory-and-user",
+         "cap-add-refused", "exit-code"]
 
 
 def options():
@@ -26,6 +30,7 @@ def options():
     parser.add_argument("--engine", default="dockerd", help="the program dockerd or podman")
     parser.add_argument("--only", metavar="NAME", action="append",
                         help=f"one of {', '.join(PARTS)}, or the name of a case (with wildcards); can be repeated")
+    parser.add_argument("--short", action="store_const", const=SHORT, dest="only", help="only a few cases of each kind")
     return parser.parse_args()
 
 

@@ -1,10 +1,12 @@
 """docker.jsonl, with an engine that answers as recorded.
 
 Compared: the name and body of the container, the image that is pulled and its credentials, the driver's events, the
-text of a failure and whether the task is restarted. Not compared: the cpuset of containers without `cores`, which
-Nomad keeps off the cores of others and nomadd does not; and the size of the engine's log, which nomadd makes larger.
+text of a failure and whether the task is restarted. A source that nomadd has pinned counts as the file that is mounted
+there. Not compared: the cpuset of containers without `cores`, which Nomad keeps off the cores of others and nomadd does
+not; and the size of the engine's log, which nomadd makes larger.
 """
 import json
+import os
 import pathlib
 import re
 import threading
@@ -13,7 +15,7 @@ import urllib.parse
 from harness import Refusal, wait
 
 from .engine import credentials, route
-from .node import Node, await_quietly, cases, differences  # noqa: F401 (every part offers `cases`)
+from .node import REMEDY, Node, await_quietly, cases, differences  # noqa: F401 (every part offers `cases`)
 
 AT_ONCE = 3
 # What Nomad allows without being asked, and nomadd only with the operator's consent.
@@ -23,8 +25,7 @@ CONSENT = """
 MODES = """
     cgroupns = ["*"]
     network = ["*"]"""
-# nomadd ends a refusal with the setting that would allow it.
-REMEDY = re.compile(r"""; in \w+, [^;]+ needs [\w.]+ in the client's plugin "docker"$""")
+PIN = re.compile(r'(/[^":]+)/\.mounts\.[^"/]+-([-0-9a-f]{36})/\d+')
 PLUGINS = {
     "default": f"allowed_modes {{{MODES}\n}}",
     "open": """
@@ -84,6 +85,15 @@ def summary(requests, has_cores):
             if (has_cores or "CpusetCpus" not in line) and "LogConfig.Config.max-" not in line]
 
 
+def unpinned(match):
+    """The path in the allocation's directory of the file that is mounted at a match of `PIN`."""
+    for directory, _, files in os.walk(f"{match[1]}/{match[2]}"):
+        for path in [directory, *(f"{directory}/{name}" for name in files)]:
+            if os.path.samestat(os.lstat(path), os.stat(match[0])):
+                return path
+    return match[0]
+
+
 class RecordedEngine:
     def __init__(self, case):
         self.requests, self.text = case.get("requests", []), (case.get("event") or {}).get("text", "")
@@ -91,6 +101,9 @@ class RecordedEngine:
 
     def __call__(self, request):
         line = route(request.line)
+        if line.endswith("/containers/create"):
+            # The pins go when the task fails.
+            request.body = PIN.sub(unpinned, request.body.decode()).encode()
         recorded = next((each for each in self.requests if route(f"{each['method']} {each['path']}") == line), {})
         if line.startswith("GET /images/"):
             is_missing = "Failed to pull" in self.text or recorded.get("status") and not self.has_pulled

@@ -1,4 +1,7 @@
-"""Known differences: the cases, a pattern that each line of their differences must match, and the reason."""
+"""Known differences: the cases, a pattern for the lines of their differences, and the reason.
+
+Each line of a difference must match a pattern of its case.
+"""
 import re
 
 ENDING = r"event \+(Task Setup|Started|Killing|Terminated|Killed)|event -|stop \+"
@@ -14,6 +17,8 @@ KNOWN = {
         ("kill-signal-unknown", r"refusal -$|no node of this region knows",
          "on purpose: the job is refused, where Nomad never places it"),
         ("image-pull-timeout-bad", "-Downloading image", "on purpose: the error is found before a download starts"),
+        ("mount-bind-missing-source", r"request -|restarted|event -|event \+.*cannot mount .*No such file",
+         "on purpose: nomadd opens a source before the engine does, and tries again, as another task may make it"),
         ("volumes-escape", r"Binds\.4", "the relative path leads to a directory of the recording machine"),
     ],
     "docker-life.jsonl": [
@@ -44,8 +49,18 @@ KNOWN = {
         ("stats", "statistics", "nomadd measures processes, so it lacks the page cache, swap and throttling"),
     ],
     "exec.jsonl": [
+        ("*", r"^(stdout|process) (-.*Cap\w+\W+00000000a80405(fb|da)|\+.*Cap\w+\W+0000000000000400)",
+         "on purpose: no capability but net_bind_service"),
+        ("*", r"^process (-\('(NoNewPrivs|Seccomp)', '0'|\+\('NoNewPrivs', '1'|\+\('Seccomp', '2')",
+         "on purpose: no new privileges, and a seccomp filter"),
+        ("*", r"^process (-\('Gid', '0 0 0 0'|-\('Groups', ''|\+\('(Gid|Groups)', '(65534 ?|1 ?)+')",
+         "on purpose: the groups of its user, not root's"),
+        ("user-daemon working-directory-and-user",
+         r"^stdout (-.*(gid=0\(root\)|root /local/x)|\+.*(groups=\d+\((daemon|nogroup)\)|daemon /local/x))$",
+         "on purpose: the groups of its user, not root's"),
         ("root mounts", "stdout", "the host's directories are mounted; there is no private/ or executor.out"),
         ("writes", "/(bin|etc)/x", "on purpose: the host's directories are mounted read-only, not copied"),
+        ("writes", "/dev/x", "on purpose: without dac_override, only root makes files in /dev"),
         ("cores", "cpuset:", "the cpuset has a different path, because there is no shared one"),
         ("memory-max", "soft_limit", "new kernels ignore the soft limit of cgroups v1"),
         ("pid-mode-host", r"stdout .\d+$|stderr", "it counts the processes of the machine"),
@@ -62,19 +77,26 @@ ON_PODMAN = {
     "docker-life.jsonl": [
         ("bridge-docker-ports", f"conflicting options|-Not Restarting|{ENDING}",
          "Podman accepts a `hostname` in the network of another container, where Docker refuses it"),
-        ("bridge-own-network-mode", r"ip6-|\+[\d.]+\s|-nameserver",
+        ("bridge-own-network-mode", r"ip6-|\+([\d.]+|::1)\s|-nameserver",
          "Podman writes its own /etc/hosts, and no name server, for the network mode `none`"),
         ("exec", r"exit code (-126|\+127)|executable file not found|uid=0 gid=0",
          "Podman has another code and text for a missing program, and lists no groups for root"),
         ("out-of-memory", "Exit Code: 137", "with cgroups v1, Podman 4.3.1 does not report a kill for memory"),
+        ("stop-kill-timeout-below-1s", "^stop", "Podman gets a whole second, as 4.3.1 sends no signal with less"),
         ("removed-outside", "-Terminated: Exit Code: 137|the container was removed",
          "Podman may forget the exit code of a container that somebody removes"),
     ],
 }
 
 
+def differs(part, name):
+    """Whether the case is known to differ on any engine."""
+    return any(name in cases.split() for cases, _, _ in KNOWN[part] + ON_PODMAN.get(part, []))
+
+
 def reason(part, name, lines, is_podman):
-    for names, pattern, text in KNOWN[part] + (ON_PODMAN.get(part, []) if is_podman else []):
-        if (names == "*" or name in names.split()) and all(re.search(pattern, line) for line in lines):
-            return text
-    return None
+    """Why the case differs in these lines; None if one of them is not known."""
+    entries = [(pattern, text) for names, pattern, text in KNOWN[part] + (ON_PODMAN.get(part, []) if is_podman else [])
+               if names == "*" or name in names.split()]
+    texts = [next((text for pattern, text in entries if re.search(pattern, line)), None) for line in lines]
+    return "; ".join(dict.fromkeys(texts)) if all(texts) else None

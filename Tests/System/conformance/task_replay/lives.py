@@ -15,7 +15,7 @@ import time
 
 from harness import Refusal, fetch, shell, wait
 
-from . import commands, node
+from . import commands, known, node
 from .engine import credentials, route
 from .node import Node, await_quietly, differences
 
@@ -47,19 +47,20 @@ class Player:
             shell(f"mount --bind {home / name} /etc/{name}")
         (home / "cni").mkdir()
         (home / "cni/mynet.conflist").write_text(json.dumps(NETWORK))
-        known = {case["name"]: dict(*logins(step.get("headers", {}) for step in case["steps"])) for case in cases(path)}
+        recorded = {case["name"]: dict(*logins(step.get("headers", {}) for step in case["steps"]))
+                    for case in cases(path)}
         os.environ["PATH"] += f":{home}"
         for helper, name in [("reg", "auth-file-cred-helper"), ("store", "auth-file-creds-store"),
                              ("ndh", "auth-helper-fails"), ("auth-helper",) * 2, ("auth-helper-host",) * 2]:
-            answer = json.dumps({"Username": known[name].get("username"), "Secret": known[name].get("password")})
+            answer = json.dumps({"Username": recorded[name].get("username"), "Secret": recorded[name].get("password")})
             program = home / f"docker-credential-{helper}"
             program.write_text("#!/bin/sh\ncat >> $CALLS\n" + (
-                f"echo '{answer}'" if known[name] else "echo no credentials >&2; exit 1"))
+                f"echo '{answer}'" if recorded[name] else "echo no credentials >&2; exit 1"))
             program.chmod(0o755)
-        entries = {host: {"auth": base64.b64encode("{username}:{password}".format(**known[name]).encode()).decode()}
+        entries = {host: {"auth": base64.b64encode("{username}:{password}".format(**recorded[name]).encode()).decode()}
                    for host, name in [("https://index.docker.io/v1/", "auth-file-hub"),
                                       ("plain.test:5000", "auth-file-host")]}
-        entries |= {"https://legacy.test/v1/": known["auth-file-old-key"], "tok.test": {"identitytoken": "t"}}
+        entries |= {"https://legacy.test/v1/": recorded["auth-file-old-key"], "tok.test": {"identitytoken": "t"}}
         logins_file = {"auths": entries, "credHelpers": {"reg.test": "reg"}}
         (home / "auth.json").write_text(json.dumps(logins_file))
         # The recording had one file. But nomadd follows Docker, which ignores `auths` if there is a `credsStore`.
@@ -119,7 +120,9 @@ class Life:
             time.sleep(self.steps[-1]["t"] + 2)
             return differences("request", sorted(route(step["request"]) for step in self.steps if "request" in step),
                                sorted(route(request.line) for request in self.node.engine.requests))
-        wanted, last, patience = [], 0, 40
+        # Where events are known to differ, the whole wait is spent. Elsewhere it only has to outlast a busy machine.
+        longest = 40 if known.differs("docker-life.jsonl", self.case["name"]) else 240
+        wanted, last, patience = [], 0, longest
         for step in self.steps:
             if step.get("event") not in (None, "Alloc Unhealthy"):
                 wanted.append((step.get("task", ""), step["event"], step["text"]))
@@ -132,7 +135,7 @@ class Life:
                 last = step["t"]
                 self.act(step["do"])
         await_quietly(lambda: not self.events() or all(
-            state["State"] == "dead" for state in self.allocation["TaskStates"].values()), 40)
+            state["State"] == "dead" for state in self.allocation["TaskStates"].values()), longest)
         requests = self.node.engine.requests
         return (self.found + differences("event", story(wanted), story(self.events()))
                 + differences("stop", stops(step.get("request", "") for step in self.steps),

@@ -13,6 +13,8 @@ from workloads.machine import Host
 from .engine import Engine
 
 NUMBERS = itertools.count(101)
+# nomadd ends a refusal with the setting that would allow it.
+REMEDY = re.compile(r"""; (in \w+, [^;]+ needs [\w.]+ in the client's plugin "\w+"|see [\w.]+ in client\.options)$""")
 
 
 def cases(path):

@@ -10,9 +10,20 @@ import socket
 
 from harness import wait
 
-from .node import Node, await_quietly, cases, differences
+from . import known
+from .node import REMEDY, Node, await_quietly, cases, differences
 
 AT_ONCE = 3
+# What Nomad allows without being asked, and nomadd only with the operator's consent.
+CONSENT = """
+    plugin "exec" {
+      config {
+        allowed_modes {
+          pid = ["host"]
+          ipc = ["host"]
+        }
+      }
+    }"""
 FREE = [
     (r"^([-a-z]{10}) +\d+", r"\1"), (r"(?<![, ]) +\d+ (DATE|\w{3} +\d+ +[\d:]+)| (DATE|\w{3} +\d+ +[\d:]+)(?= )", ""),
     (r"^total \d+", "total"), (r"^/dev/\S+ (\S+) \S+ (r[ow])\S* 0 0", r"DISK \1 \2"), (r"(\(-[cilnsu]\)) \w+", r"\1"),
@@ -31,7 +42,7 @@ class Player:
     def __init__(self, machine, path):
         script = 'mount --bind /bin/busybox /bin/sh && exec env -i PATH=$PATH "$@"'
         shell = ["unshare", "--mount", "bash", "-c", script, "bash"]
-        self.node, self.usual = Node(machine, wrapper=shell), cases(path)[0]["process"]
+        self.node, self.usual = Node(machine, top=CONSENT, wrapper=shell), cases(path)[0]["process"]
         self.node.oversubscribe()
         self.close = self.node.kill
 
@@ -44,15 +55,20 @@ class Player:
             states = ["failed", "complete"] + ["running"] * runs
             wait("the task", lambda: node.allocation(job).get("ClientStatus") in states)
             allocation = node.allocation(job)
-            await_quietly(lambda: not self.output(case, allocation), 5)
+            await_quietly(lambda: self.is_written(case, allocation), 120)
             found = self.output(case, allocation) + (self.process(case, allocation) if runs else [])
         finally:
             node.stop(job)
         if event := case.get("event"):
-            ours = [(each["Type"], each["Text"], {key: each["Details"].get(key) for key in event.get("details", {})})
+            ours = [(each["Type"], REMEDY.sub("", each["Text"]),
+                     {key: each["Details"].get(key) for key in event.get("details", {})})
                     for each in node.events(node.allocation(job)) if re.search("(?i)fail|Terminated", each["Type"])]
             found += differences("event", [(event["type"], event["text"], event.get("details", {}))], ours[:1])
         return found
+
+    def is_written(self, case, allocation):
+        lines = self.output(case, allocation)
+        return not lines or known.reason("exec.jsonl", case["name"], lines, is_podman=False)
 
     def output(self, case, allocation):
         return [line for stream in ("stdout", "stderr") for line in differences(
