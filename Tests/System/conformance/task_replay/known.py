@@ -68,6 +68,7 @@ KNOWN = {
     "jobs": [
         ("*", "has a vault block", "needs Vault, which is not installed"),
         ("*", r"attr\.consul\.grpc|needs Consul Connect", "needs Consul Connect"),
+        ("*", "needs support for CSI plugins", "on purpose: a CSI plugin is refused, as nomadd has no CSI"),
         ("0927 0930 0957", "bind source path does not exist", "mounts a path that only its owner's machine has"),
     ],
 }
