@@ -79,8 +79,8 @@ enum UsualValues {
     isWord(path, with: "/._-+:=@,#") && path.path(below: "/dev") != nil && path.path(below: "/dev/shm") == nil
   }
 
-  /// Whether files that tasks can change may be mounted there. The runtime relies on what it finds in `/dev`, `/proc`
-  /// and `/sys`. Podman 4.3.1 and 5.8.2 follow the links `passwd` and `group` of a mounted `/etc` on the host.
+  /// Whether files that tasks can change may be mounted there. Engines and runtimes work in these directories as root
+  /// while they start a container.
   static func has(mountTarget path: String, isPodman: Bool) -> Bool {
     let parts = "/\(path)".canonicalPath.pathParts
     if parts.starts(with: ["dev", "shm"]) { return true }
