@@ -19,8 +19,8 @@ from .task_replay import containers, job_files, known, lives, processes
 PARTS = {"docker.jsonl": containers, "docker-life.jsonl": lives, "exec.jsonl": processes, "jobs": job_files}
 # A few cases of each kind, none of which depends on the speed of the machine.
 SHORT = ["smallest", "image-absent-pulled", "auth", "ports-dynamic-to", "volumes-relative", "mount-bind", "host-volume",
-         "cap-drop", "dns-group", "template-env", "end-0-batch", "auth-file-host", "working-directory-and-user",
-         "cap-add-refused", "exit-code"]
+         "cap-drop", "dns-group", "template-env", "working-directory-and-user", "cap-add-refused", "exit-code",
+         *lives.STEADY]
 
 
 def options():

@@ -90,11 +90,6 @@ ON_PODMAN = {
 }
 
 
-def differs(part, name):
-    """Whether the case is known to differ on any engine."""
-    return any(name in cases.split() for cases, _, _ in KNOWN[part] + ON_PODMAN.get(part, []))
-
-
 def reason(part, name, lines, is_podman):
     """Why the case differs in these lines; None if one of them is not known."""
     entries = [(pattern, text) for names, pattern, text in KNOWN[part] + (ON_PODMAN.get(part, []) if is_podman else [])

@@ -15,11 +15,13 @@ import time
 
 from harness import Refusal, fetch, shell, wait
 
-from . import commands, known, node
+from . import commands, node
 from .engine import credentials, route
 from .node import Node, await_quietly, differences
 
 AT_ONCE = 8
+# These have each recorded event, so their waits may outlast a busy machine. Other cases spend a whole wait.
+STEADY = ["end-0-batch", "auth-file-host"]
 HOST_FILES = {"resolv.conf": "nameserver 192.0.2.53\n", "hosts": "127.0.0.1 localhost\n127.0.0.1 vm\n"}
 NETWORK = {"cniVersion": "0.4.0", "name": "mynet", "plugins": [
     {"type": "loopback"},
@@ -120,8 +122,7 @@ class Life:
             time.sleep(self.steps[-1]["t"] + 2)
             return differences("request", sorted(route(step["request"]) for step in self.steps if "request" in step),
                                sorted(route(request.line) for request in self.node.engine.requests))
-        # Where events are known to differ, the whole wait is spent. Elsewhere it only has to outlast a busy machine.
-        longest = 40 if known.differs("docker-life.jsonl", self.case["name"]) else 240
+        longest = 240 if self.case["name"] in STEADY else 40
         wanted, last, patience = [], 0, longest
         for step in self.steps:
             if step.get("event") not in (None, "Alloc Unhealthy"):
