@@ -99,6 +99,32 @@ import Wire
     #expect(tunnelled.client.persisted.raftCluster == "state")
   }
 
+  @Test(arguments: [([1], "second"), ([], "state")])
+  func `behind a load balancer it returns only if the recovered server follows the former ones`(
+    absent: [Int], cluster: String
+  ) {
+    let balanced = World(World.configuration([9]))
+    let balancer = balanced.addServer(9, list: [1])
+    balancer.raftCluster = "second"
+    balanced.run(.seconds(5))
+    balancer.raftCluster = "state"
+    balancer.list = [1, 2, 3]
+    balancer.absent = absent
+    balanced.run(.minutes(5))
+    #expect(balanced.client.persisted.raftCluster == cluster)
+  }
+
+  @Test func `it returns through any server once their leader says that the recovered one follows it`() {
+    loseMajority()
+    world.kill(1)
+    for server in others {
+      server.list = [1, 2, 3]
+      server.absent = []
+    }
+    world.run(.minutes(5))
+    #expect(world.client.persisted.raftCluster == "first")
+  }
+
   @Test(arguments: [(14, "first"), (50, "second")])
   func `it waits for an election, but not for servers that never get a leader`(seconds: Int64, cluster: String) {
     for server in others {

@@ -96,6 +96,17 @@ extension RegionMachine {
     events.append(.serversChanged)
   }
 
+  /// On a leader, the addresses of `serversForClients` whose servers are not known to store its log.
+  public func serversNotFollowing(at now: Instant) -> [SocketAddress] {
+    let silent = raft.silentServers(at: now)
+    let following = raft.peers(at: now).filter { $0.matchIndex > 0 && !silent.contains($0.id) }.map(\.id)
+    return directory.forClients { configured($0) != nil }
+      .filter { entry in
+        entry.raftID != configuration.raftID && !following.contains { $0 == configured(entry)?.id }
+      }
+      .map(\.clientAddress)
+  }
+
   private mutating func complainAboutClusters(_ effects: inout Effects) {
     for entry in directory.foreign where entry.status == .alive {
       complain(

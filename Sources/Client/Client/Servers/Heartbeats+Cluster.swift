@@ -92,10 +92,18 @@ extension Heartbeats {
   {
     if isRecovery(other, core), !mayBeAlive || isCutOff(core) { return "it was recovered from this client's cluster" }
     if isRedirected { return mayBeAlive ? nil : "the operator named its servers" }
-    // Lost servers that wake up still list the recovered one, so only that one itself can say that it has joined them.
-    if isPredecessor(other, core), address != acceptedAt, !core.persisted.servers.contains(address) { return nil }
+    var taken = other.servers
+    if isPredecessor(other, core) {
+      // Lost servers that wake up still list the recovered one, so it counts only if it follows their leader. The
+      // address that has answered proves less, since a load balancer gives all servers the same one.
+      if let absent = other.absent {
+        taken.removeAll(where: absent.contains)
+      } else if address != acceptedAt, !core.persisted.servers.contains(address) {
+        return nil
+      }
+    }
     // Without most of its addresses, the old cluster cannot have a quorum.
-    let hasTakenOver = core.persisted.servers.count(where: other.servers.contains) * 2 > core.persisted.servers.count
+    let hasTakenOver = core.persisted.servers.count(where: taken.contains) * 2 > core.persisted.servers.count
     return hasTakenOver ? "it has the addresses of this client's servers" : nil
   }
 }

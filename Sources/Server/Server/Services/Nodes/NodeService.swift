@@ -95,7 +95,8 @@ struct NodeService: Service {
     let raft = body.text(at: ClusterMismatch.raftField)
     if own == cluster, raft.isEmpty || ownRaft.isEmpty || raft == ownRaft { return }
     let servers = core.region.serversForClients.compactMap(\.socketAddress)
-    throw .refused(ClusterMismatch(cluster: own, raftCluster: ownRaft, servers: servers).text)
+    let absent = core.region.serversNotFollowing(at: core.now.instant)
+    throw .refused(ClusterMismatch(cluster: own, raftCluster: ownRaft, servers: servers, absent: absent).text)
   }
 
   /// Why a node is not accepted; nil if it is.
