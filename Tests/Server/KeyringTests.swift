@@ -174,6 +174,16 @@ import Workload
     #expect(states(after: .minutes(10)).count == (isConfigured ? 3 : 1))
   }
 
+  @Test func `a root key from a clock that was ahead is rotated all the same`() throws {
+    let server = try LoneServer.withACLs { $0.rootKeyLifetime = .hours(1) }
+    server.pass(.minutes(1))
+    let misdated = try #require(server.state.activeRootKey?.key)
+    server.stepClock(by: .zero - .hours(8760))
+    server.pass(.minutes(40))
+    #expect(server.state.activeRootKey?.key != misdated)
+    #expect(server.state.rootKeys.count == 2)
+  }
+
   @Test func `a lock keeps others out until its holder stops renewing it`() throws {
     func apply(_ operation: JSONValue) throws -> JSONObject {
       try server.call(.variablesApply, ["Op": operation, "Var": ["Path": "a", "Items": ["x": "1"]]])

@@ -25,6 +25,8 @@ final class LoneServer {
   private(set) var stalledLists: [LocalStreamID] = []
   /// For requests that name none.
   var defaultToken = ""
+  /// Work on the backup directory never returns.
+  var isBackupDirectoryHung = false
 
   /// While it is not nil, the planner's work waits here.
   private var heldPlans: [ServerWork]?
@@ -84,6 +86,11 @@ final class LoneServer {
 
   /// Time passes without any timer firing, as on a suspended machine.
   func sleep(_ time: Interval) { advance(to: now.instant + time) }
+
+  /// Sets the wall clock, while no time passes.
+  func stepClock(by step: Interval) {
+    now = Moment(instant: now.instant, wall: WallTime(unixNanoseconds: now.wall.unixNanoseconds + step.nanoseconds))
+  }
 
   private func advance(to instant: Instant) {
     let wall = WallTime(unixNanoseconds: now.wall.unixNanoseconds + (instant - now.instant).nanoseconds)
@@ -152,6 +159,7 @@ final class LoneServer {
     case .answered(let id, let result): answers[id.number] = result
     case .work(let work) where work.name == "plan" && heldPlans != nil: heldPlans?.append(work)
     case .work(let work) where work.name == "draft" && heldDrafts != nil: heldDrafts?.append(work)
+    case .work(let work) where work.name == "backup" && isBackupDirectoryHung: break
     case .work(let work): machine.finished(work.carryOut(), at: now, effects: &effects)
     case .lookUp(let lookup): machine.lookedUp(lookup, .success(lookups[lookup] ?? []), at: now, effects: &effects)
     case .encodeEvents(let work): machine.eventsEncoded(work.carryOut { $0 }, at: now, effects: &effects)

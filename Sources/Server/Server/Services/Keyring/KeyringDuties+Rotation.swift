@@ -39,7 +39,9 @@ extension KeyringDuties {
     else { return }
     let now = core.now
     deadline = now.instant + Self.clockCheckInterval
-    guard now.wall - max(active.createTime, active.publishTime) >= lifetime / 2,
+    let activeSince = max(active.createTime, active.publishTime)
+    // A key that is dated in the future may have any age, and must not stay until that date.
+    guard activeSince.isAhead(of: now.wall) || now.wall - activeSince >= lifetime / 2,
       nextKeyOrderedAt.map({ now.instant - $0 >= Self.orderPatience }) ?? true
     else { return }
     var rotation = KeyRotation()
