@@ -171,7 +171,8 @@ import Workload
     #expect(server.state.summary(of: JobKey(id: id)).map { $0.children.pending + $0.children.running } == 4)
   }
 
-  @Test func `a restore does not repeat a launch that was made after the backup`() throws {
+  @Test(arguments: [false, true])
+  func `a restore does not repeat a launch that was made after the backup`(isClockSlow: Bool) throws {
     let server = try LoneServer()
     var job = Self.job()
     job.members.removeAll { $0.name == "Type" }
@@ -197,6 +198,11 @@ import Workload
     let stream = server.open(.operatorSnapshotRestore, [:], as: "").stream
     server.drive { $0.sendStream(stream, upload, at: $1, effects: &$2) }
     #expect(launches(afterSleeping: .zero) == 0)
+    if isClockSlow {
+      // The hour that a correction of the clock passes over has gone by for the servers that were lost.
+      server.stepClock(by: .minutes(90))
+      #expect(launches(afterSleeping: .minutes(2)) == 0)
+    }
     // The state itself says so, for the next leader. Launches that are missed from here on are made up for.
     #expect(try #require(server.state.lastLaunch(of: JobKey(id: "web"))).wall >= restoredAt)
     #expect(launches(afterSleeping: .hours(1)) == 1)

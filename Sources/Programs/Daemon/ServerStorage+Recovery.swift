@@ -57,8 +57,10 @@ extension ServerStorage {
     let cluster: String? = if let named { named } else { try summary.cluster(recoveredAs: after) }
     // The lost servers may have launched what this one knows nothing of. Several survivors must arrive at the same
     // state, so they cannot each go by their clock.
-    let skipsLaunches = after.servers.count == 1 && summary.configuration.voterCount > 1
-    let state = try replay(restored, through: summary.lastIndex, skipsLaunches: skipsLaunches)
+    let now = after.servers.count == 1 ? Loop.wallNow() : nil
+    let state = try replay(restored, through: summary.lastIndex) { state in
+      if summary.configuration.voterCount > 1 { state.skipLaunches(until: now) }
+    }
     let metadata = SnapshotMetadata(
       index: summary.lastIndex, term: summary.lastTerm, configuration: after, configurationIndex: 1,
       cluster: cluster)
@@ -102,7 +104,7 @@ extension ServerStorage {
 
   /// The state with the whole log applied, encoded, and as it will be read at the next start.
   private func replay(
-    _ restored: ServerRestoredState, through last: LogIndex, skipsLaunches: Bool
+    _ restored: ServerRestoredState, through last: LogIndex, adjust: (inout StateStore) -> Void
   ) throws(StartFailure) -> (bytes: Spool, store: StateStore) {
     var state = restored.state
     var watches = WatchTable()
@@ -123,7 +125,7 @@ extension ServerStorage {
         sentence: "\(directory)/raft: the log holds work that this version does not model, and a recovery would lose "
           + "it; recover on a Nomad server in this region")
     }
-    if skipsLaunches { state.skipLaunches(until: Loop.wallNow()) }
+    adjust(&state)
     do {
       var bytes = snapshots.makeSpool()
       try state.writeSnapshot { piece in

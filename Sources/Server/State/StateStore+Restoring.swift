@@ -21,19 +21,21 @@ extension StateStore {
   }
 
   /// Prepares a backup for its restore at `now`. The launches of periodic jobs that were due since the backup may have
-  /// been made, so they count as made. So do those that `former` records, which lie ahead if the clock is slow. False
-  /// if that changes nothing.
+  /// been made, so they count as made. So do those that `former` records, which lie ahead if the clock is slow. Without
+  /// `now` the result depends on no clock, and the leader does the skipping. False if that changes nothing.
   @discardableResult
-  public mutating func skipLaunches(until now: WallTime, replacing former: StateStore? = nil) -> Bool {
-    var changed: [PeriodicLaunch] = []
-    for position in 0..<work.launches.count {
-      var launch = work.launches[at: position]
-      let time = max(now, former?.lastLaunch(of: launch.key)?.wall ?? now)
-      guard launch.time.wall < time else { continue }
-      launch.time = GoTime(time)
-      changed.append(launch)
+  public mutating func skipLaunches(until now: WallTime?, replacing former: StateStore? = nil) -> Bool {
+    let launches = (0..<work.launches.count).map { work.launches[at: $0] }
+    for var launch in launches {
+      if let time = [now, former?.lastLaunch(of: launch.key)?.wall].compactMap(\.self).max(), launch.time.wall < time {
+        launch.time = GoTime(time)
+      }
+      launch.isUncertain = true
+      work.launches.store(launch)
     }
-    for launch in changed { work.launches.store(launch) }
-    return !changed.isEmpty
+    return !launches.isEmpty
   }
+
+  /// Whether the periodic job may have been launched after `lastLaunch`, by servers whose state was lost.
+  public func mayHaveLostLaunches(of job: JobKey) -> Bool { work.launches[job]?.isUncertain ?? false }
 }

@@ -47,11 +47,14 @@ struct PeriodicLaunch: TableRecord, Record {
   var time = GoTime.zero
   var createIndex: UInt64 = 0
   var modifyIndex: UInt64 = 0
+  /// A restore or a recovery may have lost the record of later launches. The next launch clears it. nomadd only.
+  var isUncertain = false
 
   mutating func declare(_ field: inout Fields) {
     field("CreateIndex", &createIndex)
     field("ID", &key.id)
     field("Launch", &time)
+    field("LaunchUncertain", &isUncertain, .omitEmpty)
     field("ModifyIndex", &modifyIndex)
     field("Namespace", &key.namespace)
   }

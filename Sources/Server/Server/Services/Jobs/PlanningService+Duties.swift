@@ -146,6 +146,16 @@ extension PlanningService {
     let now = core.now.wall
     let last = [recorded ?? job.submitTime, job.submitTime].filter { !$0.isAhead(of: now) }.max()
     launches[job.key] = NextLaunch(schedule, after: recorded?.isAhead(of: now) == true ? now : last ?? now)
+    skipLostLaunch(of: job.key, core)
+  }
+
+  /// After a restore or a recovery, a launch that is overdue when a leader begins, or when its clock is corrected, may
+  /// have been made by the lost servers. One that is only as late as an election makes it is still run.
+  mutating func skipLostLaunch(of job: JobKey, _ core: borrowing ServerCore) {
+    guard let next = launches[job], core.now.wall - next.time > NextLaunch.electionDelay,
+      core.replica.state.mayHaveLostLaunches(of: job)
+    else { return }
+    launches[job] = NextLaunch(next.schedule, after: core.now.wall)
   }
 
   /// A forced launch stands for the scheduled one of the same second, and for any that is overdue.
@@ -260,6 +270,8 @@ extension PlanningService {
 
 /// When a periodic job is launched next. The schedule is kept, because reading it means decoding the whole job.
 struct NextLaunch {
+  static let electionDelay = Interval.seconds(5)
+
   let schedule: PeriodicSchedule
   let time: WallTime
   /// The time after which it is the first launch.

@@ -301,6 +301,7 @@ struct PlanningService: Service {
     for (key, next) in launches where next.last.isAhead(of: now) {
       launches[key] = NextLaunch(next.schedule, after: now)
     }
+    for key in Array(launches.keys) { skipLostLaunch(of: key, core) }
   }
 
   /// The draining nodes in the order of their IDs. No drain lasts longer than its deadline from the first time that
