@@ -311,6 +311,20 @@ def with_one_server():
         machine.stop()
 
 
+def at_once():
+    """Several `init` on one machine at the same moment make one CA, so all tokens that they print work."""
+    server, client = Machine("eager", 33), Machine("client4", 34)
+    words = server.words("nomadd", "init", "--no-start", *server.directories, "--name", server.name)
+    racers = [subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) for _ in range(4)]
+    outputs = [racer.communicate()[0] for racer in racers]
+    expect([output for racer, output in zip(racers, outputs) if racer.returncode], [])
+    server.start("--config", str(server.config))
+    for number, output in enumerate(outputs):
+        place = f"{sandbox.HOME}/at-once-{number}"
+        client.run("nomadd", "join", tokens(output)["c"], "--no-start", "--config", place, "--data-dir", place + "/d")
+    server.stop()
+
+
 def from_a_backup():
     """All servers are lost. The CA's key and a snapshot bring the cluster back."""
     lost, first, second = (Machine(f"backup{number}", 40 + number) for number in (1, 2, 3))
@@ -420,6 +434,8 @@ def main():
         machine.stop()
     with_one_server()
     report("a single server renews its client's certificate")
+    at_once()
+    report("several commands at once on one machine take turns")
     from_a_backup()
     report("a server does not start open by mistake, and a backup brings a lost cluster back")
     closing_an_open_cluster()

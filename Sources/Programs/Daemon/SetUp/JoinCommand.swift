@@ -60,6 +60,7 @@ struct JoinCommand {
     do { return try attempt() } catch is RefusedAsCopy {
       // The client's state says so now, and the second attempt makes the machine a node of its own.
       let keepsKey = hasNewKey
+      setUp.turn?.end()
       self = try JoinCommand(setUp.flags, token: token)
       hasNewKey = keepsKey
       return try attempt()

@@ -50,9 +50,11 @@ extension SetUp {
       try confirm()
       last = hasPausedAgent ? "The agent has started again with these files." : "The agent is already running."
     } else if hidingArguments {
+      turn?.end()
       printText(text, to: STDOUT_FILENO)
       throw replaceProcess(arguments: [CommandLine.arguments[0], "--config", directory.path])
     } else {
+      turn?.end()
       return runAgent(arguments: ["--config", directory.path], announcing: text)
     }
     printText(text + "==> " + last, to: STDOUT_FILENO)

@@ -22,6 +22,8 @@ struct SetUp {
   let usesService: Bool
   /// Whether a file that the agent reads at its start has been written.
   var hasChanged = false
+  /// While it lasts, no other `init` or `join` works on the directory.
+  let turn: SetUpTurn?
   /// While it is held, no agent runs on the data directory.
   var lock: SetUpLock?
   /// An agent was running, and waits for the lock to start again.
@@ -52,6 +54,7 @@ struct SetUp {
         sentence: "this machine's clock says \(now.text)Z, which is before this program was made, and certificates "
           + "depend on it; set the clock first")
     }
+    turn = SetUpTurn(in: directory.path)
     for warning in flags.warnings { printText("Warning: " + warning, to: STDERR_FILENO) }
     do throws(ConfigurationError) { options = try SettingsDraft(continuing: directory.options) } catch {
       throw StartFailure(sentence: "\(error); correct that file, or remove it and give its options again")
