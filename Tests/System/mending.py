@@ -214,7 +214,11 @@ def a_restore_is_repeated():
     lost.run("nomad operator backup && cp $(ls /var/lib/nomadd/backups/*.tar | tail -n 1) backup.tar")
     lost.kill()
     restore = f"nomadd init --from-backup {lost.root}/backup.tar"
+    new.run(restore)
     token = printed_tokens(new.run(restore))["c"]
+    # Clients that have lost their certificates need a use of the token each.
+    for name in ("first", "second"):
+        Host(name).join(token, "--no-start")
     back.join(token)
     eventually(lambda: expect_in(new.attempt("nomad status")[1], "has not found the restored cluster", away.address))
     new.run_job("fresh", 200001, 1)
@@ -489,9 +493,31 @@ def a_majority_was_only_cut_off():
     expect(third.api("/v1/var/later")["Items"], {"value": "acknowledged"})
 
 
+def an_abandoned_backup():
+    """A backup of servers that a recovery has given up does not replace what was written since, whatever its index"""
+    kept, lost, third = form(3, 0).servers
+    recover = "nomadd operator raft recover -data-dir /var/lib/nomadd -yes"
+    kept.kill()
+    lost.ask("nomad var put abandoned value=0")
+    lost.run("for n in $(seq 60); do nomad var put -force abandoned value=$n; done")
+    lost.run("nomad operator backup && cp $(ls /var/lib/nomadd/backups/*.tar | tail -n 1) backup.tar")
+    for server in (lost, third):
+        server.kill()
+    kept.run(recover)
+    kept.start()
+    kept.ask("nomad var put -force since value=recovery")
+    kept.ask("nomad operator backup")
+    kept.kill()
+    kept.run(f"install -m 644 {lost.root}/backup.tar /var/lib/nomadd/backups/abandoned.tar\n"
+             f"truncate -s 0 /var/lib/nomadd/server/raft/data.mdb\n{recover}")
+    kept.start()
+    expect(eventually(lambda: kept.api("/v1/var/since"))["Items"], {"value": "recovery"})
+
+
 def main():
     return run_parts(__doc__, [
         a_server_is_not_what_the_others_think, a_single_machine_is_copied, a_majority_was_only_cut_off,
         regions_are_connected_again, servers_return, a_blocked_server, a_moving_server_is_killed, inits_are_killed,
         joins_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated, clients_are_copied_or_damaged,
-        wrong_clocks, the_lost_servers_return, a_cluster_is_recovered_twice, an_old_image_is_started])
+        wrong_clocks, the_lost_servers_return, a_cluster_is_recovered_twice, an_old_image_is_started,
+        an_abandoned_backup])

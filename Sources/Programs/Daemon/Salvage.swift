@@ -1,6 +1,7 @@
 import Archive
 import Base
 import Durable
+import RPC
 import Raft
 import State
 import Wire
@@ -41,7 +42,11 @@ struct Salvage {
       let remains = try LogRemains(directory: raft, after: base?.index.value ?? 0)
       var entries = remains.entries(after: base?.index.value ?? 0, term: base?.term.value ?? 0)
       let reach = entries.last?.index ?? base?.index.value ?? 0
-      if let backups, let found = try Self.newestBackup(in: backups, beyond: reach, listing: ids, into: &state) {
+      let generation = RecoveryGeneration(of: base?.cluster ?? "")
+      if let backups, let found = try Self.newestBackup(in: backups, since: generation, listing: ids),
+        found.metadata.index.value > reach
+      {
+        state = found.state
         base = found.metadata
         origin = "the backup \(found.path) and the log"
         entries = remains.entries(after: found.metadata.index.value, term: found.metadata.term.value)
@@ -60,8 +65,9 @@ struct Salvage {
     guard summary.lastIndex > 0 else {
       throw StartFailure(
         sentence: "nothing of the state can be read in \(directory)/raft, and \(backups ?? "this server") has no "
-          + "backup of its cluster. Copy one there and try again; or, to start empty, move raft, node-id, origin and "
-          + "bootstrap out of \(directory), which keeps the CA's key")
+          + "backup of its cluster that lists this server's ID. Copy one there and try again, or give any other backup "
+          + "to `nomadd init --from-backup`; or, to start empty, move raft, node-id, origin and bootstrap out of "
+          + "\(directory), which keeps the CA's key")
     }
   }
 
@@ -104,26 +110,29 @@ struct Salvage {
     return metadata
   }
 
-  /// Files that are no backups, or damaged ones, are passed over.
+  /// Files that are no backups, or damaged ones, are passed over. So are backups from before the last recovery: the
+  /// servers that it gave up may have reached a higher index, with other entries.
   private static func newestBackup(
-    in directory: String, beyond index: UInt64, listing ids: Set<String>, into state: inout StateStore
-  ) throws -> (path: String, metadata: SnapshotMetadata)? {
+    in directory: String, since generation: RecoveryGeneration, listing ids: Set<String>
+  ) throws -> (path: String, metadata: SnapshotMetadata, state: StateStore)? {
     let files = FileDirectory(directory)
     let candidates = try files.names().compactMap { name in
       (try? ClusterBackup.manifest(of: files.read(name))).map { (name: name, manifest: $0) }
     }
-    for (name, manifest) in candidates.sorted(by: { $0.manifest.index > $1.manifest.index })
-    where manifest.index > index {
+    func rank(_ manifest: ClusterBackup.Manifest) -> (generation: RecoveryGeneration, index: UInt64) {
+      (RecoveryGeneration(of: manifest.cluster), manifest.index)
+    }
+    for (name, manifest) in candidates.sorted(by: { rank($0.manifest) > rank($1.manifest) })
+    where rank(manifest).generation >= generation {
       var decoder = SnapshotDecoder(index: manifest.index)
       guard let archive = try? ClusterBackup(reading: files.read(name)).snapshot,
         let found = try? SnapshotArchive.read(archive, state: { try decoder.feed($0) }),
         found.configuration.servers.contains(where: { ids.contains($0.id) }), let decoded = try? decoder.finish()
       else { continue }
-      state = decoded
       let metadata = SnapshotMetadata(
         index: found.index, term: found.term, configuration: found.configuration,
         configurationIndex: found.configurationIndex, cluster: manifest.cluster.isEmpty ? nil : manifest.cluster)
-      return (directory + "/" + name, metadata)
+      return (directory + "/" + name, metadata, decoded)
     }
     return nil
   }

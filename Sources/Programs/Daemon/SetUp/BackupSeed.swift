@@ -46,6 +46,13 @@ struct BackupSeed {
     }
   }
 
+  /// How many nodes the cluster had. Decodes the whole state.
+  func nodeCount() throws -> Int {
+    var decoder = SnapshotDecoder(index: 1)
+    _ = try SnapshotArchive.read(archive) { try decoder.feed($0) }
+    return try decoder.finish().nodeCount
+  }
+
   /// Makes the snapshot the state of a cluster of this server alone, and returns that state. `beforeWriting` is called
   /// when the state has proved readable. Precondition: the server has no log, and does not run.
   ///

@@ -311,9 +311,10 @@ struct InitCommand {
     let place =
       expected > 1 ? "each of the \(expected) other servers" : expected == 1 ? "the other server" : "a further server"
     text += "    Within an hour, run on \(place):\n" + (try line(.server, uses: max(1, expected)))
-    let clients = state?.nodeCount ?? 0
-    if seed != nil {
-      let minutes = Int(ServerConfiguration.clientsAwaitedFor.seconds) / 60
+    let clients = try state?.nodeCount ?? seed?.nodeCount() ?? 0
+    // A repeated command does not prolong the wait for the clients.
+    let minutes = ((secrets.origin?.clientsAwaitedUntil ?? 0) - Loop.wallNow().unixSeconds + 59) / 60
+    if seed != nil, minutes > 1 {
       text += "    Within \(minutes) minutes, after which its tasks count as lost, run on each client:\n"
     } else if clients > 1 {
       text += "    Within an hour, run on each client:\n"

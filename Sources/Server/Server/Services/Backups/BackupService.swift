@@ -124,6 +124,11 @@ struct BackupService: Service {
     }
     let own = core.configuration.region
     let found = BackupSeries(region: own.name, server: own.serverName, cluster: cluster, in: store)
+    // A directory that hangs gives no answer, and its backups must become overdue all the same.
+    if oldAt == .distantFuture {
+      oldAt = core.now.instant + Self.firstDelay + Self.grace(core)
+      peers.announceChange(at: core.now.instant)
+    }
     stage = .busy
     core.offLoop("backup") {
       Result { try found.newest() }
