@@ -97,6 +97,7 @@ final class Player {
   private func answer(_ request: OutgoingRequest, _ sink: (([UInt8]) -> Void)?) throws(TransportError) -> HTTPResponse {
     // The recordings are of Nomad's agents, which do not know this path.
     if request.target.hasPrefix("/v1/overview") { return HTTPResponse(status: 404) }
+    if isOurOwn(request) { return HTTPResponse(status: 200, headers: [], body: Array("[]".utf8)) }
     let exchange = try take(request)
     guard let status = exchange["status"]?.integer else { throw interrupt() }
     if let send = exchange["send"] { compare(send, request) }
@@ -108,6 +109,16 @@ final class Player {
     let response = HTTPResponse(status: Int(status), headers: headers, body: Array(text.utf8))
     if status == 200, let sink { sink(response.body) }
     return response
+  }
+
+  /// Whether this is a read that Nomad's command never makes. No recording names anything by its name.
+  private func isOurOwn(_ request: OutgoingRequest) -> Bool {
+    guard request.method == "GET", !unused.contains(where: { $0["path"]?.string == request.target }) else {
+      return false
+    }
+    let takesAllocation = ["alloc", "logs", "fs", "exec", "alloc-status", "status"].contains(recording.arguments[0])
+    return request.target.contains("filter=Name+")
+      || (takesAllocation && request.target.contains(#/^/v1/job/[^/]+/allocations/#))
   }
 
   /// Finds the recorded answer to a request.

@@ -110,7 +110,9 @@ enum OtherCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     var query: [Parameter] = [("plain", "true")]
-    for (option, parameter) in [("log-level", "log_level"), ("node-id", "node_id"), ("server-id", "server_id")] {
+    guard let node = NodeLookup.wholeID(call.flags.string("node-id"), client, call) else { return 1 }
+    if !node.isEmpty { query.append(("node_id", node)) }
+    for (option, parameter) in [("log-level", "log_level"), ("server-id", "server_id")] {
       let value = call.flags.string(option)
       if !value.isEmpty { query.append((parameter, value)) }
     }

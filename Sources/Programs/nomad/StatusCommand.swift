@@ -6,8 +6,8 @@ enum StatusCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["status"], synopsis: "Display the status output for a resource", usage: "[options] <identifier>",
-      help: "Finds the object with this ID and shows its status. Without an ID it says what needs attention, and "
-        + "lists the jobs.",
+      help: "Finds the object with this ID or name and shows its status. Without one it says what needs "
+        + "attention, and lists the jobs.",
       options: [JobCommands.verbose, JobCommands.json], run: run)
   }
 
@@ -27,7 +27,7 @@ enum StatusCommand {
     do throws(ClientError) {
       guard let match = try find(id, client, call) else { return 1 }
       guard let command = commands[match.context] else { return call.fail("Unable to resolve ID: \"\(id)\"") }
-      return show(id, command, call)
+      return show(match.id, command, call)
     } catch {
       return call.fail("Error querying search for id: \"\(error.text)\"")
     }
@@ -38,11 +38,19 @@ enum StatusCommand {
     context: String, id: String
   )? {
     let answer = try client.json(client.put("/v1/search", [], ["Context": "all", "Prefix": .string(id)]))
-    let matches: [(context: String, ids: [String])] = answer.members("Matches")
+    var matches: [(context: String, ids: [String])] = answer.members("Matches")
       .map { ($0.name, ($0.value.array ?? []).compactMap(\.string)) }.filter { !$0.ids.isEmpty }
     // An exact match wins over prefix matches.
     let exact = matches.filter { $0.ids.contains(id) }
     if exact.count == 1 { return (exact[0].context, id) }
+    if exact.isEmpty {
+      let named = try namedNodes(id, client)
+      if !named.isEmpty {
+        // A whole name wins over the beginning of a job's name, but not over the beginning of another node's ID.
+        let ids = named + (matches.first { $0.context == "nodes" }?.ids ?? []).filter { !named.contains($0) }
+        matches = [("nodes", ids)]
+      }
+    }
     if matches.count == 1, matches[0].ids.count == 1 { return (matches[0].context, matches[0].ids[0]) }
     let lists = matches.map { match in
       "\n" + match.context.prefix(1).uppercased() + match.context.dropFirst() + ":\n"
@@ -51,6 +59,16 @@ enum StatusCommand {
     let several = "Multiple matches found for id \"\(id)\"\n" + lists.joined(separator: "\n")
     call.console.error(matches.isEmpty ? "Unable to resolve ID: \"\(id)\"" : several)
     return nil
+  }
+
+  /// A search knows nodes only by their IDs. A token that may not read nodes finds none, as in a search.
+  private static func namedNodes(_ name: String, _ client: APIClient) throws(ClientError) -> [String] {
+    do throws(ClientError) {
+      return try NodeLookup.named(name, client).map { $0.text("ID") }
+    } catch {
+      guard error.isRefusal else { throw error }
+      return []
+    }
   }
 
   private static func show(_ id: String, _ command: [String], _ call: Invocation) -> Int32 {

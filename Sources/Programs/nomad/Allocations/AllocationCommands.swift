@@ -90,10 +90,8 @@ enum AllocationCommands {
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
       let found = try AllocationLookup.matches(call.arguments[0], client)
-      guard let match = found.first else {
-        return call.fail("No allocation(s) with prefix or id \"\(call.arguments[0])\" found")
-      }
-      guard found.count == 1 else { return call.fail(AllocationLookup.ambiguity(found, call)) }
+      guard let match = found.first else { return call.fail(AllocationLookup.absence(call.arguments[0])) }
+      guard found.count == 1 else { return call.fail(AllocationLookup.ambiguity(found, call.arguments[0], call)) }
       let path = "/v1/client/allocation/\(match.text("ID").percentEncoded())/checks"
       let answer = try client.get(path, [("namespace", match.text("Namespace"))])
       if call.wantsData { return call.printData(answer) }
@@ -147,17 +145,13 @@ enum AllocationLookup {
     .init("group", .string, "<name>", "With -job: an allocation of this group."),
   ]
 
-  /// Finds an allocation by its ID or a prefix. Prints an error and returns `nil` unless exactly one matches.
+  /// Finds an allocation by its ID, a prefix, its name or its job's. Prints an error and returns `nil` unless exactly
+  /// one matches.
   static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> JSONValue? {
-    guard argument.count > 1 else {
-      call.console.error("Identifier must contain at least two characters.")
-      return nil
-    }
     do throws(ClientError) {
       switch try matches(argument, client) {
-      case let found where found.isEmpty:
-        call.console.error("No allocation(s) with prefix or id \"\(argument)\" found")
-      case let found where found.count > 1: call.console.error(ambiguity(found, call))
+      case let found where found.isEmpty: call.console.error(absence(argument))
+      case let found where found.count > 1: call.console.error(ambiguity(found, argument, call))
       case let found: return try full(found[0], client)
       }
     } catch {
@@ -167,7 +161,41 @@ enum AllocationLookup {
   }
 
   static func matches(_ argument: String, _ client: APIClient) throws(ClientError) -> [JSONValue] {
-    try client.get("/v1/allocations", [("prefix", NodeLookup.sanitized(argument))]).array ?? []
+    try Identifier(argument).matches(
+      byPrefix: { () throws(ClientError) in
+        try client.get("/v1/allocations", [("prefix", NodeLookup.sanitized(argument))]).array ?? []
+      }, byName: { () throws(ClientError) in current(try named(argument, client)) })
+  }
+
+  /// The allocations of the job `name`, or those that are called so, as in `web.app[1]`.
+  private static func named(_ name: String, _ client: APIClient) throws(ClientError) -> [JSONValue] {
+    guard name.hasSuffix("]") || client.namespace == "*" else {
+      return try client.get("/v1/job/\(name.percentEncoded())/allocations").array ?? []
+    }
+    let filter = "Name == \(name.filterLiteral) or JobID == \(name.filterLiteral)"
+    return try client.get("/v1/allocations", [("filter", filter)]).array ?? []
+  }
+
+  /// Those that have not ended. If all have, the last of each instance, whose logs and events tell why.
+  private static func current(_ allocations: [JSONValue]) -> [JSONValue] {
+    let live = allocations.filter(\.isLiveAllocation)
+    guard live.isEmpty else { return live }
+    var seen = Set<[String]>()
+    return allocations.newestFirst.filter {
+      // The instances of a system job all have one name.
+      let node = $0.text("JobType").hasPrefix("sys") ? $0.text("NodeID") : ""
+      return seen.insert([$0.text("Namespace"), $0.text("Name"), node]).inserted
+    }
+  }
+
+  static func absence(_ argument: String) -> String {
+    argument.count == 1
+      ? "Identifier must contain at least two characters." : "No allocation(s) with prefix or id \"\(argument)\" found"
+  }
+
+  /// Whether any of them was found by a name.
+  static func isName(_ argument: String, of found: [JSONValue]) -> Bool {
+    found.contains { $0.text("JobID") == argument || $0.text("Name") == argument }
   }
 
   /// Fetches the full allocation for a list stub.
@@ -176,9 +204,18 @@ enum AllocationLookup {
     return try client.get("/v1/allocation/\(match.text("ID").percentEncoded())", [("namespace", namespace)])
   }
 
-  static func ambiguity(_ found: [JSONValue], _ call: Invocation) -> String {
-    let list = allocationTable(found, isVerbose: call.flags.bool("verbose"), now: call.system.now())
-    return "Prefix matched multiple allocations\n\n" + list
+  static func ambiguity(_ found: [JSONValue], _ argument: String, _ call: Invocation) -> String {
+    let isVerbose = call.flags.bool("verbose")
+    guard isName(argument, of: found) else {
+      return "Prefix matched multiple allocations\n\n"
+        + allocationTable(found, isVerbose: isVerbose, now: call.system.now())
+    }
+    let id = IDLength(isVerbose: isVerbose)
+    let rows: [[String]] = found.sorted { $0.text("Name") < $1.text("Name") }.map { one in
+      [id(one.text("ID"))] + ["Name", "Namespace", "NodeName", "JobVersion", "ClientStatus"].map(one.text)
+    }
+    return "\"\(argument)\" matched \(found.count) allocations; use the ID or the name of one\n\n"
+      + table([["ID", "Name", "Namespace", "Node", "Version", "Status"]] + rows)
   }
 
   /// Finds an allocation of a job, preferring running ones. With `isExact` its ID is not looked up again.
@@ -232,6 +269,13 @@ enum AllocationLookup {
   }
 }
 
+extension JSONValue {
+  /// Whether this allocation is meant to run and has not ended.
+  var isLiveAllocation: Bool {
+    text("DesiredStatus") == "run" && ["pending", "running", "unknown"].contains(text("ClientStatus"))
+  }
+}
+
 /// Requests for an allocation's node. They go through the server if they have a token, which no node may learn, or if
 /// the node is unreachable. Otherwise they are sent directly.
 struct NodeClient {
@@ -249,7 +293,7 @@ struct NodeClient {
       info = try server.get("/v1/node/\(allocation.text("NodeID").percentEncoded())")
     } catch {
       // The anonymous policy may allow the use of an allocation but not the reading of nodes.
-      guard error.text.hasPrefix("Unexpected response code: 403") else { throw error }
+      guard error.isRefusal else { throw error }
       node = nil
       return
     }

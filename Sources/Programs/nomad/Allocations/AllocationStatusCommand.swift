@@ -23,13 +23,13 @@ enum AllocationStatusCommand {
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
       guard let argument = call.arguments.first else { return call.printData(try client.get("/v1/allocations")) }
-      if argument.count == 1 { return call.fail("Identifier must contain at least two characters.") }
       let found = try AllocationLookup.matches(argument, client)
-      guard let first = found.first else {
-        return call.fail("No allocation(s) with prefix or id \"\(argument)\" found")
-      }
+      guard let first = found.first else { return call.fail(AllocationLookup.absence(argument)) }
       guard found.count == 1 else {
-        call.console.print(AllocationLookup.ambiguity(found, call))
+        let list = AllocationLookup.ambiguity(found, argument, call)
+        if AllocationLookup.isName(argument, of: found) { return call.fail(list) }
+        // Nomad's command counts the list for a prefix as a result.
+        call.console.print(list)
         return 0
       }
       let allocation = try AllocationLookup.full(first, client)

@@ -6,6 +6,9 @@ struct ClientError: Error {
   /// `Unexpected response code: 500 (No cluster leader)` or `Get "http://...": dial tcp ...`
   var text: String
 
+  /// Whether the token lacks a right.
+  var isRefusal: Bool { text.hasPrefix("Unexpected response code: 403") }
+
   /// A client answers requests that are meant for servers with Nomad's words, which do not say what is wrong.
   var textForServerCommand: String {
     guard text.hasSuffix("501 (Invalid method)") else { return text }

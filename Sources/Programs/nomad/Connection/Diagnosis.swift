@@ -9,6 +9,8 @@ final class Diagnosis {
   /// Where plain HTTP was answered with a demand for HTTPS.
   private var wantsHTTPS: Address?
   private var leaderless: OutgoingRequest?
+  /// The request in which a word was refused as the beginning of an ID, after it was not found as a name.
+  private var misnamed: OutgoingRequest?
 
   init(_ transport: @escaping Transport) { self.transport = transport }
 
@@ -22,6 +24,9 @@ final class Diagnosis {
       if response.status >= 500, String(decoding: response.body, as: UTF8.self).contains("No cluster leader") {
         leaderless = request
       }
+      if response.status == 500, String(decoding: response.body, as: UTF8.self).contains("Invalid UUID") {
+        misnamed = request
+      }
       return response
     } catch {
       unanswered = unanswered ?? (request, error)
@@ -32,6 +37,13 @@ final class Diagnosis {
   /// What the user can do about a failed command; `nil` if its own message says it all. May ask the agent.
   var advice: String? {
     if let leaderless { return adviceOnQuorum(leaderless) }
+    if misnamed?.target.hasPrefix("/v1/nodes?") == true {
+      return "No node has this name, and it is no ID. 'nomad node status' lists the nodes."
+    }
+    if misnamed?.target.hasPrefix("/v1/allocations?") == true {
+      return
+        "No job of this name has an allocation in this namespace, and it is no ID. 'nomad job status' lists the jobs."
+    }
     if let wantsHTTPS {
       return "Set NOMAD_ADDR or -address to https://\(wantsHTTPS.authority), and NOMAD_CACERT or -ca-cert to its CA."
     }

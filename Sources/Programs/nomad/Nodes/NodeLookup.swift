@@ -1,7 +1,7 @@
 import Base
 import HTTP
 
-/// Finds a node by ID prefix.
+/// Finds a node by its name or an ID prefix.
 enum NodeLookup {
   enum Outcome {
     case found(String)
@@ -15,30 +15,52 @@ enum NodeLookup {
     return digits % 2 == 0 ? prefix : String(prefix.dropLast())
   }
 
-  /// Finds the one node whose ID begins with `argument`. `noun` is `prefix` or `prefix or id`, depending on the
-  /// command; `length` is the number of ID characters to show.
+  /// The nodes that have this name, or whose IDs begin with it.
+  static func matches(_ argument: String, _ client: APIClient) throws(ClientError) -> [JSONValue] {
+    try Identifier(argument).matches(
+      byPrefix: { () throws(ClientError) in try client.get("/v1/nodes", [("prefix", sanitized(argument))]).array ?? []
+      },
+      byName: { () throws(ClientError) in try named(argument, client) })
+  }
+
+  static func named(_ name: String, _ client: APIClient) throws(ClientError) -> [JSONValue] {
+    try client.get("/v1/nodes", [Identifier(name).nameFilter]).array ?? []
+  }
+
+  /// Finds the one node that `argument` names, or whose ID begins with it. `noun` is `prefix` or `prefix or id`,
+  /// depending on the command; `length` is the number of ID characters to show.
   static func find(
-    _ argument: String, noun: String, length: Int, failure: String, _ client: APIClient, _ call: Invocation
+    _ argument: String, noun: String = "prefix or id", length: Int = 36, failure: String = "Error querying node",
+    _ client: APIClient, _ call: Invocation
   ) -> Outcome {
-    if argument.count == 1 {
-      call.console.error("Identifier must contain at least two characters.")
-      return .failed
-    }
     let nodes: [JSONValue]
     do throws(ClientError) {
-      nodes = try client.get("/v1/nodes", [("prefix", sanitized(argument))]).array ?? []
+      nodes = try matches(argument, client)
     } catch {
       call.console.error("\(failure): \(error.text)")
       return .failed
     }
     switch nodes.count {
-    case 0: call.console.error("No node(s) with \(noun) \"\(sanitized(argument))\" found")
+    case 0 where argument.count == 1: call.console.error("Identifier must contain at least two characters.")
+    case 0 where Identifier(argument).mayBeID:
+      call.console.error("No node(s) with \(noun) \"\(sanitized(argument))\" found")
+    case 0: call.console.error("No node(s) with name or \(noun) \"\(argument)\" found")
     case 1: return .found(nodes[0].text("ID"))
     default:
+      let isName = nodes.contains { $0.text("Name") == argument }
       call.console.error(
-        "Prefix matched multiple nodes\n\n" + table(rows(nodes.newestFirst, idLength: length, verbose: false)))
+        (isName ? "\"\(argument)\" matched multiple nodes; use the ID of one" : "Prefix matched multiple nodes")
+          + "\n\n" + table(rows(nodes.newestFirst, idLength: length, verbose: false)))
     }
     return .failed
+  }
+
+  /// The ID for an option that the API takes only as a whole ID; empty for an empty option. A whole ID is not looked
+  /// up, which would need `node:read`. Returns `nil` after printing an error.
+  static func wholeID(_ argument: String, _ client: APIClient, _ call: Invocation) -> String? {
+    if argument.isEmpty || (argument.count == 36 && Identifier(argument).mayBeID) { return argument }
+    guard case .found(let id) = find(argument, client, call) else { return nil }
+    return id
   }
 
   /// Returns the rows of a node list, header first.

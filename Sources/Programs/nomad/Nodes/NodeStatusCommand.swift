@@ -7,7 +7,7 @@ enum NodeStatusCommand {
   static func make(words: [String], isHidden: Bool = false) -> Subcommand {
     Subcommand(
       words: words, synopsis: "Display status information about nodes", usage: "[options] <node>",
-      help: "Lists the client nodes, or shows the one whose ID begins with <node>.",
+      help: "Lists the client nodes, or shows one by its name, its ID or the beginning of that.",
       options: [
         .init("self", help: "Show the local node."),
         .init("short", help: "Show a shorter summary of a single node."),

@@ -56,6 +56,10 @@ enum VolumeCommands {
         guard let (id, _) = try VolumeKind.host.find(call.flags.string("id"), client, call) else { return 1 }
         wanted["ID"] = .string(id)
       }
+      if let node = wanted["NodeID"]?.string {
+        guard let id = NodeLookup.wholeID(node, client, call) else { return 1 }
+        wanted["NodeID"] = .string(id)
+      }
       let path = "/v1/volume/host/" + (isNew ? "create" : "register")
       let body = JSONValue.object(["Volume": .object(wanted)])
       let response = try client.sendAny("PUT", path, body: Array(body.text().utf8))

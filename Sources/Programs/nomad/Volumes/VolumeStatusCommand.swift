@@ -13,7 +13,7 @@ struct VolumeStatusCommand {
         + "'nomad node status' shows the host volumes configured on a client.",
       options: [
         .init("type", .string, "<type>", "host or csi. Default: both"),
-        .init("node", .string, "<id>", "Only the host volumes of the node with this full ID."),
+        .init("node", .string, "<node>", "Only the host volumes of the node with this name or ID."),
         .init("node-pool", .string, "<name>", "Only the host volumes in this node pool."),
         .init("short", help: "Leave out a volume's capabilities and allocations."), JobCommands.json,
         JobCommands.verbose,
@@ -30,6 +30,7 @@ struct VolumeStatusCommand {
   }
 
   private func list(_ kinds: [VolumeKind]) -> Int32 {
+    guard let node = NodeLookup.wholeID(call.flags.string("node"), client, call) else { return 1 }
     var code: Int32 = 0
     for kind in kinds {
       if !call.wantsData {
@@ -37,9 +38,7 @@ struct VolumeStatusCommand {
         call.console.print((kind == kinds.first ? "" : "\n") + call.console.styled(title, .bold))
       }
       do throws(ClientError) {
-        let place: [Parameter] = [
-          ("node_id", call.flags.string("node")), ("node_pool", call.flags.string("node-pool")),
-        ]
+        let place: [Parameter] = [("node_id", node), ("node_pool", call.flags.string("node-pool"))]
         let volumes = try kind.list(client, place.filter { kind == .host && !$0.1.isEmpty })
         if volumes.isEmpty {
           call.console.error(kind == .host ? "No dynamic host volumes" : "No CSI volumes")
@@ -99,19 +98,27 @@ enum VolumeKind: String, CaseIterable {
 
   func path(_ id: String) -> String { "/v1/volume/\(rawValue)/\(id.percentEncoded())" }
 
-  fileprivate func list(_ client: APIClient, _ query: [Parameter] = []) throws(ClientError) -> [JSONValue] {
+  func list(_ client: APIClient, _ query: [Parameter] = []) throws(ClientError) -> [JSONValue] {
     let volumes = try client.get("/v1/volumes", query + [("type", rawValue)]).array ?? []
     return volumes.sorted { $0.text("ID") < $1.text("ID") }
   }
 
-  /// The full ID and a client for its namespace. `nil` after printing an error if several match.
+  /// The full ID for a prefix or a name, and a client for its namespace.
+  /// `nil` after printing an error if several match.
   func find(_ prefix: String, _ client: APIClient, _ call: Invocation) throws(ClientError) -> (String, APIClient)? {
-    let found = try list(client, [("prefix", prefix)])
+    var found = try list(client, [("prefix", prefix)])
+    var isName = false
+    if self == .host, found.isEmpty || prefix.count < 8 {
+      let named = try list(client, [Identifier(prefix).nameFilter])
+      isName = !named.isEmpty
+      found += named.filter { !$0.text("ID").hasPrefix(prefix) }
+    }
     guard let first = found.first else {
       throw ClientError(text: "no volumes with prefix or ID \(prefix.goQuoted) found")
     }
     guard found.count == 1 || (first.text("ID") == prefix && found[1].text("ID") != prefix) else {
-      call.console.error("Prefix matched multiple \(adjective) volumes\n\n" + table(rows(found, call)))
+      let subject = isName ? prefix.goQuoted : "Prefix"
+      call.console.error("\(subject) matched multiple \(adjective) volumes\n\n" + table(rows(found, call)))
       return nil
     }
     var client = client

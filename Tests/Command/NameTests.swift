@@ -1,0 +1,89 @@
+import HTTP
+import Testing
+
+@testable import nomad
+
+@Suite struct NameTests {
+  private static let first = "11111111-0000-4000-8000-000000000000"
+  private static let second = "ceda0000-0000-4000-8000-000000000000"
+
+  private func node(_ id: String, _ name: String) -> JSONValue { ["ID": .string(id), "Name": .string(name)] }
+
+  private func allocation(_ id: String, _ name: String, _ status: String, index: Int64 = 1) -> JSONValue {
+    [
+      "ID": .string(id), "Name": .string(name), "JobID": "web", "Namespace": "default", "NodeName": "ash",
+      "DesiredStatus": "run", "ClientStatus": .string(status), "CreateIndex": .integer(index),
+    ]
+  }
+
+  private func agent(nodeNamed name: String) -> ScriptedAgent {
+    ScriptedAgent([
+      "/v1/nodes?filter=Name == \"\(name)\"": [node(Self.first, name)],
+      "/v1/node/\(Self.first)": node(Self.first, name),
+      "/v1/nodes?prefix=ceda": [node(Self.second, "other")],
+    ])
+  }
+
+  private func agent(web: [JSONValue]) -> ScriptedAgent {
+    let agent = ScriptedAgent(["/v1/job/web/allocations": .array(web)])
+    for one in web { agent.answers["/v1/allocation/\(one.text("ID"))"] = one }
+    return agent
+  }
+
+  @Test(arguments: ["ash", "cedar", "a", "db", "deadbeef"])
+  func `a node is found by its name, whatever that looks like`(name: String) {
+    let agent = agent(nodeNamed: name)
+    #expect(agent.run("node eligibility -disable \(name)") == 0)
+    #expect(agent.writes.map(\.target) == ["/v1/node/\(Self.first)/eligibility"])
+  }
+
+  @Test func `a name is never cut down to the prefix of another node`() {
+    let agent = agent(nodeNamed: "ash")
+    #expect(agent.run("node drain -enable -yes cedar") == 1 && agent.writes.isEmpty)
+    #expect(agent.errors.contains("\"cedar\""))
+    #expect(agent.run("node status brich") == 1 && agent.errors.contains("No node has this name"))
+  }
+
+  @Test func `a word that is one node's name and another's prefix changes neither`() {
+    let agent = agent(nodeNamed: "ceda")
+    #expect(agent.run("node drain -enable -yes ceda") == 1 && agent.writes.isEmpty)
+    #expect(agent.errors.contains(Self.first) && agent.errors.contains(Self.second))
+  }
+
+  @Test func `options and files that take a node take its name`() {
+    let agent = agent(nodeNamed: "ash")
+    agent.run("node meta apply -node-id ash a=b")
+    #expect(agent.writes.map(\.target) == ["/v1/client/metadata?node_id=\(Self.first)"])
+    agent.run("volume create -detach -", input: "type = \"host\"\nname = \"data\"\nnode_id = \"ash\"\n")
+    #expect(agent.writes.first?.body["Volume"]?.text("NodeID") == Self.first)
+    #expect(agent.run("ui -show-url ash") == 0 && agent.output.contains("/ui/clients/\(Self.first)"))
+  }
+
+  @Test func `a job's name stands for the one allocation that has not ended`() {
+    let agent = agent(web: [
+      allocation(Self.first, "web.app[0]", "running"), allocation(Self.second, "web.app[1]", "failed", index: 2),
+    ])
+    #expect(agent.run("alloc restart web") == 0)
+    #expect(agent.writes.map(\.target) == ["/v1/client/allocation/\(Self.first)/restart"])
+  }
+
+  @Test func `when all allocations have ended, a job's name stands for the last`() {
+    let agent = agent(web: [
+      allocation(Self.first, "web.app[0]", "failed"), allocation(Self.second, "web.app[0]", "failed", index: 2),
+    ])
+    #expect(agent.run("alloc status -json web") == 0 && agent.output.contains(Self.second))
+  }
+
+  @Test(arguments: ["stop", "restart", "signal", "status", "logs", "checks", "fs"])
+  func `a job with two allocations gets their list`(verb: String) {
+    let agent = agent(web: [
+      allocation(Self.first, "web.app[0]", "running"), allocation(Self.second, "web.app[1]", "pending"),
+    ])
+    #expect(agent.run("alloc \(verb) web") == 1 && agent.writes.isEmpty)
+    #expect(agent.errors.contains("11111111  web.app[0]") && agent.errors.contains("ceda0000  web.app[1]"))
+  }
+
+  @Test func `a name cannot end the filter's text`() {
+    #expect(#"a" or "b\"#.filterLiteral == #""a\x22 or \x22b\x5c""#)
+  }
+}

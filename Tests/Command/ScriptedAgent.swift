@@ -1,0 +1,49 @@
+import Foundation
+import HTTP
+
+@testable import nomad
+
+/// Runs our command against answers that a test has written down.
+final class ScriptedAgent {
+  /// By the path and its decoded query. Other reads find nothing, and a prefix that is no ID is refused.
+  var answers: [String: JSONValue]
+  /// Paths that the token may not read.
+  var refused: Set<String> = []
+  /// The requests that change something, with their bodies.
+  private(set) var writes: [(target: String, body: JSONValue)] = []
+  private(set) var output = ""
+  private(set) var errors = ""
+
+  init(_ answers: [String: JSONValue]) { self.answers = answers }
+
+  /// With `typed`, the command runs in a terminal, and that is the answer to its question.
+  @discardableResult
+  func run(_ line: String, input: String = "", typed: String? = nil) -> Int32 {
+    let console = Console(isLive: false, input: { typed })
+    var system = LocalSystem.real
+    system.standardInput = { Array(input.utf8) }
+    system.terminalSize = { typed == nil ? nil : TerminalSize(rows: 40, columns: 200) }
+    let variables = ["NOMAD_CLI_SHOW_HINTS": "0"]
+    writes = []
+    let code = Dispatcher(
+      commands: Dispatcher.everything, console: console, environment: { variables[$0] },
+      transport: { [self] request, _ in answer(request) }, system: system
+    ).run(line.split(separator: " ").map(String.init))
+    output = console.output
+    errors = console.errors
+    return code
+  }
+
+  private func answer(_ request: OutgoingRequest) -> HTTPResponse {
+    func response(_ status: Int, _ text: String) -> HTTPResponse {
+      HTTPResponse(status: status, headers: [], body: Array(text.utf8))
+    }
+    let target = (request.target.replacing("+", with: " ").removingPercentEncoding ?? "")
+      .replacing(#/[?&]namespace=default/#, with: "")
+    if refused.contains(String(target.prefix { $0 != "?" })) { return response(403, "Permission denied") }
+    if request.method != "GET" { writes.append((target, (try? JSONValue(parsing: request.body ?? [])) ?? .null)) }
+    if let known = answers[target] { return response(200, known.text()) }
+    if target.contains(#/^/v1/(nodes|allocations)\?prefix=.*[g-z]/#) { return response(500, "Invalid UUID") }
+    return response(200, request.method == "GET" ? "[]" : "{}")
+  }
+}
