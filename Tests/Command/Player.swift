@@ -111,8 +111,10 @@ final class Player {
     return response
   }
 
-  /// Whether this is a read that Nomad's command never makes. No recording names anything by its name.
+  /// Whether this is a read that Nomad's command never makes. No recording names anything by its name, and none
+  /// has the answers from which our warnings are made.
   private func isOurOwn(_ request: OutgoingRequest) -> Bool {
+    if request.method == "GET", request.timeouts.read == Consequences.timeouts.read { return true }
     guard request.method == "GET", !unused.contains(where: { $0["path"]?.string == request.target }) else {
       return false
     }

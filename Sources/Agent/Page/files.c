@@ -70,6 +70,9 @@ static const struct page_file files[] = {
   {"parts/colours.js", (const unsigned char[]){
 #embed "Files/parts/colours.js" suffix(,)
   0}},
+  {"parts/consequences.js", (const unsigned char[]){
+#embed "Files/parts/consequences.js" suffix(,)
+  0}},
   {"parts/dialog.js", (const unsigned char[]){
 #embed "Files/parts/dialog.js" suffix(,)
   0}},

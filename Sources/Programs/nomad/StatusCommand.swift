@@ -27,7 +27,7 @@ enum StatusCommand {
     do throws(ClientError) {
       guard let match = try find(id, client, call) else { return 1 }
       guard let command = commands[match.context] else { return call.fail("Unable to resolve ID: \"\(id)\"") }
-      return show(match.id, command, call)
+      return show(id, command, call)
     } catch {
       return call.fail("Error querying search for id: \"\(error.text)\"")
     }

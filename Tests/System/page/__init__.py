@@ -6,11 +6,12 @@ import time
 
 from harness import Failure, sandbox
 
-from . import access, exposure, flows, size
+from . import access, exposure, flows, size, steps
 from .browser import Browser
 from .cluster import Cluster
 
-PARTS = {"flows": flows.CHECKS, "access": access.CHECKS, "exposure": exposure.CHECKS, "size": size.CHECKS}
+PARTS = {"flows": flows.CHECKS, "access": access.CHECKS, "exposure": exposure.CHECKS, "size": size.CHECKS,
+         "steps": steps.CHECKS}
 
 
 def perform(check, browser, cluster, folder):

@@ -116,6 +116,7 @@ class Browser:
     def confirm(self, command):
         """Checks the command that the open dialog shows, and agrees."""
         self.until(lambda: expect(self.text("dialog .command"), command))
+        self.has("dialog footer [aria-disabled=true]", 0)
         self.driver.find_element("css selector", "dialog footer button:last-child").click()
         self.until(lambda: expect(self.text("dialog[open]"), ""))
 

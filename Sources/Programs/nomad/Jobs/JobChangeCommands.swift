@@ -10,7 +10,10 @@ enum JobChangeCommands {
       Subcommand(
         words: ["job", "revert"], synopsis: "Revert to a prior version of the job",
         usage: "[options] <job> <version|tag>", help: "Reverts a job by resubmitting an earlier version as a new one.",
-        options: [detach, verbose], run: revert),
+        options: [
+          detach, .init("skip-canary", help: "Replace instances without canaries. Needs the right to submit jobs."),
+          verbose,
+        ], run: revert),
       Subcommand(
         words: ["job", "scale"], synopsis: "Change the count of a Nomad job group",
         usage: "[options] <job> [<group>] <count>", help: "Changes the count of a task group.",
@@ -63,12 +66,50 @@ enum JobChangeCommands {
       var number = Int64(call.arguments[1])
       if number == nil { number = try taggedVersion(call.arguments[1], of: call.arguments[0], client) }
       guard let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
+      let version = number ?? 0
+      Consequences(match.client, call).warn { check throws(ClientError) in
+        try check.ofReverting(match.path, to: version)
+      }
+      if call.flags.bool("skip-canary") { return try revertWithoutCanaries(match, to: version, call) }
       let answer = try match.client.json(
-        match.client.put(
-          match.path + "/revert", [], ["JobID": .string(match.id), "JobVersion": .integer(number ?? 0)]))
+        match.client.put(match.path + "/revert", [], ["JobID": .string(match.id), "JobVersion": .integer(version)]))
       return finish(answer.text("EvalID"), client, call)
     } catch {
       return call.fail("Error retrieving job versions: \(error.text)")
+    }
+  }
+
+  /// The servers' revert cannot leave out canaries, so the version is registered again without them. Its file is
+  /// kept as it was, and brings them back when it is run.
+  private static func revertWithoutCanaries(
+    _ match: JobLookup.Match, to number: Int64, _ call: Invocation
+  ) throws(ClientError) -> Int32 {
+    let client = match.client
+    let versions = try client.get(match.path + "/versions").rows("Versions")
+    guard let target = versions.first(where: { $0.integer("Version") == number }) else {
+      return call.fail("Job \(match.id.goQuoted) has no version \(number); see 'nomad job history'")
+    }
+    func withoutCanaries(_ block: JSONValue) -> JSONObject {
+      var block = block.object ?? JSONObject()
+      guard var update = block["Update"]?.object else { return block }
+      update["Canary"] = .integer(0)
+      update["AutoPromote"] = false
+      block["Update"] = .object(update)
+      return block
+    }
+    var job = withoutCanaries(target.without("VersionTag", "Stable"))
+    job["TaskGroups"] = .array(target.rows("TaskGroups").map { .object(withoutCanaries($0)) })
+    var body: JSONObject = [
+      "Job": .object(job), "EnforceIndex": true, "JobModifyIndex": .integer(versions[0].integer("JobModifyIndex")),
+    ]
+    let source = try client.sendAny("GET", match.path + "/submission", [("version", "\(number)")])
+    if source.status == 200 {
+      body["Submission"] = try client.json(source).without("JobID", "JobModifyIndex", "Namespace", "Version")
+    }
+    do throws(ClientError) {
+      return finish(try client.json(client.put("/v1/jobs", [], .object(body))).text("EvalID"), client, call)
+    } catch {
+      return call.fail("Error reverting job: \(error.text)")
     }
   }
 

@@ -45,6 +45,9 @@ enum JobRunCommand {
       body[name] = true
     }
     guard let client = submitted.client(call) else { return 1 }
+    if !call.flags.bool("preserve-counts") {
+      Consequences(client, call).warn { check throws(ClientError) in try check.ofRunning(.object(submitted.job)) }
+    }
     do throws(ClientError) {
       let answer = try client.json(client.put("/v1/jobs", [], .object(body)))
       RegistrationOutput.printWarnings(answer, about: submitted, call)

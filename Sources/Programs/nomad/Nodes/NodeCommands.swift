@@ -103,7 +103,8 @@ enum NodeCommands {
   private static func drainCommand(_ words: [String], isHidden: Bool = false) -> Subcommand {
     Subcommand(
       words: words, synopsis: "Toggle drain mode on a given node", usage: "[options] <node>",
-      help: "Starts or stops draining a node, which migrates its allocations to other nodes.",
+      help: "Starts or stops draining a node, which migrates its allocations to other nodes. It first names\n"
+        + "the jobs that cannot move, or that would lose their data.",
       options: [
         .init("enable", help: "Start or change a drain."), .init("disable", help: "Stop a drain."),
         .init("deadline", .string, "<duration>", "Time until remaining allocations are stopped. Default: 1h"),
@@ -172,11 +173,16 @@ enum NodeCommands {
       return monitor.follow(ignoresSystemJobs: strategy.flag("IgnoreSystemJobs"))
     }
     let verb = enable ? "enable" : "disable"
-    if !isSelf, call.arguments[0] != id, !flags.bool("yes"), let code = declines(id, verb, call) { return code }
+    let hasWarned =
+      enable && Consequences(client, call).warn { check throws(ClientError) in try check.ofDraining(node) }
+    let isUnsure = (!isSelf && call.arguments[0] != id) || (hasWarned && call.system.terminalSize() != nil)
+    let shown = call.arguments.first == node.text("Name") ? node.text("Name") : id
+    if isUnsure, !flags.bool("yes"), let code = declines(shown, verb, call) { return code }
     return change(node, enable: enable, deadline: deadline, client, call)
   }
 
-  /// Asks for confirmation, since a prefix may match the wrong node. Returns the exit code if declined.
+  /// Asks for confirmation, after a warning or since a prefix may match the wrong node. Returns the exit code if
+  /// declined.
   private static func declines(_ id: String, _ verb: String, _ call: Invocation) -> Int32? {
     call.console.print("Are you sure you want to \(verb) drain mode for node \"\(id)\"? [y/N] ", terminator: "")
     guard let answer = call.console.input() else { return call.fail("Failed to parse answer: EOF") }

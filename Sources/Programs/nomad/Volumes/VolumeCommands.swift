@@ -5,8 +5,9 @@ import HTTP
 /// The subcommands of `nomad volume`. CSI volumes are only shown.
 enum VolumeCommands {
   static var all: [Subcommand] {
+    let yes = Option("yes", help: "Do not ask for confirmation after a warning.")
     let shared: [Option] = [
-      .init("id", .string, "<prefix>", "Update the volume that has this ID."),
+      .init("id", .string, "<prefix>", "Update the volume that has this ID or name."), yes,
       Option("policy-override", .switch, "", "", use: .ignored("there are no Sentinel policies")),
     ]
     return VolumeClaimCommands.all + [
@@ -26,7 +27,7 @@ enum VolumeCommands {
         help: "Deletes a volume and its data, unless an allocation uses it. A registered directory stays.",
         options: [
           .init("type", .choice(["host", "csi"]), "<type>", default: "csi", "Only host is supported."),
-          .init("force", help: "Forget the volume even if its node is gone or cannot be reached."),
+          .init("force", help: "Forget the volume even if its node is gone or cannot be reached."), yes,
         ], run: delete),
       Subcommand(
         words: ["volume", "init"], synopsis: "Create an example volume specification file", usage: "[options] [<file>]",
@@ -59,6 +60,11 @@ enum VolumeCommands {
       if let node = wanted["NodeID"]?.string {
         guard let id = NodeLookup.wholeID(node, client, call) else { return 1 }
         wanted["NodeID"] = .string(id)
+      }
+      if (wanted["ID"]?.string ?? "").isEmpty {
+        let volume = JSONValue.object(wanted)
+        guard Consequences(client, call).confirm({ check throws(ClientError) in try check.ofCreating(volume) })
+        else { return 1 }
       }
       let path = "/v1/volume/host/" + (isNew ? "create" : "register")
       let body = JSONValue.object(["Volume": .object(wanted)])
@@ -108,6 +114,8 @@ enum VolumeCommands {
       let found = isWhole ? (call.arguments[0], client) : try kind.find(call.arguments[0], client, call)
       guard let (id, client) = found else { return 1 }
       guard kind == .host else { return call.fail(unsupportedType) }
+      guard Consequences(client, call).confirm({ check throws(ClientError) in try check.ofDeleting(volume: id) })
+      else { return 1 }
       failure = "Error deleting volume"
       try client.delete(kind.path(id), call.flags.bool("force") ? [("force", "true")] : [])
       call.console.print("Successfully deleted volume \(id.goQuoted)!")

@@ -107,12 +107,9 @@ enum VolumeKind: String, CaseIterable {
   /// `nil` after printing an error if several match.
   func find(_ prefix: String, _ client: APIClient, _ call: Invocation) throws(ClientError) -> (String, APIClient)? {
     var found = try list(client, [("prefix", prefix)])
-    var isName = false
-    if self == .host, found.isEmpty || prefix.count < 8 {
-      let named = try list(client, [Identifier(prefix).nameFilter])
-      isName = !named.isEmpty
-      found += named.filter { !$0.text("ID").hasPrefix(prefix) }
-    }
+    // The servers also compare the prefix with names. A whole name is not the beginning of a longer one.
+    let isName = found.contains { $0.text("Name") == prefix }
+    if isName { found.removeAll { $0.text("Name") != prefix && !$0.text("ID").hasPrefix(prefix) } }
     guard let first = found.first else {
       throw ClientError(text: "no volumes with prefix or ID \(prefix.goQuoted) found")
     }

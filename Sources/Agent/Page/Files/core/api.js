@@ -48,6 +48,9 @@ export const remove = path => call(path, {method: 'DELETE'});
 /** Adds the namespace of a job, allocation, variable or volume to a path. */
 export const within = (thing, path, parameters) => withQuery(path, {namespace: thing.Namespace, ...parameters});
 
+/** A text in the API's filter language, which has no escaped quotes. */
+export const literal = text => JSON.stringify(text).replace(/\\./g, pair => pair === '\\"' ? '\\x22' : pair);
+
 /** Opens a WebSocket whose first frame is the token; a browser cannot put it into a header. */
 export function connect(path, parameters, {onopen, onmessage, onclose, secret = token()}) {
   const socket = new WebSocket(address(withQuery(path, parameters)).href.replace('http', 'ws'));

@@ -6,6 +6,12 @@ export const short = id => id.slice(0, 8);
 export const capital = text => text.charAt(0).toUpperCase() + text.slice(1);
 export const sum = (list, pick) => list.reduce((total, each) => total + pick(each), 0);
 
+/** "a, b and c", with at most five names. */
+export function listed(names, conjunction = 'and') {
+  const shown = names.length > 5 ? [...names.slice(0, 4), `${names.length - 4} others`] : names;
+  return shown.length > 1 ? `${shown.slice(0, -1).join(', ')} ${conjunction} ${shown.at(-1)}` : shown.join();
+}
+
 /** Compares names so that web[2] comes before web[10]. */
 export const byName = new Intl.Collator('en', {numeric: true}).compare;
 

@@ -8,14 +8,15 @@ import {jobLink, link, parameter, path, qualified, setParameters} from '../core/
 import {lack} from '../core/session.js';
 import {state} from '../core/store.js';
 import * as actions from '../parts/actions.js';
+import {scalingRemark} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {diffView} from '../parts/diff.js';
 import {instanceSection} from '../parts/instances.js';
 import {logView} from '../parts/logs.js';
 import {addressLink, jobStatus, runningOf} from '../parts/rows.js';
 import {verdictList} from '../parts/verdicts.js';
-import {anchor, button, code, command, download, empty, filterChoice, guarded, heading, loaded, quiet, section,
-  squares, status, table, tabs, tag, toggle, when} from '../parts/widgets.js';
+import {anchor, button, code, command, download, empty, filterChoice, guarded, heading, loaded, notice, quiet,
+  section, squares, status, table, tabs, tag, toggle, when} from '../parts/widgets.js';
 
 const read = (job, rest, parameters, stamp = jobStamp(job)) =>
   load(within(job, path`job/${job.ID}` + rest, parameters), stamp);
@@ -139,6 +140,7 @@ function history(job) {
 
 function definition(job) {
   const key = within(job, path`job/${job.ID}/submission`, {version: job.Version});
+  const remark = scalingRemark(job, jobStamp(job));
   return loaded(load(key, '', () => actions.submission(job, job.Version)), source => {
     const isJSON = !source?.Source || parameter('view') === 'json';
     const text = isJSON ? JSON.stringify({Job: job}, null, 2) : source.Source;
@@ -147,6 +149,7 @@ function definition(job) {
         source?.Source ? toggle('As JSON', isJSON, () => setParameters({view: !isJSON && 'json'}))
           : quiet('This version was not made from a file.'),
         h('.actions', button(() => download(`${job.ID}.${isJSON ? 'json' : 'nomad.hcl'}`, text), 'Download'))),
+      !isJSON && remark && notice('warn', remark),
       code('Definition', text),
       command(actions.nomad(job, 'job inspect', !isJSON && '-hcl', actions.operand(job.ID))),
     ];

@@ -6,6 +6,7 @@ import {go, jobLink, link, parameter, path, qualified, withQuery} from '../core/
 import {capability, has, obstacle} from '../core/session.js';
 import {change, keep, redraw, toast} from '../core/store.js';
 import {nomad, operand, submission, toPlan} from '../parts/actions.js';
+import {scalingRemark} from '../parts/consequences.js';
 import {diffView} from '../parts/diff.js';
 import {editor} from '../parts/editor.js';
 import {button, choice, command, empty, field, guarded, heading, loaded, notice, section, tag}
@@ -87,16 +88,27 @@ async function attempt(draft, step) {
   change(draft, {isBusy: false});
 }
 
+/** The groups whose count a plan changes, each `{group, Old, New}`. */
+const changedCounts = diff => (diff?.TaskGroups ?? []).filter(group => group.Type === 'Edited').flatMap(group =>
+  (group.Fields ?? []).filter(each => each.Name === 'Count' && each.Type === 'Edited')
+    .map(each => ({...each, group: group.Name})));
+
 const plan = draft => attempt(draft, async () => {
   const {text, variables, namespace} = draft;
   const job = await parse(draft);
   job.Namespace ||= namespace;
   job.ID ||= job.Name;
   if (!job.ID) throw new Error('The job has no ID.');
-  const result = await post(within(job, path`job/${job.ID}/plan`), {Job: job, Diff: true});
+  const planned = () => post(within(job, path`job/${job.ID}/plan`), {Job: job, Diff: true});
+  let result = await planned();
+  const counts = changedCounts(result.Diff);
+  if (draft.keepsCounts && counts.length) {
+    for (const {group, Old} of counts) job.TaskGroups.find(each => each.Name === group).Count = Number(Old);
+    result = await planned();
+  }
   // A plan for a text that has been changed meanwhile must not be run.
   if (text === draft.text && variables === draft.variables && namespace === draft.namespace) {
-    draft.plan = {...result, job};
+    draft.plan = {...result, job, counts};
   }
 });
 
@@ -116,6 +128,21 @@ const UPDATES = {
 
 const stepButton = (label, reason, onclick) => guarded(reason, {class: 'primary', onclick}, label);
 
+function countChoice(draft) {
+  const {counts} = draft.plan;
+  const onchange = ({target}) => {
+    if (draft.isBusy) return redraw();
+    draft.keepsCounts = target.checked;
+    plan(draft);
+  };
+  return counts.length > 0 && [
+    !draft.keepsCounts && counts.map(({group, Old, New}) =>
+      notice('warn', `Group ${group} has a count of ${Old} now, and this file sets it to ${New}.`)),
+    h('label.check', h('input', {type: 'checkbox', checked: Boolean(draft.keepsCounts), onchange}),
+      'Keep the current counts'),
+  ];
+}
+
 function planView(key, draft) {
   const {job, Diff, Annotations, FailedTGAllocs, Warnings, JobModifyIndex} = draft.plan;
   const failures = Object.entries(FailedTGAllocs ?? {});
@@ -123,10 +150,12 @@ function planView(key, draft) {
     failures.map(([group, metrics]) => notice('warn', h('strong', group), `: ${metrics.Reason ?? 'does not fit'}.`)),
     !failures.length && notice('good', JobModifyIndex ? 'The update fits.' : `${job.ID} is new, and it fits.`),
     errorsOf(Warnings ?? '', draft.text).map(({text}) => notice('warn', capital(text))),
+    countChoice(draft),
     Object.entries(Annotations?.DesiredTGUpdates ?? {}).map(([group, counts]) => h('p', h('strong', group),
       Object.entries(UPDATES).map(([name, word]) => counts[name] > 0 && tag(`${number(counts[name])} ${word}`)))),
     Diff && (JobModifyIndex ? diffView(Diff) : h('details', h('summary', 'All its settings'), diffView(Diff))),
-    command(nomad(job, 'job run', fileWords(draft, job.ID, `-check-index=${JobModifyIndex}`))),
+    command(nomad(job, 'job run', draft.keepsCounts && '-preserve-counts',
+      fileWords(draft, job.ID, `-check-index=${JobModifyIndex}`))),
     stepButton('Run', obstacle(capability(job, 'submit-job', 'register-job')), () => submit(key, draft)));
 }
 
@@ -135,7 +164,7 @@ const fileWords = (draft, name, option) => [
     : operand(`${name}.nomad.hcl`),
 ];
 
-function form(key, draft) {
+function form(key, draft, remark) {
   const edit = values => {
     Object.assign(draft, values, {plan: null});
     redraw();
@@ -153,7 +182,7 @@ function form(key, draft) {
     namespaces.length > 1 && choice('Namespace', draft.namespace, namespaces, namespace => edit({namespace})),
     !draft.text && button(() => useSample(draft), 'Sample'),
     h('label.button', 'Open a file', h('input.spoken', {type: 'file', onchange: open})),
-  ], draft.remark && notice('warn', draft.remark), tree,
+  ], remark && notice('warn', remark), tree,
   h('details', {open: draft.hasVariables ||= Boolean(draft.variables)}, h('summary', 'Values for its variables'),
     field('One on each line, as in a -var-file', draft, 'variables', {
       tag: 'textarea', rows: 3, placeholder: 'image = "web:2"', oninput: ({target}) => edit({variables: target.value}),
@@ -175,7 +204,8 @@ export function run() {
 
 /** Scaling makes a version without a file, so the file may be that of an earlier one. */
 async function stored(named) {
-  const job = await call(within(named, path`job/${named.ID}`)), common = {name: job.ID, namespace: job.Namespace};
+  const job = await call(within(named, path`job/${named.ID}`));
+  const common = {name: job.ID, namespace: job.Namespace, job};
   for (let version = job.Version; version >= Math.max(0, job.Version - 5); version--) {
     const source = await submission(job, version);
     if (!source?.Source) continue;
@@ -198,6 +228,6 @@ export function edit(name) {
   if (result.data && (!old || isUntouched)) drafts.set(key, {...result.data});
   return [
     heading({title: `Edit ${job.ID}`, trail: [['Jobs', link('jobs')], [job.ID, jobLink(job)]]}),
-    loaded(result, () => form(key, drafts.get(key))),
+    loaded(result, found => form(key, drafts.get(key), scalingRemark(found.job) || drafts.get(key).remark)),
   ];
 }

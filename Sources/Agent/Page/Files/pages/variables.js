@@ -3,12 +3,14 @@ import {call, load, remove, within} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {plural} from '../core/format.js';
 import {go, joined, link, qualified} from '../core/router.js';
-import {capability} from '../core/session.js';
+import {capability, has} from '../core/session.js';
 import {change, keep, state} from '../core/store.js';
 import {nomad, operand} from '../parts/actions.js';
+import {jobsOfVariable, ofPurging, ofSaving} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
-import {anchor, button, command, copy, field, filterField, filtered, heading, iconButton, loaded, spoken, table, tag,
-  toggle, when} from '../parts/widgets.js';
+import {users} from '../parts/rows.js';
+import {anchor, button, command, copy, field, filterField, filtered, heading, iconButton, loaded, section, spoken,
+  table, tag, toggle, when} from '../parts/widgets.js';
 
 const segmentsOf = text => joined(text.split('/'));
 const variableLink = ({Path, Namespace}) => link(`variables/var/${segmentsOf(Path)}@${Namespace}`);
@@ -18,13 +20,31 @@ const endpoint = (variable, parameters) => within(variable, `var/${segmentsOf(va
 const explained = isNew => error => Promise.reject(error.status !== 409 ? error
   : new Error(isNew ? 'A variable with this path exists.' : 'Somebody has changed or locked it meanwhile.'));
 
+/** The `KEY=value` lines of a .env file as items. Throws for a line that is neither that, a comment nor empty. */
+function parseEnvironment(text) {
+  return text.split('\n').flatMap((line, index) => {
+    if (/^\s*(#|$)/.test(line)) return [];
+    const [, key, ...values] = line.trim()
+      .match(/^(?:export\s+)?([\w.-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|(?!["'])(.*?))(?:\s+#.*)?$/) ?? [];
+    if (!key) throw new Error(`Line ${index + 1} of the .env text is not KEY=value.`);
+    const escaped = values[0]?.replace(/\\([n"\\])/g, (_, letter) => letter === 'n' ? '\n' : letter);
+    return [[key, escaped ?? values[1] ?? values[2]]];
+  });
+}
+
 function itemFields(values) {
   const without = item => change(values, {items: values.items.filter(each => each !== item)});
+  const valueField = item => !item.isHidden ? field('Value', item, 'value', {tag: 'textarea', rows: 1})
+    : h('div', h('button.button', {type: 'button', onclick: () => change(item, {isHidden: false})},
+      'Show and change', spoken(` ${item.key}`)));
   return [
     values.items.map(item => h('.item',
-      field('Key', item, 'key', {required: true}), field('Value', item, 'value', {tag: 'textarea', rows: 1}),
+      field('Key', item, 'key', {required: !values.pasted || Boolean(item.value)}), valueField(item),
       iconButton('close', `Remove ${item.key}`, () => without(item)))),
-    h('div', button(() => change(values, {items: [...values.items, {key: '', value: ''}]}), 'Add an item')),
+    values.pasted !== undefined && field('Lines of a .env file, which replace items of the same key', values, 'pasted',
+      {tag: 'textarea', rows: 4, placeholder: 'KEY=value', autofocus: true}),
+    h('.toolbar', button(() => change(values, {items: [...values.items, {key: '', value: ''}]}), 'Add an item'),
+      values.pasted === undefined && button(() => change(values, {pasted: ''}), 'Paste a .env')),
   ];
 }
 
@@ -36,7 +56,8 @@ function save(old) {
     label: old ? 'Edit' : 'New variable', title: old ? `Edit ${old.Path}` : 'New variable', confirm: 'Save',
     done: 'The variable is saved.', asks: !old,
     needs: capability({Namespace: old?.Namespace ?? '*'}, 'variables-write'),
-    values: {Path: old?.Path, Namespace, items: items.map(([key, value]) => ({key, value}))},
+    values: {Path: old?.Path, Namespace, items: items.map(([key, value]) => ({key, value, isHidden: Boolean(old)}))},
+    warnings: old && (() => ofSaving(old)),
     fields: values => [
       !old && field('Path', values, 'Path', {required: true, autofocus: true, placeholder: 'nomad/jobs/web'}),
       !old && field('Namespace', values, 'Namespace', {required: true}),
@@ -45,8 +66,9 @@ function save(old) {
     command: values => nomad(values, 'var put', `-check-index=${index}`, operand(values.Path || 'PATH'),
       values.items.map(item => `${item.key || 'KEY'}=...`)),
     async run(values) {
-      const Items = Object.fromEntries(values.items.map(item => [item.key, item.value]));
-      if (Object.keys(Items).length < values.items.length) throw new Error('Two items have the same key.');
+      const typed = values.items.filter(item => item.key).map(item => [item.key, item.value]);
+      if (new Map(typed).size < typed.length) throw new Error('Two items have the same key.');
+      const Items = Object.fromEntries([...typed, ...parseEnvironment(values.pasted ?? '')]);
       await call(endpoint(values, {cas: index}), {method: 'PUT', body: {Items}}).catch(explained(!old));
       go(variableLink(values), Boolean(old));
     },
@@ -57,6 +79,7 @@ const purge = variable => ({
   label: 'Delete', title: `Delete ${variable.Path}`, done: 'The variable is deleted.', tone: 'danger',
   needs: capability(variable, 'variables-destroy'),
   effect: () => 'All its items are deleted. This cannot be undone.',
+  warnings: () => ofPurging(variable),
   command: () => nomad(variable, 'var purge', `-check-index=${variable.ModifyIndex}`, operand(variable.Path)),
   run: () => remove(endpoint(variable, {cas: variable.ModifyIndex}))
     .then(() => go(link('variables')), explained(false)),
@@ -98,6 +121,8 @@ export function variable(...names) {
         iconButton('copy', `Copy ${key}`, () => copy(value)),
       ]},
     ], {key: ([key]) => key, none: 'No items'})),
+    found && has(capability(found, 'read-job')) && section('Read by', null,
+      users(jobsOfVariable(found, state.overview.Index), 'No template of a job names this path')),
     command(nomad({Namespace}, 'var get', operand(Path))),
   ];
 }

@@ -7,8 +7,10 @@ import {allocationLink, go, link, nodeLink, path, qualified} from '../core/route
 import {capability} from '../core/session.js';
 import {change, state} from '../core/store.js';
 import {nomad} from '../parts/actions.js';
+import {jobsOfVolume, ofCreating, ofDeleting} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {allocationState} from '../parts/instances.js';
+import {users} from '../parts/rows.js';
 import {anchor, choice, command, facts, field, filterField, filtered, heading, loaded, section, status, table, tag,
   when} from '../parts/widgets.js';
 
@@ -21,6 +23,7 @@ const create = () => ({
   label: 'New volume', title: 'New volume', confirm: 'Create', done: 'The volume is being created.', asks: true,
   needs: capability({Namespace: '*'}, 'host-volume-create'), values: {Name: '', Namespace: 'default', NodeID: ''},
   effect: () => 'A directory is made on a node. A job that names the volume runs there.',
+  warnings: ofCreating,
   fields: values => [
     field('Name', values, 'Name', {required: true, autofocus: true}),
     field('Namespace', values, 'Namespace', {required: true}),
@@ -42,7 +45,9 @@ const create = () => ({
 const destroy = volume => ({
   label: 'Delete', title: `Delete ${volume.Name}`, done: 'The volume is deleted.', tone: 'danger',
   needs: capability(volume, 'host-volume-delete'),
-  effect: () => 'The volume is deleted, and with it the data that its plugin keeps. This cannot be undone.',
+  effect: () => volume.PluginID ? 'The volume is deleted, and with it its data. This cannot be undone.'
+    : 'The volume is forgotten. Its directory stays.',
+  warnings: () => ofDeleting(volume),
   command: () => nomad(volume, 'volume delete', '-type=host', volume.ID),
   run: () => remove(within(volume, path`volume/host/${volume.ID}`)).then(() => go(link('storage'))),
 });
@@ -80,10 +85,11 @@ export function volume(name) {
         ['Node', nodeOf(found)], ['Path', h('code', found.HostPath)], ['Plugin', found.PluginID], ['Size', size(found)],
         ['Access', found.RequestedCapabilities?.map(each => each.AccessMode).join(', ')],
       ]),
-      section('Used by', null, table('Allocations', found.Allocations ?? [], [
+      section('Named by', null, users(jobsOfVolume(found, state.overview.Index), 'No job names it')),
+      section('Mounted now', null, table('Instances', found.Allocations ?? [], [
         {title: 'Instance', cell: each => anchor(allocationLink(each.ID), each.Name)},
         {title: 'State', cell: each => status(...allocationState(each))},
-      ], {none: 'No allocation uses it'})),
+      ], {none: 'No instance has it mounted'})),
     ]),
     command(nomad(named, 'volume status', '-type=host', short(named.ID))),
   ];

@@ -4,7 +4,8 @@ import {call, post, remove, within} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {commandLine, plural, short, toBase64} from '../core/format.js';
 import {go, jobLink, link, path} from '../core/router.js';
-import {NODE_WRITE, capability} from '../core/session.js';
+import {NODE_WRITE, capability, has} from '../core/session.js';
+import {hasCanaries, ofDraining, ofReverting, versionsOf} from './consequences.js';
 import {restartInTurn} from './restart.js';
 import {checkbox, field} from './widgets.js';
 
@@ -64,19 +65,36 @@ export const restartJob = job => ({
 export const scaleGroup = (job, group) => ({
   label: 'Scale', title: `Scale ${group.Name} of ${job.ID}`, done: `${job.ID} is being scaled.`,
   needs: submit(job, 'scale-job'), values: {count: group.Count}, asks: true,
-  effect: () => `The group now has ${plural(group.Count, 'instance')}.`,
+  effect: () => `The group now has ${plural(group.Count, 'instance')}. The job's file keeps its own count, which ` +
+    'returns when the file is run again.',
   fields: values => field('Instances', values, 'count',
     {type: 'number', min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max, required: true, autofocus: true}),
   command: ({count}) => nomad(job, 'job scale', operand(job.ID), group.Name, count),
   run: ({count}) => post(jobPath(job, '/scale'), {Count: Number(count), Target: {Group: group.Name}}),
 });
 
+/** The servers' revert cannot leave out canaries, so the version is registered again without them. */
+async function revertWithoutCanaries(job, version) {
+  const {Versions} = await call(jobPath(job, '/versions'));
+  const target = Versions.find(each => each.Version === version);
+  if (!target) throw new Error(`v${version} is no longer kept.`);
+  const direct = block => ({...block, Update: block.Update && {...block.Update, Canary: 0, AutoPromote: false}});
+  await post(jobPath(job), {
+    Job: {...direct(target), TaskGroups: target.TaskGroups.map(direct), VersionTag: null, Stable: false},
+    Submission: await submission(job, version), EnforceIndex: true, JobModifyIndex: Versions[0].JobModifyIndex,
+  });
+}
+
 export const revertJob = (job, version) => ({
   label: 'Revert', title: `Revert ${job.ID} to v${version}`, done: `${job.ID} goes back to v${version}.`,
   needs: submit(job, 'revert-job'),
-  effect: () => `A new version that equals v${version} is deployed.`,
-  command: () => nomad(job, 'job revert', operand(job.ID), version),
-  run: () => post(jobPath(job, '/revert'), {JobID: job.ID, JobVersion: version}),
+  effect: () => `The job gets a new version that equals v${version}.`,
+  warnings: ({skips}) => ofReverting(job, version, skips),
+  fields: values => hasCanaries(versionsOf(job).data?.Versions.find(each => each.Version === version)) &&
+    has(submit(job, 'register-job')) && checkbox('Skip the canaries', values, 'skips'),
+  command: ({skips}) => nomad(job, 'job revert', skips && '-skip-canary', operand(job.ID), version),
+  run: ({skips}) => skips ? revertWithoutCanaries(job, version)
+    : post(jobPath(job, '/revert'), {JobID: job.ID, JobVersion: version}),
 });
 
 export const rescheduleJob = job => ({
@@ -173,7 +191,9 @@ export const signalTask = (allocation, task) => ({
 export const drainNode = node => ({
   label: 'Drain', title: `Drain ${node.Name}`, done: `${node.Name} is draining.`, tone: 'danger', needs: NODE_WRITE,
   values: {minutes: 60},
-  effect: () => 'Its allocations move to other nodes, and it takes no new ones until you enable it again.',
+  effect: () => 'Its instances are stopped, and replaced on other nodes where that is possible. It takes no new ones ' +
+    'until you make it eligible again.',
+  warnings: () => ofDraining(node),
   fields: values => h('.stack',
     field('Stop what is left after (minutes)', values, 'minutes', {type: 'number', min: 1, required: true}),
     checkbox('Leave system jobs running', values, 'keepsSystem')),

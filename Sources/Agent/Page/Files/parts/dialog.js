@@ -18,7 +18,8 @@ export const dialogView = ({title, view, kind}) => h('.dialog', {key: title, cla
 /**
  * The button of an action: `{label, title, needs, command, run, done}` and optionally `effect`, `fields`, `values`,
  * `asks` (a field takes the focus), `confirm` and `tone`. `needs` is for `obstacle`. The functions among these get
- * the values of the form. A button that cannot work stays reachable, and says why.
+ * the values of the form. `warnings` is a function of consequences.js; nothing is confirmed before it has answered.
+ * A button that cannot work stays reachable, and says why.
  */
 export function actionButton(action, tone) {
   const props = {key: action.label, class: tone, title: action.title, 'aria-haspopup': 'dialog'};
@@ -28,11 +29,12 @@ export function actionButton(action, tone) {
 function confirm(action) {
   const values = {...action.values};
   const progress = {isBusy: false, error: null};
+  let warnings = [];
   // Pressing Enter twice must not destroy anything.
   const isRisky = action.tone === 'danger';
   async function submit(event) {
     event.preventDefault();
-    if (progress.isBusy) return;
+    if (progress.isBusy || !warnings) return;
     const dialog = state.dialog;
     change(progress, {isBusy: true, error: null});
     try {
@@ -46,14 +48,22 @@ function confirm(action) {
     }
     redraw();
   }
+  function foresight() {
+    // Once the step is under way, what it has changed is no cause for a warning.
+    if (action.warnings && !progress.isBusy) warnings = action.warnings(values);
+    return h('.warnings', {role: 'status'},
+      warnings ? warnings.map(text => notice('warn', text)) : h('p.loading', 'Checking what this does…'));
+  }
   openDialog(action.title, () => h('form', {onsubmit: submit},
     action.effect && h('p', action.effect(values)),
+    foresight(),
     action.fields?.(values),
     command(action.command(values)),
     progress.error && notice('bad', h('pre', progress.error.message)),
     h('footer',
       h('button.button', {type: 'button', onclick: closeDialog, autofocus: isRisky && !action.asks}, 'Cancel'),
       h('button.button', {
-        class: action.tone ?? 'primary', 'aria-disabled': progress.isBusy, autofocus: !isRisky && !action.asks,
+        class: action.tone ?? 'primary', 'aria-disabled': progress.isBusy || !warnings,
+        autofocus: !isRisky && !action.asks,
       }, action.confirm ?? action.label))));
 }

@@ -1,5 +1,5 @@
 // The allocations of a job or a node. The worst state of an allocation's tasks is its own.
-import {load, within} from '../core/api.js';
+import {literal, load, within} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {byName, capital, number, short, sum} from '../core/format.js';
 import {allocationLink, jobLink, nodeLink, parameter} from '../core/router.js';
@@ -49,9 +49,6 @@ function tasks(allocation) {
     restarts > 0 && h('small', `restarted ${number(restarts)}×`),
   ];
 }
-
-/** A text in the API's filter language, which has no escaped quotes. */
-const literal = text => JSON.stringify(text).replace(/\\./g, pair => pair === '\\"' ? '\\x22' : pair);
 
 const VIEWS = {
   '': {text: 'Current', test: isCurrent, filter: 'DesiredStatus == "run" and NextAllocation == ""'},

@@ -2,10 +2,11 @@
 import {h} from '../core/dom.js';
 import {capital, megabytes, megahertz, number, relative} from '../core/format.js';
 import {jobLink, nodeLink} from '../core/router.js';
+import {jobRow} from '../core/live.js';
 import {has} from '../core/session.js';
 import {state} from '../core/store.js';
 import {toReadLogs} from './actions.js';
-import {anchor, quiet, spoken, squares, status, table, tag} from './widgets.js';
+import {anchor, loaded, quiet, spoken, squares, status, table, tag} from './widgets.js';
 
 export const JOB_TONES = {
   failing: 'bad', degraded: 'warn', deploying: 'busy', starting: 'busy', running: 'good', waiting: 'idle',
@@ -64,6 +65,12 @@ export const jobTable = (jobs, {size, isBrief}) => table('Jobs', jobs, [
   {title: '', class: 'end', cell: job => has(toReadLogs(job)) &&
     h('a.more', {href: jobLink(job, 'logs')}, 'Logs', spoken(` of ${job.ID}`))},
 ], {key: job => job.Key, size, none: 'No jobs'});
+
+/** The jobs that use a volume or a variable, from the result of `jobsWhere`. */
+export const users = (result, none) => loaded(result, jobs => table('Jobs', jobs ?? [], [
+  {title: 'Job', cell: job => anchor(jobLink(job), job.ID)},
+  {title: 'State', cell: job => jobRow(job) && jobStatus(jobRow(job))},
+], {none}));
 
 export function nodeStatus(node) {
   if (node.Status !== 'ready') return status(node.Status === 'down' ? 'bad' : 'warn', capital(node.Status));

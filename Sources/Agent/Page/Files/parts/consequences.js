@@ -1,0 +1,121 @@
+// What a step will do to jobs and their data. The command says the same (`Consequences.swift`).
+// The functions that begin with `of` are for an action's `warnings`: they return sentences, or null while they read.
+import {literal, load, within} from '../core/api.js';
+import {instant, listed, plural, short} from '../core/format.js';
+import {nodeRow} from '../core/live.js';
+import {path} from '../core/router.js';
+import {capability, has} from '../core/session.js';
+import {state} from '../core/store.js';
+
+/** The sentences that `make` finds in the results of `load`. What cannot be read is never taken for harmless. */
+function foresee(results, make) {
+  const error = results.find(result => result.data === undefined && result.error)?.error;
+  if (error) return [`What this does to jobs and their data could not be checked: ${error.message}`];
+  return results.every(result => result.data !== undefined) ? make(...results.map(result => result.data ?? [])) : null;
+}
+
+/** Loads the jobs with a group `g` that passes `test`, in the namespace of `thing`. Runs are left out. */
+export const jobsWhere = (thing, test, stamp) =>
+  load(within(thing, 'jobs', {filter: `ParentID == "" and (any TaskGroups as g { ${test} })`, per_page: 50}), stamp);
+
+/** With per_alloc, a job names data[0] as data. */
+export const jobsOfVolume = (volume, stamp) =>
+  jobsWhere(volume, `any g.Volumes as _, v { v.Source == ${literal(volume.Name.replace(/\[\d+\]$/, ''))} }`, stamp);
+
+/** A path that a template puts together is not found. `mode` is the `change_mode` that the template must have. */
+export function jobsOfVariable(variable, stamp, mode) {
+  const named = `x.EmbeddedTmpl matches ${literal(`["\`]${variable.Path}["\`@]`)}`;
+  const test = mode ? `${named} and x.ChangeMode == "${mode}"` : named;
+  return jobsWhere(variable, `any g.Tasks as t { any t.Templates as x { ${test} } }`, stamp);
+}
+
+const ids = jobs => listed(jobs.map(job => job.ID));
+const nodeName = ({NodeID}) => nodeRow(NodeID)?.Name ?? `node ${short(NodeID)}`;
+const isLive = each => each.DesiredStatus === 'run' && ['pending', 'running', 'unknown'].includes(each.ClientStatus);
+const allVolumes = () => load('volumes?type=host&namespace=*', state.overview.Index);
+const twinsOf = (volume, all) =>
+  all.filter(each => each.Name === volume.Name && each.Namespace === volume.Namespace && each.ID !== volume.ID);
+
+function fate({Job: job, JobID, TaskGroup, Name}, node, others) {
+  const group = job.TaskGroups.find(each => each.Name === TaskGroup);
+  if (!group) return null;
+  const subject = `${job.TaskGroups.length > 1 ? `Group ${TaskGroup} of job` : 'Job'} ${JobID}`;
+  const stranded = reason =>
+    `${subject} cannot move: ${reason}. What it runs there stays down until ${node} is eligible again.`;
+  if (!others.length) return stranded('no other node takes work');
+  let change;
+  for (const volume of Object.values(group.Volumes ?? {}).filter(each => each.Type === 'host')) {
+    const name = volume.Source + (volume.PerAlloc ? Name.slice(Name.lastIndexOf('[')) : '');
+    const holders = others.filter(each => Object.hasOwn(each.HostVolumes ?? {}, name)).map(each => each.Name);
+    if (!holders.length || volume.Sticky) return stranded(`its volume ${name} is on ${node}`);
+    if (volume.ReadOnly) continue;
+    change = `${subject} will get another volume named ${name}, on ${listed(holders, 'or')}. Its data stays on ${node}.`;
+  }
+  const isPinned = [job, group, ...group.Tasks].flatMap(each => each.Constraints ?? [])
+    .some(({LTarget, Operand}) => LTarget.includes('.unique.') && ['=', '==', 'is'].includes(Operand));
+  if (isPinned) return stranded(`a constraint ties it to ${node}`);
+  return change ?? (group.Count === 1 && `${subject} has one instance, and is down while that moves.`);
+}
+
+export const ofDraining = node => foresee([load(path`node/${node.ID}/allocations`), load('nodes')], (all, nodes) => {
+  const others = nodes
+    .filter(each => each.ID !== node.ID && each.Status === 'ready' && each.SchedulingEligibility === 'eligible');
+  const moving = all.filter(each => isLive(each) && each.Job?.Type === 'service');
+  return [...new Set(moving.map(each => fate(each, node.Name, others)).filter(Boolean))].sort();
+});
+
+export const ofCreating = volume => foresee([allVolumes()], all => {
+  const twins = twinsOf(volume, all), {Name} = volume;
+  return !twins.length ? [] : [`A volume named ${Name} exists already, on ${listed(twins.map(nodeName))}. This makes ` +
+    `another, which has none of its data. A job that names ${Name} may get either, unless its volume block has ` +
+    'sticky = true.'];
+});
+
+export const ofDeleting = volume => foresee([jobsOfVolume(volume), allVolumes()], (jobs, all) => {
+  if (volume.Allocations?.some(isLive)) return ['An instance is using it, so it cannot be deleted now.'];
+  const twins = twinsOf(volume, all).map(nodeName);
+  const next = twins.length ? `gets the volume of that name on ${listed(twins, 'or')}, with other data`
+    : 'cannot start until there is a volume of that name again';
+  return jobs.length ? [`It is named by the job${jobs.length > 1 ? 's' : ''} ${ids(jobs)}. What needs it ${next}.`] : [];
+});
+
+export const ofSaving = variable => foresee([jobsOfVariable(variable, '', 'restart')], jobs => !jobs.length ? []
+  : [`Saving restarts the tasks of ${ids(jobs)} whose templates show a changed item, all at about the same time.`]);
+
+export const ofPurging = variable => foresee([jobsOfVariable(variable)], jobs => !jobs.length ? []
+  : [`Templates of ${ids(jobs)} read it. Their tasks cannot start without it.`]);
+
+export const versionsOf = job => load(within(job, path`job/${job.ID}/versions`));
+export const hasCanaries = version => Boolean(version?.TaskGroups.some(group => group.Update?.Canary > 0));
+
+export function ofReverting(job, version, skipsCanaries) {
+  const reads = [versionsOf(job), load(within(job, path`job/${job.ID}/deployments`))];
+  return foresee(reads, ({Versions}, deployments) => {
+    const target = Versions.find(each => each.Version === version);
+    if (!target) return [`v${version} is no longer kept.`];
+    if (target.Stop) return [`v${version} is a stopped version, so all instances of the job stop.`];
+    const [last] = deployments.filter(each => each.JobVersion === version).sort((a, b) => b.CreateIndex - a.CreateIndex);
+    return [last?.Status === 'failed' && `The deployment of v${version} failed.`, ...target.TaskGroups.flatMap(group => {
+      const {Name, Count, Update, Volumes} = group;
+      const now = Versions[0].TaskGroups.find(each => each.Name === Name)?.Count ?? Count;
+      const written = Object.values(Volumes ?? {}).filter(each => !each.ReadOnly).map(each => each.Source);
+      return [
+        now !== Count && `The count of group ${Name} goes from ${now} to ${Count}.`,
+        Update?.Canary > 0 && !skipsCanaries && `Group ${Name} replaces instances only after canaries: those that ` +
+          `run now go on serving until ${Update.AutoPromote ? 'the canaries are healthy' : 'you promote them'}.`,
+        written.length > 0 && `The data in ${listed(written)} is not reverted.`,
+      ];
+    })].filter(Boolean);
+  });
+}
+
+/** Says which groups have been scaled since the job's file was run, or is ''. */
+export function scalingRemark(job, stamp) {
+  if (!has(capability(job, 'read-job', 'read-job-scaling'))) return '';
+  const groups = Object.entries(load(within(job, path`job/${job.ID}/scale`), stamp).data?.TaskGroups ?? {});
+  // The event is recorded within a moment of the version that the scaling makes.
+  const isRecent = event => instant(event.Time) > instant(job.SubmitTime) - 1000;
+  return groups.filter(([, {Desired, Events}]) => Events?.some(event => event.Count === Desired && isRecent(event)))
+    .map(([name, {Desired}]) => `Group ${name} was scaled to ${plural(Desired, 'instance')}, which the file does not say.`)
+    .join(' ');
+}

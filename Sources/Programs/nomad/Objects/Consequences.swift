@@ -1,0 +1,194 @@
+import HTTP
+
+/// Says what a step will do to jobs and their data, before it is taken. The web page says the same in its dialogs.
+struct Consequences {
+  let client: APIClient
+  let call: Invocation
+
+  /// A warning that is slow to come must not hold the step up for ever.
+  static let timeouts = RequestTimeouts(connect: 2, read: 10)
+
+  init(_ client: APIClient, _ call: Invocation) {
+    var client = client
+    client.timeouts = Self.timeouts
+    self.client = client
+    self.call = call
+  }
+
+  /// Prints the sentences that `find` returns, and returns whether there are any. A token may be allowed a step but
+  /// not the reads that explain it, so their failure is only mentioned.
+  @discardableResult
+  func warn(_ find: (Consequences) throws(ClientError) -> [String]) -> Bool {
+    do throws(ClientError) {
+      let sentences = try find(self)
+      for sentence in sentences {
+        let line = call.console.styled("Warning: " + sentence, .yellow) + "\n"
+        call.console.print(bytes: Array(line.utf8), to: .error)
+      }
+      return !sentences.isEmpty
+    } catch {
+      call.console.advise("What this does to jobs and their data could not be checked: \(error.text)")
+      return false
+    }
+  }
+
+  /// Like `warn`, and then asks a person at a terminal whether to go on. Scripts are not asked, as with Nomad.
+  func confirm(_ find: (Consequences) throws(ClientError) -> [String]) -> Bool {
+    guard warn(find), !call.flags.bool("yes"), call.system.terminalSize() != nil else { return true }
+    call.console.print("Go on? [y/N]", terminator: " ")
+    if ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "") { return true }
+    call.console.error("Nothing was changed.")
+    return false
+  }
+
+  // MARK: Draining
+
+  /// One sentence for each group on the node that does not simply move.
+  func ofDraining(_ node: JSONValue) throws(ClientError) -> [String] {
+    let path = "/v1/node/\(node.text("ID").percentEncoded())/allocations"
+    let moving = (try client.get(path).array ?? []).filter {
+      $0.isLiveAllocation && $0["Job"]?.text("Type") == "service"
+    }
+    guard !moving.isEmpty else { return [] }
+    let others = (try client.get("/v1/nodes").array ?? []).filter {
+      $0.text("ID") != node.text("ID") && $0.text("Status") == "ready" && $0.text("SchedulingEligibility") == "eligible"
+    }
+    return Set(moving.compactMap { Self.fate(of: $0, on: node.text("Name"), others) }).sorted()
+  }
+
+  private static func fate(of allocation: JSONValue, on node: String, _ others: [JSONValue]) -> String? {
+    let job = allocation["Job"] ?? .null
+    let groups = job.rows("TaskGroups")
+    guard let group = groups.first(where: { $0.text("Name") == allocation.text("TaskGroup") }) else { return nil }
+    let subject = (groups.count > 1 ? "Group \(group.text("Name")) of job " : "Job ") + allocation.text("JobID")
+    func stranded(_ reason: String) -> String {
+      "\(subject) cannot move: \(reason). What it runs there stays down until \(node) is eligible again."
+    }
+    if others.isEmpty { return stranded("no other node takes work") }
+    var change: String?
+    for volume in group.members("Volumes").map(\.value) where volume.text("Type") == "host" {
+      let index = allocation.text("Name").split(separator: "[").last ?? ""
+      let name = volume.text("Source") + (volume.flag("PerAlloc") ? "[\(index)" : "")
+      let holders = others.filter { $0["HostVolumes"]?[name] != .none }.map { $0.text("Name") }
+      if holders.isEmpty || volume.flag("Sticky") { return stranded("its volume \(name) is on \(node)") }
+      guard !volume.flag("ReadOnly") else { continue }
+      change =
+        "\(subject) will get another volume named \(name), on \(listed(holders, "or")). Its data stays on \(node)."
+    }
+    let constraints = ([job, group] + group.rows("Tasks")).flatMap { $0.rows("Constraints") }
+    let isPinned = constraints.contains {
+      $0.text("LTarget").contains(".unique.") && ["=", "==", "is"].contains($0.text("Operand"))
+    }
+    if isPinned { return stranded("a constraint ties it to \(node)") }
+    return change ?? (group.integer("Count") == 1 ? "\(subject) has one instance, and is down while that moves." : nil)
+  }
+
+  // MARK: Volumes
+
+  /// `wanted` is a volume without an ID, so a new one.
+  func ofCreating(_ wanted: JSONValue) throws(ClientError) -> [String] {
+    let name = wanted.text("Name")
+    var client = client
+    if !wanted.text("Namespace").isEmpty { client.namespace = wanted.text("Namespace") }
+    let twins = try VolumeKind.host.list(client, [Identifier(name).nameFilter])
+    // The servers refuse a second one on the same node.
+    guard let first = twins.first, !twins.contains(where: { $0.text("NodeID") == wanted.text("NodeID") }) else {
+      return []
+    }
+    return [
+      "A volume named \(name) exists already, on \(Self.listed(twins.map(nodeName), "and")). This makes another, "
+        + "which has none of its data. A job that names \(name) may get either, unless its volume block has "
+        + "sticky = true. To change the one that exists, add -id \(first.text("ID").prefix(8))."
+    ]
+  }
+
+  /// Nothing for a volume that is in use, which the servers refuse to delete, or that only its node knows.
+  func ofDeleting(volume id: String) throws(ClientError) -> [String] {
+    let response = try client.sendAny("GET", VolumeKind.host.path(id))
+    if response.status == 404 { return [] }
+    guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
+    let volume = try client.json(response)
+    let name = volume.text("Name")
+    guard !name.isEmpty, !volume.rows("Allocations").contains(where: \.isLiveAllocation) else { return [] }
+    // With per_alloc, a job names data[0] as data.
+    let source = name.hasSuffix("]") ? String(name.prefix { $0 != "[" }) : name
+    let filter =
+      "ParentID == \"\" and (any TaskGroups as g { any g.Volumes as _, v { v.Source == \(source.filterLiteral) } })"
+    let jobs = (try client.get("/v1/jobs", [("filter", filter)]).array ?? []).map { $0.text("ID") }
+    guard !jobs.isEmpty else { return [] }
+    let twins = try VolumeKind.host.list(client, [Identifier(name).nameFilter]).filter { $0.text("ID") != id }
+    let data = volume.text("PluginID").isEmpty ? "Its directory stays" : "Its data is deleted"
+    let next =
+      twins.isEmpty
+      ? "What needs it cannot start until there is a volume of that name again."
+      : "What needs it gets the volume of that name on \(Self.listed(twins.map(nodeName), "or")), with other data."
+    return [
+      "The volume \(name) is named by the job\(jobs.count > 1 ? "s" : "") \(Self.listed(jobs, "and")). "
+        + "\(data) on \(nodeName(of: volume)). \(next)"
+    ]
+  }
+
+  /// The beginning of the node's ID stands in for a name that the token may not read.
+  private func nodeName(of volume: JSONValue) -> String {
+    let id = volume.text("NodeID")
+    return (try? client.get("/v1/node/\(id.percentEncoded())"))?["Name"]?.string ?? "node \(id.prefix(8))"
+  }
+
+  // MARK: Versions
+
+  /// `path` is the job's. Nothing for a version that the servers will refuse.
+  func ofReverting(_ path: String, to number: Int64) throws(ClientError) -> [String] {
+    let versions = try client.get(path + "/versions").rows("Versions")
+    guard let current = versions.first, current.integer("Version") != number,
+      let target = versions.first(where: { $0.integer("Version") == number })
+    else { return [] }
+    if target.flag("Stop") { return ["Version \(number) is a stopped one, so all instances of the job stop."] }
+    var sentences: [String] = []
+    let deployments = try client.get(path + "/deployments").array ?? []
+    if deployments.newestFirst.first(where: { $0.integer("JobVersion") == number })?.text("Status") == "failed" {
+      sentences.append("The deployment of version \(number) failed.")
+    }
+    for group in target.rows("TaskGroups") {
+      let name = group.text("Name")
+      let count = group.integer("Count")
+      let now = current.rows("TaskGroups").first { $0.text("Name") == name }?.integer("Count") ?? count
+      if now != count { sentences.append("The count of group \(name) goes from \(now) to \(count).") }
+      let update = group["Update"] ?? .null
+      if update.integer("Canary") > 0, !call.flags.bool("skip-canary") {
+        let until = update.flag("AutoPromote") ? "they are healthy" : "you run 'nomad job promote \(target.text("ID"))'"
+        sentences.append(
+          "Group \(name) replaces instances only after canaries: those that run now go on serving until \(until). "
+            + "-skip-canary does without.")
+      }
+      let written = group.members("Volumes").filter { !$0.value.flag("ReadOnly") }.map { $0.value.text("Source") }
+      if !written.isEmpty { sentences.append("The data in \(Self.listed(written, "and")) is not reverted.") }
+    }
+    return sentences
+  }
+
+  /// Names the groups that were scaled by hand, and to which the file `job` gives another count.
+  func ofRunning(_ job: JSONValue) throws(ClientError) -> [String] {
+    var client = client
+    if !job.text("Namespace").isEmpty { client.namespace = job.text("Namespace") }
+    // A new job has no counts, and a token that may only submit is not told at each run that it may not read.
+    guard let response = try? client.sendAny("GET", "/v1/job/\(job.text("ID").percentEncoded())/scale"),
+      response.status == 200
+    else { return [] }
+    let scaled = try client.json(response)["TaskGroups"]
+    return job.rows("TaskGroups").compactMap { group in
+      guard let status = scaled?[group.text("Name")] else { return nil }
+      let count = group["Count"]?.integer ?? group["Scaling"]?["Min"]?.integer ?? 1
+      let last = status.rows("Events").compactMap { $0["Count"]?.integer }.first
+      guard let last, last == status.integer("Desired"), last != count else { return nil }
+      return "Group \(group.text("Name")) was scaled to \(last), and this file sets it to \(count). "
+        + "-preserve-counts keeps the count."
+    }
+  }
+
+  /// `a, b and c`, with at most five names.
+  private static func listed(_ names: [String], _ conjunction: String) -> String {
+    let shown = names.count > 5 ? names.prefix(4) + ["\(names.count - 4) others"] : names
+    guard shown.count > 1, let last = shown.last else { return shown.joined() }
+    return shown.dropLast().joined(separator: ", ") + " \(conjunction) \(last)"
+  }
+}

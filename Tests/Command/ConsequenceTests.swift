@@ -1,0 +1,114 @@
+import HTTP
+import Testing
+
+@testable import nomad
+
+@Suite struct ConsequenceTests {
+  private static let cedar = "11111111-0000-4000-8000-000000000000"
+  private static let volume = "22222222-0000-4000-8000-000000000000"
+  private static let file = "type = \"host\"\nname = \"pgdata\"\nplugin_id = \"mkdir\"\n"
+  private static let twins = "/v1/volumes?filter=Name == \"pgdata\"&type=host"
+  private static let users =
+    "/v1/jobs?filter=ParentID == \"\" and (any TaskGroups as g { any g.Volumes as _, v { v.Source == \"pgdata\" } })"
+
+  private let pgdata: JSONValue = [
+    "ID": .string(volume), "Name": "pgdata", "NodeID": .string(cedar), "PluginID": "mkdir",
+  ]
+  private let agent = ScriptedAgent(["/v1/node/\(cedar)": ["ID": .string(cedar), "Name": "cedar"]])
+
+  private func json(_ text: String) throws -> JSONValue { try JSONValue(parsing: Array(text.utf8)) }
+
+  /// The node cedar runs the job db. `group` and `ash` are further members of its group and of the other node.
+  private func place(group: String, ash: String) throws {
+    agent.answers["/v1/nodes?prefix=\(Self.cedar)"] = [["ID": .string(Self.cedar)]]
+    agent.answers["/v1/node/\(Self.cedar)/allocations"] = try json(
+      """
+      [{"Name": "db.main[1]", "JobID": "db", "TaskGroup": "main", "DesiredStatus": "run", "ClientStatus": "running",
+        "Job": {"Type": "service", "TaskGroups": [{"Name": "main", \(group)}]}}]
+      """)
+    agent.answers["/v1/nodes"] = try json(#"[{"ID": "a", "Name": "ash", "Status": "ready", \#(ash)}]"#)
+  }
+
+  private static let eligible = #""SchedulingEligibility": "eligible""#
+  private static let withTwin = eligible + #", "HostVolumes": {"pgdata": {}}"#
+  private static func mounts(_ more: String = "") -> String {
+    #""Count": 2, "Volumes": {"v": {"Type": "host", "Source": "pgdata"\#(more)}}"#
+  }
+
+  @Test(arguments: [
+    (mounts(), eligible, "Job db cannot move: its volume pgdata is on cedar"),
+    (mounts(#", "Sticky": true"#), withTwin, "Job db cannot move: its volume pgdata is on cedar"),
+    (mounts(#", "PerAlloc": true"#), withTwin, "its volume pgdata[1] is on cedar"),
+    (mounts(), withTwin, "Job db will get another volume named pgdata, on ash. Its data stays on cedar."),
+    (#""Count": 2"#, #""SchedulingEligibility": "ineligible""#, "no other node takes work"),
+    (#""Constraints": [{"LTarget": "${node.unique.name}", "Operand": "="}]"#, eligible, "a constraint ties it"),
+    (#""Count": 1"#, eligible, "Job db has one instance"),
+  ])
+  func `a drain says first what becomes of a job`(group: String, ash: String, sentence: String) throws {
+    try place(group: group, ash: ash)
+    agent.run("node drain -enable -detach \(Self.cedar)", typed: "n")
+    #expect(agent.errors.contains(sentence) && agent.writes.isEmpty)
+    #expect(agent.run("node drain -enable -detach \(Self.cedar)") == 0)
+    #expect(agent.errors.contains(sentence) && agent.writes.count == 1)
+  }
+
+  @Test func `a drain from which everything can move neither warns nor asks`() throws {
+    try place(group: Self.mounts(#", "ReadOnly": true"#), ash: Self.withTwin)
+    #expect(agent.run("node drain -enable -detach \(Self.cedar)", typed: "n") == 0)
+    #expect(agent.errors.isEmpty && agent.writes.count == 1)
+  }
+
+  @Test func `a second volume of one name is made only after a warning`() {
+    #expect(agent.run("volume create -detach -", input: Self.file, typed: "n") == 0 && agent.errors.isEmpty)
+    agent.answers[Self.twins] = [pgdata]
+    #expect(agent.run("volume create -detach -", input: Self.file, typed: "n") == 1 && agent.writes.isEmpty)
+    #expect(agent.errors.contains("pgdata exists already, on cedar") && agent.errors.contains("-id 22222222"))
+    #expect(agent.run("volume create -detach -yes -", input: Self.file, typed: "n") == 0 && agent.writes.count == 1)
+    agent.answers["/v1/volumes?prefix=pgdata&type=host"] = [pgdata, ["ID": "33", "Name": "pgdata2"]]
+    #expect(agent.run("volume create -detach -id pgdata -", input: Self.file) == 0 && agent.errors.isEmpty)
+  }
+
+  @Test func `a step whose consequences cannot be read says so, and is taken`() {
+    agent.refused = ["/v1/volumes"]
+    #expect(agent.run("volume create -detach -", input: Self.file) == 0 && agent.writes.count == 1)
+    #expect(agent.errors.contains("could not be checked"))
+  }
+
+  @Test func `deleting a volume names the jobs that need it`() {
+    agent.answers["/v1/volume/host/\(Self.volume)"] = pgdata
+    agent.answers[Self.users] = [["ID": "backup"], ["ID": "db"]]
+    #expect(agent.run("volume delete -type host \(Self.volume)", typed: "") == 1 && agent.writes.isEmpty)
+    #expect(agent.errors.contains("the jobs backup and db. Its data is deleted on cedar."))
+    #expect(agent.run("volume delete -type host \(Self.volume)", typed: "y") == 0 && agent.writes.count == 1)
+  }
+
+  @Test func `a revert tells of canaries and counts, and can skip the canaries`() throws {
+    agent.answers["/v1/jobs?per_page=20&prefix=web"] = [["ID": "web", "Namespace": "default"]]
+    agent.answers["/v1/job/web/deployments"] = [["JobVersion": 0, "Status": "failed"]]
+    agent.answers["/v1/job/web/versions"] = try json(
+      """
+      {"Versions": [{"Version": 1, "JobModifyIndex": 7, "TaskGroups": [{"Name": "app", "Count": 4}]},
+        {"ID": "web", "Version": 0, "TaskGroups": [{"Name": "app", "Count": 3, "Update": {"Canary": 1}}]}]}
+      """)
+    agent.run("job revert web 0")
+    for part in ["version 0 failed", "from 4 to 3", "until you run 'nomad job promote web'"] {
+      #expect(agent.errors.contains(part))
+    }
+    agent.run("job revert -skip-canary web 0")
+    let body = try #require(agent.writes.first?.body)
+    #expect(body["Job"]?.rows("TaskGroups").first?["Update"]?["Canary"]?.integer == 0)
+    #expect(body.integer("JobModifyIndex") == 7 && !agent.errors.contains("promote"))
+  }
+
+  @Test func `a file that undoes a scaling says so`() {
+    let file = "job \"web\" {\n group \"app\" {\n count = 3\n task \"t\" {}\n }\n}\n"
+    agent.answers["/v1/job/web/scale"] = ["TaskGroups": ["app": ["Desired": 4, "Events": [["Count": 4]]]]]
+    agent.run("job run -detach -", input: file)
+    #expect(agent.errors.contains("Group app was scaled to 4, and this file sets it to 3"))
+    agent.run("job run -detach -preserve-counts -", input: file)
+    #expect(agent.errors.isEmpty)
+    agent.answers["/v1/job/web/scale"] = ["TaskGroups": ["app": ["Desired": 2, "Events": [["Count": 4]]]]]
+    agent.run("job run -detach -", input: file)
+    #expect(agent.errors.isEmpty)
+  }
+}

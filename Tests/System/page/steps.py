@@ -1,0 +1,171 @@
+"""Steps that can cost a service or its data say so first, in the page's dialogs and in the command alike."""
+import pathlib
+
+from harness import expect, expect_in, wait
+
+from . import looks
+from .cluster import NODE, SERVER, agent, job_file, run, running
+
+VOLUME = 'volume "data" {\n type = "host"\n source = "pgdata"\n}'
+SPECIFICATION = 'type = "host"\nname = "pgdata"\nplugin_id = "mkdir"\nnode_id = "%s"\n'
+TEMPLATE = """template {
+        destination = "local/env"
+        data = "{{ with nomadVar \\"shop/db\\" }}{{ .password }}{{ end }}"
+      }
+      env {"""
+
+
+def nomad(cluster, line, text="", status=0):
+    return cluster.ash.run(pathlib.Path(cluster.program).with_name("nomad"), line.split(), text, status)
+
+
+def names(browser, cluster, folder):
+    """The command takes the names of nodes, volumes, jobs and instances"""
+    node = NODE.replace('"127.0.0.1:4647", "127.0.0.2:4647", "127.0.0.3:4647"', '"127.0.0.41:4647"') % (4000, 4096)
+    server = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, "")
+    ash = cluster.ash = agent(cluster.program, "ash", 41, node + server).start()
+    cluster.cedar = agent(cluster.program, "cedar", 42, node).start()
+    wait("the nodes", lambda: [each["Status"] for each in ash.ask("nodes")] == ["ready"] * 2)
+    ash.await_root_key()
+    expect("Warning" in nomad(cluster, "volume create -", SPECIFICATION % "cedar"), False)
+    run(ash, job_file("db", group=VOLUME))
+    run(ash, job_file("web", count=2, canaries=1))
+    wait("the jobs", lambda: len(running(ash, "db") + running(ash, "web")) == 3)
+    for line in ("node status cedar", "status cedar", "alloc status db", "alloc status -namespace=* db"):
+        expect_in(nomad(cluster, line), "= cedar")
+    expect_in(nomad(cluster, "volume status -type host -node cedar"), "pgdata")
+    expect_in(nomad(cluster, "volume status pgdata"), "Host Path")
+    expect_in(nomad(cluster, "node meta read -node-id cedar"), "All Meta")
+    expect_in(nomad(cluster, "alloc logs web", status=1), "matched 2 allocations", "web.app[0]", "web.app[1]")
+    wait("its output", lambda: "listening" in nomad(cluster, "alloc logs web.app[1]"))
+    expect_in(nomad(cluster, "node status brich", status=1), "No node has this name")
+
+
+def drain_says(browser, cluster, sentence):
+    browser.go("clients")
+    browser.click("cedar")
+    browser.click("Drain")
+    browser.sees(sentence, scope="dialog")
+    expect_in(nomad(cluster, "node drain -enable cedar", "n\n"), sentence, "Canceling")
+
+
+def data(browser, cluster, folder):
+    """A drain, a second volume of one name and a deletion name the job and the data that they touch"""
+    ash = cluster.ash
+    browser.open(ash)
+    drain_says(browser, cluster, "Job db cannot move: its volume pgdata is on cedar.")
+    looks.show(browser, "drain", folder)
+    browser.go("storage")
+    browser.click("New volume")
+    browser.fill("Name", "other")
+    browser.has("dialog .loading, dialog .notice", 0)
+    browser.fill("Name", "pgdata")
+    twin = "A volume named pgdata exists already, on cedar."
+    browser.sees(twin, scope="dialog")
+    browser.click("Cancel")
+    expect_in(nomad(cluster, "volume create -", SPECIFICATION % "ash"), twin)
+    expect_in(nomad(cluster, "volume status -type host pgdata", status=1), "matched multiple")
+    drain_says(browser, cluster, "Job db will get another volume named pgdata, on ash. Its data stays on cedar.")
+    used = running(ash, "db")[0]["NodeID"]
+    spare = next(each["ID"] for each in ash.ask("volumes?type=host") if each["NodeID"] != used)
+    browser.go(f"storage/volumes/dynamic/{spare}@default")
+    browser.sees("db", scope="section[aria-label='Named by']")
+    browser.click("Delete")
+    fate = "What needs it gets the volume of that name on cedar, with other data."
+    browser.sees("named by the job db", fate, scope="dialog")
+    browser.go("")
+    expect_in(nomad(cluster, f"volume delete -type host {spare}"), "named by the job db", fate)
+    return "status of 404"
+
+
+def deployed(server, version):
+    return wait(f"v{version}", lambda: (found := server.ask("job/web/deployment"))["JobVersion"] == version
+                and found["Status"] == "successful")
+
+
+def deploy(cluster, version, memory):
+    run(cluster.ash, job_file("web", count=2, canaries=1, memory=memory))
+    wait("the promotion", lambda: cluster.ash.ask("job/web/deployment")["TaskGroups"]["app"]["HealthyAllocs"] == 1)
+    nomad(cluster, "job promote -detach web")
+    deployed(cluster.ash, version)
+
+
+def going_back(browser, cluster, folder):
+    """A revert says that it waits for canaries, and can do without them"""
+    ash = cluster.ash
+    deployed(ash, 0)
+    deploy(cluster, 1, 128)
+    browser.go("jobs/web@default/versions")
+    browser.click("Revert")
+    browser.sees("go on serving until you promote them", scope="dialog")
+    looks.show(browser, "revert", folder)
+    browser.click("Skip the canaries")
+    browser.confirm("nomad job revert -skip-canary web 0")
+    deployed(ash, 2)
+    nomad(cluster, "job revert -detach -skip-canary web 1")
+    deployed(ash, 3)
+    expect(ash.ask("job/web")["TaskGroups"][0]["Tasks"][0]["Resources"]["MemoryMB"], 128)
+    expect_in(ash.ask("job/web/submission?version=3")["Source"], "canary = 1")
+
+
+def scaling(browser, cluster, folder):
+    """After a scaling the file is marked as out of date, and can be run without undoing that"""
+    ash = cluster.ash
+    browser.go("jobs/web@default/definition")
+    browser.sees("count = 2")
+    expect("was scaled" in browser.text(), False)
+    nomad(cluster, "job scale -detach web 3")
+    deployed(ash, 4)
+    browser.click("Edit")
+    browser.sees("Group app was scaled to 3 instances")
+    browser.click("Plan")
+    browser.sees("has a count of 3 now, and this file sets it to 2")
+    looks.show(browser, "scaled", folder)
+    browser.click("Keep the current counts")
+    browser.sees("nomad job run -preserve-counts")
+    browser.misses("this file sets it")
+    browser.click("Run")
+    wait("the version", lambda: ash.ask("job/web")["Version"] == 5)
+    expect(ash.ask("job/web")["TaskGroups"][0]["Count"], 3)
+    said = nomad(cluster, "job run -detach -", job_file("web", count=2))
+    expect_in(said, "Group app was scaled to 3, and this file sets it to 2")
+    return "status of 404"
+
+
+def secrets(browser, cluster, folder):
+    """Editing a variable shows no value, names the jobs that restart, and takes a .env file"""
+    ash = cluster.ash
+    ash.ask("var/shop/db", {"Items": {"password": "correct horse"}}, "PUT")
+    ash.ask("var/shop/d", {"Items": {"a": "b"}}, "PUT")
+    run(ash, job_file("app").replace("env {", TEMPLATE))
+    browser.go("variables/var/shop/d@default")
+    browser.sees("No template of a job names this path")
+    browser.go("variables/var/shop/db@default")
+    browser.sees("app", scope="section[aria-label='Read by']")
+    browser.click("Edit")
+    browser.sees("Saving restarts the tasks of app", scope="dialog")
+    shown = "return [...document.querySelectorAll('textarea, input')].map(each => each.value).join()"
+    expect("horse" in browser.script(shown) + browser.driver.page_source, False)
+    browser.click("Paste a .env")
+    label = "Lines of a .env file, which replace items of the same key"
+    browser.fill(label, "A=1\nnonsense")
+    browser.click("Save")
+    browser.sees("Line 2 of the .env text", scope="dialog")
+    browser.fill(label, "# mail\nexport HOST=a#b # c\nKEY=\"x\\ny # z\"\r\nEMPTY=\nRAW='a\\n'\n")
+    looks.show(browser, "variable-edit", folder)
+    browser.click("Save")
+    browser.sees("EMPTY", scope="table")
+    expect(ash.ask("var/shop/db")["Items"],
+           {"password": "correct horse", "HOST": "a#b", "KEY": "x\ny # z", "EMPTY": "", "RAW": "a\\n"})
+
+
+def end(browser, cluster, folder):
+    """A drain by name moves what can move"""
+    browser.driver.get("about:blank")
+    nomad(cluster, "node drain -enable -yes -detach cedar")
+    wait("the database to stop", lambda: not running(cluster.ash, "db"))
+    for each in (cluster.ash, cluster.cedar):
+        each.kill()
+
+
+CHECKS = [names, data, going_back, scaling, secrets, end]
