@@ -114,8 +114,7 @@ enum VolumeKind: String, CaseIterable {
       throw ClientError(text: "no volumes with prefix or ID \(prefix.goQuoted) found")
     }
     guard found.count == 1 || (first.text("ID") == prefix && found[1].text("ID") != prefix) else {
-      let subject = isName ? prefix.goQuoted : "Prefix"
-      call.console.error("\(subject) matched multiple \(adjective) volumes\n\n" + table(rows(found, call)))
+      call.console.error("Prefix matched multiple \(adjective) volumes\n\n" + table(rows(found, call)))
       return nil
     }
     var client = client
