@@ -16,6 +16,8 @@ def public_ports(browser, cluster, folder):
     browser.open(both, f"allocations/{allocation}")
     browser.sees("Port db", "Port web", "198.51.100.1", "Public address")
     expect(browser.text().count("Public address"), 1)
+    # Nothing says that either port speaks HTTP.
+    expect(browser.count("main a[href^='http://']"), 0)
     browser.driver.get("about:blank")
     both.ask("job/shop", method="DELETE")
     wait("its end", lambda: both.ask(f"allocation/{allocation}")["ClientStatus"] == "complete")

@@ -54,6 +54,51 @@ def every_page(browser, cluster, folder):
     looks.every_page(browser, cluster, folder)
 
 
+def plain_words(browser, cluster, folder):
+    """Meters, addresses, runs and a node's instances say what is so, and the search finds what has a name"""
+    browser.go("clients")
+    browser.sees("% used, ", "% reserved", scope="table")
+    expect("free" in browser.text("main"), False)
+    run_node = cluster.first.ask(f"job/{cluster.first.ask('jobs?prefix=backup/')[0]['ID']}/allocations")[0]["NodeID"]
+    browser.go(f"clients/{run_node}")
+    browser.sees("metrics.app[0]", "core", "Works as Nomad")
+    expect("backup/" in browser.text("table[aria-label=Instances]"), False)
+    browser.choose("Which instances", "All, with earlier ones")
+    browser.sees("backup/", scope="table[aria-label=Instances]")
+    browser.go("jobs/backup@default")
+    browser.sees("Runs daily at ", ":14 UTC")
+    browser.until(lambda: expect(browser.text("td[data-title='Exit code']").split(), ["1", "1"]))
+    browser.sees(" s", scope="td[data-title=Duration]")
+    browser.go("jobs")
+    browser.sees("1 unplaced", "1 on demand", scope=".details")
+    browser.go("services")
+    browser.has("tbody tr:last-child a.address[href^='http://']", 3)
+    browser.go("jobs/web@default")
+    browser.has("td[data-title=Address] a[href^='http://']", 3)
+    browser.sees("of 512 MB", scope="td[data-title=Memory]")
+    browser.click("Definition")
+    browser.sees("job", "group", scope=".cm-keyword")
+    expect(browser.script("return document.querySelector('pre.code').textContent"),
+           cluster.first.ask("job/web/submission?version=0")["Source"])
+    for text, found in (("jobs/we", "nomad/jobs/web"), ("127.0.0.12", "birch")):
+        browser.click("Search")
+        browser.fill("Search", text)
+        browser.sees(found, scope="#found")
+        browser.click("Close")
+    browser.look("light", 390, 844)
+    browser.click("More")
+    browser.click("Variables")
+    browser.sees("Variables", scope="h1")
+    browser.look()
+    crons = {
+        "*/5 * * * *": "every 5 minutes", "*/7 * * * *": "*/7 * * * *", "@hourly": "every hour at :00",
+        "30 2 * * 1": "every Monday at 02:30 UTC", "0 3 * * 1-5": "0 3 * * 1-5", "0 3 1 * 1": "0 3 1 * 1",
+        "*/5 * * * * * *": "*/5 * * * * * *",
+    }
+    expect(browser.script("return import('/ui/core/format.js').then(m => arguments[0].map(each => m.schedule(each)))",
+                          list(crons)), list(crons.values()))
+
+
 def keyboard(browser, cluster, folder):
     """The keyboard alone finds a job, and promotes its canary"""
     browser.go("")
@@ -88,15 +133,22 @@ def keyboard(browser, cluster, folder):
 def versions(browser, cluster, folder):
     """Versions show their difference and can be gone back to; a deployment can be paused and given up"""
     first = cluster.first
-    browser.click("Versions")
+    browser.click("Releases")
     browser.sees("MemoryMB: 768 → 1024")
     browser.act("Revert", "nomad job revert api 0")
     browser.sees("MemoryMB: 1024 → 768")
     browser.click("Overview", "main")
     identifier = wait("v2", lambda: (found := first.ask("job/api/deployment"))["JobVersion"] == 2 and found["ID"][:8])
-    for label, status in (("Pause", "paused"), ("Resume", "running"), ("Fail", "failed")):
-        browser.act(label, f"nomad deployment {label.lower()} {identifier}")
+    for label, status in (("Pause", "paused"), ("Resume", "running"), ("Fail deployment", "failed")):
+        browser.act(label, f"nomad deployment {label.lower().split()[0]} {identifier}")
         expect(first.ask("job/api/deployment")["Status"], status)
+    browser.click("Releases")
+    browser.sees("Failed", "back to v0", scope=".version:first-of-type header")
+    browser.sees("Deployed", scope=".version:nth-of-type(2) header")
+    browser.click("Revert", ".version:nth-of-type(2)")
+    browser.has("dialog .loading", 0)
+    expect("failed" in browser.text("dialog"), False)
+    browser.click("Cancel")
 
 
 def logs(browser, cluster, folder):
@@ -166,7 +218,7 @@ def runs(browser, cluster, folder):
     browser.act("Run now", "nomad job periodic force backup", verdict("runs-failed"))
     wait("a third run", lambda: len(first.ask("jobs?prefix=backup/")) == 3)
     waiting = first.ask("job/worker/allocations")[0]["ID"][:8]
-    browser.act("Try now", f"nomad alloc restart -all-tasks {waiting}", verdict("crashing"))
+    browser.act("Retry", f"nomad alloc restart -all-tasks {waiting}", verdict("crashing"))
     browser.click("Logs", verdict("crashing"))
     browser.until(lambda: expect(browser.text(".log").count("QUEUE_URL"), 2))
     run(first, job_file("mailer", CRASHES, group='restart { attempts = 0 }\nreschedule { delay = "30m" }'))
@@ -242,13 +294,13 @@ def nodes(browser, cluster, folder):
     browser.act("Drain", f"nomad node drain -enable -deadline=60m {identifier[:8]}")
     browser.sees("Draining", scope=".heading")
     browser.act("Stop drain", f"nomad node drain -disable {identifier[:8]}")
-    browser.act("Disable", f"nomad node eligibility -disable {identifier[:8]}")
-    browser.act("Enable", f"nomad node eligibility -enable {identifier[:8]}")
+    browser.act("Make ineligible", f"nomad node eligibility -disable {identifier[:8]}")
+    browser.act("Make eligible", f"nomad node eligibility -enable {identifier[:8]}")
     expect(cluster.first.ask(f"node/{identifier}")["SchedulingEligibility"], "eligible")
     lost = cluster.node_id("pi")
     browser.go(f"clients/{lost[:8]}")
     browser.act("Forget", f"nomad operator api -X POST /v1/node/{lost}/purge")
-    browser.sees("3 of 3 ready")
+    browser.sees("3 of 3 nodes ready")
 
 
 def variables(browser, cluster, folder):
@@ -393,7 +445,8 @@ def outages(browser, cluster, folder):
     for server in cluster.servers[1:]:
         server.kill()
     browser.sees("server2", "server3", scope=verdict("no-leader"))
-    browser.sees("Out of date", "metrics")
+    browser.sees("Out of date", "metrics", "state unknown", "Was ready")
+    expect("nodes ready" in browser.text(), False)
     looks.show(browser, "no-leader", folder)
     browser.click("web", "table")
     browser.sees("app[0]")
@@ -413,6 +466,7 @@ def outages(browser, cluster, folder):
 
 # Each goes on from the one before, and may return a pattern for the failed requests that it provokes.
 CHECKS = [
-    forming, first_screen, every_page, keyboard, versions, logs, job_actions, runs, running_a_file, allocation, nodes,
-    variables, volumes, hostile, addresses, *([tabs] if os.environ.get("FULL") else []), at_a_client, outages,
+    forming, first_screen, every_page, plain_words, keyboard, versions, logs, job_actions, runs, running_a_file,
+    allocation, nodes, variables, volumes, hostile, addresses, *([tabs] if os.environ.get("FULL") else []),
+    at_a_client, outages,
 ]

@@ -23,7 +23,7 @@ def pages(cluster):
     worker = cluster.first.ask("job/worker/allocations")[0]["ID"]
     return [
         ("overview", "", "QUEUE_URL"), ("jobs", "jobs", "metrics"), ("job", "jobs/api@default", "canary"),
-        ("periodic", "jobs/backup@default", "periodic-"), ("logs", "jobs/web@default/logs", "slow query"),
+        ("periodic", "jobs/backup@default", "Runs daily"), ("logs", "jobs/web@default/logs", "slow query"),
         ("versions", "jobs/api@default/versions", "MemoryMB"),
         ("history", "jobs/database@default/evaluations", "16384"),
         ("definition", "jobs/web@default/definition", "raw_exec"), ("edit", "jobs/web@default/edit", "spread"),

@@ -77,10 +77,14 @@ def large(browser, cluster, folder):
     for number in range(100):
         add_node(server, number)
     server.ask("jobs", small("many", 20000))
-    wait("the plan", lambda: "20,000 allocations" in browser.text(".details"), 300)
+    wait("the plan", lambda: "20,000 instances" in browser.text(".details"), 300)
     delays = [delay(browser, server, f"a{number}") for number in range(5)]
     print(f"    {size} bytes; drawn after {drawn:.0f} ms; a change shows after {statistics.median(delays):.0f} ms")
     browser.tool("Page.removeScriptToEvaluateOnNewDocument", **watch)
+
+    for number in range(10):
+        server.ask("jobs", small(f"z{number}"))
+    browser.until(lambda: expect(browser.text("table[aria-label=Jobs] td:first-child").split()[:2], ["many", "z9"]))
 
     browser.script("performance.clearResourceTimings()")
     for path, text in (("clients", "1–50 of 100"), ("jobs/many@default", "of about 20,000")):

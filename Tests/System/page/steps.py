@@ -159,6 +159,22 @@ def secrets(browser, cluster, folder):
            {"password": "correct horse", "HOST": "a#b", "KEY": "x\ny # z", "EMPTY": "", "RAW": "a\\n"})
 
 
+def search(browser, cluster, folder):
+    """The search finds volumes and images, and a job's page leads to what it uses"""
+    task = {"Name": "t", "Driver": "docker", "Config": {"image": "postgres:15"}}
+    cluster.ash.ask("jobs", {"Job": {"ID": "idle", "TaskGroups": [{"Name": "g", "Count": 0, "Tasks": [task]}]}})
+    for text, found in (("pgd", "pgdata"), ("gres:1", "idle")):
+        browser.click("Search")
+        browser.fill("Search", text)
+        browser.sees(found, scope="#found")
+        browser.click("Close")
+    browser.go("jobs/idle@default/versions")
+    browser.sees("postgres:15", scope=".version .summary")
+    browser.go("jobs/app@default")
+    browser.click("shop/db")
+    browser.sees("password")
+
+
 def end(browser, cluster, folder):
     """A drain by name moves what can move"""
     browser.driver.get("about:blank")
@@ -168,4 +184,4 @@ def end(browser, cluster, folder):
         each.kill()
 
 
-CHECKS = [names, data, going_back, scaling, secrets, end]
+CHECKS = [names, data, going_back, scaling, secrets, search, end]

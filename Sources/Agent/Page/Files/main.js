@@ -6,7 +6,7 @@ import {focusContent, link, parameter, segments} from './core/router.js';
 import {mustSignIn} from './core/session.js';
 import {drawNow, drawWith, redraw, state} from './core/store.js';
 import {signIn, useOneTimeLink} from './pages/account.js';
-import {closeDialog, dialogView} from './parts/dialog.js';
+import {closeDialog, dialogView, openDialog} from './parts/dialog.js';
 import {icon} from './parts/icons.js';
 import {PLACES, openHelp, openSearch} from './parts/keys.js';
 import {restartNotice} from './parts/restart.js';
@@ -34,20 +34,31 @@ function liveness() {
   return overview.Cluster.State === 'forming' ? ['busy', 'Forming'] : ['warn', 'No leader'];
 }
 
+/** A phone's bar has room for five entries, and this is the last. */
+function furtherPlaces(first) {
+  const places = PLACES.filter(place => place.isFurther);
+  const onclick = () => openDialog('More', () => h('.places',
+    places.map(({name, paths}) => anchor(link(paths[0]), icon(name.toLowerCase()), name))));
+  const isCurrent = places.some(({paths}) => paths.includes(first));
+  return h('button.others', {onclick, 'aria-current': isCurrent ? 'true' : null}, icon('more'), h('span', 'More'));
+}
+
 function sidebar() {
   const {overview, agent} = state, first = segments()[0] ?? '', [tone, word] = liveness();
   const label = agent?.Label, rights = overview?.Rights, worst = overview?.Verdicts[0];
   const who = {unchecked: 'Access', unknown: 'Access', anonymous: 'Sign in'}[rights?.Identity ?? 'anonymous'] ??
-    (rights.Name || 'Token');
+    (rights.Name === 'Bootstrap Token' ? 'Management token' : rights.Name || 'Token');
   return h('header.sidebar',
     h('a.brand', {href: link()}, h('img', {src: link('icon.svg'), alt: ''}), 'nomadd'),
     label?.Text && h('span.label', {style: {'background-color': label.BackgroundColor, color: label.TextColor}},
       label.Text),
     h('button.find', {onclick: openSearch, 'aria-label': 'Search'}, icon('search'), h('span', 'Search'), h('kbd', '/')),
-    h('nav', {'aria-label': 'Main'}, PLACES.map(({name, paths}) =>
-      h('a', {href: link(paths[0]), 'aria-current': paths.includes(first) ? 'page' : null},
+    h('nav', {'aria-label': 'Main'}, PLACES.map(({name, paths, isFurther}) =>
+      h('a', {href: link(paths[0]), class: isFurther && 'further',
+        'aria-current': paths.includes(first) ? 'page' : null},
         icon(name.toLowerCase()), h('span', name), name === 'Overview' && worst &&
-          tag([number(overview.Totals.Verdicts), spoken(' problems')], TONES[worst.Severity])))),
+          tag([number(overview.Totals.Verdicts), spoken(' problems')], TONES[worst.Severity]))),
+    furtherPlaces(first)),
     h('a.who', {href: link('settings/tokens')}, icon('person'), h('span', who)),
     h('.foot',
       h('span.live', {class: tone, role: 'status', title: agent && `Served by ${agent.Agent}`}, word),

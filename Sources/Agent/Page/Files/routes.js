@@ -34,9 +34,9 @@ const redirect = place => (...names) => {
   queueMicrotask(() => go(address, true));
 };
 
-/** An evaluation or a deployment is a line in its job's history. */
+/** An evaluation or a deployment is a line on a page of its job. */
 const toHistory = kind => id => loaded(load(path`${kind}/${id}`),
-  redirect(found => jobLink({ID: found.JobID, Namespace: found.Namespace}, 'evaluations')));
+  redirect(found => jobLink({ID: found.JobID, Namespace: found.Namespace}, `${kind}s`)));
 
 function shellAddress(job, group, task) {
   const allocation = parameter('allocation');

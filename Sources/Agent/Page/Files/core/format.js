@@ -50,6 +50,34 @@ export function relative(time) {
   return age < 60000 ? 'just now' : `${duration(age)} ago`;
 }
 
+/** The day and the time in this browser's zone: "Mar 3, 14:05:09". */
+export const moment = time =>
+  `${new Date(instant(time)).toLocaleDateString('en', {month: 'short', day: 'numeric'})}, ${clock(time)}`;
+
+const DAYS = ['Sunday', 'Monday', 'Tuesday', 'Wednesday', 'Thursday', 'Friday', 'Saturday', 'Sunday'];
+const SHORTHANDS = {'@hourly': '0 * * * *', '@daily': '0 0 * * *', '@weekly': '0 0 * * 0', '@monthly': '0 0 1 * *'};
+
+/** The usual forms of a cron expression in words. Any other is returned as it is. */
+export function schedule(cron, zone) {
+  const fields = (SHORTHANDS[cron] ?? cron).trim().split(/\s+/), [minute, hour, day, month, weekday] = fields;
+  if (fields.length !== 5 || month !== '*') return cron;
+  const isNumber = text => /^\d+$/.test(text), isDaily = day === '*' && weekday === '*';
+  // A step that does not divide the hour or the day leaves a shorter gap at its end.
+  const step = (text, whole) =>
+    text === '*' ? 1 : /^\*\/\d+$/.test(text) && whole % text.slice(2) === 0 && +text.slice(2);
+  const every = (count, unit) => `every ${count > 1 ? plural(count, unit) : unit}`;
+  if (isDaily && hour === '*' && step(minute, 60)) return every(step(minute, 60), 'minute');
+  if (!isNumber(minute)) return cron;
+  if (isDaily && step(hour, 24)) return `${every(step(hour, 24), 'hour')} at :${minute.padStart(2, 0)}`;
+  const days = isDaily ? 'daily' : day === '*' ? DAYS[weekday] && `every ${DAYS[weekday]}`
+    : weekday === '*' && isNumber(day) && `on day ${day} of each month`;
+  return days && isNumber(hour) ? `${days} at ${hour.padStart(2, 0)}:${minute.padStart(2, 0)} ${zone || 'UTC'}` : cron;
+}
+
+/** "web.app[1]", or "web[1]" where the group is named as its job. */
+export const instanceName = ({Name, JobID, TaskGroup}) =>
+  JobID && TaskGroup === JobID ? Name.slice(JobID.length + 1) : Name;
+
 export const clock = time => new Date(instant(time)).toTimeString().slice(0, 8);
 
 /** A command line that a shell reads as these words. Absent words are left out. */

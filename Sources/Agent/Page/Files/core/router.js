@@ -20,6 +20,9 @@ export const jobLink = ({ID, Namespace}, tab = '', parameters) =>
 export const allocationLink = (id, tab = '', parameters) =>
   link(path`allocations/${id}` + (tab && `/${tab}`), parameters);
 export const nodeLink = id => link(path`clients/${id}`);
+export const serviceLink = (name, namespace) => link(path`services/${name}@${namespace}`);
+export const variableLink = ({Path, Namespace}) => link(`variables/var/${joined(Path.split('/'))}@${Namespace}`);
+export const volumeLink = ({ID, Namespace}) => link(path`storage/volumes/dynamic/${ID}@${Namespace}`);
 
 function decoded(text) {
   try {

@@ -13,6 +13,12 @@ export function has({namespace, any, node}) {
     ([name, granted]) => (namespace === '*' || name === namespace) && any.some(each => granted.includes(each)));
 }
 
+/** Whether the lists may lack what the token may not see. */
+export const isLimited = () => state.overview.Rights.Identity !== 'unchecked' && !state.overview.Rights.IsManagement;
+
+/** Qualifies a count such as "3 services" for a token that may not see everything. */
+export const visible = text => isLimited() ? `${text} that your token may see` : text;
+
 /** Why something with this need cannot be done now, or ''. */
 export function obstacle(need) {
   const {overview, agent, connection} = state;

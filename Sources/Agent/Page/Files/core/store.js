@@ -61,6 +61,17 @@ export function keep(key, make) {
   return kept.get(key);
 }
 
+/** A field's text as it was when typing last paused, for searches that are work for the servers. */
+export function settled(name, typed) {
+  const search = keep(`settled ${name}`, () => ({typed, text: typed}));
+  if (search.typed !== typed) {
+    search.typed = typed;
+    clearTimeout(search.timer);
+    search.timer = setTimeout(() => change(search, {text: typed}), 300);
+  }
+  return search.text;
+}
+
 /** Says something briefly, to screen readers too. */
 export function toast(text, tone = 'good') {
   const shown = state.toast = {text, tone};

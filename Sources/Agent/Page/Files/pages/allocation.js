@@ -1,7 +1,7 @@
 // One allocation: its tasks with their events and usage, its checks, logs, files and a shell.
 import {call, every, load, request, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {byName, bytes, clock, instant, megabytes, megahertz, number, short} from '../core/format.js';
+import {byName, bytes, clock, instanceName, instant, megabytes, megahertz, number, short} from '../core/format.js';
 import {jobStamp} from '../core/live.js';
 import {allocationLink, jobLink, joined, link, nodeLink, parameter, path, withQuery} from '../core/router.js';
 import {keep, state, toast} from '../core/store.js';
@@ -10,7 +10,7 @@ import {actionButton} from '../parts/dialog.js';
 import {icon} from '../parts/icons.js';
 import {allocationState, hasEnded, taskState} from '../parts/instances.js';
 import {logView} from '../parts/logs.js';
-import {addressLink} from '../parts/rows.js';
+import {portView} from '../parts/rows.js';
 import {shellView} from '../parts/shell.js';
 import {verdictList} from '../parts/verdicts.js';
 import {anchor, button, code, command, download, empty, facts, heading, loaded, quiet, section, status, table, tabs,
@@ -63,10 +63,8 @@ function summary(allocation) {
   const {ID, Namespace, PreviousAllocation, NextAllocation, TaskStates} = allocation;
   const usage = ofClient(allocation, 'stats'), checks = Object.values(ofClient(allocation, 'checks') ?? {});
   const other = id => id && anchor(allocationLink(id), h('code', short(id)));
-  const ports = (allocation.AllocatedResources?.Shared?.Ports ?? []).map(({Label, HostIP, Value}) => [
-    `Port ${Label}`,
-    [addressLink(`${HostIP.includes(':') ? `[${HostIP}]` : HostIP}:${Value}`), exposure(allocation, HostIP)],
-  ]);
+  const ports = (allocation.AllocatedResources?.Shared?.Ports ?? []).map(port =>
+    [`Port ${port.Label}`, [portView(allocation, port), exposure(allocation, port.HostIP)]]);
   const more = [
     ...ports, ['Replaces', other(PreviousAllocation)], ['Replaced by', other(NextAllocation)],
     ['Why it stops', allocation.DesiredStatus !== 'run' && allocation.DesiredDescription],
@@ -81,7 +79,7 @@ function summary(allocation) {
     ])),
     Object.entries(TaskStates ?? {}).map(
       ([name, task]) => taskView(allocation, name, task, usage?.Tasks?.[name]?.ResourceUsage)),
-    !TaskStates && empty('No task has begun', h('p', 'The node has not reported on this allocation yet.')),
+    !TaskStates && empty('No task has begun', h('p', 'The node has not reported on this instance yet.')),
     command(actions.nomad({Namespace}, 'alloc status', short(ID))),
   ];
 }
@@ -123,7 +121,7 @@ async function find(id) {
     const prefix = id.replaceAll('-', '').length % 2 ? id.slice(0, -1) : id;
     const found = (await call(withQuery('allocations', {prefix, namespace: '*', per_page: 20, task_states: 'false'})))
       .filter(each => each.ID.startsWith(id));
-    const message = `${found.length ? 'More than one' : 'No'} allocation begins with ${id}.`;
+    const message = `${found.length ? 'More than one' : 'No'} instance has an ID that begins with ${id}.`;
     if (found.length !== 1) throw Object.assign(new Error(message), {status: 404});
     id = found[0].ID;
   }
@@ -133,7 +131,7 @@ async function find(id) {
 export function allocation(id, part = '', ...rest) {
   const known = keep(`job of ${id}`, () => ({}));
   const result = load(path`allocation/${id}`, known.job ? jobStamp(known.job) : '', () => find(id));
-  if (!result.data) return [heading({title: `Allocation ${short(id)}`}), loaded(result)];
+  if (!result.data) return [heading({title: `Instance ${short(id)}`}), loaded(result)];
   const found = result.data, job = known.job = jobOf(found), tasks = Object.keys(found.TaskStates ?? {});
   const views = {
     '': ['Overview', () => summary(found)],
@@ -144,10 +142,10 @@ export function allocation(id, part = '', ...rest) {
   const current = Object.hasOwn(views, part) ? part : '';
   return [
     heading({
-      title: found.Name, trail: [['Jobs', link('jobs')], [job.ID, jobLink(job)]],
+      title: instanceName(found), trail: [['Jobs', link('jobs')], [job.ID, jobLink(job)]],
       badge: [status(...allocationState(found)), found.DeploymentStatus?.Canary && tag('canary', 'busy')],
       details: [
-        h('code', short(found.ID)), ['On ', anchor(nodeLink(found.NodeID), found.NodeName)],
+        ['Allocation ', h('code', short(found.ID))], ['On ', anchor(nodeLink(found.NodeID), found.NodeName)],
         found.Job && `v${found.Job.Version}`, ['Created ', when(found.CreateTime)],
       ],
       actions: !hasEnded(found) &&

@@ -1,10 +1,10 @@
-// A job: its problems, deployment, groups and instances; its logs, versions, history and definition.
+// A job: its problems, deployment, groups and instances; its logs, releases and definition.
 import {load, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {capital, instant, megabytes, megahertz, now, number, plural, relative, short, sum}
-  from '../core/format.js';
+import {capital, duration, instant, listed, megabytes, megahertz, moment, now, number, plural, relative, schedule,
+  short, sum} from '../core/format.js';
 import {jobRow, jobStamp} from '../core/live.js';
-import {jobLink, link, parameter, path, qualified, setParameters} from '../core/router.js';
+import {jobLink, link, parameter, path, qualified, serviceLink, setParameters, variableLink} from '../core/router.js';
 import {lack} from '../core/session.js';
 import {state} from '../core/store.js';
 import * as actions from '../parts/actions.js';
@@ -13,9 +13,9 @@ import {actionButton} from '../parts/dialog.js';
 import {diffView} from '../parts/diff.js';
 import {instanceSection} from '../parts/instances.js';
 import {logView} from '../parts/logs.js';
-import {addressLink, jobStatus, runningOf} from '../parts/rows.js';
+import {jobStatus} from '../parts/rows.js';
 import {verdictList} from '../parts/verdicts.js';
-import {anchor, button, code, command, download, empty, filterChoice, guarded, heading, loaded, notice, quiet,
+import {anchor, button, code, command, download, empty, facts, filterChoice, guarded, heading, loaded, notice, quiet,
   section, squares, status, table, tabs, tag, toggle, when} from '../parts/widgets.js';
 
 const read = (job, rest, parameters, stamp = jobStamp(job)) =>
@@ -37,10 +37,12 @@ function deploymentView(deployment, offered) {
   const controls = [
     hasCanaries && actions.promoteDeployment, isPaused ? actions.resumeDeployment : actions.pauseDeployment,
     actions.failDeployment,
-  ].filter(Boolean).map(make => make(deployment)).filter(action => !offered.includes(action.label.toLowerCase()))
+  ].filter(Boolean).map(make => make(deployment)).filter(action => !offered.includes(action.kind))
     .map(action => actionButton(action));
   return section(`Deployment of v${deployment.JobVersion}`, controls, h('.card.deployment',
-    h('p', plainStatus(deployment.Status), quiet(deployment.StatusDescription)),
+    h('p', plainStatus(deployment.Status),
+      isTelling(deployment.StatusDescription) &&
+        quiet(deployment.StatusDescription.replace(/^Deployment is running (but )?/, ''))),
     groups.map(([name, group]) => {
       const {DesiredTotal, DesiredCanaries, PlacedAllocs, HealthyAllocs: good, UnhealthyAllocs: bad} = group;
       const deadline = group.RequireProgressBy;
@@ -66,12 +68,44 @@ function groupTable(job) {
   ], {key: group => group.Name});
 }
 
-const runTable = job => table('Runs', runsOf(job), [
-  {title: 'Run', cell: run => anchor(jobLink(run), run.ID.slice(job.ID.length + 1))},
+/** How long a run took and how its tasks ended, from its allocations. */
+function runOutcome(run) {
+  const stamp = run.State === 'complete' ? run.State : jobStamp(run);
+  const tasks = (read(run, '/allocations', {}, stamp).data ?? []).flatMap(each => Object.values(each.TaskStates ?? {}))
+    .filter(task => instant(task.StartedAt ?? 0) > 0);
+  if (!tasks.length) return {};
+  const end = tasks.every(task => task.State === 'dead')
+    ? Math.max(...tasks.map(task => instant(task.FinishedAt))) : now();
+  const exits = tasks.map(task => task.Events?.findLast(event => event.Type === 'Terminated')).filter(Boolean)
+    .sort((a, b) => b.Time - a.Time);
+  const exit = run.State === 'failing' && exits.find(event => event.ExitCode) || exits[0];
+  return {took: duration(end - Math.min(...tasks.map(task => instant(task.StartedAt)))), code: exit?.ExitCode};
+}
+
+const runTable = job => table('Runs', runsOf(job).map(run => ({...run, ...runOutcome(run)})), [
+  {title: 'Run', cell: run => [anchor(jobLink(run), moment(run.At)), h('small', when(run.At))]},
   {title: 'State', cell: jobStatus},
-  {title: 'Began', cell: run => when(run.At)},
+  {title: 'Duration', class: 'number', cell: run => run.took},
+  {title: 'Exit code', class: 'number', cell: run => run.code},
   {title: '', class: 'end', cell: run => h('a.more', {href: jobLink(run, 'logs')}, 'Logs')},
 ], {none: 'No runs yet'});
+
+/** What the job offers and what it needs, as far as its definition spells that out. */
+function relations(job) {
+  const {Namespace} = job, tasks = job.TaskGroups.flatMap(group => group.Tasks);
+  const links = (names, address) => names.length > 0 && [...new Set(names)].slice(0, 20)
+    .map(name => h('a.address', {href: address(name)}, name));
+  const named = verb => tasks.flatMap(task => task.Templates ?? []).flatMap(template =>
+    [...template.EmbeddedTmpl.matchAll(new RegExp(`\\b${verb} +"([\\w~/-]+)"`, 'g'))].map(match => match[1]));
+  const volumes = job.TaskGroups.flatMap(group => Object.values(group.Volumes ?? {})).map(each => each.Source);
+  const list = [
+    ['Services', links((jobRow(job)?.Services ?? []).map(each => each.Name), name => serviceLink(name, Namespace))],
+    ['Uses services', links(named('nomadService'), name => serviceLink(name, Namespace))],
+    ['Uses variables', links(named('nomadVar'), Path => variableLink({Path, Namespace}))],
+    ['Uses volumes', links(volumes, search => link('storage', {search}))],
+  ];
+  return list.some(([, value]) => value) && facts(list);
+}
 
 /** The count has those that have ended too: a stopped job wants none, and may still have thousands. */
 const instances = job => loaded(read(job, '/summary'), ({Summary}) => instanceSection('Instances', {
@@ -87,6 +121,7 @@ function summary(job) {
     verdictList(verdicts),
     deployment && !['successful', 'failed', 'cancelled'].includes(deployment.Status) &&
       deploymentView(deployment, verdicts.flatMap(each => each.Actions.map(action => action.Kind))),
+    relations(job),
     section('Groups', null, groupTable(job)),
     isParent(job) ? section('Latest runs', null, runTable(job)) : instances(job),
     command(actions.nomad(job, 'job status', actions.operand(job.ID))),
@@ -98,7 +133,7 @@ function logs(job) {
   if (!isParent(job)) return logView(job, {tasks});
   const runs = runsOf(job);
   if (!runs.length) return empty('No runs yet');
-  const options = runs.map((run, index) => [index ? run.ID : '', `${index ? 'Run' : 'Latest'}, ${relative(run.At)}`]);
+  const options = runs.map((run, index) => [index ? run.ID : '', `${index ? 'Run' : 'Latest'}, ${moment(run.At)}`]);
   return logView(runs.find(run => run.ID === parameter('run')) ?? runs[0],
     {tasks, controls: filterChoice('Run', 'run', options)});
 }
@@ -106,36 +141,82 @@ function logs(job) {
 /** Who has submitted a version; empty without ACLs. Nomad's servers keep only the accessor of the token. */
 const author = version => version.SubmittedBy || (version.NomadTokenID ? `token ${short(version.NomadTokenID)}` : '');
 
-const versions = job => loaded(read(job, '/versions', {diffs: true}), ({Versions, Diffs}) => [
-  Versions.map((each, index) => h('article.card.version', {
-    key: each.Version, class: parameter('version') === String(each.Version) && 'chosen',
-  },
-  h('header', h('h2', `v${each.Version}`), each.Version === job.Version && tag('current', 'busy'),
-    each.Stable && tag('stable', 'good'), each.Stop && tag('stopped'), each.VersionTag && tag(each.VersionTag.Name),
-    quiet(when(each.SubmitTime)), author(each) !== '' && quiet(`by ${author(each)}`),
-    h('.actions', each.Version !== job.Version && actionButton(actions.revertJob(job, each.Version)))),
-  Diffs?.[index] ? diffView(Diffs[index]) : h('p.diff.quiet', 'The oldest version that is kept.'))),
-  command(actions.nomad(job, 'job history', '-p', actions.operand(job.ID))),
-]);
+/** The members that differ between a version and one that goes back to it. */
+const BOOKKEEPING = [
+  'Version', 'Stable', 'Status', 'StatusDescription', 'SubmitTime', 'SubmittedBy', 'NomadTokenID', 'VersionTag',
+  'CreateIndex', 'ModifyIndex', 'JobModifyIndex',
+];
+const contents = new WeakMap();
 
-/** Deployments and evaluations in one list, the newest first. */
-function history(job) {
-  const deployments = (read(job, '/deployments').data ?? []).map(each => ({
-    ...each, what: `Deployment of v${each.JobVersion}`, text: each.StatusDescription,
-  }));
-  return loaded(read(job, '/evaluations'), list => {
-    const evaluations = (list ?? []).map(each => {
-      const failures = Object.entries(each.FailedTGAllocs ?? {})
-        .map(([group, metrics]) => `${group}: ${metrics.Reason ?? 'not placed'}`);
-      return {...each, what: `Evaluation: ${each.TriggeredBy}`, text: failures.join('\n') || each.StatusDescription};
-    });
-    return table('History', [...deployments, ...evaluations].sort((a, b) => b.CreateIndex - a.CreateIndex), [
-      {title: 'What', cell: each => h('span.count', each.what, h('small.mono', short(each.ID)))},
-      {title: 'State', cell: each => plainStatus(each.Status)},
-      {title: 'Outcome', class: 'text', cell: each => each.text},
-      {title: 'When', class: 'end', cell: each => when(each.CreateTime)},
-    ]);
-  });
+function content(version) {
+  if (!contents.has(version)) {
+    contents.set(version, JSON.stringify(Object.entries(version).filter(([name]) => !BOOKKEEPING.includes(name))));
+  }
+  return contents.get(version);
+}
+
+const OUTCOMES = {successful: 'Deployed', cancelled: 'Superseded', running: 'Deploying'};
+/** The servers' descriptions that only repeat the status. */
+const isTelling = text => !/^Deployment (is (running|paused)|completed successfully)$|^Cancelled /.test(text);
+
+/** A version with what became of its deployment. `earlier` are the versions before it, the newest first. */
+function release(job, version, deployment, earlier, diff) {
+  const {Version, Stop, Stable, VersionTag} = version;
+  const images = new Set(version.TaskGroups.flatMap(group => group.Tasks.map(task => task.Config?.image)));
+  // A job that is stopped and started equals its former self too.
+  const same = !Stop && !earlier[0]?.Stop && earlier.find(each => content(each) === content(version));
+  return h('article.card.version', {key: Version, class: parameter('version') === String(Version) && 'chosen'},
+    h('header', h('h2', `v${Version}`), Version === job.Version && tag('current', 'busy'),
+      deployment ? status(STATUS_TONES[deployment.Status] ?? 'idle',
+        OUTCOMES[deployment.Status] ?? capital(deployment.Status)) : Stable && tag('stable', 'good'),
+      Stop && tag('stopped'), same && tag(`back to v${same.Version}`), VersionTag && tag(VersionTag.Name),
+      quiet(when(version.SubmitTime)), author(version) !== '' && quiet(`by ${author(version)}`),
+      h('.actions', Version !== job.Version && actionButton(actions.revertJob(job, Version)))),
+    h('p.summary', [...images].map(image => image && h('code', String(image))),
+      deployment && isTelling(deployment.StatusDescription) && quiet(deployment.StatusDescription)),
+    diff ? diffView(diff) : h('p.diff.quiet', 'The oldest version that is kept.'));
+}
+
+const evaluations = job => loaded(read(job, '/evaluations'), list =>
+  table('Evaluations', [...list ?? []].sort((a, b) => b.CreateIndex - a.CreateIndex), [
+    {title: 'Cause', cell: each => h('span.count', each.TriggeredBy, h('small.mono', short(each.ID)))},
+    {title: 'State', cell: each => plainStatus(each.Status)},
+    {title: 'Outcome', class: 'text', cell: each => Object.entries(each.FailedTGAllocs ?? {})
+      .map(([group, metrics]) => `${group}: ${metrics.Reason ?? 'not placed'}`).join('\n') || each.StatusDescription},
+    {title: 'When', class: 'end', cell: each => when(each.CreateTime)},
+  ], {none: 'No evaluations'}));
+
+function releases(job, part) {
+  const deployments = [...read(job, '/deployments').data ?? []].sort((a, b) => b.CreateIndex - a.CreateIndex);
+  const isDiary = part === 'evaluations';
+  return [
+    isDiary ? evaluations(job) : loaded(read(job, '/versions', {diffs: true}), ({Versions, Diffs}) =>
+      Versions.map((version, index) => release(job, version,
+        deployments.find(each => each.JobVersion === version.Version), Versions.slice(index + 1), Diffs?.[index]))),
+    h('p', h('a.more', {href: jobLink(job, isDiary ? 'versions' : 'evaluations')},
+      isDiary ? 'Back to the releases' : 'The scheduler’s evaluations')),
+    command(actions.nomad(job, ...isDiary ? ['job status', '-evals'] : ['job history', '-p'], actions.operand(job.ID))),
+  ];
+}
+
+/** Comments, texts, numbers and the names of blocks, in the order of `TOKENS`. */
+const TOKEN = new RegExp([
+  /((?:#|\/\/).*)/, /("(?:[^\\"\n]|\\.)*"?|<<-?\w+\n[^]*?(?:\n *[A-Z]+$|$(?![^])))/, /\b(\d[\d.]*|true|false|null)\b/,
+  /^( *[\w-]+)(?= [{"])/,
+].map(part => part.source).join('|'), 'gm');
+const TOKENS = ['cm-comment', 'cm-string', 'cm-number', 'cm-keyword'];
+/** A longer file is shown without colours. */
+const COLOURED_CHARACTERS = 50000;
+
+function coloured(text) {
+  if (text.length > COLOURED_CHARACTERS) return text;
+  const pieces = [];
+  let end = 0;
+  for (const match of text.matchAll(TOKEN)) {
+    pieces.push(text.slice(end, match.index), h('span', {class: TOKENS[match.slice(1).findIndex(Boolean)]}, match[0]));
+    end = match.index + match[0].length;
+  }
+  return [pieces, text.slice(end)];
 }
 
 function definition(job) {
@@ -150,7 +231,7 @@ function definition(job) {
           : quiet('This version was not made from a file.'),
         h('.actions', button(() => download(`${job.ID}.${isJSON ? 'json' : 'nomad.hcl'}`, text), 'Download'))),
       !isJSON && remark && notice('warn', remark),
-      code('Definition', text),
+      code('Definition', coloured(text)),
       command(actions.nomad(job, 'job inspect', !isJSON && '-hcl', actions.operand(job.ID))),
     ];
   });
@@ -167,6 +248,14 @@ function buttons(job) {
   ];
 }
 
+const running = ({Running, Wanted}) => `${number(Math.min(Running, Wanted))} of ${number(Wanted)} running` +
+  (Running > Wanted ? `, and ${number(Running - Wanted)} extra` : '');
+
+function timetable({Specs, Spec, TimeZone}) {
+  const crons = Specs?.length ? Specs : [Spec];
+  return h('span', {title: crons.join(', ')}, `Runs ${listed(crons.map(cron => schedule(cron, TimeZone)))}`);
+}
+
 function top(job) {
   const row = jobRow(job), own = row?.ID === job.ID ? row : runsOf(job).find(run => run.ID === job.ID);
   const parent = job.ParentID ? [[job.ParentID, jobLink({ID: job.ParentID, Namespace: job.Namespace})]] : [];
@@ -176,18 +265,17 @@ function top(job) {
     details: [
       job.Name !== job.ID && job.Name, capital(job.Type), job.Namespace !== 'default' && `Namespace ${job.Namespace}`,
       [`v${job.Version}, `, when(job.SubmitTime)],
-      !isParent(job) && own?.Wanted > 0 && `${runningOf(own, ' of ')} running`,
-      job.Periodic && h('code', job.Periodic.Specs?.join(', ') || job.Periodic.Spec),
+      !isParent(job) && own?.Wanted > 0 && running(own),
+      job.Periodic && timetable(job.Periodic),
       own?.NextAt > 0 && ['Next run ', when(own.NextAt)],
-      ...(own?.Services ?? []).slice(0, 3).map(service => addressLink(service.Address)),
     ],
   });
 }
 
 /** Each is `[title, view, segments that lead to it]`. Nomad's other parts of a job are on the first. */
 const TABS = [
-  ['Overview', summary, ['']], ['Logs', logs, ['logs']], ['Versions', versions, ['versions']],
-  ['History', history, ['evaluations', 'deployments']], ['Definition', definition, ['definition']],
+  ['Overview', summary, ['']], ['Logs', logs, ['logs']],
+  ['Releases', releases, ['versions', 'evaluations', 'deployments']], ['Definition', definition, ['definition']],
 ];
 
 export function job(name, part = '') {
@@ -197,6 +285,6 @@ export function job(name, part = '') {
   return [
     top(result.data),
     tabs(TABS.map(tab => [tab[0], jobLink(result.data, tab[2][0]), tab === current])),
-    h('.stack', {key: current[0]}, current[1](result.data)),
+    h('.stack', {key: current[0]}, current[1](result.data, part)),
   ];
 }

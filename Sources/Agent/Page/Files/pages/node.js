@@ -1,7 +1,7 @@
 // One node: its resources over the last quarter of an hour, its allocations, drivers, events and attributes.
 import {every, load} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {byName, short} from '../core/format.js';
+import {byName, megahertz, plural, short} from '../core/format.js';
 import {nodeRow} from '../core/live.js';
 import {link, path, withQuery} from '../core/router.js';
 import {state} from '../core/store.js';
@@ -15,6 +15,13 @@ import {command, empty, heading, loaded, section, status, table, when} from '../
 /** A chart spans what there is, but at least this, so that a new node's line is not a dot. */
 const SHORTEST_SPAN = 60000;
 
+/** The resources, with the processor in cores if the node says how many it has. */
+function resources(node) {
+  const {'cpu.numcores': cores, 'cpu.totalcompute': all} = node?.Attributes ?? {};
+  const inCores = amount => plural(Number((amount * cores / all).toFixed(amount * cores < all ? 2 : 1)), 'core');
+  return RESOURCES.map(([title, name, format]) => [title, name, name === 'CPU' && cores * all > 0 ? inCores : format]);
+}
+
 function chart(row, samples, [title, name, format]) {
   const used = row.Used?.[name] ?? samples.at(-1)?.[name];
   const peak = Math.max(0, ...samples.map(sample => sample[name])), top = Math.max(row.Total[name], peak, 1);
@@ -24,9 +31,10 @@ function chart(row, samples, [title, name, format]) {
   const figure = (kind, amount, name = kind) => amount !== undefined &&
     h('div', h('dt', h('i', {class: kind}), name), h('dd', format(amount)));
   return h('.card.tile',
-    h('h2', title, h('small', format(row.Total[name]))),
+    h('h2', title, h('small', format(row.Total[name]),
+      name === 'CPU' && format !== megahertz && `, ${megahertz(row.Total.CPU)}`)),
     h('dl.legend.figures',
-      figure('used', used), figure('reserved', row.Reserved[name]), figure('free', row.Free[name], 'free for jobs')),
+      figure('used', used), figure('reserved', row.Reserved[name]), figure('free', row.Free[name], 'not reserved')),
     h('svg.chart', {
       viewBox: '0 0 100 100', preserveAspectRatio: 'none', role: 'img',
       'aria-label': samples.length ? `${title} in use, at most ${format(peak)} of late` : `No history of ${title}`,
@@ -74,19 +82,20 @@ export function node(id) {
     return [heading({title: `Node ${short(id)}`, trail}),
       empty('Not found', h('p', 'There is no such node, or your token lacks node:read.'))];
   }
-  const isUp = row.Status === 'ready';
+  const isUp = row.Status === 'ready', whole = load(path`node/${row.ID}`, row.Index);
   const samples = isUp && load(withQuery('client/usage', {node_id: row.ID}), every(5)).data || [];
   return [
     heading({title: row.Name, trail, badge: nodeStatus(row), actions: buttons(row), details: [
-      h('code', short(row.ID)), row.Address, `Datacenter ${row.Datacenter}`, `Pool ${row.Pool}`, row.Version,
+      h('code', short(row.ID)), row.Address, `Datacenter ${row.Datacenter}`, `Pool ${row.Pool}`,
+      row.Version && `Works as Nomad ${row.Version}`,
     ]}),
     verdictList(state.overview.Verdicts.filter(verdict => verdict.NodeID === row.ID && !verdict.JobID)),
-    isUp && h('.tiles', RESOURCES.map(resource => chart(row, samples, resource))),
-    instanceSection('Allocations', {
+    isUp && h('.tiles', resources(whole.data).map(resource => chart(row, samples, resource))),
+    instanceSection('Instances', {
       member: 'NodeID', value: row.ID, namespace: '*', stamp: row.Index, count: row.Allocations,
       path: path`node/${row.ID}/allocations`,
     }),
-    loaded(load(path`node/${row.ID}`, row.Index), details),
+    loaded(whole, details),
     command(actions.nomad({}, 'node status', short(row.ID))),
   ];
 }

@@ -2,20 +2,35 @@
 import {h} from '../core/dom.js';
 import {capital, number, plural, sum} from '../core/format.js';
 import {allocationLink, jobLink, link, nodeLink, parameter} from '../core/router.js';
-import {has, lack} from '../core/session.js';
+import {capability, has, isLimited, lack, visible} from '../core/session.js';
 import {state} from '../core/store.js';
 import {toPlan} from '../parts/actions.js';
 import {icon} from '../parts/icons.js';
-import {JOB_TONES, RESOURCES, jobKind, jobTable, legend, meter, nodeTable} from '../parts/rows.js';
+import {RESOURCES, jobKind, jobState, jobTable, legend, meter, nodeTable, urgency} from '../parts/rows.js';
 import {TONES, verdictList} from '../parts/verdicts.js';
-import {anchor, empty, filterChoice, filterField, filtered, guarded, heading, linkButton, notice, section, spoken,
-  tag, when} from '../parts/widgets.js';
+import {anchor, empty, filterChoice, filterField, filtered, guarded, heading, hidden, linkButton, notice, section,
+  spoken, tag, when} from '../parts/widgets.js';
 
 const runButton = () =>
   guarded(lack(toPlan({Namespace: '*'})), {class: 'primary', href: link('jobs/run')}, icon('plus'), 'Run a job');
 
-const noJobs = () => empty('No jobs yet', h('p', 'Paste a job file, or begin with a small one that says hello.'),
-  linkButton(link('jobs/run', {sample: true}), 'Try the sample job'));
+function noJobs() {
+  if (!has(capability({Namespace: '*'}, 'list-jobs', 'read-job'))) return hidden('list-jobs');
+  return empty(isLimited() ? visible('No jobs') : 'No jobs yet',
+    h('p', 'Paste a job file, or begin with a small one that says hello.'),
+    linkButton(link('jobs/run', {sample: true}), 'Try the sample job'));
+}
+
+/** So many jobs are on the first screen. Of more, those in trouble and those that changed last come first. */
+const FIRST_JOBS = 15;
+const leading = jobs => jobs.length <= FIRST_JOBS ? jobs : [...jobs].sort((a, b) =>
+  Math.min(urgency(a), urgency({State: 'running'})) - Math.min(urgency(b), urgency({State: 'running'})) ||
+  b.Index - a.Index);
+
+/** Without a leader nobody notices that a node has gone. */
+const readiness = ({Cluster, Totals}) => Cluster.State === 'ready'
+  ? `${number(Totals.ReadyNodes)} of ${plural(Totals.Nodes, 'node')} ready`
+  : Totals.Nodes > 0 && `${plural(Totals.Nodes, 'node')}, state unknown`;
 
 function activity({At, Severity, Subject, Text, Namespace, JobID, AllocationID, NodeID}) {
   const place = AllocationID ? allocationLink(AllocationID)
@@ -33,17 +48,18 @@ export function overview() {
       isReady ? Cluster.Leader && `Leader ${Cluster.Leader}` : 'No leader',
       Cluster.Present > 0 &&
         `${Cluster.Present} of ${plural(Math.max(Cluster.Present, Cluster.Voters || Cluster.Expected), 'server')}`,
-      readsNodes && `${number(Totals.ReadyNodes)} of ${plural(Totals.Nodes, 'node')} ready`,
-      plural(Totals.Allocations, 'allocation'),
+      readsNodes && readiness(state.overview),
+      plural(Totals.Allocations, 'instance'),
       backedUpAt > 0 && ['Backed up ', when(backedUpAt)],
     ]}),
     Limits && notice('warn', Limits),
     Verdicts.length
       ? section('Needs attention', tag(number(Totals.Verdicts)), verdictList(Verdicts))
-      : state.connection === 'live' && h('.card.calm', icon('good'), 'Nothing needs your attention.'),
+      : state.connection === 'live' && h('.card.calm', icon('good'),
+        `${visible('Nothing')} needs your attention.`),
     (isReady || Index > 0) && h('.columns',
       h('.stack',
-        section('Jobs', null, Jobs.length ? jobTable(Jobs, {size: 15, isBrief: true}) : noJobs()),
+        section('Jobs', null, Jobs.length ? jobTable(leading(Jobs), {size: FIRST_JOBS, isBrief: true}) : noJobs()),
         readsNodes && section('Nodes', legend(), nodeTable(Nodes, {size: 10, isBrief: true}))),
       section('Activity', null, Activity.length
         ? h('ol.card.timeline', Activity.slice(0, 12).map(activity)) : empty('Nothing has happened yet'))),
@@ -64,14 +80,14 @@ function facet(rows, name, all, pick) {
 export function jobs() {
   const {Jobs, Totals} = state.overview;
   const facets = [
-    facet(Jobs, 'state', 'All states', job => job.State), facet(Jobs, 'type', 'All types', jobKind),
+    facet(Jobs, 'state', 'All states', job => jobState(job)[1]), facet(Jobs, 'type', 'All types', jobKind),
     facet(Jobs, 'namespace', 'All namespaces', job => job.Namespace),
   ];
   const rows = filtered(Jobs.filter(job => facets.every(({test}) => test(job))), job => `${job.Key} ${job.Name}`);
-  const counts = Object.keys(JOB_TONES).map(name => [name, Jobs.filter(job => job.State === name).length]);
+  const counts = Map.groupBy([...Jobs].sort((a, b) => urgency(a) - urgency(b)), job => jobState(job)[1]);
   return [
     heading({title: 'Jobs', actions: runButton(),
-      details: counts.map(([name, count]) => count > 0 && `${number(count)} ${name}`)}),
+      details: [...counts].map(([word, all]) => `${number(all.length)} ${word}`)}),
     Totals.Jobs > 0 && h('.toolbar', filterField('Filter jobs'), facets.map(({menu}) => menu)),
     Totals.Jobs > 0 ? jobTable(rows, {}) : noJobs(),
   ];
@@ -79,7 +95,7 @@ export function jobs() {
 
 function capacity(nodes) {
   const added = kind => Object.fromEntries(RESOURCES.map(([, name]) => [name, sum(nodes, node => node[kind][name])]));
-  const all = {Total: added('Total'), Reserved: added('Reserved'), Free: added('Free')};
+  const all = {Total: added('Total'), Reserved: added('Reserved')};
   all.Used = nodes.every(node => node.Used) ? added('Used') : null;
   return h('.tiles', RESOURCES.map(resource => {
     const [title, name, format] = resource;
@@ -90,7 +106,7 @@ function capacity(nodes) {
 
 export function nodes() {
   const {Nodes, Totals, Verdicts} = state.overview;
-  if (!has({node: 'read'})) return [heading({title: 'Nodes'}), empty('Not allowed', h('p', 'This needs node:read.'))];
+  if (!has({node: 'read'})) return [heading({title: 'Nodes'}), hidden('node:read')];
   const facets = [
     facet(Nodes, 'state', 'All states', node => node.Status), facet(Nodes, 'pool', 'All pools', node => node.Pool),
     facet(Nodes, 'datacenter', 'All datacenters', node => node.Datacenter),
@@ -99,9 +115,7 @@ export function nodes() {
     node => `${node.Name} ${node.Address} ${node.ID}`);
   const ready = rows.filter(node => node.Status === 'ready');
   return [
-    heading({title: 'Nodes', details: [
-      `${number(Totals.ReadyNodes)} of ${number(Totals.Nodes)} ready`, plural(Totals.Allocations, 'allocation'),
-    ]}),
+    heading({title: 'Nodes', details: [readiness(state.overview), plural(Totals.Allocations, 'instance')]}),
     verdictList(Verdicts.filter(verdict => /^(node-|no-nodes)/.test(verdict.Kind))),
     ready.length > 0 && capacity(ready),
     h('.toolbar', filterField('Filter nodes'), facets.map(({menu}) => menu), h('.actions', legend())),

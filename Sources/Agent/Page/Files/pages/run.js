@@ -156,7 +156,8 @@ function planView(key, draft) {
     Diff && (JobModifyIndex ? diffView(Diff) : h('details', h('summary', 'All its settings'), diffView(Diff))),
     command(nomad(job, 'job run', draft.keepsCounts && '-preserve-counts',
       fileWords(draft, job.ID, `-check-index=${JobModifyIndex}`))),
-    stepButton('Run', obstacle(capability(job, 'submit-job', 'register-job')), () => submit(key, draft)));
+    stepButton('Run', obstacle(capability(job, 'submit-job', 'register-job')) || draft.isBusy && 'Wait for the answer.',
+      () => submit(key, draft)));
 }
 
 const fileWords = (draft, name, option) => [

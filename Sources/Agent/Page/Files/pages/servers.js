@@ -5,7 +5,7 @@ import {capital, number, plural} from '../core/format.js';
 import {state} from '../core/store.js';
 import {icon} from '../parts/icons.js';
 import {verdictList} from '../parts/verdicts.js';
-import {command, facts, heading, quiet, status, tag, when} from '../parts/widgets.js';
+import {command, facts, heading, hidden, quiet, status, tag, when} from '../parts/widgets.js';
 
 const STATES = {
   ready: ['good', 'Has a leader'], forming: ['busy', 'Forming'], leaderless: ['bad', 'No leader'],
@@ -19,7 +19,7 @@ function seat(server, cluster, health) {
   return h('li.card.seat', {key: `${server.Name} ${server.Address}`},
     h('header', icon('nodes'), h('h2', server.Name), tag(role, server.IsLeader && 'busy')),
     h('p', status(isWell ? 'good' : server.Status === 'left' ? 'idle' : 'bad',
-      server.Status === 'alive' && !isWell ? 'Silent' : capital(server.Status)), h('code', server.Address)),
+      isWell || server.Status === 'left' ? capital(server.Status) : 'Unreachable'), h('code', server.Address)),
     health && facts([
       ['Log index', number(health.LastIndex)], ['Term', health.LastTerm],
       [health.Healthy ? 'Healthy since' : 'Unhealthy since', when(health.StableSince)],
@@ -53,7 +53,7 @@ export function servers() {
       cluster.Servers.map(server => seat(server, cluster, healths?.find(each => each.Address === server.Address))),
       Array.from({length: awaited}, () => h('li.card.seat.awaited',
         h('header', icon('nodes'), h('h2', 'Another server')), h('p', status('busy', 'Expected'))))),
-    !cluster.Servers.length && cluster.Present > 0 && h('p.note', 'Their names need agent:read or node:read.'),
+    !cluster.Servers.length && cluster.Present > 0 && hidden('agent:read or node:read'),
     command('nomad operator quorum'),
   ];
 }

@@ -1,36 +1,48 @@
 // The services that jobs have registered with the cluster, and where each instance listens.
-import {load, within} from '../core/api.js';
+import {every, load, within} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {byName, plural, short} from '../core/format.js';
 import {nodeRow} from '../core/live.js';
-import {allocationLink, jobLink, link, nodeLink, path, qualified} from '../core/router.js';
+import {allocationLink, jobLink, link, nodeLink, path, qualified, serviceLink} from '../core/router.js';
+import {capability, has, visible} from '../core/session.js';
 import {state} from '../core/store.js';
 import {nomad, operand} from '../parts/actions.js';
-import {addressLink} from '../parts/rows.js';
-import {anchor, command, filterField, filtered, heading, loaded, table, tag} from '../parts/widgets.js';
+import {addressView, hostAndPort} from '../parts/rows.js';
+import {anchor, command, filterField, filtered, heading, hidden, loaded, table, tag} from '../parts/widgets.js';
 
-const address = ({Address, Port}) => addressLink(`${Address.includes(':') ? `[${Address}]` : Address}:${Port}`);
+const address = ({Address, Port, Tags}) => addressView(hostAndPort(Address, Port), Tags ?? []);
 const tags = each => (each.Tags ?? []).map(text => tag(text));
 
-/** A service's addresses as far as the overview has them, which spares a request for each row. */
-const knownAddresses = ({ServiceName, Namespace}) => state.overview.Jobs.filter(job => job.Namespace === Namespace)
-  .flatMap(job => job.Services).filter(each => each.Name === ServiceName).slice(0, 3);
+/** So many addresses of a service are in its row. */
+const SHOWN = 3;
+
+/** Only the rows that are drawn ask, and they ask again when one of the jobs that have the service changes. */
+function addresses({ServiceName, Namespace}) {
+  const owners = state.overview.Jobs
+    .filter(job => job.Namespace === Namespace && job.Services.some(each => each.Name === ServiceName));
+  const stamp = `${owners.map(job => job.Index)} ${every(10)}`;
+  const found = load(within({Namespace}, path`service/${ServiceName}`, {per_page: 100}), stamp).data ?? [];
+  const rest = found.length - SHOWN;
+  return [found.slice(0, SHOWN).map(address), rest > 0 && h('small', `and ${found.length < 100 ? rest : 'many'} more`)];
+}
 
 export function services() {
+  if (!has(capability({Namespace: '*'}, 'read-job'))) return [heading({title: 'Services'}), hidden('read-job')];
   const result = load('services?namespace=*', state.overview.Index);
   const all = (result.data ?? []).flatMap(({Namespace, Services}) => Services.map(each => ({...each, Namespace})))
     .sort((a, b) => byName(a.ServiceName, b.ServiceName));
+  const none = `${visible('No services')}. Those that are registered in Consul are not listed here.`;
   return [
-    heading({title: 'Services', details: [result.data && plural(all.length, 'service')]}),
+    heading({title: 'Services', details: [result.data && visible(plural(all.length, 'service'))]}),
     h('.toolbar', filterField('Filter services')),
     loaded(result, () => table('Services', filtered(all, each => `${each.ServiceName} ${each.Tags}`), [
       {title: 'Service', order: each => each.ServiceName, cell: each => [
-        anchor(link(path`services/${each.ServiceName}@${each.Namespace}`), each.ServiceName),
+        anchor(serviceLink(each.ServiceName, each.Namespace), each.ServiceName),
         each.Namespace !== 'default' && tag(each.Namespace),
       ]},
-      {title: 'Addresses', class: 'text', cell: each => knownAddresses(each).map(found => addressLink(found.Address))},
+      {title: 'Addresses', class: 'text', cell: addresses},
       {title: 'Tags', class: 'text', cell: tags},
-    ], {key: each => `${each.ServiceName}@${each.Namespace}`, none: 'No job has a service with provider = "nomad"'})),
+    ], {key: each => `${each.ServiceName}@${each.Namespace}`, size: 20, none})),
     command('nomad service list'),
   ];
 }
@@ -43,7 +55,7 @@ export function service(name) {
     loaded(result, instances => table('Instances', instances ?? [], [
       {title: 'Address', cell: address},
       {title: 'Job', cell: each => anchor(jobLink({ID: each.JobID, Namespace: each.Namespace}), each.JobID)},
-      {title: 'Allocation', cell: each => anchor(allocationLink(each.AllocID), h('code', short(each.AllocID)))},
+      {title: 'Instance', cell: each => anchor(allocationLink(each.AllocID), h('code', short(each.AllocID)))},
       {title: 'Node', cell: each => anchor(nodeLink(each.NodeID), nodeRow(each.NodeID)?.Name ?? short(each.NodeID))},
       {title: 'Tags', class: 'text', cell: tags},
     ], {none: 'No instance is registered'})),

@@ -2,18 +2,17 @@
 import {call, load, remove, within} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {plural} from '../core/format.js';
-import {go, joined, link, qualified} from '../core/router.js';
-import {capability, has} from '../core/session.js';
+import {go, joined, link, qualified, variableLink} from '../core/router.js';
+import {capability, has, visible} from '../core/session.js';
 import {change, keep, state} from '../core/store.js';
 import {nomad, operand} from '../parts/actions.js';
 import {jobsOfVariable, ofPurging, ofSaving} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {users} from '../parts/rows.js';
-import {anchor, button, command, copy, field, filterField, filtered, heading, iconButton, loaded, section, spoken,
-  table, tag, toggle, when} from '../parts/widgets.js';
+import {anchor, button, command, copy, field, filterField, filtered, heading, hidden, iconButton, loaded, section,
+  spoken, table, tag, toggle, when} from '../parts/widgets.js';
 
 const segmentsOf = text => joined(text.split('/'));
-const variableLink = ({Path, Namespace}) => link(`variables/var/${segmentsOf(Path)}@${Namespace}`);
 const endpoint = (variable, parameters) => within(variable, `var/${segmentsOf(variable.Path)}`, parameters);
 
 /** Writes are compared with the index that was read, so nobody's change is lost unseen. */
@@ -86,9 +85,12 @@ const purge = variable => ({
 });
 
 export function variables() {
+  if (!has(capability({Namespace: '*'}, 'variables'))) {
+    return [heading({title: 'Variables', actions: actionButton(save())}), hidden('a variables block in a policy')];
+  }
   const result = load('vars?namespace=*', state.overview.Index);
   return [
-    heading({title: 'Variables', details: [result.data && plural(result.data.length, 'variable')],
+    heading({title: 'Variables', details: [result.data && visible(plural(result.data.length, 'variable'))],
       actions: actionButton(save(), 'primary')}),
     h('.toolbar', filterField('Filter variables')),
     loaded(result, all => table('Variables', filtered(all ?? [], each => `${each.Path} ${each.Namespace}`), [
@@ -97,7 +99,7 @@ export function variables() {
         each.Lock && tag('locked', 'warn'),
       ]},
       {title: 'Changed', class: 'number', order: each => each.ModifyTime, cell: each => when(each.ModifyTime)},
-    ], {key: each => `${each.Path}@${each.Namespace}`, none: 'No variables'})),
+    ], {key: each => `${each.Path}@${each.Namespace}`, none: visible('No variables')})),
     command('nomad var list'),
   ];
 }

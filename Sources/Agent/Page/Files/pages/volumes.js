@@ -1,20 +1,19 @@
 // Dynamic host volumes: directories on a node that outlive the allocations that use them.
 import {call, load, remove, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {bytes, capital, commandLine, plural, short} from '../core/format.js';
+import {bytes, capital, commandLine, instanceName, plural, short} from '../core/format.js';
 import {nodeRow} from '../core/live.js';
-import {allocationLink, go, link, nodeLink, path, qualified} from '../core/router.js';
-import {capability} from '../core/session.js';
+import {allocationLink, go, link, nodeLink, path, qualified, volumeLink} from '../core/router.js';
+import {capability, has, visible} from '../core/session.js';
 import {change, state} from '../core/store.js';
 import {nomad} from '../parts/actions.js';
 import {jobsOfVolume, ofCreating, ofDeleting} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {allocationState} from '../parts/instances.js';
 import {users} from '../parts/rows.js';
-import {anchor, choice, command, facts, field, filterField, filtered, heading, loaded, section, status, table, tag,
-  when} from '../parts/widgets.js';
+import {anchor, choice, command, facts, field, filterField, filtered, heading, hidden, loaded, section, status, table,
+  tag, when} from '../parts/widgets.js';
 
-const volumeLink = ({ID, Namespace}) => link(path`storage/volumes/dynamic/${ID}@${Namespace}`);
 const volumeStatus = ({State}) => status({ready: 'good', pending: 'busy'}[State] ?? 'warn', capital(State));
 const nodeOf = ({NodeID}) => anchor(nodeLink(NodeID), nodeRow(NodeID)?.Name ?? short(NodeID));
 const size = volume => volume.CapacityBytes > 0 && bytes(volume.CapacityBytes);
@@ -53,9 +52,12 @@ const destroy = volume => ({
 });
 
 export function volumes() {
+  if (!has(capability({Namespace: '*'}, 'host-volume-read'))) {
+    return [heading({title: 'Volumes'}), hidden('host-volume-read')];
+  }
   const result = load('volumes?type=host&namespace=*', state.overview.Index);
   return [
-    heading({title: 'Volumes', details: [result.data && plural(result.data.length, 'host volume')],
+    heading({title: 'Volumes', details: [result.data && visible(plural(result.data.length, 'host volume'))],
       actions: actionButton(create(), 'primary')}),
     h('.toolbar', filterField('Filter volumes')),
     loaded(result, all => table('Volumes', filtered(all ?? [], each => `${each.Name} ${each.ID}`), [
@@ -64,9 +66,10 @@ export function volumes() {
         each.Namespace !== 'default' && tag(each.Namespace),
       ]},
       {title: 'State', cell: volumeStatus}, {title: 'Node', cell: nodeOf},
-      {title: 'Plugin', cell: each => each.PluginID}, {title: 'Size', class: 'number', cell: size},
+      {title: 'Plugin', cell: each => each.PluginID},
+      all?.some(size) && {title: 'Size', class: 'number', cell: size},
       {title: 'Created', class: 'number', order: each => each.CreateTime, cell: each => when(each.CreateTime)},
-    ], {none: 'No volumes'})),
+    ], {none: visible('No volumes')})),
     command('nomad volume status -type=host'),
   ];
 }
@@ -85,9 +88,10 @@ export function volume(name) {
         ['Node', nodeOf(found)], ['Path', h('code', found.HostPath)], ['Plugin', found.PluginID], ['Size', size(found)],
         ['Access', found.RequestedCapabilities?.map(each => each.AccessMode).join(', ')],
       ]),
-      section('Named by', null, users(jobsOfVolume(found, state.overview.Index), 'No job names it')),
+      section('Named by', null, has(capability(found, 'read-job'))
+        ? users(jobsOfVolume(found, state.overview.Index), 'No job names it') : hidden('read-job')),
       section('Mounted now', null, table('Instances', found.Allocations ?? [], [
-        {title: 'Instance', cell: each => anchor(allocationLink(each.ID), each.Name)},
+        {title: 'Instance', cell: each => anchor(allocationLink(each.ID), instanceName(each))},
         {title: 'State', cell: each => status(...allocationState(each))},
       ], {none: 'No instance has it mounted'})),
     ]),

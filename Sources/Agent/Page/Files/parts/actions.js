@@ -2,7 +2,7 @@
 // `actionButton` in dialog.js says what the members mean.
 import {call, post, remove, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {commandLine, plural, short, toBase64} from '../core/format.js';
+import {capital, commandLine, instanceName, plural, short, toBase64} from '../core/format.js';
 import {go, jobLink, link, path} from '../core/router.js';
 import {NODE_WRITE, capability, has} from '../core/session.js';
 import {hasCanaries, ofDraining, ofReverting, versionsOf} from './consequences.js';
@@ -63,7 +63,8 @@ export const restartJob = job => ({
 });
 
 export const scaleGroup = (job, group) => ({
-  label: 'Scale', title: `Scale ${group.Name} of ${job.ID}`, done: `${job.ID} is being scaled.`,
+  label: 'Scale', title: `Scale ${job.TaskGroups.length > 1 ? `the group ${group.Name} of ` : ''}${job.ID}`,
+  done: `${job.ID} is being scaled.`,
   needs: submit(job, 'scale-job'), values: {count: group.Count}, asks: true,
   effect: () => `The group now has ${plural(group.Count, 'instance')}. The job's file keeps its own count, which ` +
     'returns when the file is run again.',
@@ -138,7 +139,7 @@ export function dispatchJob(job) {
 
 function deploymentAction(verb, endpoint, body, words) {
   return deployment => ({
-    ...words, title: `${words.label} the deployment of ${deployment.JobID}`,
+    ...words, kind: verb, title: `${capital(verb)} the deployment of ${deployment.JobID}`,
     needs: submit(deployment, `${endpoint}-deployment`),
     command: () => nomad(deployment, `deployment ${verb}`, short(deployment.ID)),
     run: () => post(within(deployment, path`deployment/${endpoint}/${deployment.ID}`),
@@ -151,7 +152,7 @@ export const promoteDeployment = deploymentAction('promote', 'promote', {All: tr
   effect: () => 'The canaries stay, and the other instances are replaced by the new version.',
 });
 export const failDeployment = deploymentAction('fail', 'fail', {}, {
-  label: 'Fail', done: 'The deployment has been given up.', tone: 'danger', confirm: 'Mark as failed',
+  label: 'Fail deployment', done: 'The deployment is marked as failed.', tone: 'danger',
   effect: () => 'No more instances are replaced. With auto_revert, the job goes back to its last stable version.',
 });
 export const pauseDeployment = deploymentAction('pause', 'pause', {Pause: true}, {
@@ -163,7 +164,7 @@ export const resumeDeployment = deploymentAction('resume', 'pause', {Pause: fals
 
 /** Without `task`, all its tasks. Only that form reaches one that waits for its next try. */
 export const restartAllocation = (allocation, task) => ({
-  label: 'Restart', title: `Restart ${task ?? allocation.Name}`, done: 'It is restarting.',
+  label: 'Restart', title: `Restart ${task ?? instanceName(allocation)}`, done: 'It is restarting.',
   needs: capability(allocation, 'alloc-lifecycle'),
   effect: () => `${task ? 'The task restarts' : 'All its tasks restart'} now, on the same node with the same files.`,
   command: () => nomad(allocation, 'alloc restart', !task && '-all-tasks', short(allocation.ID), task),
@@ -172,9 +173,9 @@ export const restartAllocation = (allocation, task) => ({
 });
 
 export const stopAllocation = allocation => ({
-  label: 'Replace', title: `Replace ${allocation.Name}`, done: 'It is being replaced.', tone: 'danger',
+  label: 'Replace', title: `Replace ${instanceName(allocation)}`, done: 'It is being replaced.', tone: 'danger',
   needs: capability(allocation, 'alloc-lifecycle'),
-  effect: () => 'This allocation is stopped, and the job gets a new one, perhaps on another node.',
+  effect: () => 'This instance is stopped, and the job gets a new one, perhaps on another node.',
   command: () => nomad(allocation, 'alloc stop', short(allocation.ID)),
   run: () => post(within(allocation, path`allocation/${allocation.ID}/stop`)),
 });
@@ -205,15 +206,16 @@ export const drainNode = node => ({
 
 export const stopDrain = node => ({
   label: 'Stop drain', title: `Stop draining ${node.Name}`, done: 'The drain is stopped.', needs: NODE_WRITE,
-  effect: () => 'What still runs there stays, and the node takes new allocations again.',
+  effect: () => 'What still runs there stays, and the node takes new instances again.',
   command: () => nomad({}, 'node drain', '-disable', short(node.ID)),
   run: () => post(path`node/${node.ID}/drain`, {NodeID: node.ID, DrainSpec: null, MarkEligible: true}),
 });
 
 export const setEligibility = (node, isOn) => ({
-  label: isOn ? 'Enable' : 'Disable', title: `${isOn ? 'Enable' : 'Disable'} ${node.Name}`, needs: NODE_WRITE,
+  label: `Make ${isOn ? 'eligible' : 'ineligible'}`, title: `Make ${node.Name} ${isOn ? 'eligible' : 'ineligible'}`,
+  needs: NODE_WRITE,
   done: `${node.Name} is ${isOn ? 'eligible' : 'ineligible'}.`,
-  effect: () => isOn ? 'The node takes new allocations again.' : 'It takes no new allocations. What runs there stays.',
+  effect: () => isOn ? 'The node takes new instances again.' : 'It takes no new instances. What runs there stays.',
   command: () => nomad({}, 'node eligibility', isOn ? '-enable' : '-disable', short(node.ID)),
   run: () => post(path`node/${node.ID}/eligibility`, {NodeID: node.ID, Eligibility: isOn ? 'eligible' : 'ineligible'}),
 });

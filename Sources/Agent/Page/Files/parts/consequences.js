@@ -4,7 +4,7 @@ import {literal, load, within} from '../core/api.js';
 import {instant, listed, plural, short} from '../core/format.js';
 import {nodeRow} from '../core/live.js';
 import {path} from '../core/router.js';
-import {capability, has} from '../core/session.js';
+import {capability, has, isLimited} from '../core/session.js';
 import {state} from '../core/store.js';
 
 /** The sentences that `make` finds in the results of `load`. What cannot be read is never taken for harmless. */
@@ -15,8 +15,12 @@ function foresee(results, make) {
 }
 
 /** Loads the jobs with a group `g` that passes `test`, in the namespace of `thing`. Runs are left out. */
-export const jobsWhere = (thing, test, stamp) =>
-  load(within(thing, 'jobs', {filter: `ParentID == "" and (any TaskGroups as g { ${test} })`, per_page: 50}), stamp);
+export function jobsWhere(thing, test, stamp) {
+  // The servers would show the filter no groups, and so find no job.
+  if (!has(capability(thing, 'read-job'))) return {error: new Error('your token lacks read-job.')};
+  const filter = `ParentID == "" and (any TaskGroups as g { ${test} })`;
+  return load(within(thing, 'jobs', {filter, per_page: 50}), stamp);
+}
 
 /** With per_alloc, a job names data[0] as data. */
 export const jobsOfVolume = (volume, stamp) =>
@@ -49,7 +53,8 @@ function fate({Job: job, JobID, TaskGroup, Name}, node, others) {
     const holders = others.filter(each => Object.hasOwn(each.HostVolumes ?? {}, name)).map(each => each.Name);
     if (!holders.length || volume.Sticky) return stranded(`its volume ${name} is on ${node}`);
     if (volume.ReadOnly) continue;
-    change = `${subject} will get another volume named ${name}, on ${listed(holders, 'or')}. Its data stays on ${node}.`;
+    change =
+      `${subject} will get another volume named ${name}, on ${listed(holders, 'or')}. Its data stays on ${node}.`;
   }
   const isPinned = [job, group, ...group.Tasks].flatMap(each => each.Constraints ?? [])
     .some(({LTarget, Operand}) => LTarget.includes('.unique.') && ['=', '==', 'is'].includes(Operand));
@@ -61,7 +66,9 @@ export const ofDraining = node => foresee([load(path`node/${node.ID}/allocations
   const others = nodes
     .filter(each => each.ID !== node.ID && each.Status === 'ready' && each.SchedulingEligibility === 'eligible');
   const moving = all.filter(each => isLive(each) && each.Job?.Type === 'service');
-  return [...new Set(moving.map(each => fate(each, node.Name, others)).filter(Boolean))].sort();
+  const sentences = [...new Set(moving.map(each => fate(each, node.Name, others)).filter(Boolean))].sort();
+  const unseen = 'Jobs that your token may not read may be affected too.';
+  return isLimited() ? [...sentences, unseen] : sentences;
 });
 
 export const ofCreating = volume => foresee([allVolumes()], all => {
@@ -76,7 +83,8 @@ export const ofDeleting = volume => foresee([jobsOfVolume(volume), allVolumes()]
   const twins = twinsOf(volume, all).map(nodeName);
   const next = twins.length ? `gets the volume of that name on ${listed(twins, 'or')}, with other data`
     : 'cannot start until there is a volume of that name again';
-  return jobs.length ? [`It is named by the job${jobs.length > 1 ? 's' : ''} ${ids(jobs)}. What needs it ${next}.`] : [];
+  return !jobs.length ? []
+    : [`It is named by the job${jobs.length > 1 ? 's' : ''} ${ids(jobs)}. What needs it ${next}.`];
 });
 
 export const ofSaving = variable => foresee([jobsOfVariable(variable, '', 'restart')], jobs => !jobs.length ? []
@@ -94,8 +102,10 @@ export function ofReverting(job, version, skipsCanaries) {
     const target = Versions.find(each => each.Version === version);
     if (!target) return [`v${version} is no longer kept.`];
     if (target.Stop) return [`v${version} is a stopped version, so all instances of the job stop.`];
-    const [last] = deployments.filter(each => each.JobVersion === version).sort((a, b) => b.CreateIndex - a.CreateIndex);
-    return [last?.Status === 'failed' && `The deployment of v${version} failed.`, ...target.TaskGroups.flatMap(group => {
+    const [last] = deployments.filter(each => each.JobVersion === version)
+      .sort((a, b) => b.CreateIndex - a.CreateIndex);
+    const failure = last?.Status === 'failed' && `The deployment of v${version} failed.`;
+    return [failure, ...target.TaskGroups.flatMap(group => {
       const {Name, Count, Update, Volumes} = group;
       const now = Versions[0].TaskGroups.find(each => each.Name === Name)?.Count ?? Count;
       const written = Object.values(Volumes ?? {}).filter(each => !each.ReadOnly).map(each => each.Source);
@@ -116,6 +126,7 @@ export function scalingRemark(job, stamp) {
   // The event is recorded within a moment of the version that the scaling makes.
   const isRecent = event => instant(event.Time) > instant(job.SubmitTime) - 1000;
   return groups.filter(([, {Desired, Events}]) => Events?.some(event => event.Count === Desired && isRecent(event)))
-    .map(([name, {Desired}]) => `Group ${name} was scaled to ${plural(Desired, 'instance')}, which the file does not say.`)
+    .map(([name, {Desired}]) =>
+      `Group ${name} was scaled to ${plural(Desired, 'instance')}, which the file does not say.`)
     .join(' ');
 }

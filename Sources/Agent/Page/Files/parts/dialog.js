@@ -22,8 +22,9 @@ export const dialogView = ({title, view, kind}) => h('.dialog', {key: title, cla
  * A button that cannot work stays reachable, and says why.
  */
 export function actionButton(action, tone) {
-  const props = {key: action.label, class: tone, title: action.title, 'aria-haspopup': 'dialog'};
-  return guarded(obstacle(action.needs), {...props, onclick: () => confirm(action)}, action.label);
+  const props = {key: action.label, class: tone || (action.tone === 'danger' && 'risky'), title: action.title};
+  const onclick = () => confirm(action);
+  return guarded(obstacle(action.needs), {...props, 'aria-haspopup': 'dialog', onclick}, action.label);
 }
 
 function confirm(action) {

@@ -26,6 +26,7 @@ const PATHS = {
   download: 'M8 2v8M4.75 7L8 10.25 11.25 7M2.5 13.5h11',
   folder: 'M1.75 3h4.5l1.5 2h6.5v8H1.75z',
   file: 'M3.5 1.75H9l3.5 3.5v9h-9zM9 2v3.5h3.25',
+  more: 'M2.5 8h1M7.5 8h1M12.5 8h1',
   close: 'M4 4l8 8M12 4l-8 8',
 };
 

@@ -1,16 +1,19 @@
 // The allocations of a job or a node. The worst state of an allocation's tasks is its own.
-import {literal, load, within} from '../core/api.js';
+import {every, literal, load, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {byName, capital, number, short, sum} from '../core/format.js';
-import {allocationLink, jobLink, nodeLink, parameter} from '../core/router.js';
+import {byName, bytes, capital, instanceName, megabytes, megahertz, number, short, sum} from '../core/format.js';
+import {allocationLink, jobLink, nodeLink, parameter, path} from '../core/router.js';
 import {capability, has} from '../core/session.js';
-import {change, keep} from '../core/store.js';
+import {settled} from '../core/store.js';
 import {toReadLogs} from './actions.js';
+import {portView} from './rows.js';
 import {anchor, filterChoice, filterField, filtered, loaded, section, spoken, status, table, tag, when}
   from './widgets.js';
 
 /** Of more allocations than this, the servers choose so many. */
 const MANY = 200;
+/** Of a job with at most so many running instances, each is asked for its usage and its ports. */
+const FEW = 10;
 const RANK = ['bad', 'warn', 'busy', 'good', 'idle'];
 
 export const hasEnded = allocation => ['complete', 'failed', 'lost'].includes(allocation.ClientStatus);
@@ -59,28 +62,43 @@ const VIEWS = {
   },
   all: {text: 'All, with earlier ones', test: () => true},
 };
-
-/** The filter field's text as it was when typing last paused: each new one has the servers read every allocation. */
-function settledSearch() {
-  const typed = parameter('search'), search = keep('settled search', () => ({typed, text: typed}));
-  if (search.typed !== typed) {
-    search.typed = typed;
-    clearTimeout(search.timer);
-    search.timer = setTimeout(() => change(search, {text: typed}), 300);
-  }
-  return search.text;
-}
+/** A job's finished run is its result, but it is no longer on its node. */
+const PRESENT = {
+  test: each => !hasEnded(each),
+  filter: '(ClientStatus == "pending" or ClientStatus == "running" or ClientStatus == "unknown")',
+};
 
 function boundedPath({member, value, namespace}, view) {
-  const words = settledSearch().split(/\s+/).filter(Boolean).map(word =>
+  const words = settled('instances', parameter('search')).split(/\s+/).filter(Boolean).map(word =>
     `(${['Name', 'NodeName', 'ID'].map(name => `${name} contains ${literal(word)}`).join(' or ')})`);
   const filter = [`${member} == ${literal(value)}`, view.filter, ...words].filter(Boolean).join(' and ');
   return within({Namespace: namespace}, 'allocations', {filter, per_page: MANY, reverse: true});
 }
 
-const columns = isOfJob => [
+/** What a running instance uses of what it has reserved, and where it listens. */
+function liveColumns(rows) {
+  const running = rows.filter(each => each.ClientStatus === 'running');
+  if (!running.length || running.length > FEW) return [];
+  const whole = new Map(running.map(each => [each.ID, load(path`allocation/${each.ID}`, each.JobVersion).data]));
+  const usage = (title, reserved, format, used) => ({title, class: 'number', cell(each) {
+    const given = Object.values(whole.get(each.ID)?.AllocatedResources?.Tasks ?? {});
+    const stats = given.length > 0 && load(within(each, path`client/allocation/${each.ID}/stats`), every(5));
+    return stats && [!stats.error && stats.data?.ResourceUsage && used(stats.data.ResourceUsage),
+      h('small', `${stats.error || !stats.data ? '' : 'of '}${format(sum(given, reserved))}`)];
+  }});
+  const ports = each => whole.get(each.ID)?.AllocatedResources?.Shared?.Ports ?? [];
+  return [
+    running.some(each => ports(each).length) && {title: 'Address', cell: each =>
+      ports(each).slice(0, 2).map(port => h('div', portView({...whole.get(each.ID), ClientStatus: 'running'}, port)))},
+    usage('CPU', task => task.Cpu.CpuShares, megahertz, ({CpuStats}) => megahertz(CpuStats?.TotalTicks ?? 0)),
+    usage('Memory', task => task.Memory.MemoryMB, megabytes,
+      ({MemoryStats}) => bytes(MemoryStats?.RSS || MemoryStats?.Usage || 0)),
+  ];
+}
+
+const columns = (isOfJob, rows) => [
   {title: 'Instance', order: each => each.Name, cell: each => [
-    anchor(allocationLink(each.ID), isOfJob ? each.Name.slice(each.JobID.length + 1) : each.Name),
+    anchor(allocationLink(each.ID), isOfJob ? each.Name.slice(each.JobID.length + 1) : instanceName(each)),
     h('small.mono', short(each.ID)), each.DeploymentStatus?.Canary && tag('canary', 'busy'),
   ]},
   {title: 'State', order: each => RANK.indexOf(allocationState(each)[0]),
@@ -89,6 +107,7 @@ const columns = isOfJob => [
   isOfJob
     ? {title: 'Node', order: each => each.NodeName, cell: each => anchor(nodeLink(each.NodeID), each.NodeName)}
     : {title: 'Job', cell: each => anchor(jobLink({ID: each.JobID, Namespace: each.Namespace}), each.JobID)},
+  ...isOfJob ? liveColumns(rows) : [],
   {title: 'Version', class: 'number', cell: each => `v${each.JobVersion ?? each.Job?.Version ?? 0}`},
   {title: 'Created', class: 'number minor', order: each => each.CreateTime, cell: each => when(each.CreateTime)},
   {title: '', class: 'end', cell: each => [
@@ -102,7 +121,8 @@ const columns = isOfJob => [
  * The section with the allocations whose `member` is `value`. `path` lists them all, and is used if `count` is small.
  */
 export function instanceSection(title, source) {
-  const view = Object.hasOwn(VIEWS, parameter('show')) ? VIEWS[parameter('show')] : VIEWS[''];
+  const isOfJob = source.member === 'JobID', show = Object.hasOwn(VIEWS, parameter('show')) ? parameter('show') : '';
+  const view = show || isOfJob ? VIEWS[show] : PRESENT;
   const isLarge = source.count > MANY;
   const result = load(isLarge ? boundedPath(source, view) : source.path, source.stamp);
   const controls = [
@@ -113,7 +133,7 @@ export function instanceSection(title, source) {
     const rows = filtered((all ?? []).filter(view.test), each => `${each.Name} ${each.NodeName} ${each.ID}`)
       .sort((a, b) => byName(a.Name, b.Name) || b.CreateIndex - a.CreateIndex);
     return [
-      table(title, rows, columns(source.member === 'JobID'), {none: 'No instances'}),
+      table(title, rows, columns(isOfJob, rows), {none: 'No instances'}),
       isLarge && all.length >= MANY &&
         h('p.note', `These are ${MANY} of about ${number(source.count)}. The filter searches all of them.`),
     ];

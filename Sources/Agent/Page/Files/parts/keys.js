@@ -1,7 +1,11 @@
-// The keyboard: shortcuts, their list, and the search that leads to any page, job, node or allocation.
+// The keyboard: shortcuts, their list, and the search that leads to any page, or to anything that has a name.
+import {literal, load} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {allocationLink, go, jobLink, link, nodeLink} from '../core/router.js';
-import {change, state} from '../core/store.js';
+import {nodeRow} from '../core/live.js';
+import {allocationLink, go, jobLink, link, nodeLink, serviceLink, variableLink, volumeLink} from '../core/router.js';
+import {capability, has} from '../core/session.js';
+import {change, settled, state} from '../core/store.js';
+import {jobsWhere} from './consequences.js';
 import {openDialog} from './dialog.js';
 import {icon} from './icons.js';
 
@@ -10,24 +14,50 @@ export const PLACES = [
   {name: 'Overview', key: 'h', paths: ['']},
   {name: 'Jobs', key: 'j', paths: ['jobs', 'allocations', 'exec', 'evaluations', 'deployments']},
   {name: 'Nodes', key: 'c', paths: ['clients', 'topology']},
-  {name: 'Servers', key: 's', paths: ['servers']},
+  {name: 'Servers', key: 's', paths: ['servers'], isFurther: true},
   {name: 'Services', key: 'e', paths: ['services']},
-  {name: 'Variables', key: 'v', paths: ['variables']},
-  {name: 'Volumes', key: 'r', paths: ['storage', 'csi']},
+  {name: 'Variables', key: 'v', paths: ['variables'], isFurther: true},
+  {name: 'Volumes', key: 'r', paths: ['storage', 'csi'], isFurther: true},
 ];
+
+/** What the overview does not have. A token is not made to ask for what it may not list. */
+function storedThings(wanted) {
+  const may = right => state.overview && has(capability({Namespace: '*'}, right));
+  const list = (right, path) => may(right) && load(path).data || [];
+  const image = settled('image', wanted);
+  const withImage = image.length > 2 && image === wanted && may('read-job') && jobsWhere({Namespace: '*'},
+    `any g.Tasks as t { t.Config.image contains ${literal(image)} }`).data || [];
+  return [
+    ...list('variables', 'vars?namespace=*').map(each =>
+      ({name: each.Path, kind: 'variables', note: each.Namespace, href: () => variableLink(each)})),
+    ...list('host-volume-read', 'volumes?type=host&namespace=*').map(each =>
+      ({name: each.Name, kind: 'volumes', note: nodeRow(each.NodeID)?.Name, href: () => volumeLink(each)})),
+    ...withImage.map(job =>
+      ({name: job.ID, kind: 'jobs', note: `image with ${image}`, also: image, href: () => jobLink(job)})),
+  ];
+}
 
 function matches(text) {
   const wanted = text.trim().toLowerCase(), {Jobs = [], Nodes = []} = state.overview ?? {};
   const all = [
     ...Jobs.map(job => ({name: job.ID, kind: 'jobs', note: job.Namespace, href: () => jobLink(job)})),
-    ...Nodes.map(node => ({name: node.Name, kind: 'nodes', note: node.Address, href: () => nodeLink(node.ID)})),
+    ...Nodes.map(({ID, Name, Address}) =>
+      ({name: Name, kind: 'nodes', note: Address, also: Address, href: () => nodeLink(ID)})),
     ...PLACES.map(({name, paths}) => ({name, kind: name.toLowerCase(), href: () => link(paths[0])})),
     {name: 'Run a job', kind: 'plus', href: () => link('jobs/run')},
+    ...Jobs.flatMap(job => job.Services.map(({Name, Address}) =>
+      ({name: Name, kind: 'services', note: Address, also: Address, href: () => serviceLink(Name, job.Namespace)}))),
+    ...storedThings(wanted),
   ];
-  const place = entry => entry.name.toLowerCase().indexOf(wanted);
-  const found = all.filter(entry => place(entry) >= 0).sort((a, b) => place(a) - place(b)).slice(0, 10);
+  function place({name, also}) {
+    const at = name.toLowerCase().indexOf(wanted);
+    // A match in the name comes before one in an address or an image.
+    return at < 0 && also?.includes(wanted) ? Number.MAX_SAFE_INTEGER : at;
+  }
+  const found = all.map(entry => [place(entry), entry]).filter(([at]) => at >= 0).sort(([a], [b]) => a - b)
+    .slice(0, 10).map(([, entry]) => entry);
   const isID = /^[\da-f]{4}[\da-f-]*$/.test(wanted);
-  return isID ? [...found, {name: `Allocation ${wanted}`, kind: 'jobs', href: () => allocationLink(wanted)}] : found;
+  return isID ? [...found, {name: `Instance ${wanted}`, kind: 'jobs', href: () => allocationLink(wanted)}] : found;
 }
 
 export function openSearch() {
@@ -45,7 +75,7 @@ export function openSearch() {
       h('input', {
         role: 'combobox', 'aria-label': 'Search', 'aria-expanded': true, 'aria-controls': 'found', autofocus: true,
         'aria-activedescendant': found.length ? `found-${view.index}` : null, spellcheck: 'false', value: view.text,
-        placeholder: 'A job, a node, a page or an allocation’s ID', onkeydown,
+        placeholder: 'A name, an image, an address or an ID', onkeydown,
         oninput: event => change(view, {text: event.target.value, index: 0}),
       }),
       h('ul', {id: 'found', role: 'listbox', 'aria-label': 'Results'}, found.map((entry, index) => h('li', {

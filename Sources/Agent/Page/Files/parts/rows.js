@@ -1,7 +1,7 @@
 // The overview's jobs and nodes as tables, for the first screen and for their own pages.
 import {h} from '../core/dom.js';
 import {capital, megabytes, megahertz, number, relative} from '../core/format.js';
-import {jobLink, nodeLink} from '../core/router.js';
+import {jobLink, nodeLink, serviceLink} from '../core/router.js';
 import {jobRow} from '../core/live.js';
 import {has} from '../core/session.js';
 import {state} from '../core/store.js';
@@ -13,26 +13,59 @@ export const JOB_TONES = {
   complete: 'good', stopped: 'idle',
 };
 
-/** For a job or a run of the overview. The word says how it fails, or that it waits for a person. */
-export function jobStatus({ID, Namespace, State, JobID: isRun, Unplaced, Failing}) {
+/** `[tone, word]` for a job or a run of the overview. The word says how it fails, or that it waits for a person. */
+export function jobState({ID, Namespace, State, JobID: isRun, Unplaced, Failing, IsPeriodic}) {
   const awaits = kind => State === 'deploying' && state.overview.Verdicts.some(each =>
     each.JobID === ID && each.Namespace === Namespace && each.Actions.some(action => action.Kind === kind));
-  if (awaits('promote')) return status('busy', 'To promote');
-  if (awaits('resume')) return status('warn', 'Paused');
+  if (awaits('promote')) return ['busy', 'to promote'];
+  if (awaits('resume')) return ['warn', 'paused'];
+  if (State === 'waiting') return ['idle', IsPeriodic ? 'scheduled' : 'on demand'];
   const word = State !== 'failing' ? State : isRun ? 'failed' : Unplaced > 0 && !Failing ? 'unplaced' : State;
-  return status(JOB_TONES[State] ?? 'idle', capital(word));
+  return [JOB_TONES[State] ?? 'idle', word];
 }
 
+export function jobStatus(job) {
+  const [tone, word] = jobState(job);
+  return status(tone, capital(word));
+}
+
+/** The worst first. */
+export const urgency = job => Object.keys(JOB_TONES).indexOf(job.State);
+
 /** "2/3", or "3/3 +1" with a canary. */
-export const runningOf = ({Running, Wanted}, between) => number(Math.min(Running, Wanted)) + between + number(Wanted) +
+const runningOf = ({Running, Wanted}) => `${number(Math.min(Running, Wanted))}/${number(Wanted)}` +
   (Running > Wanted ? ` +${number(Running - Wanted)}` : '');
 
 export const jobKind = job => job.IsPeriodic ? 'periodic' : job.IsParameterized ? 'parameterized' : job.Type;
 
-/** Only what looks like a host and a port becomes a link: a task chooses its own address. */
-export function addressLink(address) {
-  if (!/^([\w.-]+|\[[\da-f:.]+\]):\d+$/i.test(address)) return h('code', address);
-  return h('a.address', {href: `http://${address}/`, target: '_blank', rel: 'noopener noreferrer'}, address);
+export const hostAndPort = (host, port) => `${host.includes(':') ? `[${host}]` : host}:${port}`;
+
+/**
+ * An address, as a link if a browser can use it: by its port, or because one of `words` (a port's label, tags, the
+ * protocol of a check) says so. It must look like a host and a port, since a task chooses its own address.
+ */
+export function addressView(address, words = []) {
+  const says = scheme => words.some(word => new RegExp(`(^|[^a-z])${scheme}([^a-z]|$)`, 'i').test(word));
+  const scheme = /:8?443$/.test(address) || words.includes('https') ? 'https'
+    : (/:(80|8080)$/.test(address) || says('http')) && 'http';
+  if (!scheme || !/^([\w.-]+|\[[\da-f:.]+\]):\d+$/i.test(address)) return h('code.place', address);
+  return h('a.address', {href: `${scheme}://${address}/`, target: '_blank', rel: 'noopener noreferrer'}, address);
+}
+
+/** What the group of a whole allocation says about the protocol of the port `label`, for `addressView`. */
+function portWords({Job, TaskGroup}, label) {
+  const group = Job?.TaskGroups.find(each => each.Name === TaskGroup);
+  const services = [group, ...group?.Tasks ?? []].flatMap(each => each?.Services ?? []);
+  const checks = services.flatMap(service => (service.Checks ?? [])
+    .filter(check => check.Type === 'http' && (check.PortLabel || service.PortLabel) === label));
+  return [label, ...checks.map(check => check.Protocol || 'http')];
+}
+
+/** A port of a whole allocation. Nothing listens there unless the allocation runs. */
+export function portView(allocation, {Label, HostIP, Value}) {
+  const address = hostAndPort(HostIP, Value);
+  return allocation.ClientStatus === 'running' ? addressView(address, portWords(allocation, Label))
+    : h('code.place', address);
 }
 
 function instances(job) {
@@ -46,7 +79,7 @@ function instances(job) {
   if (job.State === 'stopped') return null;
   const {Running, Starting, Failing, Unplaced, Complete} = job;
   return h('span.count', squares({good: Running, busy: Starting, bad: Failing, idle: Complete, missing: Unplaced}),
-    job.State === 'complete' ? `${number(Complete)} done` : runningOf(job, '/'));
+    job.State === 'complete' ? `${number(Complete)} done` : runningOf(job));
 }
 
 export const jobTable = (jobs, {size, isBrief}) => table('Jobs', jobs, [
@@ -54,14 +87,15 @@ export const jobTable = (jobs, {size, isBrief}) => table('Jobs', jobs, [
     anchor(jobLink(job), job.ID), job.Namespace !== 'default' && tag(job.Namespace),
     jobKind(job) !== 'service' && h('small', jobKind(job)),
   ]},
-  {title: 'State', order: job => Object.keys(JOB_TONES).indexOf(job.State), cell: jobStatus},
+  {title: 'State', order: urgency, cell: jobStatus},
   {title: 'Instances', order: job => job.Running, cell: instances},
   !isBrief && {title: 'Version', class: 'number minor', cell: job => `v${job.Version}`},
   !isBrief && {title: 'CPU', class: 'number minor', order: job => job.CPU,
     cell: job => job.CPU > 0 && megahertz(job.CPU)},
   {title: 'Memory', class: 'number minor', order: job => job.MemoryMB,
     cell: job => job.MemoryMB > 0 && megabytes(job.MemoryMB)},
-  {title: 'Address', cell: job => job.Services.length > 0 && addressLink(job.Services[0].Address)},
+  {title: 'Services', cell: job => [...new Set(job.Services.map(each => each.Name))].slice(0, 2)
+    .map(name => h('a.address', {href: serviceLink(name, job.Namespace)}, name))},
   {title: '', class: 'end', cell: job => has(toReadLogs(job)) &&
     h('a.more', {href: jobLink(job, 'logs')}, 'Logs', spoken(` of ${job.ID}`))},
 ], {key: job => job.Key, size, none: 'No jobs'});
@@ -73,6 +107,8 @@ export const users = (result, none) => loaded(result, jobs => table('Jobs', jobs
 ], {none}));
 
 export function nodeStatus(node) {
+  // Only a leader notices that a node has gone.
+  if (node.Status === 'ready' && state.overview.Cluster.State !== 'ready') return status('idle', 'Was ready');
   if (node.Status !== 'ready') return status(node.Status === 'down' ? 'bad' : 'warn', capital(node.Status));
   if (node.IsDraining) return status('busy', 'Draining');
   return node.IsEligible ? status('good', 'Ready') : status('idle', 'Ineligible');
@@ -81,18 +117,19 @@ export function nodeStatus(node) {
 /** Each is `[title, member of Amounts, format]`. */
 export const RESOURCES = [['CPU', 'CPU', megahertz], ['Memory', 'MemoryMB', megabytes], ['Disk', 'DiskMB', megabytes]];
 
-/** One bar for a resource: the pale part is reserved by allocations, the solid line is in use, the rest is free. */
-export function meter({Total, Reserved, Free, Used}, [, name, format]) {
-  const share = amount => Math.min(100, 100 * amount / (Total[name] || 1));
-  const words = `${Used ? `${format(Used[name])} used, ` : ''}${format(Reserved[name])} reserved, `;
-  return h('.meter', {title: `${words}${format(Free[name])} free`, class: share(Reserved[name]) > 90 && 'full'},
-    h('.bar', h('i.reserved', {style: {width: `${share(Reserved[name])}%`}}),
-      Used && h('i.used', {style: {width: `${share(Used[name])}%`}})),
-    h('small', spoken(words), `${format(Free[name])} free`));
+/** One bar for a resource: the pale part is reserved by instances, and the solid line is in use on the whole node. */
+export function meter({Total, Reserved, Used}, [, name, format]) {
+  const share = amounts => Math.min(100, 100 * amounts[name] / (Total[name] || 1));
+  const words = show => `${Used ? `${show(Used)} used, ` : ''}${show(Reserved)} reserved`;
+  const title = `${words(amounts => format(amounts[name]))}, of ${format(Total[name])}`;
+  return h('.meter', {title, class: share(Reserved) > 90 && 'full'},
+    h('.bar', h('i.reserved', {style: {width: `${share(Reserved)}%`}}),
+      Used && h('i.used', {style: {width: `${share(Used)}%`}})),
+    h('small', words(amounts => `${Math.round(share(amounts))}%`)));
 }
 
 export const legend = () => h('.legend', {'aria-hidden': true},
-  ['used', 'reserved', 'free'].map(name => h('span', h('i', {class: name}), name)));
+  ['used', 'reserved'].map(name => h('span', h('i', {class: name}), name)));
 
 export const nodeTable = (nodes, {size, isBrief}) => table('Nodes', nodes, [
   {title: 'Node', order: node => node.Name, cell: node => anchor(nodeLink(node.ID), node.Name)},
@@ -104,5 +141,5 @@ export const nodeTable = (nodes, {size, isBrief}) => table('Nodes', nodes, [
     title: resource[0], class: 'wide', order: node => node.Free[resource[1]],
     cell: node => node.Status !== 'down' && meter(node, resource),
   })),
-  {title: 'Allocations', class: 'number', order: node => node.Allocations, cell: node => number(node.Allocations)},
+  {title: 'Instances', class: 'number', order: node => node.Allocations, cell: node => number(node.Allocations)},
 ].flat(), {size, none: 'No nodes'});

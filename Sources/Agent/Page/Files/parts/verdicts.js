@@ -8,7 +8,7 @@ import * as actions from './actions.js';
 import {plain} from './colours.js';
 import {actionButton} from './dialog.js';
 import {icon} from './icons.js';
-import {anchor, button, guarded, spoken, when} from './widgets.js';
+import {anchor, button, guarded, spoken, tag, when} from './widgets.js';
 
 export const TONES = {error: 'bad', warning: 'warn', notice: 'busy'};
 const SHOWN = 8;
@@ -40,7 +40,9 @@ function target(verdict, {Kind, Version}) {
 function remedyButton(verdict, action) {
   const found = target(verdict, action);
   if (typeof found !== 'string') {
-    return found && actionButton({...found, label: action.Label}, action.Kind === 'promote' && 'primary');
+    // A button has one name on all pages. A restart that cuts a wait short is a retry, as a new placement is.
+    const label = action.Kind === 'restart' ? 'Retry' : found?.label;
+    return found && actionButton({...found, label}, action.Kind === 'promote' && 'primary');
   }
   const isHere = found === location.pathname + location.search;
   const need = {edit: actions.toPlan, logs: actions.toReadLogs}[action.Kind]?.(verdict);
@@ -53,7 +55,7 @@ function verdictView(verdict) {
   return h('li.verdict', {key: verdict.Key, class: TONES[Severity], 'data-kind': verdict.Kind},
     icon(Severity === 'notice' ? 'info' : TONES[Severity]),
     h('.subject', spoken(`${Severity}: `), h('h2', anchor(place, Subject)),
-      h('small', JobID && Namespace !== 'default' && `${Namespace} `, when(verdict.Since))),
+      h('small', JobID && Namespace !== 'default' && [tag(Namespace), ' '], when(verdict.Since))),
     h('.story',
       h('p', h('strong', verdict.Summary), ' ', verdict.Cause,
         NextAt > now() && ` ${verdict.Next} ${relative(NextAt)}.`),

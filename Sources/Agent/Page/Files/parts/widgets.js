@@ -52,6 +52,9 @@ export const empty = (title, ...content) => h('.card.empty', h('strong', title),
 export const notice = (tone, ...content) =>
   h('.notice', {class: tone, role: tone === 'bad' ? 'alert' : null}, icon(tone), h('div', content));
 
+/** Stands in for a list of which the token may see nothing. An empty list would say that there is nothing. */
+export const hidden = right => empty('Hidden from your token', h('p', `Seeing this needs ${right}.`));
+
 /** Names and values, each `[name, value]`. Those without a value are left out. */
 export const facts = list => h('dl.card.facts', list.map(
   ([name, value]) => (value || value === 0) && h('div', h('dt', name), h('dd', value))));
