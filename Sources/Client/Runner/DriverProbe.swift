@@ -5,7 +5,7 @@ import Reactor
 import Wire
 import Workload
 
-/// Fingerprints the drivers every 30 seconds and reports changes.
+/// Fingerprints the drivers every 30 seconds, or sooner while the engine is away, and reports changes.
 final class DriverProbe {
   private let loop: Loop
   private let engine: DockerEngine?
@@ -20,8 +20,11 @@ final class DriverProbe {
   private let settings: DockerSettings
   private var timer: DelayedCall?
   private var request: EngineRequest?
+  private var isRechecking = false
+  private var isClosed = false
 
   static let interval = Interval.seconds(30)
+  private static let recheckDelay = Interval.seconds(2)
 
   init(_ settings: RunnerSettings, on loop: Loop, report: @escaping ([NodeDriver]) -> Void) {
     self.loop = loop
@@ -42,10 +45,19 @@ final class DriverProbe {
     fingerprint()
   }
 
+  /// A call to the engine has got no answer. An engine that is back within the delay is never reported as unhealthy.
+  func recheckSoon() {
+    guard !isRechecking, !isClosed else { return }
+    isRechecking = true
+    timer?.cancel()
+    timer = DelayedCall(on: loop, after: Self.recheckDelay) { [weak self] in self?.fingerprint() }
+  }
+
   /// To tell its version, Podman 4.3.1 and 5.8.2 search the host's packages, which takes a busy machine many seconds.
   /// So a Podman that is known is only pinged, and the answer's header shows whether it is still the same.
   private func fingerprint() {
     guard let engine else { return }
+    isRechecking = false
     timer = DelayedCall(on: loop, after: Self.interval) { [weak self] in self?.fingerprint() }
     guard request == nil else { return }
     request = engine.ask("GET", "/_ping", within: .seconds(10)) { [weak self] ping in
@@ -121,6 +133,7 @@ final class DriverProbe {
       }
       // Existing tasks may still be running; only new placements go elsewhere.
       docker?.isHealthy = false
+      if docker?.isDetected == true { recheckSoon() }
       docker?.description = "Failed to connect to docker daemon" + (settings.obstacle.map { ": " + $0 } ?? "")
     }
     docker?.updatedAt = before?.updatedAt ?? .zero
@@ -135,6 +148,7 @@ final class DriverProbe {
   }
 
   func close() {
+    isClosed = true
     timer?.cancel()
     request?.cancel()
   }

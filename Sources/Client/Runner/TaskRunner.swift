@@ -302,7 +302,9 @@ public final class TaskRunner {
         restrictions: settings.restrictions, pins: pins)
       task = ProcessTask(specification, recipe, settings, on: loop, report: finish)
     case "docker" where !settings.docker.socket.isEmpty, "podman":
-      task = DockerTask(specification, settings, images: images, standby: standby, on: loop, report: finish)
+      let container = DockerTask(specification, settings, images: images, standby: standby, on: loop, report: finish)
+      container.engineIsAway = { [weak self] in self?.probe?.recheckSoon() }
+      task = container
     default:
       return finish(.failed(TaskFailure(.driver, "driver \"\(specification.driver)\" not found")))
     }

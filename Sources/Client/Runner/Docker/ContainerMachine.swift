@@ -29,6 +29,8 @@ struct ContainerMachine {
     case followLogs(path: String)
     /// Tell the job if the output of the container that has just started cannot be copied exactly.
     case checkLogs(driver: String, dropsWhenFull: Bool)
+    /// The engine names this as the container's first process: `handleProcessEnd`.
+    case watchProcess(Int32)
     /// The names of the volumes that the container has.
     case noteVolumes([String])
     /// `handleLogsDrained`
@@ -58,9 +60,9 @@ struct ContainerMachine {
     case verifying(attempt: Int, error: String)
     /// Asks for its log file, its address and its process. -> describing, running
     case describing
-    /// Looks for the container of an earlier agent. -> recovering, running, removing, ended
+    /// Looks for the container of an earlier agent. -> recovering, running, draining, removing, ended
     case recovering
-    /// -> running, inspecting
+    /// -> running, inspecting, draining
     case running
     /// It has exited; with no code if it is gone. -> inspecting, draining
     case inspecting(code: Int?)
@@ -93,9 +95,21 @@ struct ContainerMachine {
   /// Until then the state's call is not made.
   private var pausedUntil: Instant?
   private var stop: Stop?
+  /// When the container was first known to have ended, by its process or by the answer to a wait.
+  private var endedAt: Instant?
+  /// The last call has failed without saying anything about the container.
+  private var isEngineAway = false
+  /// The exit was decided without the engine, which is therefore not asked to remove the container either.
+  private var hasGivenUp = false
   private var directives: [Directive] = []
 
   private static let attemptsMax = 6
+  /// How long the engine has to tell about a container that has ended. An engine that restarts still knows the exit
+  /// code, one that boots with the agent takes longer, and one that has not failed may only be busy.
+  private static let patience = (
+    withCode: Interval.seconds(2), away: Interval.seconds(10), atRecovery: Interval.seconds(30),
+    silent: Interval.minutes(1)
+  )
   private static let stopPauses: [Interval] = [.seconds(5), .seconds(20), .seconds(80), .seconds(120)]
 
   /// Call `start` or `recover` next. With `keepsExited`, a container that has run is not removed.
@@ -111,8 +125,22 @@ struct ContainerMachine {
   var isRunning: Bool { state == .running }
 
   var deadline: Instant? {
-    guard isRunning, case .enforcing(_, let dueAt, _) = stop else { return pausedUntil }
-    return earliest(pausedUntil, dueAt)
+    let due = earliest(pausedUntil, givesUpAt)
+    guard isRunning, case .enforcing(_, let dueAt, _) = stop else { return due }
+    return earliest(due, dueAt)
+  }
+
+  /// When the task ends without another word from the engine.
+  private var givesUpAt: Instant? {
+    guard let endedAt else { return nil }
+    switch state {
+    case .inspecting: return endedAt + (isEngineAway ? Self.patience.withCode : Self.patience.silent)
+    case .running: return endedAt + (isEngineAway ? Self.patience.away : Self.patience.silent)
+    case .recovering: return endedAt + (isEngineAway ? Self.patience.atRecovery : Self.patience.silent)
+    case .preparing, .creating, .clearing, .locating, .starting, .verifying, .describing, .draining, .storing,
+      .removing, .ended:
+      return nil
+    }
   }
 
   mutating func nextDirective() -> Directive? { directives.isEmpty ? nil : directives.removeFirst() }
@@ -154,15 +182,19 @@ struct ContainerMachine {
   /// The answer to `.ask(.start)` if the agent does not let the container start. The container is removed.
   mutating func handleStartRefused(_ failure: TaskFailure) { enter(.removing(stop == nil ? .failed(failure) : .lost)) }
 
+  /// The container's first process has ended. The engine usually says so too, and with the exit code.
+  mutating func handleProcessEnd(at now: Instant) { endedAt = endedAt ?? now }
+
   mutating func handleLogsDrained() { if case .draining(let exit) = state { enter(.storing(exit)) } }
 
   /// If it could not be stored, the container keeps it, and is left to the sweeper or to the next run.
   mutating func handleExitStored(_ isStored: Bool) {
     guard case .storing(let exit) = state else { return }
-    if isStored, !keepsExited { enter(.removing(.exited(exit))) } else { end(.exited(exit)) }
+    if isStored, !keepsExited, !hasGivenUp { enter(.removing(.exited(exit))) } else { end(.exited(exit)) }
   }
 
   mutating func handleTimeout(at now: Instant) {
+    if let due = givesUpAt, now >= due { return giveUp() }
     if let due = pausedUntil, now >= due { enter(state) }
     if isRunning, case .enforcing(let seconds, let due?, let failures) = stop, now >= due {
       stop = .enforcing(seconds: seconds, dueAt: nil, failures: failures)
@@ -174,6 +206,7 @@ struct ContainerMachine {
   mutating func handle(_ answer: Result<JSONValue, EngineFailure>, to call: Call, at now: Instant) {
     switch (call, answer) {
     case (.create, _), (.start, _), (.inspect, _), (.wait, _), (.remove, _):
+      isEngineAway = false
       switch answer {
       case .success(let body): succeeded(body, at: now)
       case .failure(let failure): failed(failure, at: now)
@@ -212,7 +245,9 @@ struct ContainerMachine {
       container = body["Id"]?.string ?? container
       if status == "created" { return enter(.removing(.lost)) }
       run(body, body["State"]?["Running"]?.bool == true ? .recovered : nil, at: now)
-    case .running: enter(.inspecting(code: body["StatusCode"]?.integer.map { Int($0) }))
+    case .running:
+      endedAt = now
+      enter(.inspecting(code: body["StatusCode"]?.integer.map { Int($0) }))
     // Podman 4.3.1 can answer a wait with 0 for a container that somebody is removing, which is no success.
     case .inspecting(0) where ["removing", "stopping"].contains(status): enter(.draining(Self.exit(code: nil, .none)))
     case .inspecting(let code): enter(.draining(Self.exit(code: code, body["State"])))
@@ -242,13 +277,15 @@ struct ContainerMachine {
       failStart(failure.text, isFinal: true)
     case .verifying where isGone: failStart(failure.text, isFinal: false)
     case .recovering where isGone: end(.lost)
-    case .running where isGone: enter(.inspecting(code: nil))
+    case .running where isGone:
+      endedAt = now
+      enter(.inspecting(code: nil))
     case .inspecting(0) where isGone: enter(.draining(Self.exit(code: nil, .none)))
     // The engine is gone, not the container.
-    case .verifying, .running: pausedUntil = now + .seconds(1)
-    case .recovering: pausedUntil = now + .seconds(2)
+    case .verifying, .running: awaitEngine(until: now + .seconds(1))
+    case .recovering: awaitEngine(until: now + .seconds(2))
     case .describing where failure.isUnanswered, .inspecting where failure.isUnanswered:
-      pausedUntil = now + .seconds(1)
+      awaitEngine(until: now + .seconds(1))
     // These go on without what the engine would have said.
     case .clearing, .locating, .starting, .describing, .inspecting, .removing: succeeded(.null, at: now)
     case .preparing, .draining, .storing, .ended: break
@@ -277,13 +314,32 @@ struct ContainerMachine {
     (state, pausedUntil) = (next, now + .milliseconds(50) * (1 << attempt))
   }
 
+  private mutating func awaitEngine(until time: Instant) {
+    pausedUntil = time
+    isEngineAway = true
+  }
+
+  /// The container is left to the sweeper or to the next run.
+  private mutating func giveUp() {
+    hasGivenUp = true
+    if case .inspecting(let code) = state { return enter(.draining(Self.exit(code: code, .none))) }
+    var exit = TaskExit(code: -1)
+    exit.message = "the container has ended, and its engine does not answer, so the exit code is unknown"
+    enter(.draining(exit))
+  }
+
   private mutating func failStart(_ text: String, isFinal: Bool) {
     enter(.removing(.failed(TaskFailure(.driver, "Failed to start container \(container): \(text)", isFinal: isFinal))))
   }
 
   /// `report` is nil for a container that has exited while the agent was down.
   private mutating func run(_ description: JSONValue, _ report: TaskReport?, at now: Instant) {
-    if wantsProcess, let id = description["State"]?["Pid"]?.integer, id > 0 { process = Int32(exactly: id) }
+    // The engine has the last word on whether the process of an earlier agent's record still counts.
+    endedAt = nil
+    if let id = description["State"]?["Pid"]?.integer.flatMap({ Int32(exactly: $0) }), id > 0 {
+      if wantsProcess { process = id }
+      directives.append(.watchProcess(id))
+    }
     let prefersIPv6 = task.config["advertise_ipv6_address"] == .bool(true)
     if task.wantsAddress, let address = ContainerAddress(description, prefersIPv6: prefersIPv6) {
       directives.append(.report(.network(.container(address))))

@@ -20,6 +20,8 @@ final class DockerTask: DriverTask {
   private let images: ImageStore
   private let standby: StandbyLogger
   private let report: (TaskReport) -> Void
+  /// Called whenever the engine does not answer.
+  var engineIsAway: () -> Void = {}
 
   private var machine: ContainerMachine
   private var isPerforming = false
@@ -29,6 +31,7 @@ final class DockerTask: DriverTask {
   /// Known once the engine has answered.
   private var isPodman = false
   private var timer: DelayedCall?
+  private var processWatch: ContainerProcessWatch?
 
   init(
     _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, standby: StandbyLogger,
@@ -60,6 +63,7 @@ final class DockerTask: DriverTask {
   func recover() {
     // An earlier version may have started it.
     if let config = try? DockerConfig(of: specification) { directory.noteMounts(of: config.hostSources) }
+    if let process = record.process { watch(process) }
     step { $0.recover(exit: record.exit, id: record.container) }
   }
 
@@ -89,6 +93,7 @@ final class DockerTask: DriverTask {
   func leave() {
     machine.leave()
     wait?.cancel()
+    processWatch?.close()
     timer?.cancel()
   }
 
@@ -117,6 +122,11 @@ final class DockerTask: DriverTask {
     case .ask(let call): ask(call)
     case .followLogs(let path): followLogs(at: path)
     case .checkLogs(let driver, let dropsWhenFull): checkLogs(driver: driver, dropsWhenFull: dropsWhenFull)
+    case .watchProcess(let id):
+      processWatch?.close()
+      guard let process = ContainerProcess(id, of: machine.container) else { return }
+      record.note(process, of: machine.container)
+      watch(process)
     case .noteVolumes(let names): images.sweeper.adopt(volumes: names.filter(isAnonymous(volume:)))
     case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
     case .store(let exit): machine.handleExitStored(record.store(exit))
@@ -130,10 +140,17 @@ final class DockerTask: DriverTask {
     }
   }
 
+  private func watch(_ process: ContainerProcess) {
+    processWatch = ContainerProcessWatch(process, on: loop) { [weak self] in
+      if let self { step { $0.handleProcessEnd(at: self.now) } }
+    }
+  }
+
   private func ask(_ call: ContainerMachine.Call) {
     let path = "/containers/\(machine.container)"
     let finish = { [self] (result: Result<HTTPResponse, EngineFailure>) in
       if result.podmanVersion != nil { isPodman = true }
+      if result.failure?.isUnanswered == true { engineIsAway() }
       step { $0.handle(result.map { EngineRequest.json($0.body) ?? .null }, to: call, at: now) }
     }
     switch call {

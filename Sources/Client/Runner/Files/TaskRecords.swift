@@ -48,6 +48,20 @@ struct ContainerRecord {
   /// Anybody may rename a container, so the next agent looks for its ID. If this fails, it looks for the name.
   func note(container id: String) { _ = write("container \(id)") }
 
+  /// On a second line, which earlier versions do not read. If this fails, the next agent relies on the engine alone.
+  func note(_ process: ContainerProcess, of container: String) {
+    _ = write("container \(container)\nprocess \(process.id) \(process.start)")
+  }
+
+  /// Nil unless the container was seen to run.
+  var process: ContainerProcess? {
+    let words = (FileBytes.read(path) ?? "").fields(separatedBy: "\n").dropFirst().first?.split(separator: " ") ?? []
+    guard words.count == 3, words[0] == "process", let id = Int32(words[1]), let start = UInt64(words[2]) else {
+      return nil
+    }
+    return ContainerProcess(id: id, start: start)
+  }
+
   /// Nil before the container has started and after its exit, and if an earlier version has written the record.
   var container: String? {
     let words = (FileBytes.read(path) ?? "").fields(separatedBy: "\n")[0].split(separator: " ")

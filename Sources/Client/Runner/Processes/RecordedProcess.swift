@@ -93,7 +93,7 @@ final class RecordedProcess {
     return facts.start == start && (!facts.hasEnded || facts.parent == supervisor)
   }
 
-  private static func facts(of id: Int32) -> (start: UInt64?, parent: Int32?, hasEnded: Bool)? {
+  static func facts(of id: Int32) -> (start: UInt64?, parent: Int32?, hasEnded: Bool)? {
     let text = FileBytes.read("/proc/\(id)/stat") ?? ""
     let fields = text.utf8.split(separator: UInt8(ascii: ")")).last.map { Substring($0).split(separator: " ") } ?? []
     guard fields.count > 19 else { return nil }

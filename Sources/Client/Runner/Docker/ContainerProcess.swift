@@ -1,0 +1,58 @@
+import Base
+import Reactor
+
+/// The first process of a container, which shows whether the container runs while its engine does not say.
+struct ContainerProcess: Hashable {
+  let id: Int32
+  /// Tells the process from a later one with the same number.
+  let start: UInt64
+
+  /// False only if the process is known to have ended.
+  var isAlive: Bool {
+    // An agent that is out of descriptors must not assume that its tasks are dead.
+    guard let facts = RecordedProcess.facts(of: id) else { return FileTree.isDirectory("/proc/\(id)") }
+    return facts.start == start && !facts.hasEnded
+  }
+}
+
+extension ContainerProcess {
+  /// Nil unless the process is one of `container`. The engine may number its processes in another namespace.
+  init?(_ id: Int32, of container: String) {
+    guard let start = RecordedProcess.facts(of: id)?.start,
+      // A rootless container may have no cgroup, but the engine mounts files from a directory with its ID.
+      ["cgroup", "mountinfo"].contains(where: { FileBytes.read("/proc/\(id)/\($0)")?.contains(container) == true })
+    else { return nil }
+    self.init(id: id, start: start)
+  }
+}
+
+/// Calls back once when the first process of a container has ended.
+final class ContainerProcessWatch {
+  private let process: ContainerProcess
+  private let loop: Loop
+  private let ended: () -> Void
+  private var watch: ProcessWatch?
+  private var timer: DelayedCall?
+
+  /// For a host that gives no descriptor for the process.
+  private static let pollPause = Interval.seconds(2)
+
+  /// `ended` may be called at once.
+  init(_ process: ContainerProcess, on loop: Loop, ended: @escaping () -> Void) {
+    self.process = process
+    self.loop = loop
+    self.ended = ended
+    watch = ProcessWatch(process.id, start: process.start, on: loop, ended: ended)
+    if watch == nil { poll() }
+  }
+
+  func close() {
+    watch?.close()
+    timer?.cancel()
+  }
+
+  private func poll() {
+    guard process.isAlive else { return ended() }
+    timer = DelayedCall(on: loop, after: Self.pollPause) { [weak self] in self?.poll() }
+  }
+}
