@@ -54,6 +54,26 @@ import Testing
     #expect(player.machine.services.offered.count == 1)
   }
 
+  @Test func `a check that flaps is reported once, and a restarted agent remembers that`() throws {
+    var player = try AllocationPlayer(allocation())
+    player.report("main", .started)
+    player.report("main", .checked(number: 1, .connected))
+    var changes = 0
+    for probe in 0..<41 {
+      player.machine.isChanged = false
+      player.report("main", .checked(number: 1, .answered(status: probe % 2 == 0 ? 500 : 200, body: "hunter2")))
+      if player.machine.isChanged { changes += 1 }
+    }
+    let report = player.machine.report(nodeID: "")
+    #expect(changes == 1 && report.failingChecks.map(\.problem) == ["HTTP status 500"])
+    #expect(!"\(report)".contains("hunter2"))
+    var next = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now)
+    next.report("main", .recovered)
+    #expect(next.machine.failingChecks == report.failingChecks && next.machine.services.listed.count == 1)
+    for _ in 0..<2 { next.report("main", .checked(number: 1, .connected)) }
+    #expect(next.status == "running: Tasks are running")
+  }
+
   @Test func `health waits for the checks`() throws {
     var player = try AllocationPlayer(allocation())
     player.report("main", .started)

@@ -89,6 +89,33 @@ import Workload
     #expect(scene.overview().verdicts.map(\.kind) == [.crashing])
   }
 
+  @Test mutating func `a failed deployment is over once all instances run its version`() {
+    scene.deployment(.failed, "Failed due to progress deadline")
+    scene.allocation(.running)
+    #expect(scene.overview().verdicts.map(\.kind) == [.deploymentFailed])
+    for _ in 1..<max(1, scene.overview().jobs[0].wanted) { scene.allocation(.running) }
+    #expect(scene.said == [] && scene.overview().jobs.map(\.state) == [.running])
+  }
+
+  @Test mutating func `a canary whose check fails is not offered for promotion`() {
+    scene.deployment(.running) {
+      $0.desiredCanaries = 1
+      $0.healthy = 1
+    }
+    scene.allocation(.running) { $0.health = AllocationHealth(isCanary: true) }
+    #expect(scene.overview().verdicts.map(\.kind) == [.canary])
+    scene.allocations[0].clientDescription = Allocation.checkTroublePrefix + "up"
+    #expect(scene.overview().verdicts.map(\.kind) == [.checksFailing])
+  }
+
+  @Test mutating func `equal problems are one verdict`() throws {
+    for name in ["a", "b", "c"] {
+      try scene.job(name)
+      block(1, reason: "")
+    }
+    #expect(scene.overview().verdicts.map(\.alike) == [["b@default", "c@default"]])
+  }
+
   @Test mutating func `a rollback is told for an hour`() throws {
     try scene.job("api", count: 2, version: 1)
     scene.deployment(.failed, "Failed due to unhealthy allocations - rolling back to job version 0")
@@ -151,7 +178,7 @@ import Workload
     scene.deployment(.paused)
     for number in 0..<120 {
       try scene.job("z\(number)")
-      block(1, reason: "")
+      block(1, reason: "none of 1 placed; reason \(number)")
     }
     let overview = scene.overview()
     #expect(overview.totals.verdicts == 121 && overview.verdicts.count <= 100)

@@ -63,6 +63,12 @@ import Workload
     #expect(scene.verdict.nextAt == 0)
   }
 
+  @Test(arguments: [Int64(60), 400]) mutating func `a kill for memory is told for five minutes`(age: Int64) {
+    scene.allocation(.running, restarts: 1, [.exited(age, 137, isOutOfMemory: true), .restarting(age), .started(age)])
+    #expect(scene.overview().verdicts.map(\.kind) == (age < 300 ? [.outOfMemory] : []))
+    #expect(scene.overview().jobs.map(\.state) == [.running])
+  }
+
   @Test mutating func `a restart that somebody asked for is no crash`() {
     scene.allocation(
       .pending, restarts: 1, [.started(60), .at(2, "Restart Signaled"), .exited(1, 130), .restarting(1)])
@@ -132,12 +138,16 @@ import Workload
       "waits for a template's data on pi1. Missing: nomad.var(db)."
     ),
     (
-      .at(9, "Template", "Missing: nomad.var.block(a/b@default.global)"),
+      TaskEvent(
+        "Template", "Missing: a", TemplateNeed(.absentVariable, path: "a/b", namespace: "default").details,
+        at: Scene.ago(9)),
       "waits for a template's data on pi1. The variable a/b does not exist."
     ),
     (
-      .at(9, "Template", "Missing: nomad.var.block(a/b@default.global) (Permission denied)"),
-      "waits for a template's data on pi1. It may not read nomad.var.block(a/b@default.global) (Permission denied)."
+      TaskEvent(
+        "Template", "Missing: a", TemplateNeed(.deniedVariable, path: "a/b", namespace: "default").details,
+        at: Scene.ago(9)),
+      "waits for a template's data on pi1. It may not read the variable a/b."
     ),
     (.at(60, "Driver", "Downloading image"), "has not started on pi1. Its last event: Downloading image."),
     (.at(9, "Driver", "Downloading image"), ""),

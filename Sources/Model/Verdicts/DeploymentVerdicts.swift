@@ -19,7 +19,7 @@ struct DeploymentVerdicts {
       verdict.actions.append(verdict.diff(failed.jobVersion))
       return verdict
     }
-    guard let failed = tally.deployment, failed.status == .failed else { return nil }
+    guard let failed = tally.deployment, failed.status == .failed, !tally.hasRecovered else { return nil }
     let stable = tally.job.details?.stableVersion
     guard stable != nil || causes.isEmpty else { return nil }
     var verdict = explained(failed, .error, "The deployment of version \(failed.jobVersion) failed.")
@@ -60,7 +60,10 @@ struct DeploymentVerdicts {
       !hasStarted ? "has not started" : allocation.isTerminal ? "did not become healthy" : "runs, but is not healthy"
     let group = allocation.group
     let hasChecks = ((group?.services ?? []) + (group?.tasks ?? []).flatMap(\.services)).contains { !$0.checks.isEmpty }
-    let usual = hasStarted && hasChecks ? "Its checks have not passed." : reason.asSentence
+    var usual = hasStarted && hasChecks ? "Its checks have not passed." : reason.asSentence
+    if let failing = allocation.failingChecks.first, failing.kind != .unready {
+      usual = "Its check \(failing.check.quoted) has not passed: \(failing.problem.asClause)."
+    }
     verdict.cause = sentences(
       "Its instance on \(allocation.nodeName) \(what).", allocation.serviceTrouble?.asSentence ?? usual)
     verdict.name(allocation)
@@ -81,7 +84,7 @@ struct DeploymentVerdicts {
       verdict.actions = [verdict.change(.resume, "Resume"), verdict.change(.fail, "Fail")]
       return verdict
     }
-    if let verdict = canary(deployment) { return verdict }
+    if !tally.hasTroubledCanary, let verdict = canary(deployment) { return verdict }
     guard !isExplained, let culprit = tally.culprit, isOverdue(culprit) else { return nil }
     var verdict = about(deployment, .deploymentStuck, .warning, "The deployment of version \(version) is stuck.")
     blame(culprit, in: &verdict)
@@ -136,7 +139,7 @@ extension Verdict {
   }
 
   /// `kind` is named like its subcommand of `nomad deployment`.
-  fileprivate func change(_ kind: Action.Kind, _ label: String) -> Action {
+  func change(_ kind: Action.Kind, _ label: String) -> Action {
     Action(kind, label, command("deployment " + kind.rawValue, deploymentID.shortID))
   }
 }

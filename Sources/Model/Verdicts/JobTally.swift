@@ -1,4 +1,5 @@
 import Base
+import JobRules
 import Wire
 import Workload
 
@@ -14,8 +15,14 @@ final class JobTally {
     var running = 0, starting = 0, complete = 0
     /// Those that have not ended, and have a task that fails.
     var crashing = 0
-    /// Those that run, but whose services Consul refuses or finds critical: the newest, and how many.
+    /// Those that run, but whose checks fail or whose services Consul refuses: the newest, and how many.
     var unserved: (newest: Allocation, count: Int)?
+    /// Those of `running` that have the job's current version, and of whose health there is no doubt.
+    var proven = 0
+    /// The last kill for memory, a short while ago, of a task that runs again.
+    var memoryKill: TaskTrouble?
+    /// Nil unless the group has a volume and may move.
+    var volumeUse: VolumeUse?
     /// By task: the newest trouble of an allocation that has not ended, and how many have one.
     var troubles: NameMap<(newest: TaskTrouble, count: Int)> = [:]
     /// Allocations that have failed and were not replaced: the newest, and how many.
@@ -45,7 +52,12 @@ final class JobTally {
   private(set) var held = Overview.Amounts()
   private(set) var index: UInt64
   var children: [JobTally] = []
-  var services: [Overview.JobRow.Service] = []
+  var claims: [VolumeClaim] = []
+  private var services: [Overview.JobRow.Service] = []
+  /// The IDs of the registrations that have a failing check.
+  private var failingServices: Set<String> = []
+  /// A canary of the current deployment crashes or fails its checks.
+  private(set) var hasTroubledCanary = false
 
   /// The two that were created last, newest first.
   private(set) var deployments: [Deployment] = []
@@ -59,6 +71,7 @@ final class JobTally {
   private(set) var recent: [Allocation] = []
 
   private static let maximumRecent = 4
+  private static let maximumServices = 4, maximumAddresses = 3
   /// How long a rollback stays worth a verdict.
   private static let rollbackMemory = Interval.hours(1)
 
@@ -66,7 +79,9 @@ final class JobTally {
     (self.job, self.now, index) = (job, now, job.modifyIndex)
     guard !job.isParent else { return }
     groups = (job.details?.job.groups ?? []).map {
-      Group(name: $0.name, count: job.type.runsEverywhere ? nil : $0.count, hasOneTask: $0.tasks.count == 1)
+      var group = Group(name: $0.name, count: job.type.runsEverywhere ? nil : $0.count, hasOneTask: $0.tasks.count == 1)
+      if !job.type.runsEverywhere, !$0.volumes.isEmpty { group.volumeUse = VolumeUse() }
+      return group
     }
   }
 
@@ -81,6 +96,12 @@ final class JobTally {
       $0.status == .failed && $0.jobVersion &+ 1 == version && $0.rollbackVersion != nil
         && now - $0.modifyTime < Self.rollbackMemory
     }
+  }
+
+  /// Whether all instances that are wanted run the current version and are well, whatever became of its deployment.
+  var hasRecovered: Bool {
+    unplaced == nil && groups.contains { $0.proven > 0 }
+      && groups.allSatisfy { $0.proven == $0.live && $0.proven >= $0.count ?? 0 && $0.gap == nil }
   }
 
   /// The deployment that a verdict may be about.
@@ -115,8 +136,38 @@ final class JobTally {
     }
   }
 
+  /// Precondition: all allocations have been added.
+  func add(_ registration: ServiceRegistration) {
+    guard !failingServices.contains(registration.key.name), let position = position(ofService: registration.name) else {
+      return
+    }
+    services[position].passing += 1
+    guard services[position].addresses.count < Self.maximumAddresses else { return }
+    let host = registration.address.contains(":") ? "[\(registration.address)]" : registration.address
+    services[position].addresses.append(registration.port > 0 ? "\(host):\(registration.port)" : host)
+    services[position].address = services[position].addresses[0]
+  }
+
+  func addFailingServices(of allocation: Allocation) {
+    for check in allocation.failingChecks {
+      failingServices.insert(check.serviceID)
+      if let position = position(ofService: check.service) { services[position].failing += 1 }
+    }
+  }
+
+  /// Adds the service if it is new; nil if there is no room for it.
+  private func position(ofService name: String) -> Int? {
+    if let known = services.firstIndex(where: { $0.name == name }) { return known }
+    guard services.count < Self.maximumServices else { return nil }
+    var service = Overview.JobRow.Service()
+    service.name = name
+    services.append(service)
+    return services.count - 1
+  }
+
+  /// `isInDoubt`: it was found unhealthy once, and its client would not report if that has changed.
   /// Precondition: all deployments have been added.
-  func add(_ allocation: Allocation) {
+  func add(_ allocation: Allocation, isInDoubt: Bool) {
     index = max(index, allocation.modifyIndex)
     let (status, isLive) = (allocation.clientStatus, !allocation.isTerminal)
     if isLive { held.add(allocation.claim) }
@@ -127,8 +178,9 @@ final class JobTally {
     let name = allocation.groupName
     if job.details == nil, !groups.contains(where: { $0.name == name }) { groups.append(Group(name: name)) }
     guard let position = groups.firstIndex(where: { $0.name == name }) else { return }
+    groups[position].volumeUse?.add(allocation)
     if isLive {
-      if status != .unknown { count(allocation, in: &groups[position]) }
+      if status != .unknown { count(allocation, isInDoubt: isInDoubt, in: &groups[position]) }
     } else if status == .complete, allocation.desiredStatus == .run, isCurrent(allocation) {
       groups[position].complete += 1
     }
@@ -150,7 +202,7 @@ final class JobTally {
 
   private func isCurrent(_ allocation: Allocation) -> Bool { allocation.job.map { $0.version == version } ?? true }
 
-  private func count(_ allocation: Allocation, in group: inout Group) {
+  private func count(_ allocation: Allocation, isInDoubt: Bool, in group: inout Group) {
     let isRunning = allocation.clientStatus == .running
     // Most allocations of a large cluster end here, without their task states being decoded.
     let isSettled =
@@ -161,14 +213,22 @@ final class JobTally {
       let keepsEarlier = earlier.map { $0.newest.outranks(trouble) } ?? false
       group.troubles[trouble.task] = (keepsEarlier ? earlier?.newest ?? trouble : trouble, (earlier?.count ?? 0) + 1)
     }
-    if troubles.contains(where: { !$0.isWaiting }) {
+    let isCrashing = troubles.contains { !$0.isWaiting }
+    if allocation.health?.isCanary == true, isCrashing || allocation.serviceTrouble != nil { hasTroubledCanary = true }
+    if isRunning, !isSettled, troubles.isEmpty, let kill = TaskTrouble.recentMemoryKill(in: allocation, at: now),
+      group.memoryKill.map({ $0.lastAt < kill.lastAt }) ?? true
+    {
+      group.memoryKill = kill
+    }
+    if isCrashing {
       group.crashing += 1
     } else if isRunning, allocation.serviceTrouble != nil {
       let earlier = group.unserved
       let newest = earlier.flatMap { $0.newest.createIndex > allocation.createIndex ? $0.newest : nil } ?? allocation
       group.unserved = (newest, (earlier?.count ?? 0) + 1)
-    } else if isRunning, troubles.isEmpty {
+    } else if isRunning, troubles.isEmpty, allocation.failingChecks.first?.kind != .starting {
       group.running += 1
+      if !isInDoubt, isCurrent(allocation) { group.proven += 1 }
     } else {
       group.starting += 1
     }
@@ -203,6 +263,7 @@ final class JobTally {
     (row.id, row.namespace, row.name, row.type) = (job.key.id, job.key.namespace, job.name, job.type)
     (row.version, row.isPeriodic, row.isParameterized) = (version, job.isPeriodic, job.isParameterized)
     (row.cpu, row.memoryMB, row.index, row.services) = (held.cpu, held.memoryMB, index, services)
+    row.services.sort { $0.name < $1.name }
     row.nextAt = job.details?.nextLaunch?.unixMilliseconds ?? 0
     for group in groups {
       row.running += group.running
@@ -224,7 +285,7 @@ final class JobTally {
     if row.failing + row.unplaced > 0 { return row.running + row.complete > 0 ? .degraded : .failing }
     if let deployment, !deployment.status.isFinal { return .deploying }
     if row.starting > 0 { return .starting }
-    if row.running > 0 { return deployment?.status == .failed ? .degraded : .running }
+    if row.running > 0 { return deployment?.status == .failed && !hasRecovered ? .degraded : .running }
     if job.type.ends, row.complete > 0 || (lastPlanned != nil && nextAttempt == nil) { return .complete }
     return row.wanted == 0 && lastPlanned != nil && !job.type.runsEverywhere ? .stopped : .starting
   }
@@ -236,6 +297,28 @@ final class JobTally {
   var failedRuns: [JobTally] {
     Array(runs.lazy.filter { $0.row.failing > 0 || $0.row.state == .complete }.prefix { $0.row.failing > 0 })
   }
+
+  /// The run that goes on for unusually long and has made the leader skip launches, and how many, up to
+  /// `maximumSkipped`.
+  private(set) lazy var blockingRun: (run: JobTally, skipped: Int)? = {
+    guard let schedule = job.details?.exclusiveSchedule,
+      let run = runs.last(where: { $0.groups.contains { $0.live > 0 } })
+    else { return nil }
+    // Some jobs are meant to skip a launch now and then.
+    let usual = runs.filter { $0.row.state == .complete }.compactMap { earlier in
+      earlier.recent.first.map { $0.modifyTime - earlier.job.submitTime }
+    }
+    guard now - run.job.submitTime > (usual.max() ?? .zero) * 2 else { return nil }
+    var time = max(run.job.submitTime, job.submitTime)
+    var skipped = 0
+    while skipped < Self.maximumSkipped, let launch = schedule.next(after: time)?.time, launch <= now {
+      time = launch
+      skipped += 1
+    }
+    return skipped > 0 ? (run, skipped) : nil
+  }()
+
+  static let maximumSkipped = 100
 
   private func addRuns(to row: inout Overview.JobRow) {
     for child in children {
@@ -254,6 +337,7 @@ final class JobTally {
     }
     guard !job.isStopped else { return }
     row.state = !failedRuns.isEmpty || row.unplaced > 0 ? .failing : row.wanted > 0 ? .running : .waiting
+    if row.state == .running, blockingRun != nil { row.state = .degraded }
   }
 }
 
@@ -266,10 +350,14 @@ extension TaskTrouble {
 }
 
 extension Allocation {
-  /// Why Consul sends it no traffic although its tasks run; nil if its client reports no such thing.
-  var serviceTrouble: String? {
-    let prefix = Self.serviceTroublePrefix
-    return clientDescription.utf8.starts(with: prefix.utf8) ? String(clientDescription.dropFirst(prefix.count)) : nil
+  /// Why it does not serve although its tasks run; nil if its client reports no such thing.
+  var serviceTrouble: String? { description(after: Self.serviceTroublePrefix) }
+
+  /// The check that fails and its problem, if that is the `serviceTrouble` and Consul has no part in it.
+  var checkTrouble: String? { description(after: Self.checkTroublePrefix) }
+
+  private func description(after prefix: String) -> String? {
+    clientDescription.utf8.starts(with: prefix.utf8) ? String(clientDescription.dropFirst(prefix.count)) : nil
   }
 }
 

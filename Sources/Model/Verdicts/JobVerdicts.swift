@@ -5,20 +5,24 @@ import Workload
 /// The verdicts on one job. A problem gets one verdict, at its cause: a deployment that is held up by a crash has none.
 struct JobVerdicts {
   let tally: JobTally
+  let nodes: NodeDirectory
   let now: WallTime
 
   private var job: JobOutline { tally.job }
 
   var all: [Verdict] {
     guard !job.isStopped else { return [] }
-    if job.isParent { return [failedRuns, waitingRun].compactMap { $0 } }
+    if job.isParent { return [failedRuns, waitingRun ?? blockedRuns].compactMap { $0 } }
     var causes = unplaced + tally.groups.flatMap(troubles) + tally.groups.compactMap(unserved)
     let deployments = DeploymentVerdicts(tally: tally, now: now)
     if let failure = deployments.failure(besides: causes) {
-      causes.removeAll { [.crashing, .serviceUnhealthy].contains($0.kind) && $0.deploymentID == failure.deploymentID }
+      causes.removeAll {
+        [.crashing, .serviceUnhealthy, .checksFailing].contains($0.kind) && $0.deploymentID == failure.deploymentID
+      }
       causes.append(failure)
     }
-    return causes + [deployments.wait(isExplained: !causes.isEmpty)].compactMap { $0 }
+    let warnings = tally.groups.flatMap { [memoryKill(in: $0), changedVolume(of: $0)] }
+    return causes + (warnings + [deployments.wait(isExplained: !causes.isEmpty)]).compactMap { $0 }
   }
 
   // MARK: Placement
@@ -36,6 +40,7 @@ struct JobVerdicts {
       verdict.cause = (metric.reason.after(" placed; ") ?? Self.cause(from: metric)).asSentence
       verdict.remedy = Self.remedy(for: metric)
       verdict.actions = [verdict.edit]
+      blameVolume(in: &verdict)
       return verdict
     }
   }
@@ -122,7 +127,12 @@ struct JobVerdicts {
       spread =
         isCanary ? "It is a canary of version \(version)." : sentences("This began with version \(version).", spread)
     }
-    verdict.cause = sentences(trouble.detail, history(of: trouble), spread)
+    var detail = trouble.detail
+    if let driver = unhealthyDriver(behind: trouble) {
+      detail = "The driver \(driver) is not healthy on that node."
+      verdict.remedy = NodeTally.remedy(forDriver: driver)
+    }
+    verdict.cause = sentences(detail, history(of: trouble), spread)
     switch trouble.phase {
     case .restarting(let time):
       verdict.expect("Next try", at: time)
@@ -136,6 +146,26 @@ struct JobVerdicts {
     case .failed, .probation, .waiting: break
     }
     verdict.actions += stable.map { [verdict.diff(tally.version), verdict.revert(to: $0)] } ?? [verdict.edit]
+    return verdict
+  }
+
+  /// The task's driver, if that is unhealthy on its node.
+  private func unhealthyDriver(behind trouble: TaskTrouble) -> String? {
+    guard let driver = trouble.allocation.group?.tasks.first(where: { $0.name == trouble.task })?.driver else {
+      return nil
+    }
+    return nodes[trouble.allocation.nodeID]?.unhealthyDrivers[driver] == nil ? nil : driver
+  }
+
+  /// A task that runs again is no longer crashing, but its limit is still too low.
+  private func memoryKill(in group: JobTally.Group) -> Verdict? {
+    guard let kill = group.memoryKill, group.troubles[kill.task] == nil else { return nil }
+    var verdict = tally.verdict(.outOfMemory, .warning, kill.summary)
+    kill.name(in: &verdict)
+    verdict.since = kill.lastAt.unixMilliseconds
+    verdict.cause = sentences(kill.detail, "It is running again.")
+    verdict.remedy = kill.remedy
+    verdict.actions.append(verdict.edit)
     return verdict
   }
 
@@ -161,6 +191,10 @@ struct JobVerdicts {
     guard let (allocation, count) = group.unserved, let trouble = allocation.serviceTrouble else { return nil }
     let whose = tally.groups.count > 1 ? " of group \(group.name)" : ""
     let subject = group.live == 1 ? "The instance" : "\(count) of \(group.live) instances"
+    if let check = allocation.checkTrouble {
+      let summary = "\(subject)\(whose) \(count == 1 ? "fails its" : "fail their") checks."
+      return failingChecks(summary, check, of: allocation, in: group)
+    }
     let summary = "\(subject)\(whose) \(count == 1 ? "is" : "are") not healthy in Consul."
     var verdict = tally.verdict(.serviceUnhealthy, group.running > 0 ? .warning : .error, summary)
     verdict.name(allocation)
@@ -173,7 +207,51 @@ struct JobVerdicts {
     return verdict
   }
 
+  private func failingChecks(_ summary: String, _ check: String, of allocation: Allocation, in group: JobTally.Group)
+    -> Verdict
+  {
+    var verdict = tally.verdict(.checksFailing, group.running > 0 ? .warning : .error, summary)
+    verdict.name(allocation)
+    verdict.deploymentID = allocation.deploymentID?.description ?? ""
+    verdict.since = (allocation.failingChecks.first?.since ?? allocation.modifyTime).unixMilliseconds
+    let isCanary = allocation.health?.isCanary == true && isDeploying(allocation)
+    verdict.cause = sentences(
+      "On \(allocation.nodeName), the check \(check.asClause).",
+      isCanary ? "It is a canary of version \(tally.version)." : "")
+    verdict.remedy = "Read the check's output and the logs, and correct the job or what it depends on."
+    let id = verdict.allocationID.shortID
+    let task = allocation.group?.tasks.first?.name ?? ""
+    verdict.actions = [
+      Verdict.Action(.allocation, "Checks", verdict.command("alloc checks", id)),
+      Verdict.Action(
+        .logs, "Logs",
+        task.isEmpty ? verdict.command("alloc logs -stderr", id) : verdict.command("alloc logs -stderr", id, task)),
+    ]
+    verdict.actions += isDeploying(allocation) ? [verdict.change(.fail, "Fail")] : [verdict.edit]
+    return verdict
+  }
+
   // MARK: Children
+
+  /// With `prohibit_overlap`, a run that hangs ends all later ones.
+  private var blockedRuns: Verdict? {
+    guard let (run, skipped) = tally.blockingRun else { return nil }
+    let launches =
+      skipped == 1 ? "1 launch was" : "\(skipped)\(skipped == JobTally.maximumSkipped ? " or more" : "") launches were"
+    var verdict = tally.verdict(
+      .runsBlocked, skipped > 2 ? .error : .warning, "A run is still going, so \(launches) skipped.")
+    verdict.childID = run.job.key.id
+    verdict.since = run.job.submitTime.unixMilliseconds
+    verdict.cause = "The job has prohibit_overlap, and \(run.job.key.id) has not ended."
+    verdict.remedy = "If the run hangs, stop it; the next launch then takes place. max_run_duration limits every run."
+    if let allocation = run.recent.first(where: { !$0.isTerminal }), let task = allocation.group?.tasks.first?.name {
+      verdict.name(allocation)
+      let logs = verdict.command("alloc logs -stderr", verdict.allocationID.shortID, task)
+      verdict.actions.append(Verdict.Action(.logs, "Logs", logs))
+    }
+    verdict.actions.append(Verdict.Action(.stopRun, "Stop the run", verdict.command("job stop", run.job.key.id)))
+    return verdict
+  }
 
   private var failedRuns: Verdict? {
     let failed = tally.failedRuns
@@ -202,7 +280,7 @@ struct JobVerdicts {
   /// Runs that fit nowhere or do not start, as one verdict on their parent.
   private var waitingRun: Verdict? {
     let waiting = tally.runs.filter { $0.row.unplaced + $0.row.starting > 0 }.compactMap { run in
-      JobVerdicts(tally: run, now: now).all.first { $0.kind == .unplaced || $0.kind == .stalled }
+      JobVerdicts(tally: run, nodes: nodes, now: now).all.first { $0.kind == .unplaced || $0.kind == .stalled }
     }
     guard var verdict = waiting.first else { return nil }
     (verdict.subject, verdict.jobID) = (job.key.id, job.key.id)

@@ -8,12 +8,17 @@ struct NodeTally {
   private(set) var row = Overview.NodeRow()
   /// Allocations that were lost with it, or whose state is unknown.
   private var stranded = 0
+  /// Empty unless the node is ready, since what it has said last may no longer be true.
+  let unhealthyDrivers: NameMap<DriverReport>
+  /// By unhealthy driver: the jobs that need it here, and whether one of them has not been replaced elsewhere.
+  private var driverUsers: NameMap<(jobs: Set<String>, isUrgent: Bool)> = [:]
 
   /// With more verdicts of one kind, they become one.
   private static let maximumAlike = 5
 
   init(_ outline: NodeOutline) {
     node = outline.node
+    unhealthyDrivers = node.status == Node.ready ? node.unhealthyDrivers : [:]
     (row.id, row.name, row.address, row.version) = (node.spelledID, node.name, outline.address, outline.version)
     (row.datacenter, row.pool) = (node.datacenter, node.nodePool.isEmpty ? "default" : node.nodePool)
     (row.status, row.isDraining, row.isEligible) = (
@@ -36,6 +41,22 @@ struct NodeTally {
     row.reserved.add(allocation.claim)
   }
 
+  var takesWork: Bool { row.status == Node.ready && row.isEligible && !row.isDraining }
+
+  /// Notes which of the unhealthy drivers the allocation needs, or needed until it failed. `job` is shown for it.
+  mutating func noteDrivers(of allocation: Allocation, job: String) {
+    guard !allocation.isTerminal || allocation.clientStatus == .failed else { return }
+    let isUrgent = allocation.desiredStatus == .run && allocation.nextAllocation == nil
+    for task in allocation.group?.tasks ?? [] {
+      // An engine that was never found since the agent started may have been removed on purpose.
+      guard let driver = unhealthyDrivers[task.driver], isUrgent || driver.isDetected else { continue }
+      var users = driverUsers[task.driver] ?? ([], false)
+      users.jobs.insert(job)
+      users.isUrgent = users.isUrgent || isUrgent
+      driverUsers[task.driver] = users
+    }
+  }
+
   /// The verdicts on all nodes of a region, which are sorted by name.
   static func verdicts(on nodes: [NodeTally]) -> [Verdict] {
     guard !nodes.isEmpty else {
@@ -48,10 +69,11 @@ struct NodeTally {
     // A machine that was set up anew leaves its former self behind.
     let ready = Set(nodes.filter { $0.row.status == Node.ready }.map { [$0.row.name, $0.row.address] })
     let all = nodes.filter { $0.row.status != Node.down || !ready.contains([$0.row.name, $0.row.address]) }
-      .compactMap(\.verdict)
+      .flatMap { [$0.verdict].compactMap(\.self) + $0.troubles }
     let kinds: [(Verdict.Kind, String)] = [
       (.nodeDown, "are down"), (.nodeDraining, "are draining"), (.nodeIneligible, "take no new work"),
-      (.nodeAwaited, "have not found the restored cluster"),
+      (.nodeAwaited, "have not found the restored cluster"), (.driverUnhealthy, "have an unhealthy driver"),
+      (.diskFull, "have little or no disk left"), (.memoryFull, "have little memory left"),
     ]
     return kinds.flatMap { kind, predicate in
       let alike = all.filter { $0.kind == kind }
@@ -63,9 +85,44 @@ struct NodeTally {
         verdict.remedy = "Run 'nomadd join' on each, with a token from 'nomadd join-token client'."
       } else if kind == .nodeDown {
         verdict.remedy = "Look for what they share: a network, power, or a change to their agents."
+      } else if [.driverUnhealthy, .diskFull, .memoryFull].contains(kind) {
+        verdict.remedy = alike[0].remedy
       }
       verdict.actions = [Verdict.Action(.node, "Nodes", "nomad node status")]
       return [verdict]
+    }
+  }
+
+  /// What is wrong on a node that is ready.
+  private var troubles: [Verdict] {
+    guard row.status == Node.ready else { return [] }
+    let pressure = node.attribute(Pressure.attribute).map(Pressure.init)?.verdicts(on: row.name) ?? []
+    return ([driverVerdict].compactMap(\.self) + pressure).map { trouble in
+      var verdict = trouble
+      verdict.nodeID = row.id
+      verdict.actions = [Verdict.Action(.node, "Node", "nomad node status -verbose \(row.id.shortID)")]
+      return verdict
+    }
+  }
+
+  /// One engine serves both `docker` and `podman`, so all drivers share a verdict.
+  private var driverVerdict: Verdict? {
+    guard let first = driverUsers.names.first, let driver = unhealthyDrivers[first] else { return nil }
+    let jobs = Set(driverUsers.values.flatMap(\.jobs)).sorted()
+    let subject = driverUsers.count == 1 ? "driver \(first) is" : "drivers \(listed(driverUsers.names)) are"
+    let severity: Verdict.Severity = driverUsers.values.contains(where: \.isUrgent) ? .error : .warning
+    var verdict = Verdict(.driverUnhealthy, severity, row.name, "The \(subject) not healthy.")
+    verdict.cause = sentences(driver.description.asSentence, "No task of \(listed(jobs)) can start there.")
+    verdict.remedy = Self.remedy(forDriver: first)
+    verdict.since = driver.updatedAt.isZero ? 0 : driver.updatedAt.wall.unixMilliseconds
+    return verdict
+  }
+
+  static func remedy(forDriver name: String) -> String {
+    switch name {
+    case "docker": "Start the container engine on that machine, as with 'systemctl start docker'."
+    case "podman": "Start the container engine on that machine, as with 'systemctl start podman.socket'."
+    default: "Look at the agent's log on that machine."
     }
   }
 

@@ -9,6 +9,8 @@ public struct JobOutline: Record, Sendable {
   struct Details: Sendable {
     let job: Job
     let nextLaunch: WallTime?
+    /// Nil unless a launch is skipped while an earlier run goes on.
+    let exclusiveSchedule: PeriodicSchedule?
     /// The newest earlier version that has been deployed with success.
     let stableVersion: UInt64?
   }
@@ -31,13 +33,15 @@ public struct JobOutline: Record, Sendable {
     isParameterized = job.isParameterized && !job.isDispatched
     (submitTime, createIndex, modifyIndex) = (job.submitTime, job.createIndex, job.modifyIndex)
     var next: WallTime?
+    var exclusive: PeriodicSchedule?
     if let periodic = job.periodic, periodic.isEnabled, !isStopped, !isParameterized,
-      let launch = PeriodicSchedule(periodic, zones: zones)?.next(after: now)
+      let schedule = PeriodicSchedule(periodic, zones: zones), let launch = schedule.next(after: now)
     {
-      next = WallTime(unixNanoseconds: Interval.seconds(launch.unixSeconds).nanoseconds)
+      next = launch.time
+      if periodic.prohibitsOverlap { exclusive = schedule }
     }
     let stable = versions.first { $0.isStable && !$0.isStopped && $0.version < job.version }
-    details = Details(job: job, nextLaunch: next, stableVersion: stable?.version)
+    details = Details(job: job, nextLaunch: next, exclusiveSchedule: exclusive, stableVersion: stable?.version)
   }
 
   var isParent: Bool { isPeriodic || isParameterized }
@@ -76,4 +80,8 @@ public struct NodeOutline: Record, Sendable {
     field("Version", &version)
     field.embed(&node)
   }
+}
+
+extension PeriodicSchedule.Launch {
+  var time: WallTime { WallTime(unixNanoseconds: Interval.seconds(unixSeconds).nanoseconds) }
 }

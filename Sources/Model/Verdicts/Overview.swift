@@ -108,14 +108,21 @@ extension Overview {
     public struct Service: Record, Hashable, Sendable {
       /// The service's name, which all its instances share.
       public var name = ""
-      /// With the port.
+      /// With the port, of an instance without a failing check. Empty if there is none.
       public var address = ""
+      /// The same for the first few such instances.
+      public var addresses: [String] = []
+      /// How many instances have no failing check, and how many have one, whether they are still listed or not.
+      public var passing = 0, failing = 0
 
       public init() {}
 
       public mutating func declare(_ field: inout Fields) {
         field("Name", &name)
         field("Address", &address)
+        field("Addresses", &addresses, .neverNil)
+        field("Passing", &passing)
+        field("Failing", &failing)
       }
     }
 

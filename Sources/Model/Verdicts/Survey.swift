@@ -5,7 +5,8 @@ import Workload
 
 /// Makes an `Overview` from one pass over a region's records, leaving out what `rights` may not see.
 ///
-/// Calling order: add all nodes and jobs, then deployments, then evaluations, allocations and services, then `finish`.
+/// Calling order: add all nodes and jobs, then deployments, then evaluations, allocations, services and claims,
+/// then `finish`.
 /// Time is linear in the records, and memory in the jobs and nodes.
 public struct Survey {
   private let rights: Rights
@@ -13,6 +14,8 @@ public struct Survey {
   private var jobs: [JobKey: JobTally] = [:]
   private var nodes: [NodeTally] = []
   private var nodePositions: [RecordID<NodeProfile>: Int] = [:]
+  /// Whatever the caller may see: the nodes whose clients report failing checks.
+  private var reportingNodes: Set<RecordID<NodeProfile>> = []
   private var totals = Overview.Totals()
   private var effort = 0
   private var expiries: [(machine: String, expiry: Expiry)] = []
@@ -21,7 +24,9 @@ public struct Survey {
 
   /// Ignored without `node:read`.
   public mutating func add(_ node: NodeOutline) {
-    guard rights.allows(.read, on: .node), let id = RecordID<NodeProfile>(node.node.spelledID) else { return }
+    guard let id = RecordID<NodeProfile>(node.node.spelledID) else { return }
+    if node.node.attribute(ServersChanged.attribute.name) != nil { reportingNodes.insert(id) }
+    guard rights.allows(.read, on: .node) else { return }
     effort += Self.rowEffort
     nodePositions[id] = nodes.count
     nodes.append(NodeTally(node))
@@ -60,24 +65,32 @@ public struct Survey {
   /// Counts for its node even if its job may not be seen.
   public mutating func add(_ allocation: Allocation) {
     effort += 1
-    if let id = allocation.nodeID, let position = nodePositions[id] { nodes[position].add(allocation) }
+    let position = allocation.nodeID.flatMap { nodePositions[$0] }
+    if let position { nodes[position].add(allocation) }
     guard let tally = jobs[allocation.jobKey] else { return }
-    tally.add(allocation)
+    let isReadable = { [rights] in rights.allows(.readJob, in: allocation.jobKey.namespace) }
+    if let position, !nodes[position].unhealthyDrivers.isEmpty, !tally.job.isStopped, isReadable() {
+      nodes[position].noteDrivers(
+        of: allocation, job: tally.job.parentID.isEmpty ? tally.job.key.id : tally.job.parentID)
+    }
+    // Nomad's clients say nothing more about an allocation that once was unhealthy.
+    let isInDoubt = allocation.health?.isHealthy == false && allocation.nodeID.map(reportingNodes.contains) != true
+    tally.add(allocation, isInDoubt: isInDoubt)
+    if !allocation.failingChecks.isEmpty, !allocation.isTerminal, isReadable() {
+      tally.addFailingServices(of: allocation)
+    }
     if !allocation.isTerminal { totals.allocations += 1 }
   }
 
-  /// A job's row names the first address of each of its first few services.
+  /// A job's row counts the instances of its first few services, and names the first addresses.
   public mutating func add(_ registration: ServiceRegistration) {
     effort += 1
     let key = JobKey(namespace: registration.key.namespace, id: registration.jobID)
-    guard let tally = jobs[key], tally.services.count < 4,
-      !tally.services.contains(where: { $0.name == registration.name }), rights.allows(.readJob, in: key.namespace)
-    else { return }
-    var service = Overview.JobRow.Service()
-    let host = registration.address.contains(":") ? "[\(registration.address)]" : registration.address
-    (service.name, service.address) = (registration.name, registration.port > 0 ? "\(host):\(registration.port)" : host)
-    tally.services.append(service)
+    if rights.allows(.readJob, in: key.namespace) { jobs[key]?.add(registration) }
   }
+
+  /// Ignored if its job was.
+  public mutating func add(_ claim: VolumeClaim) { jobs[claim.job]?.claims.append(claim) }
 
   /// All but `index`, `asOf` and `grants`. `allocation` finds one that was added. Without `withNodes` the caller could
   /// not learn of any, so that their absence says nothing.
@@ -92,10 +105,12 @@ public struct Survey {
       parent.children.append(tally)
       return false
     }
+    let directory = NodeDirectory(nodes, positions: nodePositions)
     let nodes = nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) }
     func isReadable(_ tally: JobTally) -> Bool { rights.allows(.readJob, in: tally.job.key.namespace) }
 
-    var verdicts = top.filter(isReadable).flatMap { JobVerdicts(tally: $0, now: now).all }
+    var verdicts = top.filter(isReadable).flatMap { JobVerdicts(tally: $0, nodes: directory, now: now).all }
+      .mergingAlike
     // Without a leader no node can join, and an empty state may only be one that has not been read yet.
     if withNodes, rights.allows(.read, on: .node), cluster.state == .ready || !nodes.isEmpty {
       verdicts = NodeTally.verdicts(on: nodes) + verdicts

@@ -1,4 +1,3 @@
-import ACL
 import Base
 import Wire
 import Workload
@@ -12,7 +11,9 @@ struct TaskTrouble {
     case killed(String)
     case cannotStart(String)
     /// It has not started, and nothing has failed. Empty if the client has not said why.
-    case waiting(String, isForTemplate: Bool)
+    case waiting(String)
+    /// A template lacks these data. Only a nomadd client tells why.
+    case template(String, TemplateNeed?)
   }
 
   enum Phase {
@@ -64,6 +65,14 @@ struct TaskTrouble {
         TaskTrouble(allocation, name, $0.problem, .failed, at: $0.time)
       }
     }.max { $0.lastAt < $1.lastAt }
+  }
+
+  /// A kill for memory within `longestProbation`, even if the task is well again.
+  static func recentMemoryKill(in allocation: Allocation, at now: WallTime) -> TaskTrouble? {
+    guard now - allocation.modifyTime <= longestProbation, let trouble = last(in: allocation),
+      case .exit(let event) = trouble.problem, event.details["oom_killed"] == "true"
+    else { return nil }
+    return now - trouble.lastAt <= longestProbation ? trouble : nil
   }
 
   private init(_ allocation: Allocation, _ task: String, _ problem: Problem, _ phase: Phase, at time: WallTime) {
@@ -147,23 +156,18 @@ struct TaskTrouble {
     for (name, state) in states where state.state == .pending && state.startedAt.isZero {
       guard let event = state.decodedEvents().last else { continue }
       if event.type == "Template", let missing = event.message.after("Missing: ") {
-        return TaskTrouble(allocation, name, .waiting(missing, isForTemplate: true), .waiting, at: event.time)
+        return TaskTrouble(allocation, name, .template(missing, TemplateNeed(event)), .waiting, at: event.time)
       }
       if event.time >= latest?.event.time ?? event.time { latest = (name, event) }
     }
     guard allocation.clientStatus == .pending, waited >= patience, latest != nil || states.isEmpty else { return nil }
-    let problem = Problem.waiting(latest?.event.message ?? "", isForTemplate: false)
+    let problem = Problem.waiting(latest?.event.message ?? "")
     return TaskTrouble(allocation, latest?.task ?? "", problem, .waiting, at: allocation.createTime)
   }
 
   // MARK: Words
 
   var isWaiting: Bool { if case .waiting = phase { true } else { false } }
-
-  /// Whether the servers refuse a template's query. The event that says so may be from a Nomad client.
-  private var isDenied: Bool {
-    if case .waiting(let text, isForTemplate: true) = problem { text.contains(Permission.denied) } else { false }
-  }
 
   private var who: String { task.isEmpty ? "An instance" : "Task \(task)" }
   private var place: String { allocation.nodeName.isEmpty ? "" : " on \(allocation.nodeName)" }
@@ -181,7 +185,8 @@ struct TaskTrouble {
       return "\(isOngoing ? "exits" : "exited") with code \(Int(event.details["exit_code"] ?? "") ?? 0)"
     case .killed: return killed
     case .cannotStart: return isOngoing ? "cannot start" : "could not start"
-    case .waiting(_, let isForTemplate): return isForTemplate ? "waits for a template's data" : "has not started"
+    case .waiting: return "has not started"
+    case .template: return "waits for a template's data"
     }
   }
 
@@ -205,11 +210,15 @@ struct TaskTrouble {
   var detail: String {
     switch problem {
     case .killed(let text), .cannotStart(let text): return text.asSentence
-    case .waiting(let text, isForTemplate: true):
-      if isDenied { return "It may not read \(text.asClause)." }
-      guard !text.contains(","), let name = text.after("nomad.var.block(") else { return "Missing: \(text.asClause)." }
-      return "The variable \(String(name.prefix { $0 != "@" && $0 != ")" }).asClause) does not exist."
-    case .waiting(let text, _):
+    case .template(let text, nil): return "Missing: \(text.asClause)."
+    case .template(_, let need?):
+      let place = need.namespace == allocation.jobKey.namespace ? "" : " of the namespace \(need.namespace.asClause)"
+      switch need.reason {
+      case .absentVariable: return "The variable \(need.path.asClause)\(place) does not exist."
+      case .deniedVariable: return "It may not read the variable \(need.path.asClause)\(place)."
+      case .deniedList: return "It may not list the variables at \(need.path.asClause.quoted)\(place)."
+      }
+    case .waiting(let text):
       return text.isEmpty ? "Its node has not reported on it." : "Its last event: \(text.asClause)."
     case .exit(let event) where event.details["oom_killed"] == "true":
       let resources = allocation.resources()?.tasks[task]
@@ -231,12 +240,32 @@ struct TaskTrouble {
       "Keep its program in the foreground, or make the job's type batch."
     case .exit, .killed: "Read its logs, and correct the job or what it depends on."
     case .cannotStart: "Correct the job, or provide what it lacks on that node."
-    case .waiting where isDenied:
-      "Keep the variable at nomad/jobs/\(allocation.jobKey.id), or allow it with 'nomad acl policy apply -namespace "
-        + "\(allocation.jobKey.namespace) -job \(allocation.jobKey.id)'; the task then starts by itself."
-    case .waiting(_, isForTemplate: true): "Create what is missing; the task then starts by itself."
+    case .template(_, let need?): "The task starts by itself once it has its data. " + remedy(for: need)
+    case .template: "Create what is missing, or let the job read it if it exists. The task then starts by itself."
     case .waiting: "Look at its events, and at the agent's log on that node."
     }
+  }
+
+  private func remedy(for need: TemplateNeed) -> String {
+    // The job's author chooses the path, and must not get more into a command that an operator pastes.
+    let isPlain = (need.path + need.namespace).allSatisfy {
+      $0.isASCII && ($0.isLetter || $0.isNumber || "-_~/".contains($0))
+    }
+    if need.reason == .absentVariable {
+      guard isPlain else { return "Correct the path in the template." }
+      return
+        "Create it with 'nomad var put -namespace=\(need.namespace) \(need.path) KEY=VALUE', or correct the template."
+    }
+    // The identity of a child names its parent.
+    let job = allocation.job.flatMap { $0.parentID.isEmpty ? nil : $0.parentID } ?? allocation.jobKey.id
+    let own = "Keep the job's variables at nomad/jobs/\(job), which it may read"
+    guard isPlain, need.reason == .deniedVariable else { return own + ", or bind a policy to the job." }
+    let rules = #"namespace "\#(need.namespace)" { variables { path "\#(need.path)" { capabilities = ["read"] } } }"#
+    let name = "read-\(need.path)".prefix(100).map { $0.isLetter || $0.isNumber ? $0 : "-" }
+    // A policy is bound to one job, so each needs a name of its own.
+    let mark = CRC32.checksum([allocation.jobKey.namespace, job, need.namespace, need.path].packed.bytes)
+    return own + ", or allow this one: echo \(rules.forShell) | nomad acl policy apply "
+      + "-namespace=\(allocation.jobKey.namespace.forShell) -job=\(job.forShell) \(String(name))-\(mark) -"
   }
 
   /// Makes this task the one that the verdict's actions and lines are about, and adds the action that shows more.

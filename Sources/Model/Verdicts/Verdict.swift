@@ -24,10 +24,17 @@ public struct Verdict: Record, Hashable, Sendable {
     case nodeAwaited = "node-awaited"
     case nodeDraining = "node-draining"
     case nodeIneligible = "node-ineligible"
+    case driverUnhealthy = "node-driver-unhealthy"
+    case diskFull = "node-disk-full"
+    case memoryFull = "node-memory-full"
     case backupFailing = "backup-failing"
     case backupOld = "backup-old"
     case serviceUnhealthy = "service-unhealthy"
+    case checksFailing = "checks-failing"
+    case outOfMemory = "out-of-memory"
+    case volumeChanged = "volume-changed"
     case runsFailed = "runs-failed"
+    case runsBlocked = "runs-blocked"
     case deploymentFailed = "deployment-failed"
     case deploymentStuck = "deployment-stuck"
     case deploymentPaused = "deployment-paused"
@@ -51,6 +58,7 @@ public struct Verdict: Record, Hashable, Sendable {
       case servers, node, enable, edit, logs, restart, reschedule, allocation, diff, promote, fail, revert, resume
       case stopDrain = "stop-drain"
       case runNow = "run-now"
+      case stopRun = "stop-run"
     }
 
     /// What pressing the button does.
@@ -96,6 +104,10 @@ public struct Verdict: Record, Hashable, Sendable {
   public var run = ""
   /// What it is about; empty if it is not.
   public var namespace = "", jobID = "", group = "", allocationID = "", task = "", deploymentID = "", nodeID = ""
+  /// The child of a periodic job that it is about; empty if it is not.
+  public var childID = ""
+  /// The keys (`web@default`) of further jobs that have the same problem, and no verdict of their own for it.
+  public var alike: [String] = []
   /// What a person can do about it; may be empty.
   public var actions: [Action] = []
 
@@ -133,6 +145,8 @@ public struct Verdict: Record, Hashable, Sendable {
     field("Task", &task)
     field("DeploymentID", &deploymentID)
     field("NodeID", &nodeID)
+    field("ChildID", &childID)
+    field("Alike", &alike)
     field("Actions", &actions)
   }
 
@@ -147,5 +161,36 @@ public struct Verdict: Record, Hashable, Sendable {
     let scope = namespace.isEmpty || namespace == "default" ? [] : ["-namespace=" + namespace.forShell]
     let guarded = arguments.first?.hasPrefix("-") == true ? ["--"] : []
     return (["nomad", words] + scope + guarded + arguments.map(\.forShell)).joined(separator: " ")
+  }
+}
+
+extension [Verdict] {
+  /// Verdicts in the same words on this many jobs become one.
+  private static let minimumAlike = 3
+
+  /// Keeps the order. Tasks that have run stay apart, because only their last lines tell why each has ended.
+  var mergingAlike: [Verdict] {
+    func likeness(_ verdict: Verdict) -> [String]? {
+      guard [.unplaced, .stalled, .crashing].contains(verdict.kind), verdict.run.isEmpty else { return nil }
+      return [verdict.kind.rawValue, verdict.severity.rawValue, verdict.summary, verdict.cause, verdict.remedy]
+    }
+    var positions: [[String]: [Int]] = [:]
+    for (position, verdict) in enumerated() {
+      if let words = likeness(verdict) { positions[words, default: []].append(position) }
+    }
+    return enumerated().compactMap { position, verdict in
+      guard let same = likeness(verdict).flatMap({ positions[$0] }), same.count >= Self.minimumAlike else {
+        return verdict
+      }
+      guard position == same[0] else { return nil }
+      let others = same.map { self[$0] }.filter { ($0.namespace, $0.jobID) != (verdict.namespace, verdict.jobID) }
+      var merged = verdict
+      merged.alike = Set(others.map { $0.jobID + "@" + $0.namespace }).sorted()
+      guard !merged.alike.isEmpty else { return merged }
+      let names = merged.alike.map { $0.hasSuffix("@default") ? String($0.dropLast("@default".count)) : $0 }
+      merged.cause = sentences(verdict.cause, "The same holds for \(listed(names)).")
+      merged.alike = [String](merged.alike.prefix(Overview.maximumRows))
+      return merged
+    }
   }
 }

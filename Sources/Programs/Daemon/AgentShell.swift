@@ -9,7 +9,9 @@ import Reactor
 import Region
 import Runner
 import Server
+import Verdicts
 import Wire
+import Workload
 
 /// The shell of one agent: carries what the loop reports to the machine, and what the machine wants to the network, the
 /// disk and the log. Everything runs on the loop's thread; only blocking work leaves it.
@@ -116,10 +118,19 @@ final class AgentShell: LoopDelegate {
     notify { notifier throws(ServiceNotifier.Failure) in try notifier.handleTimeout(at: now.instant) }
     if directoriesCheckedNext.map({ $0 <= now.instant }) ?? false { checkDirectories() }
     if nextSample.map({ $0 <= now.instant }) ?? false {
-      host.sample(directory: clientStorage.map(configuration.allocationsDirectory), at: now)
+      sampleHost(at: now)
     }
     if reloadDue.map({ $0 <= now.instant }) ?? false { reload() }
     synchronizeCommitMark()
+  }
+
+  /// Measures the machine, and registers the node again if something has become nearly full or no longer is.
+  private func sampleHost(at now: Moment) {
+    let before = host.pressure.text
+    host.sample(directory: clientStorage.map(configuration.allocationsDirectory), at: now)
+    let text = host.pressure.text
+    guard text != before else { return }
+    agent.setAttributes(text.isEmpty ? [] : [NodeAttribute(Pressure.attribute, text)], of: .pressure, at: now)
   }
 
   private var nextSample: Instant? { configuration.isClient ? host.history.deadline : nil }

@@ -60,14 +60,22 @@ struct HostStatistics {
   private var shares: [Share] = []
   private var takenAt: Instant?
   private(set) var history = UsageHistory()
+  private(set) var pressure = Pressure()
 
-  /// Adds a sample to `history`. `directory` is where the agent's data is stored, if anywhere.
+  /// Adds a sample to `history` and `pressure`. `directory` is where the agent's data is stored, if anywhere.
   mutating func sample(directory: String?, at now: Moment) {
     refreshShares(at: now.instant)
-    let memory = Self.memory().first { $0.0 == "Used" }?.1 ?? 0
-    let disk = directory.flatMap { Self.disk(device: "", mountPoint: $0) }?.used ?? 0
-    history.add(
-      Overview.Amounts(cpu: Int64(megahertz), memoryMB: Int64(memory >> 20), diskMB: Int64(disk >> 20)), at: now)
+    let memory = Self.memory()
+    func bytes(_ name: String) -> UInt64 { memory.first { $0.0 == name }?.1 ?? 0 }
+    let disk = directory.flatMap { Self.disk(device: "", mountPoint: $0) }
+    let used = Overview.Amounts(
+      cpu: Int64(megahertz), memoryMB: Int64(bytes("Used") >> 20), diskMB: Int64((disk?.used ?? 0) >> 20))
+    history.add(used, at: now)
+    pressure.note(.disk, percent: disk?.usedPercent ?? 0)
+    pressure.note(.inodes, percent: disk?.inodesUsedPercent ?? 0)
+    // Both are 0 if the kernel's file cannot be read, as when the agent is out of descriptors.
+    guard bytes("Available") > 0, bytes("Total") > 0 else { return }
+    pressure.note(.memory, percent: 100 - Double(bytes("Available")) * 100 / Double(bytes("Total")))
   }
 
   /// What all processors together have used.

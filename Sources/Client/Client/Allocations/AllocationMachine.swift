@@ -171,9 +171,7 @@ struct AllocationMachine: Sendable {
   var status: (ClientStatus, String) {
     if ending?.cause == .expired { return (.complete, "allocation exceeded max_run_duration") }
     if tasks.contains(where: \.hasFailed) { return (.failed, "Failed tasks") }
-    if tasks.contains(where: { $0.state.state == .running }) {
-      return (.running, services.consul.trouble.map { Allocation.serviceTroublePrefix + $0 } ?? "Tasks are running")
-    }
+    if tasks.contains(where: { $0.state.state == .running }) { return (.running, runningDescription) }
     if tasks.contains(where: { $0.state.state == .pending }) { return (.pending, "No tasks have started") }
     return (.complete, "All tasks have completed")
   }
@@ -187,6 +185,7 @@ struct AllocationMachine: Sendable {
       for name in report.tasks.names { report.tasks[name]?.events = Encoded() }
     }
     if allocation.health?.isHealthy != nil { report.health = allocation.health }
+    report.failingChecks = failingChecks
     report.network.address = network.group?.address ?? ""
     report.network.resolver = network.group?.resolver
     if !report.network.address.isEmpty { report.network.interfaceName = GroupNetwork.interface }
@@ -263,6 +262,7 @@ struct AllocationMachine: Sendable {
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
     case .started:
       renewGrace(at: now.instant)
+      noteStartForChecks(of: name, at: now.instant)
       noteUnusedConsulKeys(of: index, at: now)
       tasks[index].written = Set(tasks[index].rendered.keys)
       // Its templates may have defined variables.

@@ -14,6 +14,8 @@ private struct StoredAllocation: Record {
   var isDataMoved = false
   var isInterrupted = false
   var usesConsul = false
+  /// By the IDs of the checks.
+  var checks: NameMap<CheckHistory> = [:]
   var bootID = ""
   /// The output of templates, by their position, for the tasks that hold no secrets.
   var rendered: NameMap<[String: String]> = [:]
@@ -28,6 +30,7 @@ private struct StoredAllocation: Record {
     field("IsDataMoved", &isDataMoved)
     field("IsInterrupted", &isInterrupted)
     field("UsesConsul", &usesConsul)
+    field("Checks", &checks)
     field("BootID", &bootID)
     field("Rendered", &rendered)
     field("Sealed", &sealed)
@@ -68,6 +71,7 @@ extension AllocationMachine {
     stored.allocation?.encodedTaskStates = Encoded(NameMap(tasks.map { (name: $0.task.name, value: $0.state) }))
     stored.isInterrupted = isInterrupted
     stored.usesConsul = services.consul.isUsed
+    stored.checks = services.histories
     var secrets: NameMap<StoredSecrets> = [:]
     for run in tasks {
       if run.isHeld { stored.held.append(run.task.name) }
@@ -94,6 +98,7 @@ extension AllocationMachine {
     (ending, bootID, network) = (nil, stored.bootID, stored.network)
     isInterrupted = stored.isInterrupted
     services.consul.isUsed = stored.usesConsul
+    services.histories = stored.checks
     self.rules = rules
     let (states, secrets) = (allocation.taskStates(), try stored.secrets(with: rules.secretsKey))
     for index in tasks.indices {

@@ -13,7 +13,9 @@ struct AllocationConsul: Sendable {
   var statuses: [String: ConsulStatus] = [:]
   /// What is wrong with its services in Consul, as the servers are told.
   var trouble: String?
-  /// When a change of that is reported, unless it is undone first.
+  /// The checks that were critical when `trouble` last changed.
+  var criticalChecks: [FailingCheck] = []
+  /// When a change of `trouble` is reported, unless it is undone first.
   var troubleChangesAt: Instant?
 
   /// A check that flaps, or a Consul that restarts, is not worth a report each time.
@@ -94,6 +96,7 @@ extension AllocationMachine {
     let isUsed = settings.isCalled && (settings.isNamed || isDescribed || services.consul.isUsed)
     guard isUsed != services.consul.isUsed else { return }
     services.consul.isUsed = isUsed
+    if !services.isStale { pruneCheckHistories() }
     isChanged = true
     // Templates that ask for services must choose their catalogue again.
     for name in templates.names { templates[name]?.changed = nil }
@@ -125,6 +128,12 @@ extension AllocationMachine {
     guard now.instant >= due || services.refusal != nil else { return }
     services.consul.troubleChangesAt = nil
     services.consul.trouble = text
+    let critical = services.checks.filter { text != nil && $0.check.countsForHealth && $0.isCriticalInConsul }
+    services.consul.criticalChecks = critical.prefix(FailingCheck.maximumCount).map { run in
+      var failure = describe(run.check, problem: "Consul says critical")
+      failure.since = now.wall
+      return failure
+    }
     isChanged = true
     guard !services.offered.isEmpty else { return }
     noteAboutService(text ?? "Consul lists the services, and none is critical", of: found?.service, at: now)
@@ -157,6 +166,8 @@ extension AllocationMachine {
 }
 
 extension CheckRun {
+  fileprivate var isCriticalInConsul: Bool { verdict?.status == "critical" && verdict?.isPending == false }
+
   /// Takes what Consul says now; nil if it says nothing.
   ///
   /// Consul does not tell when it probes. For `check_restart`, a verdict therefore counts as one more failure for each

@@ -64,7 +64,12 @@ public struct ClientMetrics {
     for state in [TaskState.State.pending, .running, .dead] {
       metrics.gauge("nomad.client.tasks." + state.rawValue, states.count { $0 == state }, labels)
     }
-    for machine in machines { machine.reportTasks(withTaskResources, into: &metrics) }
+    let unhealthy = machines.count { $0.failingChecks.first?.kind == .unhealthy }
+    metrics.gauge("nomad.client.allocations.unhealthy", unhealthy, labels)
+    for machine in machines {
+      machine.reportTasks(withTaskResources, into: &metrics)
+      machine.reportChecks(into: &metrics)
+    }
   }
 
   private var sortedMachines: [AllocationMachine] { core.allocations.machines.values.sorted { $0.id < $1.id } }
@@ -85,6 +90,16 @@ extension AllocationMachine {
     Metrics.labels(job: job.name, namespace: job.key.namespace, parent: job.parentID) + [
       ("alloc_id", id.description), ("task", run.task.name), ("task_group", group.name),
     ]
+  }
+
+  /// Metrics may be read without a token, so they name neither the checks nor their problems.
+  fileprivate func reportChecks(into metrics: inout Metrics) {
+    let unhealthy = failingChecks.count { $0.kind == .unhealthy }
+    guard unhealthy > 0 || !services.checks.isEmpty else { return }
+    let labels = Metrics.labels(job: job.name, namespace: job.key.namespace, parent: job.parentID)
+    metrics.gauge(
+      "nomad.client.allocs.unhealthy_services", unhealthy,
+      labels + [("alloc_id", id.description), ("task_group", group.name)])
   }
 
   fileprivate func reportTasks(_ withResources: Bool, into metrics: inout Metrics) {

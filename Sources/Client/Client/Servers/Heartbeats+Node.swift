@@ -3,9 +3,9 @@ import Crypto
 import Wire
 import Workload
 
-/// A source of node attributes beside the host: another program, or the agent's certificates.
+/// A source of node attributes beside the host: another program, the agent's certificates, or what is nearly full.
 public enum Neighbour: CaseIterable, Sendable {
-  case consul, vault, certificates
+  case consul, vault, certificates, pressure
 }
 
 /// Changes of what the node is, after which it is registered again.

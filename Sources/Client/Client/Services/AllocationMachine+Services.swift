@@ -12,6 +12,8 @@ struct AllocationServices: Sendable {
   /// Those whose tasks are running.
   var offered: [OfferedService] = []
   var checks: [CheckRun] = []
+  /// By the IDs of the checks that the client judges. Stored with the allocation.
+  var histories: NameMap<CheckHistory> = [:]
   var nextNumber = 0
   var consul = AllocationConsul()
   /// During an update, other allocations serve while this one starts, so it must get no traffic until it is ready.
@@ -30,9 +32,18 @@ struct AllocationServices: Sendable {
 
   /// What belongs in the catalogue now.
   var listed: [OfferedService] {
+    let offered = offered.filter { !isWithdrawn($0) }
     guard isOnProbation else { return offered }
     let awaited = Set(checks.lazy.filter { $0.check.countsForHealth && !$0.hasPassed }.map(\.check.id))
     return offered.filter { !$0.checks.contains { awaited.contains($0.id) } }
+  }
+
+  /// A service that was written for Consul gets no traffic while it fails, as there. With `provider = "nomad"` it stays
+  /// listed, as in Nomad. A check that has never passed may simply be wrong, so it withdraws nothing, and neither does
+  /// an upgrade from a version that kept no histories.
+  private func isWithdrawn(_ service: OfferedService) -> Bool {
+    service.consul != nil
+      && service.checks.contains { check in histories[check.id].map { $0.hasEverPassed && $0.failure != nil } ?? false }
   }
 
   /// `isAwaited`: something waits for the allocation to become healthy.
@@ -99,6 +110,7 @@ extension AllocationMachine {
         }
       }
       services.defined = defined.values
+      pruneCheckHistories()
     } catch {
       services.failure = error
     }
@@ -184,6 +196,7 @@ extension AllocationMachine {
     let isUrgent = services.isOnProbation && !run.hasPassed && run.check.restartLimit == 0 && health != nil
     run.nextAt = now.instant + (isUrgent ? AllocationServices.probationInterval : run.check.interval)
     services.checks[index] = run
+    recordResult(of: run, at: now)
   }
 
   /// By the checks' IDs.

@@ -71,12 +71,16 @@ public struct DNSQuery: Sendable {
     return .service(labels[mark - 1], tag: mark == 2 ? labels[0] : nil, namespace: namespace)
   }
 
-  /// The body of `ServiceRegistration.GetService`. Any server may answer, so names resolve without a leader.
+  /// The body of `ServiceRegistration.GetService`, for the instances without a failing check. Any server may answer,
+  /// so names resolve without a leader.
   public static func request(for service: String, namespace: String, region: String, token: String) -> [UInt8] {
     var options = QueryOptions(region: region, allowStale: true)
     (options.namespace, options.authToken) = (namespace, token)
     var bytes: [UInt8] = []
-    EncodedFields("ServiceName", service).pack(with: options, into: &bytes)
+    var query = ServiceQuery()
+    query.name = service
+    query.isPassingOnly = true
+    query.pack(with: options, into: &bytes)
     return bytes
   }
 

@@ -8,6 +8,7 @@ struct ServiceCheck: Hashable, Sendable {
   let id: String
   let name: String
   let service: String
+  let serviceID: String
   /// Empty for a group service.
   let task: String
   /// The task in which a script runs.
@@ -36,6 +37,7 @@ struct ServiceCheck: Hashable, Sendable {
     id = digest.hexadecimal
     self.name = name
     self.service = service.name
+    serviceID = service.id
     task = service.owner.task
     scriptTask = block.task.isEmpty ? scope : block.task
     interval = max(block.interval.bounded, .seconds(1))

@@ -9,8 +9,11 @@ extension AllocationMachine {
     tasks.reduce(nil) { earliest($0, templates[$1.task.name]?.deadline(takesChanges: $1.takesChanges)) }
   }
 
-  mutating func handle(_ answer: Result<JSONValue, TaskFailure>, to query: TemplateQuery, of task: String) {
+  mutating func handle(
+    _ answer: Result<JSONValue, TaskFailure>, to query: TemplateQuery, of task: String, isDenied: Bool = false
+  ) {
     templates[task]?.take(answer, to: query)
+    if isDenied { templates[task]?.denied.insert(query) } else { templates[task]?.denied.remove(query) }
   }
 
   mutating func followTemplates(
@@ -139,7 +142,11 @@ extension AllocationMachine {
       let due = state.noticeAt ?? now.instant + TaskTemplates.noticeDelay
       state.noticeAt = due
       guard now.instant >= due else { return }
-      tasks[index].note("Template", "Missing: \(redacted(text, of: index, state))", at: now)
+      // A path may be made of a secret.
+      let need = state.need.flatMap { need in
+        [need.path, need.namespace].allSatisfy { redacted($0, of: index, state) == $0 } ? need : nil
+      }
+      tasks[index].note("Template", "Missing: \(redacted(text, of: index, state))", need?.details ?? [:], at: now)
       isChanged = true
     }
     state.notice = text

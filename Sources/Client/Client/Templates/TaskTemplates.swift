@@ -14,6 +14,8 @@ struct TaskTemplates: Sendable {
   private var answerBytes: [TemplateQuery: Int] = [:]
   /// Why a query has no answer.
   private var errors: [TemplateQuery: String] = [:]
+  /// The queries that the servers have refused for lack of a right.
+  var denied: Set<TemplateQuery> = []
   /// Every query that the client must follow.
   private(set) var queries: Set<TemplateQuery> = []
   private var missing: [TemplateQuery] = []
@@ -68,6 +70,17 @@ struct TaskTemplates: Sendable {
     return names.joined(separator: ", ") + (missing.count > 3 ? ", and \(missing.count - 3) more" : "")
   }
 
+  /// The first variable that is missing for a known reason. A forbidden one comes first, since creating it cannot help.
+  var need: TemplateNeed? {
+    let variables = missing.filter { $0.kind == .variable || $0.kind == .variables }
+    if let query = variables.first(where: denied.contains) {
+      let reason: TemplateNeed.Reason = query.kind == .variable ? .deniedVariable : .deniedList
+      return TemplateNeed(reason, path: query.name, namespace: query.namespace)
+    }
+    return variables.first { $0.kind == .variable && answers[$0] != nil && errors[$0] == nil }
+      .map { TemplateNeed(.absentVariable, path: $0.name, namespace: $0.namespace) }
+  }
+
   var lacksData: Bool { !missing.isEmpty }
   var awaitsFirstAnswers: Bool { missing.contains { answers[$0] == nil && errors[$0] == nil } }
 
@@ -107,6 +120,7 @@ struct TaskTemplates: Sendable {
     answers = answers.filter { all.contains($0.key) }
     answerBytes = answerBytes.filter { all.contains($0.key) }
     errors = errors.filter { all.contains($0.key) }
+    denied.formIntersection(all)
     return all != queries
   }
 }

@@ -249,7 +249,7 @@ struct TemplateWatches: Sendable {
     }
     watches[key] = watch
     core.allocations.change(key.task.allocation) { [now = core.now] in
-      $0.handle(result, to: key.query, of: key.task.task)
+      $0.handle(result, to: key.query, of: key.task.task, isDenied: answer.isDenial)
       $0.offerLogin(result, to: key.query, of: key.task.task, at: now)
     }
     // Answers that arrive together are rendered together.

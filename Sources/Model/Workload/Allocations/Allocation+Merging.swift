@@ -18,6 +18,7 @@ extension Allocation {
     new.createIndex = old.createIndex
     if new.nextAllocation != old.nextAllocation { new.nextAllocation = old.nextAllocation }
     new.states = old.states
+    new.failingChecks = old.failingChecks
     if new.job == nil { new.job = old.job }
     // The client owns the status, unless it is disconnected.
     if new.clientStatus != .lost, new.clientStatus != .unknown {
@@ -47,6 +48,7 @@ extension Allocation {
     clientDescription = report.clientDescription
     states = report.states
     network = report.network
+    failingChecks = report.failingChecks
     modifyTime = report.modifyTime
     modifyIndex = index
     guard let reported = report.health, let isHealthy = reported.isHealthy, isHealthy != health?.isHealthy else {

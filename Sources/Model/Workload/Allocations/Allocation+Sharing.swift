@@ -87,6 +87,16 @@ extension Allocation {
     set { extras.value.preemptedBy = newValue }
   }
 
+  /// What its client has last reported, the worst first. Always empty from Nomad's clients and under Nomad's servers.
+  public var failingChecks: [FailingCheck] {
+    get { extras.value.failingChecks }
+    set {
+      guard newValue != extras.value.failingChecks else { return }
+      extras.value.failingChecks = newValue
+      extras.share(with: Extras.empty)
+    }
+  }
+
   /// The default identity of each task: secrets that only the allocation's client may see.
   public var identities: Encoded<NameMap<String>> {
     get { extras.value.identities }

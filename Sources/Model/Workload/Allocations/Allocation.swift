@@ -35,6 +35,7 @@ public struct Allocation: Record, Hashable, Sendable {
     var preemptedAllocations: [AllocationID] = []
     var preemptedBy: AllocationID?
     var identities = Encoded<NameMap<String>>()
+    var failingChecks: [FailingCheck] = []
     var rest = EncodedFields()
   }
 
@@ -60,6 +61,8 @@ public struct Allocation: Record, Hashable, Sendable {
   /// A nomadd client begins the description with this, and goes on with the reason, while the tasks run but Consul
   /// sends them no traffic.
   public static let serviceTroublePrefix = "Tasks are running, but "
+  /// How a nomadd client begins the description while a check that it runs itself keeps failing.
+  public static let checkTroublePrefix = serviceTroublePrefix + "a check fails: "
   /// `DeploymentStatus`; nil while nothing is recorded.
   public var health: AllocationHealth?
 
@@ -99,6 +102,7 @@ public struct Allocation: Record, Hashable, Sendable {
     field("DesiredStatus", &desiredStatus)
     field("DesiredTransition", &transition)
     field("EvalID", &origin.value.evaluationID)
+    field("FailingChecks", &extras.value.failingChecks)
     field("FollowupEvalID", &extras.value.followUpEvaluation)
     field("ID", &id, .required)
     field("Job", &origin.value.job)

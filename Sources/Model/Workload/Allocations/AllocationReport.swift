@@ -16,6 +16,8 @@ public struct AllocationReport: Record, Hashable, Sendable {
   public var network = NetworkStatus()
   /// Nil if the client has nothing to say about it.
   public var health: AllocationHealth?
+  /// The worst first. Nomad's servers ignore them.
+  public var failingChecks: [FailingCheck] = []
 
   public init(id: AllocationID, nodeID: String) {
     self.id = id
@@ -30,6 +32,7 @@ public struct AllocationReport: Record, Hashable, Sendable {
     field("ClientDescription", &description)
     field("ClientStatus", &status)
     field("DeploymentStatus", &health)
+    field("FailingChecks", &failingChecks, .omitEmpty)
     field("ID", &id, .required)
     field("NetworkStatus", &network)
     field("NodeID", &nodeID)

@@ -34,6 +34,7 @@ public struct AllocationStub: Record, Sendable {
     field.derived("DesiredStatus", whole.desiredStatus)
     field.derived("DesiredTransition", whole.transition)
     field.derived("EvalID", whole.evaluationID)
+    field.derived("FailingChecks", whole.failingChecks, .omitEmpty)
     field.derived("FollowupEvalID", whole.followUpEvaluation)
     field.derived("ID", whole.id)
     field.derived("JobID", whole.origin.value.jobKey.id)

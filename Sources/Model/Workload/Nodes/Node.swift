@@ -116,6 +116,14 @@ public struct Node: Record, Hashable, Sendable {
     NameMap(((try? hostVolumes.decoded()) ?? [:]).filter { !$0.value.id.isEmpty }.map { ($0.name, $0.value.id) })
   }
 
+  /// The drivers that cannot start tasks, by their names. Decodes them; empty if that fails.
+  public var unhealthyDrivers: NameMap<DriverReport> {
+    NameMap(((try? drivers.decoded()) ?? [:]).filter { !$0.value.isHealthy }.map { ($0.name, $0.value) })
+  }
+
+  /// The static and dynamic host volumes that it offers, by their names. Decodes them; empty if that fails.
+  public var offeredVolumes: NameMap<NodeVolume> { (try? hostVolumes.decoded()) ?? [:] }
+
   /// Whether it has a drain strategy.
   public var isDraining: Bool { !drainStrategy.isEmptyValue }
 

@@ -22,7 +22,8 @@ public struct NodeDigest: Record, Hashable, Sendable {
     /// The entry of a stored allocation.
     public init(_ allocation: Allocation, services: [String]) {
       id = allocation.id
-      report = reportChecksum(allocation.clientStatus, allocation.health, tasks: allocation.encodedTaskStates.bytes)
+      report = reportChecksum(
+        allocation.clientStatus, allocation.health, allocation.failingChecks, tasks: allocation.encodedTaskStates.bytes)
       self.services = services
     }
 
@@ -72,11 +73,13 @@ extension Node {
 
 extension AllocationReport {
   /// What `NodeDigest.Entry.report` is once a server has stored this report.
-  public var checksum: UInt64 { reportChecksum(status, health, tasks: tasks.packed) }
+  public var checksum: UInt64 { reportChecksum(status, health, failingChecks, tasks: tasks.packed) }
 }
 
-private func reportChecksum(_ status: ClientStatus, _ health: AllocationHealth?, tasks: [UInt8]) -> UInt64 {
-  checksum(of: tasks + status.rawValue.utf8 + [health?.isHealthy == nil ? 0 : 1])
+private func reportChecksum(
+  _ status: ClientStatus, _ health: AllocationHealth?, _ checks: [FailingCheck], tasks: [UInt8]
+) -> UInt64 {
+  checksum(of: tasks + status.rawValue.utf8 + [health?.isHealthy == nil ? 0 : 1] + checks.flatMap(\.packed))
 }
 
 private func checksum(of bytes: [UInt8]) -> UInt64 { UInt64(CRC32.checksum(bytes.bytes)) }

@@ -103,11 +103,14 @@ public struct ServiceQuery: Record, Sendable {
   public var name = ""
   /// `COUNT|KEY` selects some instances, always the same for one key; empty for all.
   public var choice = ""
+  /// Leaves out the instances that have a failing check. Nomad's servers ignore it.
+  public var isPassingOnly = false
 
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
     field("Choose", &choice)
+    field("PassingOnly", &isPassingOnly, .omitEmpty)
     field("ServiceName", &name)
   }
 }

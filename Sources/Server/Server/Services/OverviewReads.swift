@@ -54,6 +54,7 @@ enum OverviewReads {
       state.forEachEvaluation { survey.add($0) }
       state.forEachAllocation { survey.add($0) }
       for service in state.services { survey.add(service) }
+      for claim in state.volumeClaims { survey.add(claim) }
     }
     var overview = survey.finish(grants.showsServers ? cluster : cluster.anonymous, allocation: state.allocation)
     (overview.index, overview.grants, overview.isForeign) = (state.lastIndex, grants, isForeign)

@@ -116,7 +116,9 @@ const instances = job => loaded(read(job, '/summary'), ({Summary}) => instanceSe
 
 function summary(job) {
   const deployment = !isParent(job) && read(job, '/deployment').data;
-  const verdicts = state.overview.Verdicts.filter(each => each.JobID === job.ID && each.Namespace === job.Namespace);
+  // The buttons of a verdict that several jobs share act on the first of them.
+  const verdicts = state.overview.Verdicts.flatMap(each => each.JobID === job.ID && each.Namespace === job.Namespace
+    ? [each] : each.Alike?.includes(`${job.ID}@${job.Namespace}`) ? [{...each, Actions: []}] : []);
   return [
     verdictList(verdicts),
     deployment && !['successful', 'failed', 'cancelled'].includes(deployment.Status) &&

@@ -1,7 +1,7 @@
 // The services that jobs have registered with the cluster, and where each instance listens.
 import {every, load, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {byName, plural, short} from '../core/format.js';
+import {byName, plural, short, sum} from '../core/format.js';
 import {nodeRow} from '../core/live.js';
 import {allocationLink, jobLink, link, nodeLink, path, qualified, serviceLink} from '../core/router.js';
 import {capability, has, visible} from '../core/session.js';
@@ -16,6 +16,13 @@ const tags = each => (each.Tags ?? []).map(text => tag(text));
 /** So many addresses of a service are in its row. */
 const SHOWN = 3;
 
+function failing({ServiceName, Namespace}) {
+  const services = state.overview.Jobs.filter(job => job.Namespace === Namespace)
+    .flatMap(job => job.Services).filter(each => each.Name === ServiceName);
+  const count = sum(services, each => each.Failing ?? 0);
+  return count > 0 && tag(`${count} failing`, 'bad');
+}
+
 /** Only the rows that are drawn ask, and they ask again when one of the jobs that have the service changes. */
 function addresses({ServiceName, Namespace}) {
   const owners = state.overview.Jobs
@@ -23,7 +30,8 @@ function addresses({ServiceName, Namespace}) {
   const stamp = `${owners.map(job => job.Index)} ${every(10)}`;
   const found = load(within({Namespace}, path`service/${ServiceName}`, {per_page: 100}), stamp).data ?? [];
   const rest = found.length - SHOWN;
-  return [found.slice(0, SHOWN).map(address), rest > 0 && h('small', `and ${found.length < 100 ? rest : 'many'} more`)];
+  const more = rest > 0 && h('small', `and ${found.length < 100 ? rest : 'many'} more`);
+  return [found.slice(0, SHOWN).map(address), more, failing({ServiceName, Namespace})];
 }
 
 export function services() {
@@ -51,7 +59,8 @@ export function service(name) {
   const named = qualified(name);
   const result = load(within(named, path`service/${named.ID}`, {per_page: 1000}), state.overview.Index);
   return [
-    heading({title: named.ID, trail: [['Services', link('services')]]}),
+    heading({title: named.ID, trail: [['Services', link('services')]],
+      badge: failing({ServiceName: named.ID, Namespace: named.Namespace})}),
     loaded(result, instances => table('Instances', instances ?? [], [
       {title: 'Address', cell: address},
       {title: 'Job', cell: each => anchor(jobLink({ID: each.JobID, Namespace: each.Namespace}), each.JobID)},

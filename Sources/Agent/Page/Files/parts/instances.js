@@ -37,6 +37,8 @@ export function allocationState(allocation) {
   if (DesiredStatus !== 'run') return ['busy', 'Stopping'];
   const worst = Object.values(TaskStates ?? {}).map(taskState).find(([tone]) => tone === 'bad');
   if (worst || ClientStatus === 'pending') return worst ?? ['busy', 'Starting'];
+  if (allocation.ClientDescription?.startsWith('Tasks are running, but ')) return ['bad', 'Unhealthy'];
+  if (allocation.FailingChecks?.[0].Kind === 'starting') return ['busy', 'Starting'];
   return DeploymentStatus?.Healthy === false ? ['warn', 'Unhealthy'] : ['good', 'Running'];
 }
 

@@ -1,6 +1,7 @@
 // What is wrong, why, and which button fixes it. The agent has written the sentences; `nomad status` prints the same.
 import {h} from '../core/dom.js';
 import {now, plural, relative} from '../core/format.js';
+import {nodeRow} from '../core/live.js';
 import {allocationLink, jobLink, link, nodeLink} from '../core/router.js';
 import {lack} from '../core/session.js';
 import {change, keep} from '../core/store.js';
@@ -17,7 +18,7 @@ const SHOWN = 8;
 function target(verdict, {Kind, Version}) {
   const {Namespace, JobID, AllocationID, Task} = verdict;
   const job = {Namespace, ID: JobID}, deployment = {Namespace, JobID, ID: verdict.DeploymentID};
-  const node = {ID: verdict.NodeID, Name: verdict.Subject};
+  const node = {ID: verdict.NodeID, Name: nodeRow(verdict.NodeID)?.Name ?? verdict.Subject};
   switch (Kind) {
     case 'servers': return link('servers');
     case 'node': return nodeLink(node.ID);
@@ -28,6 +29,7 @@ function target(verdict, {Kind, Version}) {
     case 'restart': return actions.restartAllocation({Namespace, ID: AllocationID, Name: `this instance of ${JobID}`});
     case 'reschedule': return actions.rescheduleJob(job);
     case 'run-now': return actions.runNow(job);
+    case 'stop-run': return actions.stopJob({Namespace, ID: verdict.ChildID});
     case 'revert': return actions.revertJob(job, Version);
     case 'promote': return actions.promoteDeployment(deployment);
     case 'fail': return actions.failDeployment(deployment);

@@ -21,6 +21,7 @@ extension Allocation {
   /// client repeats a refused report for ever, together with those of other jobs.
   mutating func checkReport() throws(RequestError) {
     let (statesBytesMax, descriptionBytesMax) = (1 << 20, 16 << 10)
+    let checkBytesMax = 2 << 10
     try Shape.taskStates.check(encodedTaskStates, named: "TaskStates")
     if encodedTaskStates.bytes.count > statesBytesMax {
       var tasks = taskStates()
@@ -30,6 +31,7 @@ extension Allocation {
     }
     try Shape.networkStatus.check(networkStatus, named: "NetworkStatus")
     if networkStatus.bytes.count > statesBytesMax { networkStatus = Encoded() }
+    failingChecks = failingChecks.prefix(FailingCheck.maximumCount).filter { $0.packed.count <= checkBytesMax }
     if clientDescription.utf8.count > descriptionBytesMax {
       clientDescription = String(decoding: clientDescription.utf8.prefix(descriptionBytesMax), as: UTF8.self)
     }

@@ -42,10 +42,17 @@ struct DiscoveryService {
   func instances() throws -> EncodedFields {
     let request: ServiceQuery = try query.decoded()
     let name = ScopedName(request.name, in: query.namespace)
-    let page = try Listing.services.page(query.state.services(named: name), query.options)
+    var all = query.state.services(named: name)
+    if request.isPassingOnly { all.removeAll(where: isFailing) }
+    let page = try Listing.services.page(all, query.options)
     var reply = EncodedFields("Services", try choose(request.choice, from: page.records), .neverNil)
     reply.append("NextToken", page.next, .sparse)
     return reply
+  }
+
+  private func isFailing(_ instance: ServiceRegistration) -> Bool {
+    let failing = instance.allocation.flatMap(query.state.allocation)?.failingChecks ?? []
+    return failing.contains { $0.serviceID == instance.key.name }
   }
 
   /// Rendezvous hashing as in Nomad 2.0 (1.11 uses MD5), so that a template gets the same choice from every server.

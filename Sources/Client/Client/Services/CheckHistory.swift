@@ -1,0 +1,163 @@
+import Base
+import Wire
+import Workload
+
+/// Decides from the results of one check whether the servers are told that it fails. It outlives the runs of the task.
+///
+/// One failure says nothing, and two among the last four results make the check fail. Two successes in a row end that.
+/// A check that fails again soon must then pass for longer each time, so that flapping causes few writes.
+struct CheckHistory: Record, Sendable {
+  /// What the servers are told; nil while the check counts as passing.
+  private(set) var failure: FailingCheck?
+  /// Whether the check has ever passed in this allocation.
+  private(set) var hasEverPassed = false
+  /// One bit for each of the last four results, set for a failure. The newest is the lowest.
+  private var recent: UInt8 = 0
+  private var passingSince: Instant?
+  private var changedAt: Instant?
+  /// How long the check must pass before its failure ends.
+  private var holdTime = Interval.zero
+  /// The end of the time that a task has to get ready. Nil once the check has passed.
+  private var graceEndsAt: Instant?
+
+  /// A task that starts has this long to pass its checks, or the `grace` of its `check_restart`.
+  static let startGrace = Interval.seconds(30)
+  /// A failure this soon after the end of the last one is a relapse.
+  static let relapseWindow = Interval.minutes(1)
+  static let minimumHoldTime = Interval.seconds(5)
+  static let maximumHoldTime = Interval.minutes(2)
+  /// While a check fails, a new reason is reported at most this often.
+  static let rewordingPause = Interval.minutes(1)
+
+  /// The rest is measured anew after a restart of the agent.
+  mutating func declare(_ field: inout Fields) {
+    field("Failure", &failure)
+    field("HasEverPassed", &hasEverPassed)
+  }
+
+  /// Whether the check has not passed since its task started, and still has time to.
+  func isInGrace(at now: Instant) -> Bool { graceEndsAt.map { now < $0 } ?? false }
+
+  mutating func noteStart(grace: Interval, at now: Instant) {
+    graceEndsAt = now + max(grace, Self.startGrace)
+    recent = 0
+    passingSince = nil
+  }
+
+  mutating func noteSuccess(at now: Instant) {
+    let since = passingSince ?? now
+    let isConfirmed = passingSince != nil && now >= since + holdTime
+    passingSince = since
+    hasEverPassed = true
+    graceEndsAt = nil
+    recent = (recent << 1) & 0b1111
+    guard let kind = failure?.kind, kind == .starting || isConfirmed else { return }
+    failure = nil
+    recent = 0
+    changedAt = kind == .starting ? nil : now
+  }
+
+  /// `describe` is called only if the servers may have to be told.
+  mutating func noteFailure(as kind: FailingCheck.Kind, at now: Moment, describe: () -> FailingCheck) {
+    passingSince = nil
+    recent = (recent << 1 | 1) & 0b1111
+    let quietTime = changedAt.map { now.instant - $0 }
+    var since = now.wall
+    if let failure {
+      // A restart does not make an unhealthy instance one that is only starting.
+      let keepsKind = kind == failure.kind || kind == .starting
+      guard !keepsKind || quietTime.map({ $0 >= Self.rewordingPause }) ?? true else { return }
+      if keepsKind { since = failure.since }
+    } else {
+      guard recent.nonzeroBitCount >= 2 else { return }
+      let isRelapse = quietTime.map { $0 < Self.relapseWindow } ?? false
+      holdTime = isRelapse ? min(max(holdTime * 2, Self.minimumHoldTime), Self.maximumHoldTime) : .zero
+    }
+    var fresh = describe()
+    fresh.kind = kind == .starting ? failure?.kind ?? kind : kind
+    fresh.since = since
+    failure = fresh
+    changedAt = now.instant
+  }
+}
+
+extension FailingCheck.Kind {
+  /// The lowest is the worst.
+  fileprivate var rank: Int { self == .unhealthy ? 0 : self == .starting ? 1 : 2 }
+}
+
+/// The health of an allocation's checks, for as long as it lives.
+extension AllocationMachine {
+  /// The worst failing check of each service, the worst first.
+  var failingChecks: [FailingCheck] {
+    guard ending == nil, !hasEnded else { return [] }
+    let all = services.histories.values.compactMap(\.failure) + services.consul.criticalChecks
+    var seen: Set<String> = []
+    let worst = all.sorted { ($0.kind.rank, $0.serviceID, $0.check) < ($1.kind.rank, $1.serviceID, $1.check) }
+      .filter { seen.insert($0.serviceID).inserted }
+    return Array(worst.prefix(FailingCheck.maximumCount))
+  }
+
+  /// The description of a running allocation. Unlike `failingChecks`, Nomad's servers keep it and its command shows it.
+  var runningDescription: String {
+    if let trouble = services.consul.trouble { return Allocation.serviceTroublePrefix + trouble }
+    guard let worst = failingChecks.first, worst.kind == .unhealthy else { return "Tasks are running" }
+    return Allocation.checkTroublePrefix + "\(worst.check.quoted) of the service \(worst.service.quoted): "
+      + worst.problem
+  }
+
+  /// Takes the result that `run` has just got.
+  mutating func recordResult(of run: CheckRun, at now: Moment) {
+    guard !run.isJudgedByConsul else { return }
+    var history = services.histories[run.check.id] ?? CheckHistory()
+    let before = history.failure
+    if let problem = run.problem {
+      let isAwaited = !history.hasEverPassed && (health != nil || tasks.contains { $0.isBeforeFirstStart })
+      let isStarting = isAwaited || history.isInGrace(at: now.instant)
+      let kind: FailingCheck.Kind = !run.check.countsForHealth ? .unready : isStarting ? .starting : .unhealthy
+      history.noteFailure(as: kind, at: now) { describe(run.check, problem: problem) }
+    } else {
+      history.noteSuccess(at: now.instant)
+    }
+    services.histories[run.check.id] = history
+    if history.failure != before { isChanged = true }
+  }
+
+  /// Names and errors may have been made of a template's secrets.
+  func describe(_ check: ServiceCheck, problem: String) -> FailingCheck {
+    func safe(_ text: String) -> String {
+      String(decoding: redactedForAllTasks(text).utf8.prefix(FailingCheck.maximumTextBytes), as: UTF8.self)
+    }
+    var failure = FailingCheck()
+    failure.serviceID = check.serviceID
+    failure.service = safe(check.service)
+    failure.check = safe(check.name)
+    failure.problem = safe(problem)
+    return failure
+  }
+
+  /// Gives the checks of a task that has just started, and those of its group, time to pass.
+  mutating func noteStartForChecks(of task: String, at now: Instant) {
+    for service in services.defined where service.owner.task.isEmpty || service.owner.task == task {
+      for check in service.checks {
+        var history = services.histories[check.id] ?? CheckHistory()
+        history.noteStart(grace: check.grace, at: now)
+        services.histories[check.id] = history
+      }
+    }
+  }
+
+  /// Forgets the checks that the job no longer has, and those that Consul has taken over.
+  mutating func pruneCheckHistories() {
+    let own = services.defined.filter { $0.consul == nil || !services.consul.isUsed }
+    let kept = Set(own.flatMap(\.checks).map(\.id))
+    for (id, history) in services.histories where !kept.contains(id) {
+      services.histories[id] = nil
+      if history.failure != nil { isChanged = true }
+    }
+  }
+}
+
+extension TaskRun {
+  fileprivate var isBeforeFirstStart: Bool { kind == .main && state.startedAt.isZero }
+}

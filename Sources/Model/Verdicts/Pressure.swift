@@ -1,0 +1,82 @@
+import Base
+
+/// What is nearly full on a node. Its agent announces this in a node attribute, which changes only with a level.
+public struct Pressure: Hashable, Sendable {
+  /// What can run out.
+  public enum Resource: String, CaseIterable, Sendable {
+    /// Of the file system that holds the allocations' directories.
+    case disk, inodes
+    case memory
+  }
+
+  /// How much of a resource is in use.
+  enum Level: String, Sendable {
+    case high, full
+
+    /// In percent. A level ends `margin` below, so that a figure that wavers does not write each time.
+    var threshold: Double { self == .high ? 90 : 99 }
+    static let margin = 2.0
+  }
+
+  private(set) var levels: [Resource: Level] = [:]
+  /// Memory comes and goes quickly, so one high sample says nothing.
+  private var wasMemoryHigh = false
+
+  /// The node attribute, with a value such as `disk=full,memory=high`. It is absent while nothing is nearly full.
+  public static let attribute = "unique.nomadd.pressure"
+
+  /// Nothing is nearly full.
+  public init() {}
+
+  /// From the attribute's value. What cannot be read, as from a later version, is left out.
+  init(_ text: String) {
+    for pair in text.split(separator: ",").prefix(16).map({ $0.split(separator: "=").map(String.init) }) {
+      if pair.count == 2, let resource = Resource(rawValue: pair[0]) { levels[resource] = Level(rawValue: pair[1]) }
+    }
+  }
+
+  /// The attribute's value; empty if nothing is nearly full.
+  public var text: String {
+    Resource.allCases.compactMap { resource in levels[resource].map { "\(resource.rawValue)=\($0.rawValue)" } }
+      .joined(separator: ",")
+  }
+
+  /// Takes a measurement of how much is in use.
+  public mutating func note(_ resource: Resource, percent: Double) {
+    let before = levels[resource]
+    var level: Level?
+    if percent >= Level.high.threshold - (before == nil ? 0 : Level.margin) { level = .high }
+    if percent >= Level.full.threshold - (before == .full ? Level.margin : 0) { level = .full }
+    if resource == .memory {
+      let isConfirmed = wasMemoryHigh
+      wasMemoryHigh = level != nil
+      level = isConfirmed && level != nil ? .high : nil
+    }
+    levels[resource] = level
+  }
+
+  /// One for the disk and one for memory at most. They name no node yet.
+  func verdicts(on name: String) -> [Verdict] {
+    var found: [Verdict] = []
+    let isOfInodes = levels[.disk] == nil || (levels[.disk] == .high && levels[.inodes] == .full)
+    if let level = levels[isOfInodes ? .inodes : .disk] {
+      let summary = level == .full ? "The node's disk is full." : "The node's disk is nearly full."
+      var verdict = Verdict(.diskFull, level == .full ? .error : .warning, name, summary)
+      verdict.cause =
+        "The file system with its allocations has used \(Int(level.threshold)) % or more of its "
+        + "\(isOfInodes ? "inodes" : "space"). On a full disk tasks can neither write nor start."
+      verdict.remedy =
+        "Delete files or unused images there, or enlarge the disk. 'nomad system gc' removes the directories of "
+        + "allocations that have ended."
+      found.append(verdict)
+    }
+    if levels[.memory] != nil {
+      var verdict = Verdict(.memoryFull, .warning, name, "The node's memory is nearly full.")
+      verdict.cause = "90 % or more is in use. When it runs out, the kernel kills processes."
+      verdict.remedy =
+        "Move jobs to other nodes or add memory. If programs outside the cluster use it, set client.reserved.memory."
+      found.append(verdict)
+    }
+    return found
+  }
+}

@@ -1,0 +1,44 @@
+import Base
+import Wire
+
+/// A health check that keeps failing: an element of an allocation's `FailingChecks`, which only nomadd's agents know.
+///
+/// It never holds the output of the check, which may have secrets in it and stays on the client.
+public struct FailingCheck: Record, Hashable, Sendable {
+  /// What the failure means. In each case DNS does not name the instance.
+  public enum Kind: String, WireWord, Sendable {
+    /// The instance should be serving.
+    case unhealthy
+    /// The check has not passed since its task started, and the task may still be getting ready.
+    case starting
+    /// The check has `on_update = "ignore"`, so it may fail by design, as on a standby.
+    case unready
+  }
+
+  /// What the failure means.
+  public var kind = Kind.unhealthy
+  /// The ID of the service's registration.
+  public var serviceID = ""
+  /// The names of the service and of the check.
+  public var service = "", check = ""
+  /// The client's own words, such as `HTTP status 500`.
+  public var problem = ""
+  /// When the client decided on `kind`, by its wall clock.
+  public var since = WallTime(unixNanoseconds: 0)
+
+  /// An allocation reports one check for each service, and this many at most.
+  public static let maximumCount = 64
+  /// The limit for `service`, `check` and `problem`.
+  public static let maximumTextBytes = 200
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Check", &check)
+    field("Kind", &kind)
+    field("Problem", &problem)
+    field("Service", &service)
+    field("ServiceID", &serviceID)
+    field("Since", &since)
+  }
+}
