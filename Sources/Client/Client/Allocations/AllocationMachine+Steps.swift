@@ -160,6 +160,8 @@ extension AllocationMachine {
       }
     }
     guard !isAwaitingServers, context.isUnblocked || tasks.contains(where: { $0.phase != .waiting }) else { return }
+    if case .lasting(let port) = context.portConflict { return refuse(port: port, at: now) }
+    guard context.portConflict == nil else { return }
     guard !isStartingOver, ending != nil || prepareDisk(context, at: now, into: &out) else { return }
     var turns: [TaskRun.Kind: Bool] = [:]
     for index in tasks.indices where tasks[index].stop == nil && (ending == nil || tasks[index].kind == .poststop) {

@@ -26,6 +26,8 @@ struct AllocationMachine: Sendable {
     var isIdentityInDoubt = false
     var isDisplaced = false
     var isHostShuttingDown = false
+    /// Another allocation holds a port that this one has yet to take.
+    var portConflict: PortConflict?
   }
 
   /// Why all tasks must stop.

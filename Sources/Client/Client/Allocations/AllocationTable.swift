@@ -288,7 +288,8 @@ struct AllocationTable: Sendable {
       isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine),
       isPreviousHere: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
       isInCatalogue: inCatalogue.contains(machine.id), nextContact: nextContact,
-      isIdentityInDoubt: isIdentityInDoubt, isDisplaced: isDisplaced, isHostShuttingDown: isHostShuttingDown)
+      isIdentityInDoubt: isIdentityInDoubt, isDisplaced: isDisplaced, isHostShuttingDown: isHostShuttingDown,
+      portConflict: portConflict(of: machine))
   }
 
   /// After a job is stopped or purged, the servers reassign its ports while its tasks are still shutting down. The

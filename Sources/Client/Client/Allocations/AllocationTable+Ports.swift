@@ -1,0 +1,65 @@
+import Base
+import Workload
+
+/// Why an allocation cannot have one of its ports.
+enum PortConflict: Hashable {
+  /// The holder is stopping, or the servers may have stopped it, so the allocation waits.
+  case passing
+  /// The holder stays, so the allocation fails.
+  case lasting(port: Int)
+}
+
+/// Servers give out a port once for each address, but a group's network may map it on all addresses. Unlike `bind`,
+/// a second mapping does not fail: one of the two allocations gets the traffic of both.
+extension AllocationTable {
+  /// Nil if the allocation has its ports already, or can take them now.
+  func portConflict(of machine: AllocationMachine) -> PortConflict? {
+    let ports = machine.allocation.claim.ports
+    guard !ports.isEmpty, !machine.hasEnded, !machine.holdsPorts else { return nil }
+    var lasting: [Int] = []
+    for other in machines.values where (machine.mapsPorts || other.mapsPorts) && other.holdsPorts {
+      let held = other.allocation.claim.ports
+      guard let port = ports.first(where: { port in held.contains { overlaps(port, $0) } }) else { continue }
+      if mayBeStopping(other) { return .passing }
+      lasting.append(port.number)
+    }
+    return lasting.min().map { .lasting(port: $0) }
+  }
+
+  /// Whether two ports get the same packets, given that a group's network maps at least one of them.
+  private func overlaps(_ port: ResourceClaim.Port, _ other: ResourceClaim.Port) -> Bool {
+    guard port.number == other.number else { return false }
+    let isEverywhere = [port, other].contains { IPAddress($0.address)?.isUnspecified ?? true }
+    return host.rules.publishesPortsEverywhere || isEverywhere || port.address == other.address
+  }
+
+  /// A change that is listed but not yet fetched may be a stop.
+  private func mayBeStopping(_ machine: AllocationMachine) -> Bool {
+    machine.mustStop || machine.ending != nil || machine.status.0.hasEnded
+      || listed[machine.id] ?? 0 > machine.allocation.allocModifyIndex || restored.unconfirmed.contains(machine.id)
+  }
+}
+
+extension AllocationMachine {
+  /// Whether its group has a network of its own, into which the host's ports lead.
+  fileprivate var mapsPorts: Bool { !["", "host", "none"].contains(group.networks.first?.mode ?? "") }
+
+  /// Whether it has asked for its network or begun a task, also under an earlier agent, and has not ended.
+  fileprivate var holdsPorts: Bool {
+    guard !hasEnded else { return false }
+    return network.phase != .unknown || network.group != nil
+      || tasks.contains { ($0.phase != .waiting && !$0.isDead) || !$0.state.startedAt.isZero }
+  }
+
+  /// Fails all tasks at once, since even a poststop task would have the port mapped.
+  mutating func refuse(port: Int, at now: Moment) {
+    let text =
+      "port \(port) is held by another allocation on this node, and a group's network would map it for both; "
+      + "choose another port, or give the client a host_network for each address"
+    for index in tasks.indices where !tasks[index].isDead {
+      tasks[index].note("Setup Failure", text, ["setup_error": text], at: now)
+      tasks[index].end(failed: true, at: now)
+      isChanged = true
+    }
+  }
+}
