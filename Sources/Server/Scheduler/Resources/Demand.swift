@@ -119,7 +119,8 @@ struct Demand {
     var grant = Grant(resources: AllocatedResources())
     grant.resources.diskMB = amounts.disk
     let taskNetworks = tasks.flatMap(\.networks)
-    var portAllocator = PortAllocator(node, draft.fleet.kind(at: slot), occupancy, wanted: reservedPorts)
+    var portAllocator = PortAllocator(
+      node, draft.fleet.kind(at: slot), occupancy, wanted: reservedPorts, mode: network?.mode ?? "")
     if let network {
       let ports = try grantPorts(of: network, from: &portAllocator, using: &random)
       grant.resources.ports = ports.reserved + ports.dynamic

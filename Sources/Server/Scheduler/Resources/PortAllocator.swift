@@ -10,8 +10,12 @@ struct PortAllocator {
   /// Never assigned as dynamic ports: those in use on any address, and the group's static ports. Users tend to read
   /// ports without the address.
   private var avoided: Set<Int>
+  /// The allocation's ports will answer on all addresses, so each must be free on all.
+  private let mapsEverywhere: Bool
 
-  init(_ node: NodeDetails, _ kind: NodeKind?, _ occupancy: Occupancy, wanted: [PortRequest]) {
+  /// `mode` is that of the group's network. A client without a `host_network` maps its ports on all addresses.
+  init(_ node: NodeDetails, _ kind: NodeKind?, _ occupancy: Occupancy, wanted: [PortRequest], mode: String) {
+    mapsEverywhere = !["", "host", "none"].contains(mode) && node.addresses.allSatisfy { $0.alias == "default" }
     self.node = node
     self.kind = kind
     taken = occupancy.ports
@@ -46,7 +50,7 @@ struct PortAllocator {
   private func isFree(_ request: PortRequest, on address: NodeResources.Address) -> Bool {
     !node.reservedPorts.contains(request.value) && !address.reservedPorts.contains(request.value)
       && !taken.contains {
-        $0.number == request.value && ($0.address == address.address || $0.address.isEmpty)
+        $0.number == request.value && (mapsEverywhere || $0.address == address.address || $0.address.isEmpty)
           && !(request.ignoresCollision && $0.ignoresCollision)
       }
   }
