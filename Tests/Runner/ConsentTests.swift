@@ -11,6 +11,9 @@ import Workload
   private static let id = RunnerHost.task("t", "").id
 
   private static func list(_ texts: String...) -> DriverValue { .list(texts.map { .text($0) }) }
+  private static func sysctl(_ name: String) -> DriverValue {
+    .map(NameMap([(name: name, value: DriverValue.text("1"))]))
+  }
   private static func device(_ path: String) -> DriverValue { .map(["host_path": .text(path)]) }
   private static func logging(_ name: String, _ value: String) -> DriverValue {
     .map(["config": .map(NameMap([(name: name, value: DriverValue.text(value))]))])
@@ -39,7 +42,10 @@ import Workload
       logging("awslogs-endpoint", "https://logs.example"), logging("awslogs-region", "a.b"),
     ],
     "storage_opt": [.map(["future": .text("1")])], "group_add": [list("keep-groups"), list("a,b")],
-    "sysctl": [.map(["vm.swappiness": .text("1")]), .map(["net.ipv4.a=b": .text("1")])],
+    "sysctl": [
+      sysctl("vm.swappiness"), sysctl("net.ipv4.a=b"), sysctl("net.ipv4.future"), sysctl("net.ipv4.ip_forward"),
+      sysctl("net.ipv6.conf.all.forwarding"), sysctl("kernel.shm_future"), sysctl("net.core.somaxconn.a"),
+    ],
     "mac_address": [.text("02:00:00:00:00:42")],
     "devices": [device("/dev/sda"), device("/dev/dri/../sda"), device("/dev"), device("/srv/link")],
     "privileged": [.bool(true)], "oom_score_adj": [.integer(-1)], "cap_add": [list("sys_admin"), list("ALL")],
@@ -180,6 +186,37 @@ import Workload
       specification: task, config: try DockerConfig(["image": .text("busybox")]), settings: DockerSettings(),
       directory: TaskDirectory("/data", Self.id), readFile: { _ in nil }, podmanVersion: 5)
     #expect(((try? request.body()) != nil) == isAllowed)
+  }
+
+  @Test(arguments: [
+    ("net.core.somaxconn", "network_mode", "host", false), ("net.core.somaxconn", "network_mode", "bridge", true),
+    ("net.core.somaxconn", "network_mode", "container:vpn-\(RunnerHost.allocation)", false),
+    ("kernel.shmmax", "network_mode", "host", true), ("kernel.shmmax", "ipc_mode", "host", false),
+    ("kernel.domainname", "uts_mode", "host", false),
+  ])
+  func `a usual sysctl needs consent in a namespace that may be the host's`(
+    name: String, key: String, mode: String, isUsual: Bool
+  ) throws {
+    var task = TaskSpecification(id: Self.id)
+    task.driver = "docker"
+    task.config["image"] = .text("busybox")
+    task.config["sysctl"] = Self.sysctl(name)
+    task.config[key] = .text(mode)
+    let directory = TaskDirectory("/data", Self.id)
+    var text = "accepted"
+    do throws(TaskFailure) {
+      try DockerConfig(of: task).requireConsent(of: DockerSettings(), in: directory, of: Self.id.allocation)
+    } catch {
+      text = error.text
+    }
+    #expect(isUsual ? text == "accepted" : text.contains("the host's") && text.contains("allow_privileged"), "\(text)")
+  }
+
+  @Test func `the image that is judged is the one of the created container`() {
+    let container: JSONValue = ["Image": "0123abcd", "ImageName": "docker.io/library/busybox:1"]
+    #expect(PodmanAdditions.path(ofImageIn: container) == "/v4.0.0/libpod/images/0123abcd/json")
+    let unnamed: [JSONValue] = [[:], ["Image": ""], ["Image": "busybox:1"]]
+    for description in unnamed { #expect(PodmanAdditions.path(ofImageIn: description) == nil) }
   }
 
   @Test func `what Podman adds to a container by itself is judged`() {

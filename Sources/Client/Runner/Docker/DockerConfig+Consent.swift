@@ -36,8 +36,9 @@ extension DockerConfig {
     for (name, text) in limits where !UsualValues.has(limit: name, text) {
       throw .withoutConsent("the limit \(name.quoted) is not allowed", key: "ulimit")
     }
-    for name in sysctls.names where !UsualValues.has(sysctl: name) {
-      throw .withoutConsent("the parameter \(name.quoted) is not allowed", key: "sysctl")
+    for name in sysctls.names where !UsualValues.has(sysctl: name, mode: { texts[$0] ?? "" }) {
+      let place = UsualValues.has(sysctl: name, mode: { _ in "" }) ? " in a namespace that may be the host's" : ""
+      throw .withoutConsent("the parameter \(name.quoted) is not allowed\(place)", key: "sysctl")
     }
     for name in groups where !UsualValues.has(group: name) {
       throw .withoutConsent("the group \(name.quoted) is not allowed", key: "group_add")

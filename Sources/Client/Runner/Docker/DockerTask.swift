@@ -185,17 +185,25 @@ final class DockerTask: DriverTask {
   private func judgeAdditions(
     failed: @escaping (Result<HTTPResponse, EngineFailure>) -> Void, then next: @escaping () -> Void
   ) {
-    guard let (request, image) = prepared, request.isPodman, !settings.allowsPrivileged else { return next() }
-    func judge(_ path: String, by refusal: @escaping (JSONValue) -> TaskFailure?, then next: @escaping () -> Void) {
+    guard let request = prepared?.request, request.isPodman, !settings.allowsPrivileged else { return next() }
+    func judge(
+      _ path: String, by refusal: @escaping (JSONValue) -> TaskFailure?, then next: @escaping (JSONValue) -> Void
+    ) {
       engine.ask("GET", path) { [self] result in
         guard machine.isStarting else { return }
         guard result.failure == nil else { return failed(result) }
-        if let refusal = refusal(result.json ?? .null) { step { $0.handleStartRefused(refusal) } } else { next() }
+        let description = result.json ?? .null
+        if let refusal = refusal(description) { step { $0.handleStartRefused(refusal) } } else { next(description) }
       }
     }
     judge(PodmanAdditions.path(ofContainer: machine.container), by: PodmanAdditions.refusal(ofContainer:)) {
+      [self] container in
       guard request.isOldPodman else { return next() }
-      judge(PodmanAdditions.path(ofImage: image), by: PodmanAdditions.refusal(ofImage:), then: next)
+      guard let path = PodmanAdditions.path(ofImageIn: container) else {
+        let refusal = TaskFailure(.driver, "Podman has not named the container's image", isFinal: false)
+        return step { $0.handleStartRefused(refusal) }
+      }
+      judge(path, by: PodmanAdditions.refusal(ofImage:)) { _ in next() }
     }
   }
 

@@ -7,7 +7,14 @@ import HTTP
 enum PodmanAdditions {
   /// The request for that description.
   static func path(ofContainer name: String) -> String { "/v4.0.0/libpod/containers/\(name)/json" }
-  static func path(ofImage id: String) -> String { "/v4.0.0/libpod/images/\(id.trimmingPrefix("sha256:"))/json" }
+
+  /// The request for the image that the described container was made of. The container is created by the image's name,
+  /// under which another job may have put another image since that name was looked up.
+  static func path(ofImageIn description: JSONValue) -> String? {
+    guard let id = description["Image"]?.string?.trimmingPrefix("sha256:"), !id.isEmpty, id.allSatisfy(\.isHexDigit)
+    else { return nil }
+    return "/v4.0.0/libpod/images/\(id)/json"
+  }
 
   /// Why the container may not start without `allow_privileged`; nil if it may.
   static func refusal(ofContainer description: JSONValue) -> TaskFailure? {

@@ -35,11 +35,20 @@ enum UsualValues {
   private static let limits = words(
     "as core cpu data fsize locks memlock msgqueue nofile nproc rss rttime sigpending stack")
 
-  /// Each belongs to the container's own network, IPC or UTS namespace.
-  private static let sysctlPrefixes = words(
+  /// Each acts only in its network namespace, and none changes which packets are routed or which addresses are used.
+  private static let networkSysctls = words(
     """
-    net.core.somaxconn net.ipv4. net.ipv6. net.unix. net.mptcp. fs.mqueue. kernel.shm kernel.msg kernel.sem
-    kernel.domainname
+    net.core.somaxconn net.unix.max_dgram_qlen net.ipv4.ip_local_port_range net.ipv4.ip_local_reserved_ports
+    net.ipv4.ip_unprivileged_port_start net.ipv4.ping_group_range net.ipv4.tcp_fin_timeout net.ipv4.tcp_keepalive_intvl
+    net.ipv4.tcp_keepalive_probes net.ipv4.tcp_keepalive_time net.ipv4.tcp_max_syn_backlog net.ipv4.tcp_rmem
+    net.ipv4.tcp_syncookies net.ipv4.tcp_tw_reuse net.ipv4.tcp_wmem net.ipv4.conf.all.src_valid_mark
+    net.ipv6.conf.all.disable_ipv6 net.ipv6.conf.default.disable_ipv6 net.ipv6.conf.lo.disable_ipv6
+    """)
+  /// Each acts only in its IPC namespace.
+  private static let ipcSysctls = words(
+    """
+    kernel.msgmax kernel.msgmnb kernel.msgmni kernel.sem kernel.shm_rmid_forced kernel.shmall kernel.shmmax
+    kernel.shmmni fs.mqueue.msg_max fs.mqueue.msgsize_max fs.mqueue.queues_max
     """)
 
   static func has(logOption name: String, _ value: String) -> Bool {
@@ -59,8 +68,15 @@ enum UsualValues {
     return limits.contains(plain)
   }
 
-  static func has(sysctl name: String) -> Bool {
-    isWord(name, with: "._-") && sysctlPrefixes.contains(where: name.hasPrefix)
+  /// A parameter is usual only in a namespace of the container or of its group. That of another container may be the
+  /// host's. `mode` gives the value of a key such as `network_mode`, or an empty text.
+  static func has(sysctl name: String, mode: (String) -> String) -> Bool {
+    if networkSysctls.contains(name) {
+      let network = mode("network_mode")
+      return network.isEmpty || (isWord(network, with: "._-") && network.lowercased() != "host")
+    }
+    if ipcSysctls.contains(name) { return ["", "private", "shareable", "none"].contains(mode("ipc_mode")) }
+    return name == "kernel.domainname" && ["", "private"].contains(mode("uts_mode"))
   }
 
   /// A name or a number. For Podman, `keep-groups` stands for the groups of the engine.
