@@ -42,6 +42,14 @@ import Workload
     #expect(firewall.sharedRules(bridge: "nomad").map(\.chain) == ["FORWARD", "NOMAD-ADMIN", "PREROUTING"])
   }
 
+  @Test func `the guards of loopback are shared rules, and come before the host's own`() {
+    let guards = FirewallRules.loopbackGuards(bridge: "nomad")
+    let saved = FirewallRules.saved(guards) + "-A PREROUTING -d 127.0.0.0/8 -i eth0 -j DROP\n"
+    #expect(FirewallRules(saved: saved).sharedRules(bridge: "nomad") == guards)
+    let lines = firewall.script(removing: [], adding: guards).split(separator: "\n")
+    #expect(lines.map { $0.prefix(16) } == ["*mangle", "-I PREROUTING -d", "-I PREROUTING -s", "COMMIT"])
+  }
+
   @Test func `an allocation's chains go with its rules`() {
     let lines = firewall.script(removing: firewall.rules(of: Self.id)).split(separator: "\n")
     #expect(lines.map { $0.prefix(14) } == ["*nat", "-D CNI-DN-aad1", "-D CNI-HOSTPOR", "-X CNI-DN-aad1", "COMMIT"])

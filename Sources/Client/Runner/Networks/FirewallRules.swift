@@ -11,6 +11,8 @@ import Workload
 /// - `firewall` adds two rules to `CNI-FORWARD` that name only the address.
 /// - All allocations share the jumps from the built-in chains, and the chains that mark and masquerade.
 ///
+/// The agent adds `loopbackGuards` for each bridge.
+///
 /// Their `CHECK` cannot stand in for this comparison: that of `portmap` fails on an intact network without IPv6.
 struct FirewallRules: Hashable, Sendable {
   struct Rule: Hashable, Sendable {
@@ -39,13 +41,18 @@ struct FirewallRules: Hashable, Sendable {
       return String(prefix.dropLast("/32".count))
     }
 
-    /// The plugins put these before all others of their chain.
+    fileprivate var isLoopbackGuard: Bool {
+      table == "mangle" && chain == "PREROUTING" && text.hasSuffix(FirewallRules.loopbackGuardEnding)
+    }
+
+    /// These are put before all others of their chain.
     fileprivate var comesFirst: Bool {
       ["CNI-FORWARD", "CNI-HOSTPORT-MASQ"].contains(value(of: "-j")) || (chain == "CNI-FORWARD" && isShared)
+        || isLoopbackGuard
     }
 
     fileprivate var isShared: Bool {
-      ["CNI-HOSTPORT-MASQ", "CNI-HOSTPORT-SETMARK"].contains(chain)
+      ["CNI-HOSTPORT-MASQ", "CNI-HOSTPORT-SETMARK"].contains(chain) || isLoopbackGuard
         || text.hasPrefix(#"-m comment --comment "CNI firewall plugin "#)
         || (["PREROUTING", "OUTPUT", "POSTROUTING"].contains(chain)
           && ["CNI-HOSTPORT-DNAT", "CNI-HOSTPORT-MASQ"].contains(value(of: "-j")))
@@ -61,7 +68,18 @@ struct FirewallRules: Hashable, Sendable {
 
   private static let builtInChains: Set<String> = ["PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"]
 
-  /// Leaves out the rules that no CNI plugin can have written, of which a host may have very many.
+  private static let loopbackGuardEnding = #"-m comment --comment "nomadd keeps tasks from loopback" -j DROP"#
+
+  /// For ports that are mapped on 127.0.0.1, `portmap` turns `route_localnet` on, with which the host takes packets
+  /// from the bridge to and from its loopback addresses. These rules drop them. The replies of a mapped port pass,
+  /// because `mangle` sees them while they are still addressed to the bridge.
+  static func loopbackGuards(bridge: String) -> [Rule] {
+    ["-d", "-s"].map {
+      Rule(table: "mangle", chain: "PREROUTING", text: "\($0) 127.0.0.0/8 -i \(bridge) \(loopbackGuardEnding)")
+    }
+  }
+
+  /// Leaves out the rules that neither a CNI plugin nor the agent can have written, of which a host may have very many.
   init(saved text: String) {
     var table = ""
     for bytes in text.utf8.split(separator: 0x0A) {
@@ -71,7 +89,7 @@ struct FirewallRules: Hashable, Sendable {
       if first.hasPrefix(":") { chains[table, default: []].insert(String(first.dropFirst())) }
       guard first == "-A", words.count == 3 else { continue }
       let rule = Rule(table: table, chain: words[1], text: words[2])
-      let isOurs = rule.chain.hasPrefix("CNI-") || rule.chain == NetworkSettings.adminChain
+      let isOurs = rule.chain.hasPrefix("CNI-") || rule.chain == NetworkSettings.adminChain || rule.isLoopbackGuard
       guard isOurs || (Self.builtInChains.contains(rule.chain) && rule.value(of: "-j")?.hasPrefix("CNI-") == true)
       else { continue }
       rules.append(rule)

@@ -126,7 +126,25 @@ extension NetworkAttachment {
   /// What the plugins have written; nil if an earlier version of the agent has made the network.
   var recordedRules: (own: [FirewallRules.Rule], shared: [FirewallRules.Rule])? {
     guard let own = record["ownRules"]?.string, let shared = record["sharedRules"]?.string else { return nil }
-    return (FirewallRules(saved: own).rules, FirewallRules(saved: shared).rules)
+    // The records of earlier versions lack the guards.
+    let recorded = FirewallRules(saved: shared).rules
+    return (FirewallRules(saved: own).rules, recorded + loopbackGuards.filter { !recorded.contains($0) })
+  }
+
+  private var loopbackGuards: [FirewallRules.Rule] {
+    guard let bridgeName, plugin(ofType: "portmap") != nil else { return [] }
+    return FirewallRules.loopbackGuards(bridge: bridgeName)
+  }
+
+  /// Call it before the plugins, which open the way from the bridge to the host's loopback addresses.
+  func guardLoopback() throws(TaskFailure) {
+    let guards = loopbackGuards
+    guard !guards.isEmpty else { return }
+    try HostNetwork.exclusively { () throws(TaskFailure) in
+      let firewall = try HostNetwork.firewall()
+      let missing = guards.filter { !firewall.rules.contains($0) }
+      if !missing.isEmpty { try HostNetwork.changeFirewall(firewall.script(removing: [], adding: missing)) }
+    }
   }
 
   /// Notes the rules that the network has now as those that it should have. Call `store` afterwards.

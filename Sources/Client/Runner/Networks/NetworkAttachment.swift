@@ -131,6 +131,7 @@ struct NetworkAttachment: Sendable {
   /// With `isRecorded`, the record is stored after each plugin.
   mutating func addPlugins(arguments: String, isRecorded: Bool) throws(TaskFailure) {
     for key in ["result", "dns", "inside", "ownRules", "sharedRules"] { record[key] = nil }
+    try guardLoopback()
     for plugin in plugins {
       let result = try call("ADD", plugin, arguments: arguments)
       record["result"] = result
