@@ -12,6 +12,7 @@ struct CommandBench {
   var input: [String] = []
   /// Standard input, such as a job file named `-`.
   var jobFile = ""
+  var system = LocalSystem.real
   private(set) var output = ""
   private(set) var errors = ""
   private(set) var sent: [String] = []
@@ -21,7 +22,7 @@ struct CommandBench {
   mutating func run(_ line: String) -> Int32 { run(words: line.split(separator: " ").map(String.init)) }
 
   mutating func run(words: [String]) -> Int32 {
-    var system = LocalSystem.real
+    var system = system
     system.standardInput = { [jobFile] in Array(jobFile.utf8) }
     let answers = answers
     let variables = variables.merging(["NOMAD_CLI_SHOW_HINTS": "0"]) { own, _ in own }

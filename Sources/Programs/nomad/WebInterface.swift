@@ -45,10 +45,35 @@ enum WebInterface {
     let url = client.address.text + client.request("GET", path, query).target
     guard call.flags.bool("show-url") else {
       call.console.print("Opening URL \((client.address.text + client.request("GET", path, []).target).goQuoted)")
-      return open(url, call)
+      return query.isEmpty ? open(url, call) : open(secret: url, call)
     }
     call.console.print("URL for web UI: " + url)
     return 0
+  }
+
+  /// Every local user can read the arguments of a browser, so it gets a private file that redirects to the URL.
+  /// The file stays, because nothing tells when the browser has read it; the next run replaces it.
+  private static func open(secret url: String, _ call: Invocation) -> Int32 {
+    let remedy = "run 'nomad ui -authenticate -show-url', and paste the link into the browser."
+    guard let invitation = Invitation.file(in: call.environment), let slash = invitation.lastIndex(of: "/") else {
+      return call.fail("This user has no home directory for the file that signs in; \(remedy)")
+    }
+    let file = invitation[...slash] + "sign-in.html"
+    let target = url.replacing("&", with: "&amp;").replacing("\"", with: "&quot;")
+    let page = """
+      <!doctype html>
+      <meta charset="utf-8">
+      <meta http-equiv="refresh" content="0;url=\(target)">
+      <title>Signing in</title>
+      <a href="\(target)">Sign in</a>
+
+      """
+    makeDirectories(above: String(file))
+    do throws(SystemError) { try writeFile(String(file), Array(page.utf8)) } catch {
+      return call.fail("Could not write the file that signs in: \(error.text); \(remedy)")
+    }
+    call.console.advise("A browser in a sandbox (Snap, Flatpak) may not read \(file). If so, \(remedy)")
+    return open(String(file), call)
   }
 
   private static func open(_ url: String, _ call: Invocation) -> Int32 {

@@ -25,10 +25,6 @@ enum InvitationCommands {
         guard call.flags.isGiven("policy") else {
           return call.misuse("Say what the invited may do: -policy viewer, deployer, admin or a policy of your own")
         }
-        // An unset variable of the shell must not widen the invitation.
-        guard !call.flags.isGiven("namespace") || !call.flags.string("namespace").isEmpty else {
-          return call.misuse("-namespace is empty; name a namespace, or leave the option out for all")
-        }
         return call.withClient(invite)
       },
       Subcommand(
@@ -55,6 +51,7 @@ enum InvitationCommands {
 
   private static func invite(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
     // Everything that can fail comes before the token, so that none is left behind.
+    let namespace = try PolicyChoice.namespace(of: call)
     var invitation = try destination(call, client)
     var token = try TokenCommands.newToken(call)
     token["Name"] = .string(call.arguments[0])
@@ -62,7 +59,7 @@ enum InvitationCommands {
     token["Policies"] = .array(policies.map(JSONValue.string))
     let made = try client.ask("PUT", "/v1/acl/token", .object(token), failing: "Error creating token")
     invitation.token = made.text("SecretID")
-    invitation.namespace = PolicyChoice.namespace(of: call) ?? ""
+    invitation.namespace = namespace ?? ""
     let note = """
       This invitation gives \(call.arguments[0].quoted) the policy \(policies.joined(separator: " and ")) at \
       \(invitation.address). Pass it on like a password.

@@ -73,7 +73,11 @@ enum PolicyCommands {
     guard call.arguments.count == 1, let kind = ReadyPolicy.Kind(rawValue: call.arguments[0]) else {
       return call.misuse("This command takes one argument: viewer, deployer or admin")
     }
-    call.console.print(ReadyPolicy(kind: kind, namespace: PolicyChoice.namespace(of: call)).rules, terminator: "")
+    do throws(ClientError) {
+      call.console.print(ReadyPolicy(kind: kind, namespace: try PolicyChoice.namespace(of: call)).rules, terminator: "")
+    } catch {
+      return call.fail(error.text)
+    }
     return 0
   }
 

@@ -62,8 +62,12 @@ struct PolicyChoice {
 
   /// The namespace to which ready policies are limited. Only the option counts: `NOMAD_NAMESPACE` is somebody's habit,
   /// and not a decision about rights.
-  static func namespace(of call: Invocation) -> String? {
+  static func namespace(of call: Invocation) throws(ClientError) -> String? {
     let name = call.flags.string("namespace")
+    // An unset variable of the shell must not widen a policy.
+    if name.isEmpty, call.flags.isGiven("namespace") {
+      throw ClientError(text: "-namespace is empty; name a namespace, or leave the option out for all")
+    }
     return name.isEmpty || name == "*" ? nil : name
   }
 
@@ -80,7 +84,7 @@ struct PolicyChoice {
         names.append(name)
         continue
       }
-      let ready = ReadyPolicy(kind: kind, namespace: Self.namespace(of: call))
+      let ready = ReadyPolicy(kind: kind, namespace: try Self.namespace(of: call))
       if isOperators, let namespace = ready.namespace {
         throw ClientError(
           text:
