@@ -98,4 +98,34 @@ import Testing
     let failure = try download(host, options: options, to: destination, script)
     #expect(failure?.contains(reason) == true, "\(failure ?? "accepted")")
   }
+
+  /// This `git` records its arguments, and asks the real one what it would send to two hosts.
+  @Test func `git gets a password for its host alone, and not in its arguments`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let git = """
+      #!/bin/sh
+      echo "$@" >tree/arguments
+      for name in h:8443 other; do
+        echo "url=https://$name/r" | /usr/bin/git "$3" "$4" "$5" "$6" credential fill >tree/$name 2>&1
+      done
+      exit 0
+      """
+    try git.write(toFile: host.directory + "/script", atomically: true, encoding: .utf8)
+    ProgramCall(["/usr/bin/install", host.directory + "/script", host.directory + "/git"], within: .seconds(10))
+    let artifact = Artifact(source: "git::https://ada:hush%40@h:8443/r", destination: "local")
+    host.perform(.hook(TaskID(allocation: RunnerHost.allocation, task: "t"), .download(artifact)))
+    #expect(host.wait { !host.reports.isEmpty })
+    #expect(host.text("t/local/arguments").hasSuffix("-- https://h:8443/r .\n"))
+    #expect(host.text("t/local/h:8443").contains("username=ada\npassword=hush@\n"))
+    for name in ["arguments", "other"] { #expect(!host.text("t/local/" + name).contains("hush")) }
+  }
+
+  @Test(arguments: ["https://a:b@h=x/r", "https://a:b%0Ac@h/r", "https://a@/r"])
+  func `a login that git would misread is refused`(url: String) {
+    #expect(throws: TaskFailure.self) { try GitLogin(in: url) }
+  }
+
+  @Test(arguments: ["https://h/r@v1", "git@h:u/r.git", "ssh://git@h/r"])
+  func `other git sources have no login`(url: String) throws { #expect(try GitLogin(in: url) == nil) }
 }

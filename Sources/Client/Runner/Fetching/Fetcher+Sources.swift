@@ -81,7 +81,8 @@ extension Fetcher {
     throw TaskFailure(.setup, "the checksum file has no entry for \(source.name.quoted)")
   }
 
-  func clone(keyPath: String) throws(TaskFailure) {
+  /// `stage` is the absolute path of the working directory, which takes the secrets that git needs.
+  func clone(in stage: String) throws(TaskFailure) {
     var environment = [
       "GIT_ALLOW_PROTOCOL": "http:https:ssh:git", "GIT_TERMINAL_PROMPT": "0", "GIT_SSH_COMMAND": "ssh -o BatchMode=yes",
     ]
@@ -90,9 +91,19 @@ extension Fetcher {
       guard let key = try? Base64.decode(text.filter { !$0.isWhitespace }) else {
         throw TaskFailure(.setup, "sshkey is not base64")
       }
+      let keyPath = stage + "/key"
       try store(key, as: keyPath)
       environment["NOMADD_KEY"] = keyPath
       environment["GIT_SSH_COMMAND"]? += " -i \"$NOMADD_KEY\""
+    }
+    let login = try GitLogin(in: source.url)
+    if let login {
+      try store(login.answer, as: stage + "/login")
+      environment[GitLogin.variable] = stage + "/login"
+    }
+    func git(_ words: [String]) throws(TaskFailure) {
+      try FetchTool(["git", "-C", Self.tree] + (login?.options ?? []) + words)
+        .run(watching: Self.tree, bytesMax: request.limits.unpackedBytesMax)
     }
     for (name, value) in environment { unsafe setenv(name, value, 1) }
     let reference = source.options["ref"] ?? ""
@@ -101,15 +112,11 @@ extension Fetcher {
     }
     let shallow = depth > 0 ? ["--depth=\(depth)"] : []
     let branch = depth > 0 && !reference.isEmpty ? ["--branch=\(reference)"] : []
-    try git(["clone", "--quiet"] + shallow + branch + ["--", source.url, "."])
+    try git(["clone", "--quiet"] + shallow + branch + ["--", login?.url ?? source.url, "."])
     if depth == 0, !reference.isEmpty { try git(["checkout", "--quiet", reference, "--"]) }
     if FileTree.status(Self.tree + "/.gitmodules") != nil {
       try git(["submodule", "--quiet", "update", "--init", "--recursive"] + shallow)
     }
-  }
-
-  private func git(_ words: [String]) throws(TaskFailure) {
-    try FetchTool(["git", "-C", Self.tree] + words).run(watching: Self.tree, bytesMax: request.limits.unpackedBytesMax)
   }
 
   private func store(_ bytes: [UInt8], as path: String) throws(TaskFailure) {

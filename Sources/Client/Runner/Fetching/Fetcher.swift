@@ -51,7 +51,7 @@ struct Fetcher {
       unsafe mkdir(Self.tree, 0o755) == 0
     else { throw TaskDirectory.failure("create \(stage)") }
     guard request.diskTasks.isEmpty else { return try fetchDisk() }
-    if source.isGit { try clone(keyPath: stage + "/key") }
+    if source.isGit { try clone(in: stage) }
     let result = try source.isGit ? choose() : fetchFile()
     let owner = try owner()
     try FileTree.inspect(result, owner: owner)
