@@ -1,5 +1,6 @@
 """Logs in with JWTs of every algorithm, whose keys come from the auth method, a key set, or discovery over HTTPS."""
 import argparse
+import contextlib
 import http.server
 import json
 import pathlib
@@ -15,9 +16,12 @@ ALGORITHMS = ["RS256", "RS512", "PS256", "PS384", "ES256", "ES384", "ES512", "Ed
 
 
 class Provider(http.server.BaseHTTPRequestHandler):
-    keys, fetches = [], 0
+    keys, fetches, command_lines = [], 0, b""
 
     def do_GET(self):
+        for path in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
+            with contextlib.suppress(OSError):
+                Provider.command_lines += path.read_bytes()
         Provider.fetches += self.path == "/keys"
         self.send_response(200)
         self.end_headers()
@@ -86,6 +90,12 @@ def main():
     eventually(lambda: expect_in(agent.log.read_text(), "cannot fetch the keys", "certificate"))
     expect("hush" in agent.log.read_text(), False)
     print("ok  no keys from an unknown certificate, another issuer or a file")
+
+    method("signed", JWKSURL=f"{ISSUER}/keys?signature=unlisted", JWKSCACert=authority)
+    Provider.command_lines = b""
+    login("signed", keys[0].sign())
+    expect((b"--proto-redir" in Provider.command_lines, b"=unlisted" in Provider.command_lines), (True, False))
+    print("ok  the address of the keys is in no command line")
 
     new = Key("ES256", "new")
     Provider.keys = [new.jwk]

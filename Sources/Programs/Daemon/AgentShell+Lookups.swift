@@ -21,14 +21,23 @@ extension AgentShell {
   }
 
   /// By `curl`, like artifacts: it knows proxies and redirects, and the agent does not load its libraries.
+  /// The URL may hold a password or a signature, and any user can read a command line, so it goes to standard input.
   private static func fetch(_ url: String, trusting authorities: String) -> Lookup.Answer {
+    guard url.utf8.allSatisfy({ $0 >= 0x20 }) else {
+      return .failure(RPCErrorMessage("the URL has a control character"))
+    }
+    let escaped = url.utf8.flatMap { "\"\\".utf8.contains($0) ? [UInt8(ascii: "\\"), $0] : [$0] }
+    let request = Array("url = \"".utf8) + escaped + Array("\"\n".utf8)
+    let file: MemoryFile
+    do { file = try MemoryFile(Array(authorities.utf8)) } catch { return .failure(RPCErrorMessage("\(error)")) }
+    defer { withExtendedLifetime(file) {} }
     var words = [
       "curl", "--disable", "--silent", "--show-error", "--fail", "--globoff", "--location", "--max-redirs", "5",
-      "--proto", "=http,https", "--proto-redir", "=https", "--max-time", "8", "--url", url,
+      "--proto", "=http,https", "--proto-redir", "=https", "--max-time", "8", "--config", "-",
     ]
     // Only these count, and so the system's directory is replaced by one without certificates.
-    if !authorities.isEmpty { words += ["--cacert", "/dev/stdin", "--capath", "/dev/null"] }
-    let call = ProgramCall(words, input: Array(authorities.utf8), within: .seconds(10))
+    if !authorities.isEmpty { words += ["--cacert", file.path, "--capath", "/dev/null"] }
+    let call = ProgramCall(words, input: request, within: .seconds(10))
     return call.isSuccess ? .success(call.output) : .failure(RPCErrorMessage(String(call.errors.prefix { $0 != "\n" })))
   }
 }
