@@ -112,15 +112,10 @@ struct TaskUsage: Sendable {
 extension TaskUsage.Process {
   /// Nil if it has exited.
   init?(_ id: Int32) {
-    guard let line = FileBytes.read("/proc/\(id)/stat"), let end = line.lastIndex(of: ")") else { return nil }
-    let fields = line[line.index(after: end)...].split(separator: " ")
-    guard fields.count > 21, let parent = Int32(fields[1]), let session = Int32(fields[3]),
-      let user = UInt64(fields[11]), let system = UInt64(fields[12]), let start = UInt64(fields[19]),
-      let pages = UInt64(fields[21])
-    else { return nil }
+    guard let status = ProcessStatus(of: id) else { return nil }
     self.init(
-      id: id, parent: parent, session: session, user: user, system: system, start: start,
-      memory: pages &* UInt64(getpagesize()))
+      id: id, parent: status.parent, session: status.session, user: status.user, system: status.system,
+      start: status.start, memory: status.residentPages &* UInt64(getpagesize()))
   }
 }
 

@@ -10,15 +10,15 @@ struct ContainerProcess: Hashable {
   /// False only if the process is known to have ended.
   var isAlive: Bool {
     // An agent that is out of descriptors must not assume that its tasks are dead.
-    guard let facts = RecordedProcess.facts(of: id) else { return FileTree.isDirectory("/proc/\(id)") }
-    return facts.start == start && !facts.hasEnded
+    guard let status = ProcessStatus(of: id) else { return FileTree.isDirectory("/proc/\(id)") }
+    return status.start == start && !status.hasEnded
   }
 }
 
 extension ContainerProcess {
   /// Nil unless the process is one of `container`. The engine may number its processes in another namespace.
   init?(_ id: Int32, of container: String) {
-    guard let start = RecordedProcess.facts(of: id)?.start,
+    guard let start = ProcessStatus(of: id)?.start,
       // A rootless container may have no cgroup, but the engine mounts files from a directory with its ID.
       ["cgroup", "mountinfo"].contains(where: { FileBytes.read("/proc/\(id)/\($0)")?.contains(container) == true })
     else { return nil }

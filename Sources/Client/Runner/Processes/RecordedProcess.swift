@@ -60,7 +60,7 @@ final class RecordedProcess {
     case .running, nil: break
     }
     if !isPresent {
-      if let next = successor(), next != id, let nextStart = Self.facts(of: next)?.start {
+      if let next = successor(), next != id, let nextStart = ProcessStatus(of: next)?.start {
         successor = { nil }
         FileBytes.replace(record, with: Array("running \(next) \(nextStart) \(supervisor) 0\n".utf8))
         return follow(ended)
@@ -89,15 +89,7 @@ final class RecordedProcess {
   /// An exited process counts as present while the supervisor may still record its exit.
   private var isPresent: Bool {
     // An agent that is out of descriptors must not assume that its tasks are dead.
-    guard let facts = Self.facts(of: id) else { return FileTree.isDirectory("/proc/\(id)") }
-    return facts.start == start && (!facts.hasEnded || facts.parent == supervisor)
-  }
-
-  static func facts(of id: Int32) -> (start: UInt64?, parent: Int32?, hasEnded: Bool)? {
-    let text = FileBytes.read("/proc/\(id)/stat") ?? ""
-    let fields = text.utf8.split(separator: UInt8(ascii: ")")).last.map { Substring($0).split(separator: " ") } ?? []
-    guard fields.count > 19 else { return nil }
-    let (state, parent, threads, start) = (fields[0], fields[1], fields[17], fields[19])
-    return (UInt64(start), Int32(parent), state == "Z" && threads == "1")
+    guard let status = ProcessStatus(of: id) else { return FileTree.isDirectory("/proc/\(id)") }
+    return status.start == start && (!status.hasEnded || status.parent == supervisor)
   }
 }

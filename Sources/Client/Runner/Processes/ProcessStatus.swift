@@ -1,0 +1,36 @@
+/// What `/proc/PID/stat` says about a process.
+struct ProcessStatus: Equatable {
+  let parent: Int32
+  let session: Int32
+  /// Hundredths of a second.
+  let user: UInt64
+  let system: UInt64
+  /// Hundredths of a second after boot.
+  let start: UInt64
+  let residentPages: UInt64
+  /// All its threads have exited, and it waits to be reaped.
+  let hasEnded: Bool
+
+  /// Nil if the process is gone, or the file cannot be read.
+  init?(of id: Int32) {
+    guard let line = FileBytes.readAll("/proc/\(id)/stat") else { return nil }
+    self.init(line: line)
+  }
+
+  /// A process chooses the name in parentheses. Read as text, its end could join the parenthesis into one character.
+  init?(line: [UInt8]) {
+    guard let end = line.lastIndex(of: UInt8(ascii: ")")) else { return nil }
+    let fields = line[(end + 1)...].split(separator: UInt8(ascii: " ")).map { String(decoding: $0, as: UTF8.self) }
+    guard fields.count > 21, let parent = Int32(fields[1]), let session = Int32(fields[3]),
+      let user = UInt64(fields[11]), let system = UInt64(fields[12]), let start = UInt64(fields[19]),
+      let residentPages = UInt64(fields[21])
+    else { return nil }
+    self.parent = parent
+    self.session = session
+    self.user = user
+    self.system = system
+    self.start = start
+    self.residentPages = residentPages
+    hasEnded = fields[0] == "Z" && fields[17] == "1"
+  }
+}
