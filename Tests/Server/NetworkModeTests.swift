@@ -61,7 +61,7 @@ import Workload
       ("bridge", "web", "", "", false), ("bridge", "8123", "", "alloc", false),
       ("bridge", "web", "a.example", "host", false),
       ("bridge", "web", "127.0.0.1", "", true), ("bridge", "8123", "127.0.0.1", "", true),
-      ("none", "web", "", "alloc", true),
+      ("none", "web", "", "alloc", true), ("none", "web", "", "", true), ("none", "web", "", "host", true),
     ] as [(String, String, String, String, Bool)])
   func `checks do not reach the host's network for a namespace that forbids it`(
     network: String, port: String, address: String, mode: String, isRefused: Bool
@@ -90,5 +90,25 @@ import Workload
     #expect(try !isRefused(["EnabledNetworkModes": ["backend"]], "docker", block: nil, ["network_mode": "backend"]))
     #expect(try !isRefused(["EnabledNetworkModes": ["host"]], "docker", block: nil))
     #expect(try !isRefused(["EnabledTaskDrivers": ["docker"]], "docker", block: nil, ["network_mode": "${MODE}"]))
+  }
+
+  @Test(
+    arguments: [
+      ("", "bridge", false), ("", "none", true), ("none", "bridge", true), ("container:a", "bridge", true),
+    ] as [(String, String, Bool)])
+  func `a check aims at no port of a task that is not mapped`(mode: String, network: String, isRefused: Bool) throws {
+    let check: JSONValue = ["Interval": 10_000_000_000, "Timeout": 1_000_000_000, "Type": "tcp"]
+    let service: JSONValue = ["Checks": [check], "Name": "web", "PortLabel": "web", "Provider": "nomad"]
+    let networks: JSONValue = [["DynamicPorts": [["Label": "web"]], "Mode": .string(network)]]
+    let job = registration(task: [
+      "Driver": "docker", "Config": ["image": "a", "network_mode": .string(mode)], "Services": [service],
+      "Resources": ["CPU": 100, "MemoryMB": 100, "Networks": networks],
+    ])
+    let server = try LoneServer()
+    _ = try server.call(
+      .namespaceUpsertNamespaces, ["Namespaces": [["Name": "default", "Capabilities": Self.withoutHost[0]]]])
+    var text = ""
+    do { _ = try server.call(.jobRegister, job) } catch let error as RPCErrorMessage { text = error.text }
+    #expect(isRefused ? text.contains("forbids the host's network") : text.isEmpty, "\(text)")
   }
 }

@@ -27,20 +27,56 @@ extension NamespaceCapabilities {
   /// Checks connect from the host's network, so they may go only to the allocation's own address or ports.
   private static func violations(byChecksOf group: JobGroup, in namespace: String) -> [String] {
     let hasAddress = group.networks.first.map { $0.mode == "bridge" || $0.mode.hasPrefix("cni/") }
-    return group.allServices.flatMap { service in
-      service.checks.filter { $0.type != "script" }.compactMap { check in
+    let unmapped = unmappedLabels(of: group)
+    let ofTasks = group.tasks.flatMap { task in task.services.map { ($0, networkMode(of: task) == "none") } }
+    return (group.services.map { ($0, false) } + ofTasks).flatMap { service, isTaskCutOff in
+      service.checks.filter { $0.type != "script" }.compactMap { check -> String? in
         let port = check.port.isEmpty ? service.port : check.port
+        let refusal =
+          "the target of check \(check.name.quoted) of service \(service.name.quoted) is not allowed in namespace "
+          + "\(namespace.quoted), which forbids the host's network: "
         let isInside = ["alloc", "driver"].contains(check.addressMode)
+        // Where nothing is mapped, a label stands for the host's own port, and an empty address for its loopback.
+        if isTaskCutOff || group.networks.first?.mode == "none" {
+          return refusal + "nothing can connect to the network mode \"none\"; use a script check, or another mode"
+        }
         if isInside, hasAddress == true { return nil }
+        if unmapped.contains(port) {
+          return refusal + "its port \(port.quoted) is not mapped; declare it in the group's bridge network"
+        }
         let isLabel = Int(port) == nil && !port.utf8.contains(UInt8(ascii: "{"))
         let hasOtherAddress = check.addressMode.isEmpty && !service.address.isEmpty
-        // In the mode `none` the allocation's address is empty, which stands for the host's loopback.
         if isLabel, !hasOtherAddress, !isInside || hasAddress == nil { return nil }
-        return "the target of check \(check.name.quoted) of service \(service.name.quoted) is not allowed in namespace "
-          + "\(namespace.quoted), which forbids the host's network: give the check a port's label and "
-          + "address_mode = \"host\", or address_mode = \"alloc\" in a bridge network"
+        return refusal + "give the check a port's label and address_mode = \"host\", or address_mode = \"alloc\" in a "
+          + "bridge network"
       }
     }
+  }
+
+  /// The ports in the `resources` of a task are mapped only for a container in one of the engine's networks.
+  private static func unmappedLabels(of group: JobGroup) -> Set<String> {
+    var labels: Set<String> = []
+    for task in group.tasks {
+      let isMapped =
+        switch networkMode(of: task) {
+        case nil, "none"?: false
+        case ""?: group.networks.isEmpty
+        case let mode?: !mode.utf8.starts(with: "container:".utf8)
+        }
+      for network in task.resources.networks where !isMapped || network.mode == "none" {
+        labels.formUnion(network.ports.map { $0.label })
+      }
+    }
+    return labels
+  }
+
+  /// The `network_mode` of a container, which is empty if it names none. Nil for a task that is no container.
+  private static func networkMode(of task: JobTask) -> String? {
+    guard ["docker", "podman"].contains(task.driver) else { return nil }
+    guard case .map(let config) = DriverValue(task.config), case .text(let mode)? = config["network_mode"] else {
+      return ""
+    }
+    return mode
   }
 
   private func allows(_ mode: String) -> Bool {
