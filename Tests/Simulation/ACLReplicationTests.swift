@@ -115,10 +115,15 @@ import Wire
     story.run(.seconds(20))
     #expect(try read("/v1/var/absent?stale", from: elsewhere).status == 404)
     story.run(.minutes(1))
-    for target in ["/v1/var/absent?stale", "/v1/operator/snapshot?stale"] {
+    let guarded = [
+      "/v1/var/absent?stale", "/v1/operator/snapshot?stale", "/v1/operator/keyring/keys?stale",
+      "/v1/agent/keyring/list",
+    ]
+    for target in guarded {
       #expect(try read(target, from: elsewhere).text.contains("only from its own machine"), "\(target)")
     }
     #expect(try read("/v1/var/absent?stale", from: .loopback).status == 404)
+    #expect(try !read("/v1/agent/keyring/list", from: .loopback).text.contains("only from its own machine"))
     #expect(try read("/v1/nodes?stale", from: elsewhere).status == 200)
     story.simulation.heal()
     story.run(.minutes(1))

@@ -7,6 +7,7 @@ import Membership
 import RPC
 import Region
 import Server
+import State
 import Wire
 
 /// The HTTP API: requests come from the HTTP machine, are answered here or by an RPC, and leave as JSON.
@@ -314,6 +315,11 @@ extension AgentMachine {
   }
 
   private mutating func changeKeyring(_ operation: APIKeyring, _ id: HTTPRequestID, _ context: APIContext) {
+    do {
+      try server?.requireCurrentTokens(for: "the use of the gossip keyring", from: context.host, at: now)
+    } catch {
+      return respond(id, context, .failure(APIFailure(error.text, status: 500)))
+    }
     let change: KeyringOperation
     switch operation {
     case .list: change = .list

@@ -132,15 +132,25 @@ extension ServerCore {
   /// How long a server without a leader trusts its own record of tokens for everything.
   private static let leaderlessGrace = Interval.minutes(1)
 
+  /// The methods that show secrets or tell about them, and that a server without a leader can answer.
+  private static let methodsWithSecrets: [RPCMethod] = [
+    .allocationsExec, .operatorSnapshotSave, .variablesRead, .aclGetToken, .aclGetTokens, .aclListTokens,
+    .aclGetAuthMethod, .aclGetAuthMethods, .keyringList,
+  ]
+
+  private func requireCurrentTokens(for method: RPCMethod, from origin: Origin) throws(RequestError) {
+    guard leaderlessSince != nil, Self.methodsWithSecrets.contains(method) else { return }
+    try requireCurrentTokens(for: method.name, from: origin.host)
+  }
+
   /// A server that is cut off from the others does not learn that a token was deleted. It goes on answering those who
   /// look into the outage, but hands out secrets and runs commands only for the users of its own machine.
-  private func requireCurrentTokens(for method: RPCMethod, from origin: Origin) throws(RequestError) {
-    guard let since = leaderlessSince, now.instant - since >= Self.leaderlessGrace, !route.isOpen,
-      [.allocationsExec, .operatorSnapshotSave, .variablesRead, .aclGetToken, .aclGetTokens].contains(method),
-      !origin.host.isLoopback, origin.host != region.configuration.gossipAdvertise.host
+  fileprivate func requireCurrentTokens(for action: String, from host: IPAddress) throws(RequestError) {
+    guard configuration.acl.isEnabled, let since = leaderlessSince, now.instant - since >= Self.leaderlessGrace,
+      !route.isOpen, !host.isLoopback, host != region.configuration.gossipAdvertise.host
     else { return }
     throw .refused(
-      "No cluster leader: this server cannot tell whether the token is still valid, and allows \(method.name) only "
+      "No cluster leader: this server cannot tell whether the token is still valid, and allows \(action) only "
         + "from its own machine; run the command there")
   }
 
@@ -250,5 +260,14 @@ extension ServerMachine {
   public mutating func caller(presenting token: String, from host: IPAddress, at now: Moment) -> Caller? {
     core.advance(to: now)
     return try? core.caller(presenting: token, from: core.origin(ofLocal: host))
+  }
+
+  /// Throws if this server has been without a leader for too long to trust a token from `host` with a secret. It is for
+  /// what the agent serves without an RPC; the error names `action`.
+  public mutating func requireCurrentTokens(for action: String, from host: IPAddress, at now: Moment)
+    throws(RequestError)
+  {
+    core.advance(to: now)
+    try core.requireCurrentTokens(for: action, from: host)
   }
 }
