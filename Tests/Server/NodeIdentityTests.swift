@@ -175,4 +175,41 @@ import Workload
       }
     }
   }
+
+  @Test func `a registration creates no pool with an invalid name`() throws {
+    let server = try LoneServer()
+    #expect(try server.refusal(.nodeRegister, newNode(pool: "../bad pool")).contains("invalid node pool"))
+    #expect(server.state.nodePool("../bad pool") == nil)
+    _ = try server.call(.nodeRegister, newNode(pool: "good_pool-1"))
+    #expect(server.state.nodePool("good_pool-1") != nil)
+  }
+
+  @Test func `a node's attempt to remove the service of another leaves a line`() throws {
+    let server = try LoneServer.withACLs { $0.isAudited = true }
+    try server.addNode()
+    let allocation = try server.run()
+    _ = try server.call(.nodeRegister, newNode(), as: Self.thief)
+    let service: JSONValue = [
+      "ID": "s", "ServiceName": "web", "Namespace": "default", "NodeID": LoneServer.nodeID, "Datacenter": "dc1",
+      "JobID": "web", "AllocID": allocation, "Address": "10.0.0.1", "Port": 80,
+    ]
+    _ = try server.call(.serviceRegistrationUpsert, ["Services": [service]], as: LoneServer.secret.string ?? "")
+    let connection = ConnectionID(number: 1 << 40)
+    server.drive {
+      $0.handleAccepted(connection, from: SocketAddress(.loopback, port: 1), on: .rpc, at: $1, effects: &$2)
+    }
+    func linesOfRemoval(by secret: JSONValue, after first: [UInt8] = []) -> Int {
+      var bytes = first
+      (["Seq": 1, "ServiceMethod": "ServiceRegistration.DeleteByID"] as JSONObject).packJob(into: &bytes)
+      (["ID": "s", "Region": "global", "Namespace": "default", "AuthToken": secret] as JSONObject).packJob(into: &bytes)
+      server.drive { $0.handleReceived(connection, bytes.bytes, at: $1, effects: &$2) }
+      server.pass(.milliseconds(100))
+      var count = 0
+      server.drive { machine, _, _ in count = machine.takeAuditEntries().count }
+      return count
+    }
+    #expect(linesOfRemoval(by: .string(Self.thief), after: [1]) == 1)
+    #expect(linesOfRemoval(by: LoneServer.secret) == 0)
+    #expect(server.state.service(ScopedName("s", in: "default")) == nil)
+  }
 }

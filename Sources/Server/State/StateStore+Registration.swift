@@ -116,5 +116,10 @@ extension Node {
     if try RequestError.decoding(attributes.decoded)?.isEmpty != false { throw .missing(.attributes) }
     if secretID.isEmpty { throw .missing(.secretID) }
     if !status.isEmpty, !StateStore.isValid(status: status) { throw .invalidStatus }
+    // A registration creates its pool, so the rule for the names of pools holds here too.
+    guard nodePool.isEmpty || nodePool.isName(allowing: "-_") else {
+      throw .refused(
+        "invalid node pool \(String(nodePool.prefix(128)).quoted); use 1 to 128 letters, digits, \"-\" and \"_\"")
+    }
   }
 }

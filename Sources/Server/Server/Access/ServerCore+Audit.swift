@@ -26,8 +26,13 @@ extension ServerCore {
       request.method == .unrecognized ? RPCMethod.isAudited(unrecognized: request.name) : request.method.isAudited
     else { return }
     let entry = auditEntry(request.method, named: request.name, request.body, from: origin(of: session))
-    // Every client removes the services of its tasks when they stop.
-    if request.method == .serviceRegistrationDeleteByID, entry.actor.kind == .node { return }
+    // Every client removes the services of its tasks when they stop. Only an attempt on those of another has a line.
+    if request.method == .serviceRegistrationDeleteByID, entry.actor.kind == .node,
+      let options = try? QueryOptions(decoding: request.body),
+      (try? authorize(request.method, options, request.body, from: origin(of: session))) != nil
+    {
+      return
+    }
     audits.begin(entry, for: .request(id), at: now.instant)
   }
 

@@ -109,11 +109,3 @@ extension RequestError {
     "\(reasons.count) error\(reasons.count == 1 ? "" : "s") occurred:\n" + reasons.map { "\t* \($0)\n" }.joined() + "\n"
   }
 }
-
-extension String {
-  /// Whether this is 1 to 128 ASCII letters, digits and characters of `punctuation`.
-  func isName(allowing punctuation: String) -> Bool {
-    (1...128).contains(utf8.count)
-      && allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || punctuation.contains($0)) }
-  }
-}
