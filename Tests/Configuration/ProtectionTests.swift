@@ -173,6 +173,10 @@ import Testing
 
   @Test func `an address of Consul that cannot be used stops the start`() {
     #expect(refusal("consul { address = \"ftp://consul\" }", both)?.contains("consul.address is") == true)
+    for block in ["consul", "vault"] {
+      let text = refusal("\(block) { address = \"http://ada:hush@host:8500\" }", both) ?? ""
+      #expect(text.contains("has a user or a password") && !text.contains("hush"), "\(text)")
+    }
   }
 
   @Test func `key files are kept from tasks even if nomadd does not read them`() throws {

@@ -203,6 +203,10 @@ extension AgentConfiguration {
         throw settings.refused("consul.address: \(error)", "consul.address")
       }
     }
+    if consul.address == nil, consul.addressText.contains("@") {
+      throw settings.refused(
+        "consul.address has a user or a password; remove them, and set consul.auth instead", "consul.address")
+    }
     guard let address = consul.address else {
       throw settings.refused(
         "consul.address is \(consul.addressText.quoted); write host:port, https://host:port or unix:///path",

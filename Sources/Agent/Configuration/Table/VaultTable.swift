@@ -58,7 +58,9 @@ extension SettingBlock {
 extension SettingType where Value == String {
   fileprivate static var vaultAddress: Self {
     text.checked {
-      EndpointAddress($0) == nil ? "{key} is \($0.quoted); write a URL, like \"https://vault.example.com:8200\"" : nil
+      guard EndpointAddress($0) == nil else { return nil }
+      let fault = $0.contains("@") ? "has a user or a password" : "is \($0.quoted)"
+      return "{key} \(fault); write a URL, like \"https://vault.example.com:8200\""
     }
   }
 }

@@ -40,6 +40,8 @@ public struct EndpointAddress: Hashable, Sendable {
     guard usesTLS || text.hasPrefix("http://") else { return nil }
     let rest = text.drop { $0 != "/" }.dropFirst(2)
     let place = rest.prefix { $0 != "/" }
+    // A password would be taken for a part of the host's name, which logs and task events show.
+    guard !place.contains("@") else { return nil }
     let colon = place.hasSuffix("]") ? nil : place.lastIndex(of: ":")
     authority = String(place)
     host = String(place[..<(colon ?? place.endIndex)].filter { $0 != "[" && $0 != "]" })
