@@ -86,6 +86,47 @@ import Workload
     #expect(player.take() == ["start main"])
   }
 
+  private func network(generation: String, address: String = "172.26.64.2") -> TaskReport {
+    var network = GroupNetwork(path: "/ns", address: address, container: "pause", hostname: "")
+    network.generation = generation
+    return .network(.ready(network))
+  }
+
+  @Test(arguments: [false, true])
+  func `tasks follow their group into a new namespace, once and at no cost`(agentRestarts: Bool) throws {
+    let apart: [(String, Tree)] = [("Config", ["network_mode": "host"])]
+    var player = try AllocationPlayer(
+      TestAllocation(
+        tasks: [("main", []), ("late", []), ("apart", apart)], group: [("Networks", [["Mode": "bridge"]])]))
+    player.report("", network(generation: "a"))
+    for task in ["main", "apart"] { player.report(task, .started) }
+    _ = player.take()
+    player.report("", network(generation: "a"))
+    #expect(player.take() == [])
+    player.report("", network(generation: "b"))
+    #expect(player.take() == ["stop main 5s"])
+    #expect(player.lastMessage("main") == "The network of the group was replaced")
+    if agentRestarts {
+      player = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now)
+      _ = player.take()
+      for task in ["main", "apart"] { player.report(task, .recovered) }
+      #expect(player.take() == ["stop main 5s"])
+    }
+    player.report("late", .started)
+    #expect(player.take() == ["stop late 5s"])
+    for task in ["main", "late"] { player.exit(task, 137) }
+    player.report("", network(generation: "b"))
+    for task in ["main", "late"] { player.report(task, .started) }
+    #expect(player.take() == ["connect bridge", "start main", "start late"])
+  }
+
+  @Test func `another address in the same namespace is an event and no restart`() throws {
+    var player = try running()
+    player.report("", network(generation: "", address: "172.29.0.2"))
+    #expect(player.take() == [])
+    #expect(player.lastMessage("main") == "The address of the group has changed from 172.26.64.2 to 172.29.0.2")
+  }
+
   @Test func `a network that cannot be created fails the tasks and is removed`() throws {
     var player = try AllocationPlayer(allocation)
     player.report("", .network(.failed(TaskFailure(.setup, "no plugins"))))

@@ -18,6 +18,9 @@ struct AllocationNetwork: Record, Sendable {
   private var namespace: GroupNetwork?
   /// Stored apart from the rest of `group`, because earlier versions read only a list of four texts.
   private var resolver: ResolverSettings?
+  private var generation = ""
+  /// The tasks that were started in a namespace which has been replaced since.
+  var strandedTasks: [String] = []
   var failure: TaskFailure?
   var containers: NameMap<ContainerAddress> = [:]
 
@@ -25,11 +28,13 @@ struct AllocationNetwork: Record, Sendable {
     get {
       var result = namespace
       result?.resolver = resolver
+      result?.generation = generation
       return result
     }
     set {
       namespace = newValue
       resolver = newValue?.resolver
+      generation = newValue?.generation ?? ""
     }
   }
 
@@ -39,6 +44,8 @@ struct AllocationNetwork: Record, Sendable {
     }
     field("Containers", &containers)
     field("Resolver", &resolver)
+    field("Generation", &generation)
+    field("StrandedTasks", &strandedTasks)
   }
 }
 
@@ -58,7 +65,7 @@ extension AllocationMachine {
       out.append(.connect(try request(wanted, host, meter)))
       network.phase = .asked
     } catch {
-      handle(network: .failed(error), of: "")
+      failNetwork(error)
     }
     return network.phase == .answered
   }
@@ -100,21 +107,53 @@ extension AllocationMachine {
     if ownNetwork != nil { out.append(.disconnect(id)) }
   }
 
-  mutating func handle(network report: NetworkReport, of task: String) {
+  mutating func handle(network report: NetworkReport, of task: String, at now: Moment) {
     guard network.phase != .released else { return }
     isChanged = true
     services.isStale = true
     switch report {
     case .container(let address): network.containers[task] = address
     case .ready(let ready):
+      if let former = network.group { noteChange(from: former, to: ready, at: now) }
       network.phase = .answered
       network.group = ready
       network.failure = nil
-    case .failed(let failure):
-      network.phase = .answered
-      network.failure = TaskFailure(
-        .setup, "failed to setup alloc: pre-run hook \"network\" failed: \(failure.text)", isFinal: failure.isFinal)
+    case .failed(let failure): failNetwork(failure)
     }
+  }
+
+  private mutating func failNetwork(_ failure: TaskFailure) {
+    isChanged = true
+    services.isStale = true
+    network.phase = .answered
+    network.failure = TaskFailure(
+      .setup, "failed to setup alloc: pre-run hook \"network\" failed: \(failure.text)", isFinal: failure.isFinal)
+  }
+
+  private mutating func noteChange(from former: GroupNetwork, to ready: GroupNetwork, at now: Moment) {
+    let members = tasks.indices.filter { tasks[$0].isHeld && tasks[$0].joinsGroupNetwork }
+    if former.generation != ready.generation {
+      network.strandedTasks = members.map { tasks[$0].task.name }
+    } else if former.address != ready.address {
+      let text = "The address of the group has changed from \(former.address) to \(ready.address)"
+      for index in members { tasks[index].note("Network Changed", text, ["message": text], at: now) }
+    }
+  }
+
+  /// A process cannot be moved into another namespace, and the one that was replaced has no device any more. Such a
+  /// restart does not count as a failure.
+  mutating func restartStrandedTasks(at now: Moment, into out: inout [TaskDirective]) {
+    for name in network.strandedTasks {
+      _ = restart(name, reason: "The network of the group was replaced", at: now, into: &out)
+    }
+  }
+}
+
+extension TaskRun {
+  /// A container's own `network_mode` wins, unless that names a sibling.
+  fileprivate var joinsGroupNetwork: Bool {
+    let mode = task.config["network_mode"].map { DriverValue($0).string } ?? ""
+    return mode.isEmpty || mode.hasPrefix("task:")
   }
 }
 

@@ -35,6 +35,7 @@ extension AllocationMachine {
     if context.isDisplaced { giveWay(at: now, into: &out) }
     if context.isHostShuttingDown { stopForShutdown(at: now, into: &out) }
     followConsul(at: now)
+    restartStrandedTasks(at: now, into: &out)
     restartUnhealthy(at: now, into: &out)
     continueRestarts(at: now.instant, into: &out)
     if !tasks.contains(where: \.isRestartWanted) { isRestartingAll = false }
@@ -213,6 +214,8 @@ extension AllocationMachine {
   ) {
     isChanged = true
     tasks[index].phase = .starting
+    let name = tasks[index].task.name
+    network.strandedTasks.removeAll { $0 == name }
     bootID = context.host.bootID
     let meter = WorkMeter()
     defer { workLeft -= meter.spent + WorkMeter.processCost }
@@ -220,7 +223,7 @@ extension AllocationMachine {
       if let failure = network.failure ?? services.failure { throw failure }
       out.append(.start(try specification(of: tasks[index], context.host, meter)))
     } catch {
-      handle(.failed(error), of: tasks[index].task.name, at: now, &effects)
+      handle(.failed(error), of: name, at: now, &effects)
     }
   }
 

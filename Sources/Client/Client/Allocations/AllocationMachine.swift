@@ -241,7 +241,7 @@ struct AllocationMachine: Sendable {
 
   mutating func handle(_ report: TaskReport, of name: String, at now: Moment, _ effects: inout Effects) {
     if case .checked(let number, let outcome) = report { return finishCheck(number, outcome, at: now) }
-    if case .network(let report) = report { return handle(network: report, of: name) }
+    if case .network(let report) = report { return handle(network: report, of: name, at: now) }
     if case .judged(let statuses) = report {
       services.consul.statuses = statuses
       return

@@ -32,6 +32,8 @@ public struct GroupNetwork: Hashable, Sendable {
   public var hostname: String
   /// The resolver that the network's CNI plugins name; nil if they name none.
   public var resolver: ResolverSettings?
+  /// Tells the namespace from a former one in which tasks still run. Empty if an earlier version has made it.
+  public var generation = ""
 
   /// The name of the network device inside the namespace.
   public static let interface = "eth0"

@@ -73,6 +73,7 @@ struct NetworkAttachment: Sendable {
     var network = GroupNetwork(
       path: path, address: address, container: String(container), hostname: record["hostname"]?.string ?? "")
     network.resolver = record["dns"].flatMap(Self.resolver) ?? record["result"]?["dns"].flatMap(Self.resolver)
+    network.generation = record["generation"]?.string ?? ""
     return network
   }
 
@@ -114,6 +115,8 @@ struct NetworkAttachment: Sendable {
       record["comparesInside"] = .bool(!request.isManagedByTasks)
       try store()
       try keepNamespace(container?.namespace ?? "")
+      // The kernel does not reuse the inode of the former namespace while a task runs in it.
+      record["generation"] = HostNetwork.inode(of: path).map { JSONValue.string("\($0)") }
       try addPlugins(arguments: arguments, isRecorded: true)
       record["completeFor"] = .string(run)
     }
