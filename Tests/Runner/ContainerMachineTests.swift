@@ -153,6 +153,19 @@ private struct ContainerWorld {
     #expect(world.calls.contains(.stop(seconds: 0)) && world.record?.code == 137)
   }
 
+  @Test(arguments: [(137, 137), (0, -1)])
+  func `a container that somebody has restarted has not succeeded`(waited: Int64, expected: Int) {
+    var world = ContainerWorld()
+    world.machine.start()
+    world.run()
+    world.machine.handle(.success(["StatusCode": .integer(waited)]), to: .wait, at: world.now)
+    let state: JSONValue = ["Status": "running", "Running": true, "ExitCode": 0]
+    world.machine.handle(.success(["State": state]), to: .inspect, at: world.now)
+    world.machine.handleLogsDrained()
+    world.step()
+    #expect(world.record?.code == expected)
+  }
+
   @Test func `a stop does not wait for the image`() {
     var machine = ContainerMachine(RunnerHost.task("t", ""), wantsProcess: false)
     machine.start()

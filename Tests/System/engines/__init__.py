@@ -11,11 +11,11 @@ import time
 
 from harness import Failure, sandbox
 
-from . import confined, keys, leftovers, logins, output, surroundings
+from . import accidents, confined, keys, leftovers, logins, output, surroundings
 from .site import Site
 
 # These keep to their own jobs. The others kill programs or count what the engine has.
-SIDE_BY_SIDE = output.SIDE_BY_SIDE + surroundings.ALL + confined.ALL
+SIDE_BY_SIDE = output.SIDE_BY_SIDE + surroundings.ALL + confined.ALL + accidents.ALL
 ALONE = surroundings.ALONE + leftovers.ALL + output.ALONE
 # These run side by side too, and start more containers than all the others together.
 LONG = keys.ALL + logins.ALL

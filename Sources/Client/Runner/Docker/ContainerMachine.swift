@@ -384,10 +384,15 @@ struct ContainerMachine {
   }
 
   private static func exit(code: Int?, _ state: JSONValue?) -> TaskExit {
-    var exit = TaskExit(code: state?["ExitCode"]?.integer.map { Int($0) } ?? code ?? -1)
+    // Once somebody has started the container again, its state has the code 0, and the answer to a wait may have too.
+    let runsAgain = state?["Running"]?.bool == true || state?["Restarting"]?.bool == true
+    let described = runsAgain ? -1 : state?["ExitCode"]?.integer.map { Int($0) }
+    var exit = TaskExit(code: code.flatMap { $0 > 0 ? $0 : nil } ?? described ?? code ?? -1)
     exit.isOutOfMemory = state?["OOMKilled"]?.bool ?? false
     if exit.isOutOfMemory {
       exit.message = "OOM Killed"
+    } else if runsAgain {
+      exit.message = "the container was restarted through its engine"
     } else if code == nil {
       exit.message = "the container was removed"
     } else if exit.code != 0 {
