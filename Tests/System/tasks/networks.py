@@ -10,7 +10,7 @@ import signal
 import subprocess
 
 from harness import Failure, eventually, expect, expect_in, sandbox, shell, wait
-from workloads.desk import becomes, task
+from workloads.desk import Desk, becomes, task
 
 from .site import QUICK, block, shows
 
@@ -206,6 +206,40 @@ def only_what_nobody_uses_is_removed(desk):
     neighbour.communicate()
 
 
+def a_repair_that_has_failed_is_tried_again(desk):
+    desk.run(web(8010))
+    [one] = desk.find("running")
+    answers(8010)
+    shell("mount --bind /bin/false /usr/lib/cni/portmap; ip link delete nomad")
+    try:
+        wait("the failure", lambda: f"cannot repair the network of allocation {one}" in desk.clients[0].log.read_text())
+    finally:
+        shell("umount --lazy /usr/lib/cni/portmap")
+    answers(8010, seconds=90)
+
+
+def a_network_moves_once_into_another_subnet(desk):
+    desk.run(web(8008))
+    [old], agent = desk.find("running"), desk.clients[0]
+    answers(8008)
+    agent.settings = agent.settings.replace("client {", 'client {\nbridge_network_subnet = "172.29.0.0/24"')
+    restart(agent)
+    other = Desk(desk.command, desk.servers, desk.clients, "newcomer")
+    other.run(web(8009))
+    [new] = other.find("running")
+    becomes(lambda: address(desk, old).startswith("172.29.0."), True)
+    # The return of a lease shows that the networks have been compared once more.
+    lease = LEASES / address(desk, new)
+    lease.unlink()
+    wait("the lease", lease.exists, 45)
+    for port in (8008, 8009):
+        answers(port)
+    expect(agent.log.read_text().count("the bridge had lost its address 172.29."), 0)
+    expect([len(desk.events(old, "Network Changed")), desk.state(old)["Restarts"]], [1, 0])
+    other.nomad("job", "stop", other.job)
+    other.find("complete")
+
+
 def networks_go_with_a_lost_data_directory(desk):
     desk.run(web(8006))
     [one] = desk.find("running")
@@ -238,4 +272,5 @@ def run(site):
     return site.play([networks_of_an_earlier_version_are_repaired] * bool(site.former) + [
         a_rolling_update_keeps_one_static_port, what_others_break_is_repaired,
         the_routes_of_a_task_that_may_change_them_stay, a_udp_sender_that_keeps_its_port_follows_the_rules,
-        saved_rules_do_not_keep_a_port, only_what_nobody_uses_is_removed, networks_go_with_a_lost_data_directory])
+        saved_rules_do_not_keep_a_port, only_what_nobody_uses_is_removed, a_repair_that_has_failed_is_tried_again,
+        a_network_moves_once_into_another_subnet, networks_go_with_a_lost_data_directory])

@@ -36,6 +36,8 @@ extension NetworkAttachment {
 
   /// What is wrong with the devices on either side, as a sentence; nil if nothing is.
   func deviceFault() throws(TaskFailure) -> String? {
+    // Plugins such as `macvlan` have no device on the host whose absence would show this.
+    if record["isReconnecting"] != .none { return "an earlier repair had not been finished" }
     var master: NetworkDevice?
     if let bridgeName { master = try Self.device(bridgeName) }
     for name in hostDevices {
@@ -87,10 +89,14 @@ extension NetworkAttachment {
   }
 
   /// Calls the plugins again in the same namespace, so that the tasks keep their sockets, and if possible their
-  /// address. The record changes only after a success, so an interrupted attempt is repeated.
+  /// address. Until it has succeeded the record says that it has begun, so a failed or interrupted attempt is repeated.
   mutating func reconnect() throws(TaskFailure) {
     let arguments = record["arguments"]?.string ?? "IgnoreUnknown=true"
+    record["isReconnecting"] = true
+    try store()
     var next = self
+    next.record["isReconnecting"] = nil
+    if isBridge { next.record["plugins"] = .array(settings.withCurrentSubnet(plugins)) }
     // Plugins fail to delete what is gone already. What matters is whether they can add it.
     _ = deletePlugins()
     do throws(TaskFailure) {

@@ -94,6 +94,10 @@ struct NetworkReconciler: Sendable {
         try reconnect(&attachment, because: "its firewall rules were gone")
         firewall = try HostNetwork.firewall()
       }
+      // Rules that are missing now would be recorded as not wanted, and never be restored.
+      guard !attachment.lacksRules(in: firewall) else {
+        throw TaskFailure(.setup, "after calling its plugins, its firewall rules were gone")
+      }
       attachment.recordRules(in: firewall)
       return try attachment.store()
     }

@@ -77,6 +77,18 @@ extension NetworkSettings {
     }
   }
 
+  /// The recorded plugins of a network of the mode `bridge`, with the subnet that is configured now. The bridge has one
+  /// address, so networks with different subnets would take it from each other at every repair.
+  func withCurrentSubnet(_ recorded: [JSONValue]) -> [JSONValue] {
+    // The network may be the operator's own, if that has the same name.
+    guard operatorLists[Self.bridgeNetwork] == nil else { return recorded }
+    return recorded.map { plugin in
+      guard plugin["type"]?.string == "bridge", var config = plugin.object else { return plugin }
+      config["ipam"] = bridgeAddresses
+      return .object(config)
+    }
+  }
+
   /// The value of `CNI_ARGS`.
   ///
   /// All jobs share the bridge, and with the address of another allocation a job would take that one off it. So the
@@ -100,16 +112,19 @@ extension NetworkSettings {
     }
   }
 
-  private var bridge: JSONValue {
-    let addresses: JSONValue = [
+  private var bridgeAddresses: JSONValue {
+    [
       "type": "host-local", "ranges": [[["subnet": .string(bridgeSubnet)]]], "routes": [["dst": "0.0.0.0/0"]],
       "dataDir": "/var/run/cni",
     ]
+  }
+
+  private var bridge: JSONValue {
     let plugins: [JSONValue] = [
       ["type": "loopback"],
       [
         "type": "bridge", "bridge": .string(bridgeName), "ipMasq": true, "isGateway": true, "forceAddress": true,
-        "hairpinMode": .bool(usesHairpin), "ipam": addresses,
+        "hairpinMode": .bool(usesHairpin), "ipam": bridgeAddresses,
       ],
       ["type": "firewall", "backend": "iptables", "iptablesAdminChainName": .string(Self.adminChain)],
       ["type": "portmap", "capabilities": ["portMappings": true], "snat": true],
