@@ -107,11 +107,22 @@ extension AgentShell: FileReceiver {
 }
 
 extension AgentConfiguration {
-  /// Holds a directory for each allocation; beside the client's own, as people expect it.
+  /// Holds a directory for each allocation; beside the client's own, as people expect it. The path has no links,
+  /// because `runc` refuses a root with one, and the kernel lists mounts without them.
   func allocationsDirectory(_ storage: ClientStorage) -> String {
-    if let allocationDirectory { return allocationDirectory }
-    guard storage.keepsTasks, let dataDirectory else { return storage.taskDirectory + "/alloc" }
-    return dataDirectory + "/alloc"
+    let home = (storage.keepsTasks ? dataDirectory : nil) ?? storage.taskDirectory
+    return Self.resolvingLinks(in: allocationDirectory ?? home + "/alloc")
+  }
+
+  /// The end of the path need not exist yet.
+  private static func resolvingLinks(in path: String) -> String {
+    if let resolved = unsafe realpath(path, nil) {
+      defer { unsafe free(resolved) }
+      return unsafe String(cString: resolved)
+    }
+    let parts = path.pathParts
+    guard path.isAbsolutePath, let name = parts.last else { return path }
+    return (resolvingLinks(in: "/" + parts.dropLast().joined(separator: "/")) + "/" + name).canonicalPath
   }
 }
 

@@ -186,4 +186,12 @@ def run(site):
                programs_come_from_volumes, later_mounts_of_the_host_arrive_if_asked_for,
                the_name_servers_of_a_cni_network_count, the_stub_of_systemd_resolved_is_replaced_in_a_bridge,
                the_command_reaches_the_agent_by_the_socket_of_a_task, a_volume_may_be_the_resolver], workers=4)
-    return site.play([a_link_out_of_the_tree_still_gives_name_servers, a_task_is_told_when_it_can_reach_no_name_server])
+    site.play([a_link_out_of_the_tree_still_gives_name_servers, a_task_is_told_when_it_can_reach_no_name_server])
+
+    def the_data_directory_may_be_a_link(desk):
+        shell(f"mkdir {site.home}/larger && ln -s larger {site.home}/agent2")
+        agent = site.add_agent()
+        there = block("constraint", 'attribute = "${node.unique.name}"', f'value = "{agent.name}"')
+        expect(output(desk, there + task("echo ran >/local/f; cat /local/f", driver="exec")), "ran\n")
+
+    return site.play([the_data_directory_may_be_a_link])
