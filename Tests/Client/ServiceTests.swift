@@ -99,6 +99,24 @@ import Testing
     #expect(player.take() == ["start main"])
   }
 
+  @Test(arguments: [("web", false), ("", false), ("logs", true)])
+  func `a group's check restarts nothing while its task waits to start`(task: String, restarts: Bool) throws {
+    let check: Tree = ["Name": "up", "Type": "tcp", "Interval": .seconds(2), "CheckRestart": ["Limit": 1]]
+    let service: Tree = [
+      "Name": "web", "Provider": "nomad", "PortLabel": "http", "TaskName": .text(task), "Checks": [check],
+    ]
+    var allocation = TestAllocation(tasks: [("web", []), ("logs", [])], group: [("Services", [service])])
+    allocation.ports = [["Label": "http", "Value": 2000, "HostIP": "10.0.0.5"]]
+    var player = try AllocationPlayer(allocation)
+    player.report("logs", .started)
+    player.report("", .checked(number: 1, .failed("refused")))
+    #expect(player.take().contains("stop logs 5s") == restarts)
+    guard !restarts else { return }
+    player.report("web", .started)
+    player.report("", .checked(number: 1, .failed("refused")))
+    #expect(player.take() == ["stop web 5s", "stop logs 5s"])
+  }
+
   @Test func `during an update, a service is listed only once it responds`() throws {
     var allocation = allocation()
     allocation.deployment = TestAllocation.id

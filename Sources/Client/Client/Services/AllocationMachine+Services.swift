@@ -218,14 +218,22 @@ extension AllocationMachine {
       let check = run.check
       guard check.restartLimit > 0, run.failures >= check.restartLimit else { continue }
       services.checks[position].failures = 0
-      // Nothing can answer yet while only prestart tasks run.
-      if check.task.isEmpty, !tasks.contains(where: { $0.kind == .main && $0.phase == .running }) { continue }
+      if check.task.isEmpty, !canAnswer(check) { continue }
       if check.task.isEmpty { isRestartingAll = true }
       let reason = TaskEvent.restartReason(forCheck: check.name)
       for index in tasks.indices where check.task.isEmpty || check.task == tasks[index].task.name {
         if restart(tasks[index].task.name, reason: reason, at: now, into: &out) { tasks[index].isUnhealthy = true }
       }
     }
+  }
+
+  /// A check of the group must fail while only prestart tasks run, or while the task of its service waits to start.
+  /// If the service names none, that may be any main task.
+  private func canAnswer(_ check: ServiceCheck) -> Bool {
+    let named = tasks.filter { $0.task.name == check.servingTask && $0.kind != .poststop }
+    let main = tasks.filter { $0.kind == .main }
+    return main.contains { $0.phase == .running }
+      && (named.isEmpty ? main : named).allSatisfy { $0.phase == .running || $0.isDead }
   }
 
   /// Sends a restart's stop signal once the task's services have had time to deregister.

@@ -64,10 +64,11 @@ struct OfferedService: Hashable, Sendable {
       let (own, mode) = (text(check.port), check.addressMode)
       var target = try Self.find(own.isEmpty ? label : own, mode: mode, preparation, for: name)
       if !custom.isEmpty, mode.isEmpty { target.host = custom }
-      checks.append(
-        try ServiceCheck(
-          check, of: self, scope: preparation.task.name, host: target.host, port: target.port,
-          text: check.type == "script" ? inTask.replacing : text))
+      var defined = try ServiceCheck(
+        check, of: self, scope: preparation.task.name, host: target.host, port: target.port,
+        text: check.type == "script" ? inTask.replacing : text)
+      defined.servingTask = block.task
+      checks.append(defined)
     }
     if block.provider != "nomad" { consul = ConsulService(self, block, preparation, text: text) }
   }

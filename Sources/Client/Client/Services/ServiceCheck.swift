@@ -13,6 +13,8 @@ struct ServiceCheck: Hashable, Sendable {
   let task: String
   /// The task in which a script runs.
   let scriptTask: String
+  /// The `task` of its service's block; empty if that names none.
+  var servingTask = ""
   let interval: Interval
   let onUpdate: String
   /// This many consecutive failures restart the task; 0 means never.
