@@ -38,6 +38,36 @@ import Testing
     return failure
   }
 
+  @Test func `a file is named after the last part of its decoded path`() throws {
+    #expect(try ArtifactSource(Artifact(source: "http://h/a%20b%2Fc", destination: "local")).name == "c")
+  }
+
+  private static let encoded = #"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n\r\n"#
+
+  /// A command of the false `curl` that writes these headers of a response.
+  private func answering(_ headers: String) -> String { "printf '\(headers)' >/proc/$PPID/cwd/response" }
+
+  @Test(arguments: [
+    (encoded, "echo hi | gzip", ""), (encoded, "echo hi | gzip", "&checksum=md5:764efa883dda1e11db47671c4a3bbd9e"),
+    (encoded, "echo hi", "&checksum=md5:764efa883dda1e11db47671c4a3bbd9e"),
+    (encoded + #"HTTP/1.1 200 OK\r\nContent-Encoding: UTF-8\r\n\r\n"#, "echo hi", ""),
+  ])
+  func `the encoding of the last response is undone, unless the checksum holds`(
+    headers: String, body: String, options: String
+  ) throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    #expect(try download(host, options: "?archive=false" + options, "\(answering(headers)); \(body) >a.tgz") == nil)
+    #expect(host.text("t/local/a.tgz") == "hi\n")
+  }
+
+  @Test func `an encoded archive is unpacked`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    #expect(try download(host, "\(answering(Self.encoded)); echo hi >f; bsdtar -czf a.tgz f") == nil)
+    #expect(host.text("t/local/f") == "hi\n")
+  }
+
   @Test func `tools run where no template can write`() throws {
     let host = try RunnerHost()
     defer { host.end() }

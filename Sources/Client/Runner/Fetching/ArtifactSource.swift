@@ -14,7 +14,7 @@ struct ArtifactSource {
   let url: String
   let isGit: Bool
   let subdirectory: String
-  /// The last path component.
+  /// The last path component, after decoding: some stores write the slashes of a path as `%2F`.
   let name: String
   /// Options for the fetcher; the others are in `url`.
   private(set) var options: NameMap<String> = [:]
@@ -49,7 +49,8 @@ struct ArtifactSource {
       throw TaskFailure(.setup, "this client downloads from http://, https:// and git:: sources only")
     }
     subdirectory = inner.joined(separator: "/")
-    name = parts.last.map { percentDecoded($0, plusIsSpace: false) ?? String($0) } ?? ""
+    let lastPart = parts.last.map { percentDecoded($0, plusIsSpace: false) ?? String($0) } ?? ""
+    name = lastPart.pathParts.last ?? ""
     let own = isGit ? ["ref", "depth", "sshkey"] : ["archive", "checksum", "filename"]
     // Other parameters are passed verbatim, since a signature may cover them.
     var passed: [String] = []

@@ -5,6 +5,36 @@ import Workload
 
 /// HTTP, checksums and git.
 extension Fetcher {
+  /// The file with the headers of the last download, and of the redirects before it.
+  private static let responseHeaders = "response"
+
+  /// Downloads the source to `download`.
+  func getVerifiedFile() throws(TaskFailure) {
+    let checksum = source.options["checksum"] ?? ""
+    try get(source.url, to: Self.download, bytesMax: request.limits.downloadBytesMax)
+    if isResponseEncoded {
+      // Some servers call every `.tar.gz` encoded, and its checksum is that of the bytes as they were sent.
+      if !checksum.isEmpty, (try? verify(checksum)) != nil { return }
+      try decode(Self.download, bytesMax: request.limits.downloadBytesMax)
+    }
+    if !checksum.isEmpty { try verify(checksum) }
+  }
+
+  /// Object stores send `Content-Encoding: gzip` unasked. A job that asks for an encoding gets the bytes as they are.
+  /// curl's `--compressed` would fail on the values that are no encoding, such as `UTF-8`.
+  private var isResponseEncoded: Bool {
+    guard !request.artifact.headers.contains(where: { $0.name.lowercased() == "accept-encoding" }) else { return false }
+    let text = FileBytes.read(Self.responseHeaders, maximum: 1 << 20) ?? ""
+    let lines = text.lowercased().split(whereSeparator: \.isNewline)
+    return lines.reversed().prefix { !$0.hasPrefix("http/") }
+      .contains { $0.filter { !$0.isWhitespace } == "content-encoding:gzip" }
+  }
+
+  private func decode(_ file: String, bytesMax: Int64) throws(TaskFailure) {
+    try FetchTool(["gzip", "-dc", file], output: "decoded").run(watching: "decoded", bytesMax: bytesMax)
+    guard unsafe rename("decoded", file) == 0 else { throw TaskDirectory.failure("write \(file)") }
+  }
+
   /// The URL and headers are passed in a file, because any user can read a command line.
   func get(_ url: String, to file: String, bytesMax: Int64, options: [String] = []) throws(TaskFailure) {
     let lines = [("url", url)] + request.artifact.headers.map { ("header", "\($0.name): \($0.value)") }
@@ -23,7 +53,7 @@ extension Fetcher {
       [
         "curl", "--disable", "--silent", "--show-error", "--fail", "--globoff", "--location", "--max-redirs", "10",
         "--proto", "=http,https", "--connect-timeout", "30", "--speed-limit", "1", "--speed-time", "300",
-        "--netrc-optional", "--config", "request",
+        "--netrc-optional", "--config", "request", "--dump-header", Self.responseHeaders,
       ] + options
     if request.artifact.isInsecure { words.append("--insecure") }
     if !request.diskTasks.isEmpty { words += ["--noproxy", "*"] }
@@ -71,6 +101,7 @@ extension Fetcher {
   /// Lines are `hex  name`, `TYPE (name) = hex`, or the checksum alone.
   private func listedChecksum(at url: String) throws(TaskFailure) -> String {
     try get(url, to: "sums", bytesMax: 1 << 20)
+    if isResponseEncoded { try decode("sums", bytesMax: 1 << 20) }
     for line in (FileBytes.read("sums", maximum: 1 << 20) ?? "").split(whereSeparator: \.isNewline) {
       let words = line.split { $0.isWhitespace || "()*/".contains($0) }
       guard words.count == 1 || words.contains(source.name[...]) else { continue }

@@ -76,8 +76,7 @@ struct Fetcher {
   /// Returns the path to move to the destination.
   private func fetchFile() throws(TaskFailure) -> String {
     let (limits, isFile) = (request.limits, request.artifact.mode == "file")
-    try get(source.url, to: Self.download, bytesMax: limits.downloadBytesMax)
-    if let checksum = source.options["checksum"], !checksum.isEmpty { try verify(checksum) }
+    try getVerifiedFile()
     switch source.packing {
     case .none:
       if isFile { return Self.download }
