@@ -70,6 +70,23 @@ def a_tmpfs_is_open_to_any_user(site):
         expect(site.run(script, task={"User": "1234"}, mount=[mount]), "1777")
 
 
+def a_tmpfs_may_end_with_a_slash(site):
+    for agent in ("plain", "open"):
+        mount = {"type": "tmpfs", "target": "/tmp/"}
+        expect(site.run("touch /tmp/f; grep -c ' /tmp ' /proc/mounts", agent, readonly_rootfs=True, mount=[mount]), "1")
+
+
+def any_user_can_bind_a_low_port_in_a_network_of_its_own(site):
+    for group in ({}, BRIDGE):
+        expect(site.run("httpd -p 80 && echo bound", task={"User": "1234"}, group=group), "bound")
+    site.run("true", "open", network_mode="host")
+
+
+def a_tag_for_the_log_does_not_keep_a_container_from_starting(site):
+    job = site.start("echo ran", logging=[{"type": "json-file", "config": [{"tag": "web"}]}]).finish()
+    expect([job.output(), "Ignored in config: logging.tag" in job.events()], ["ran\n", site.engine.is_podman])
+
+
 def a_sibling_cannot_turn_a_mount_into_a_path_of_the_host(site):
     link = container_task("ln -s /etc /alloc/data/link; mkdir /alloc/data/real; echo here >/alloc/data/real/f", "link")
     expect_in(site.refusal(beside=[link | PRESTART], volumes=["../alloc/data/link:/x"]), "escapes")
@@ -96,4 +113,6 @@ ALONE = [containers_of_a_group_find_the_servers_behind_dnsmasq]
 ALL = [containers_of_a_group_have_a_name_server_and_one_host_name, the_tasks_name_servers_count_in_any_network,
        containers_of_a_group_share_their_hosts_file, a_file_that_is_mounted_by_itself_follows_its_template,
        a_tmpfs_is_open_to_any_user, a_sibling_cannot_turn_a_mount_into_a_path_of_the_host,
+       a_tmpfs_may_end_with_a_slash, any_user_can_bind_a_low_port_in_a_network_of_its_own,
+       a_tag_for_the_log_does_not_keep_a_container_from_starting,
        the_jobs_own_resolver_and_hosts_files_count_in_a_group, *hosts.ALL]

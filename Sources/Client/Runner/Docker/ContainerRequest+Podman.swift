@@ -8,6 +8,22 @@ extension ContainerRequest {
   /// Docker's default, in seconds. Without one, `podman stop` of 4.3.1 kills a container at once.
   static let engineStopTimeout: Int64 = 10
 
+  /// Docker sets this to 0 in each network namespace that it makes, so that any user can bind a port below 1024.
+  static let lowestPortSysctl = "net.ipv4.ip_unprivileged_port_start"
+
+  /// Those of the job, and on Podman what Docker would add.
+  var sysctls: NameMap<String> {
+    let mode = config.texts["network_mode"] ?? ""
+    let joinsAnother =
+      groupNetwork != nil || mode == "host" || ["container:", "ns:", "task:"].contains(where: mode.hasPrefix)
+    var result = config.sysctls
+    if isPodman, !joinsAnother, result[Self.lowestPortSysctl] == nil { result[Self.lowestPortSysctl] = "0" }
+    return result
+  }
+
+  /// Podman creates a container with a `tag` for its log file, and then fails to start it without naming the reason.
+  func dropsLogTag(for driver: String?) -> Bool { isPodman && driver != "journald" }
+
   /// Call it after `addFiles`.
   func adaptMountsToPodman(_ host: inout Members) throws(TaskFailure) {
     guard isPodman else { return }

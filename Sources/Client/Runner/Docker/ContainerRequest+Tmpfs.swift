@@ -21,8 +21,10 @@ extension ContainerRequest {
   /// Those that the job names, and those that Podman 4.3.1 and 5.8.2 would add to a read-only root.
   var tmpfsMounts: [TmpfsMount] {
     let named = config.mounts.filter { $0.type == "tmpfs" }.map {
+      // Podman compares targets as texts, and would add its own `/tmp` to a `/tmp/`.
       TmpfsMount(
-        target: $0.target, isReadOnly: $0.isReadOnly, bytes: $0.tmpfsSize,
+        target: $0.target.isAbsolutePath ? $0.target.canonicalPath : $0.target, isReadOnly: $0.isReadOnly,
+        bytes: $0.tmpfsSize,
         mode: $0.tmpfsMode == 0 ? 0o1777 : $0.tmpfsMode, allowsPrograms: isPodman)
     }
     guard isPodman, config.flags.contains("readonly_rootfs") else { return named }

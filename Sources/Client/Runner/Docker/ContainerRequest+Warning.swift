@@ -12,6 +12,7 @@ extension ContainerRequest {
     let mode = config.texts["network_mode"] ?? ""
     let resolver = resolverKeys
     let hasOwnPeriod = config.numbers["cpu_cfs_period"] != nil && !config.flags.contains("cpu_hard_limit")
+    let hasUnusedTag = config.logOptions["tag"] != nil && dropsLogTag(for: config.logType)
     let hasInvalidServer = config.dnsServers.contains { IPAddress($0) == nil }
     let hasUnknownPort = config.ports.contains { label in !specification.ports.contains { $0.label == label } }
     return [
@@ -28,6 +29,7 @@ extension ContainerRequest {
       (hasInvalidServer ? ["dns_servers"] : [], "its entries that are no IP addresses"),
       (hasOwnPeriod ? ["cpu_cfs_period"] : [], "it needs cpu_hard_limit"),
       (optionsOfOtherMounts, "it is for another type of mount"),
+      (hasUnusedTag ? ["logging.tag"] : [], "Podman takes it for journald only"),
       (keysThatPodmanDrops, "this Podman drops it"),
     ]
   }

@@ -241,7 +241,7 @@ struct ContainerRequest {
       host.add("ExtraHosts", config.extraHosts)
     }
     host.add("GroupAdd", config.groups)
-    host.add("Sysctls", config.sysctls)
+    host.add("Sysctls", sysctls)
     host.add("StorageOpt", config.storageOptions)
     host.add("ShmSize", config.numbers["shm_size"] ?? 0)
     host.add("OomScoreAdj", config.numbers["oom_score_adj"] ?? 0)
@@ -265,6 +265,7 @@ struct ContainerRequest {
     if isCollected, type == "json-file", options["max-size"] != nil, options["max-file"] == nil {
       options["max-file"] = "2"
     }
+    if dropsLogTag(for: type) { options["tag"] = nil }
     return ["Type": .string(type), "Config": .object(Members.object(options))]
   }
 }

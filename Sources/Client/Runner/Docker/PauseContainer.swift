@@ -74,7 +74,10 @@ struct PauseContainer {
     let body: JSONValue = [
       "Image": .string(image), "Cmd": ["/pause"], "Hostname": .string(hostname), "StopSignal": "SIGKILL",
       "Labels": [ContainerRequest.label: .string("\(allocation)"), Self.ownerLabel: .string(allocations)],
-      "HostConfig": ["NetworkMode": "none", "CapDrop": ["ALL"]],
+      "HostConfig": [
+        "NetworkMode": "none", "CapDrop": ["ALL"],
+        "Sysctls": .object(Members.object([ContainerRequest.lowestPortSysctl: "0"])),
+      ],
     ]
     engine.ask("POST", "/containers/create?name=\(name)", body) { result in
       if result.failure?.status == 404, mayImport {
