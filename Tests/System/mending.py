@@ -270,6 +270,21 @@ def regions_are_connected_again():
     replicates(west)
     wait("its end", lambda: "are not being replicated" not in west.attempt("nomad status")[1], 60, 1)
 
+    west.kill()
+    expect_in(west.run("rm /etc/nomadd.d/secure.hcl && nomadd init"), "Warning", "--federate-with")
+    federate(west)
+    replicates(west)
+
+    # The region misses the second half of a change of the gossip key.
+    former = (home.data / "server/serf.keyring").read_text().split('"')[1]
+    home.run("nomad operator gossip keyring generate > key && nomad operator gossip keyring install $(cat key)")
+    west.kill()
+    home.attempt("nomad operator gossip keyring use $(cat key)")
+    home.attempt(f"nomad operator gossip keyring remove {former}")
+    west.start()
+    federate(west)
+    replicates(west)
+
     for absent, present, region in ((west, home, "west"), (home, west, "global")):
         absent.kill()
         expect_in(present.run(f"nomadd rotate-ca --yes --without {region}"), "--federate-with")

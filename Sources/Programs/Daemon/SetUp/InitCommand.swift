@@ -80,6 +80,7 @@ struct InitCommand {
       founds = try prepare(servers: servers, isNewAuthority: isNewAuthority)
     }
     let secret = try managementSecret(authority, hasLog: servers != nil || seed != nil, founds: founds)
+    if servers != nil || seed != nil { try warnIfReplicationIsLost() }
     let own = setUp.directory.credentials
     let keepsKey = own?.certificate.identity.region(as: .server) != nil && !isNewAuthority
     try setUp.installServer(authority, key: (keepsKey ? own?.key : nil) ?? .generate(), managementSecret: secret)
@@ -100,6 +101,19 @@ struct InitCommand {
   }
 
   private func followsOtherRegion() throws -> Bool { try setUp.configuration().acl.authoritativeRegion != region }
+
+  /// A backup does not say which region is authoritative, and a lost `secure.hcl` no longer does. Such a region would
+  /// go on honouring the tokens that the other one deletes.
+  private func warnIfReplicationIsLost() throws {
+    guard try !followsOtherRegion() else { return }
+    let mustRead = try state == nil && !wasComplete && !setUp.isAgentRunning()
+    guard let state = mustRead ? try secrets.storedState() : state, state.bootstrapIndex == 0,
+      state.access.tokens.count > 0
+    else { return }
+    printNote(
+      "Warning: this region copied its ACLs from another one, and does not now. Repeat this command with "
+        + "--federate-with and a token for a server of that region.")
+  }
 
   // MARK: Keys
 
@@ -233,12 +247,14 @@ struct InitCommand {
     return founds
   }
 
-  /// The keyring wins over the configuration, so it must have the key of the other regions.
+  /// The keyring wins over the configuration, so it must send with the key of the other regions.
   private mutating func adoptFederationKey() throws {
     guard let key = federation?.admission.grant.gossipKey, !secrets.gossipKeys.isEmpty,
-      !secrets.gossipKeys.contains(key)
+      secrets.gossipKeys.first != key
     else { return }
-    try setUp.update(secrets.keyringFile.path, to: KeyringFile.encode([key]), mode: 0o600, .agent)
+    // A region that was away while the key was replaced has installed it, and its other servers still use the former.
+    let kept = secrets.gossipKeys.contains(key) ? secrets.gossipKeys.filter { $0 != key } : []
+    try setUp.update(secrets.keyringFile.path, to: KeyringFile.encode([key] + kept), mode: 0o600, .agent)
   }
 
   private mutating func restore(_ seed: BackupSeed, hasLog: Bool) throws {
@@ -278,11 +294,6 @@ struct InitCommand {
     }
     try adoptFederationKey()
     setUp.hasChanged = true
-    if let state, state.bootstrapIndex == 0, state.access.tokens.count > 0, try !followsOtherRegion() {
-      printNote(
-        "Warning: this region copied its ACLs from another one, and does not now. Repeat this command with "
-          + "--federate-with and a token for a server of that region.")
-    }
   }
 
   // MARK: What is printed
