@@ -5,7 +5,7 @@ import Testing
 @testable import nomad
 
 /// Runs one command against canned responses: `GET /v1/nodes` -> status and body. A key may begin with
-/// the address of one agent. Other requests are refused.
+/// the address of one agent. A look-up by name finds nothing unless it has an answer; other requests are refused.
 struct CommandBench {
   var answers: [String: (status: Int, body: String)] = [:]
   var variables: [String: String] = [:]
@@ -32,7 +32,8 @@ struct CommandBench {
     let transport: Transport = { request, _ throws(TransportError) in
       requests.append(request)
       let key = request.method + " " + request.target
-      guard let answer = answers[request.address.authority + " " + key] ?? answers[key] else {
+      let noMatches = key.contains("filter=Name+") ? (status: 200, body: "[]") : nil
+      guard let answer = answers[request.address.authority + " " + key] ?? answers[key] ?? noMatches else {
         throw TransportError(text: "dial tcp 127.0.0.1:4646: connect: connection refused")
       }
       return HTTPResponse(
