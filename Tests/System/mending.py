@@ -529,10 +529,23 @@ def an_abandoned_backup():
     expect(eventually(lambda: kept.api("/v1/var/since"))["Items"], {"value": "recovery"})
 
 
+def a_former_ca_stays_replaced():
+    """`init` does not return to the CA that a rotation has replaced, and `--new-ca` keeps the state"""
+    cluster = form(1, 1)
+    server, client = cluster.servers[0], cluster.clients[0]
+    former = (server.config / "tls/ca.pem").read_text()
+    server.run("cp /var/lib/nomadd/server/ca-key.pem former.pem && nomadd rotate-ca --yes")
+    server.kill()
+    expect_in(server.run("cp former.pem /var/lib/nomadd/server/ca-key.pem && nomadd init", 1), "--new-ca")
+    client.join(printed_tokens(server.run("nomadd init --new-ca"))["c"])
+    expect(former in (server.config / "tls/ca.pem").read_text(), False)
+    cluster.check()
+
+
 def main():
     return run_parts(__doc__, [
         a_server_is_not_what_the_others_think, a_single_machine_is_copied, a_majority_was_only_cut_off,
         regions_are_connected_again, servers_return, a_blocked_server, a_moving_server_is_killed, inits_are_killed,
         joins_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated, clients_are_copied_or_damaged,
         wrong_clocks, the_lost_servers_return, a_cluster_is_recovered_twice, an_old_image_is_started,
-        an_abandoned_backup])
+        an_abandoned_backup, a_former_ca_stays_replaced])

@@ -145,6 +145,16 @@ struct InitCommand {
       }
       return try .create(region: region, at: Loop.wallNow())
     }
+    let trusted = setUp.directory.trusted.map(\.publicKey)
+    if seed == nil, wasComplete, !trusted.isEmpty, !trusted.contains(own.authority.certificate.publicKey) {
+      // No machine can have joined a CA that this server does not trust, so a repeated command may make another.
+      if flags.bool("new-ca") { return try .create(region: region, at: Loop.wallNow()) }
+      throw StartFailure(
+        sentence: "\(secrets.authorityFile.path) holds another CA than \(setUp.directory.authority), perhaps one that "
+          + "`nomadd rotate-ca` has replaced. If other servers run, use `nomadd join` with a token of theirs. "
+          + "Otherwise repeat this command with --new-ca, and run the `nomadd join` that it prints on every other "
+          + "machine")
+    }
     guard flags.bool("new-ca") else {
       try own.requireValidNow(in: stored == nil ? seed?.path ?? "" : secrets.authorityFile.path)
       return own

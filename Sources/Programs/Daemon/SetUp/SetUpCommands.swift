@@ -44,7 +44,7 @@ extension Command {
       Option(
         "federate-with", .string, "<token>",
         "Found a further region of the cluster that made this token for a server. - reads it from standard input."),
-      Option("new-ca", help: "If the CA has expired or is not valid yet, make a new one and keep the state."),
+      Option("new-ca", help: "If the CA is not valid now, or its key is an old one, make a new CA and keep the state."),
     ] + settingUp)
 
   static let join = Command(
