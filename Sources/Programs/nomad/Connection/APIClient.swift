@@ -5,9 +5,11 @@ import HTTP
 struct ClientError: Error {
   /// `Unexpected response code: 500 (No cluster leader)` or `Get "http://...": dial tcp ...`
   var text: String
+  /// The HTTP status, if `APIClient` has turned a response into this error.
+  var status: Int?
 
   /// Whether the token lacks a right.
-  var isRefusal: Bool { text.hasPrefix("Unexpected response code: 403") }
+  var isRefusal: Bool { status == 403 }
 
   /// A client answers requests that are meant for servers with Nomad's words, which do not say what is wrong.
   var textForServerCommand: String {
@@ -63,7 +65,7 @@ struct APIClient {
   ) throws(ClientError) -> HTTPResponse {
     let response = try sendAny(method, path, query, body: body, upload: upload, sink: sink)
     guard response.status == 200 else {
-      throw ClientError(text: Self.errorMessage(response))
+      throw ClientError(text: Self.errorMessage(response), status: response.status)
     }
     return response
   }
