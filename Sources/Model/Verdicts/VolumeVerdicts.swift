@@ -43,7 +43,8 @@ extension JobVerdicts {
         !stay.isLive && stay.newest.createIndex < new.value.firstIndex && nodes[node]?.node.volumeIDs[name] != nil
       }
       guard let old, let oldID = nodes[old.key]?.node.volumeIDs[name] else { continue }
-      let (before, now) = (old.value.newest.nodeName, new.value.newest.nodeName)
+      let before = old.value.newest.nodeName
+      let now = new.value.newest.nodeName
       var verdict = tally.verdict(.volumeChanged, .warning, "Group \(group.name) got another volume than before.")
       verdict.name(new.value.newest)
       verdict.since = new.value.newest.createTime.unixMilliseconds
@@ -78,7 +79,8 @@ extension JobVerdicts {
   }
 
   private func blame(_ node: NodeTally, forVolume volume: String, in verdict: inout Verdict) {
-    let (name, id) = (node.row.name, node.row.id.shortID)
+    let name = node.row.name
+    let id = node.row.id.shortID
     verdict.nodeID = node.row.id
     let state: String
     if node.row.status != Node.ready {
