@@ -56,7 +56,10 @@ def the_engine_gets_no_path_in_a_read_only_volume(cluster):
 
 def no_text_of_a_job_becomes_an_option_of_the_engine(cluster):
     group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks"}}}
-    output = cluster.run("ls -d /v*", "docker", {"VolumeMounts": [{"Volume": "v", "Destination": "/v,b"}]}, group)
+    mount = {"Volume": "v", "Destination": "/v,b"}
+    expect(cluster.run("ls -d /v*", "docker", {"VolumeMounts": [mount]}, group), "/v,b")
+    # Podman gets a read-only volume in another form, which cannot hold every path.
+    output = cluster.run("ls -d /v*", "docker", {"VolumeMounts": [mount | {"ReadOnly": True}]}, group)
     if cluster.is_podman:
         expect_in(output, "failed: ", "has a comma")
     else:
