@@ -230,6 +230,24 @@ extension RotationWorld.Host {
     #expect(try world.hasRotated(["s1", "s2", "c1", "c2"], by: plan) && progress.list.leftOut.isEmpty)
   }
 
+  @Test(arguments: [RotationStep.trust, .issue])
+  func `a server that joins with the former CA stops the rotation, and is on the next list`(step: RotationStep) throws {
+    let world = try RotationWorld(servers: 1, clients: 1)
+    let plan = try world.plan()
+    var progress = try world.begin(plan, world.survey())
+    try world.run(&progress, until: step)
+    try world.add("s2", .server, of: world["s1"].authority())
+    let failure = #expect(throws: RotationProgress.Failure.self) { try world.run(&progress) }
+    guard case .serverJoined(let server) = try #require(failure) else {
+      Issue.record("the rotation has stopped for another reason")
+      return
+    }
+    #expect(server.name == "s2" && world["s1"].accepts(world["s2"]) && world["s2"].accepts(world["s1"]))
+    progress = try world.begin(plan, world.survey())
+    try world.run(&progress)
+    #expect(try world.hasRotated(["s1", "s2", "c1"], by: plan))
+  }
+
   @Test func `a client that misses the last step takes it when it returns`() throws {
     let world = try RotationWorld(servers: 1, clients: 1)
     let plan = try world.plan()

@@ -93,7 +93,18 @@ private struct RotateCommand {
     let absent = flags.bool("prepare") ? [] : list.leftOut.map(\.identifier)
     plan.excluded = Set(before + flags.strings("without") + absent).sorted()
     try planFile.replace(plan.packed, mode: 0o600)
-    guard let outcome = try carryOut(list, to: plan.successor()) else {
+    let finished: RotationList?
+    do {
+      finished = try carryOut(list, to: plan.successor())
+    } catch let stop as RotationProgress.Failure {
+      // A server that was left out only because it was still joining belongs on the next list.
+      if case .serverJoined(let server) = stop, !(before + flags.strings("without")).contains(server.identifier) {
+        plan.excluded.removeAll { $0 == server.identifier }
+        try planFile.replace(plan.packed, mode: 0o600)
+      }
+      throw try failure(after: stop)
+    }
+    guard let outcome = finished else {
       return say(
         "==> \(configuration.tls.caFile) now holds both CAs. Give it to the people and programs that have a copy, and "
           + "then run `nomadd rotate-ca` here to finish.")
@@ -148,9 +159,7 @@ private struct RotateCommand {
     while let step = progress.step {
       if step != .trust, flags.bool("prepare") { return nil }
       let answers = try OrderShell.give(progress.requests, after: Self.pause, from: bound.host)
-      do throws(RotationProgress.Failure) { try progress.handle(answers, at: Loop.monotonicNow()) } catch {
-        throw try failure(after: error)
-      }
+      try progress.handle(answers, at: Loop.monotonicNow())
       if progress.step != step { say("==> All machines on the list \(step.outcome).") }
     }
     return progress.list
@@ -166,6 +175,11 @@ private struct RotateCommand {
         sentence:
           "a later rotation has reached \(name), so this one has ended unfinished; finish that one, or if it is "
           + "not yours, run this command again")
+    case .serverJoined(let server):
+      return StartFailure(
+        sentence: "the rotation is not finished: the server \(server.name) (\(server.address)) has joined after the "
+          + "list was made, and shutting it out could cost the quorum. The cluster keeps working, and the former CA is "
+          + "still accepted. Run this command again here to get a new list.")
     case .stalled(let step, let machines):
       return StartFailure(
         sentence: "the rotation is not finished: these machines were not seen to \(step.outcome).\n"
@@ -179,8 +193,8 @@ private struct RotateCommand {
     let servers = list.included.count { $0.role == .server }
     say(
       "==> The CA is replaced on \(servers) of the servers and \(list.included.count - servers) of the clients. All "
-        + "join tokens have ended.\n    Browsers and programs elsewhere need the new \(configuration.tls.caFile). "
-        + "Backups from before now hold the former CA.")
+        + "join tokens have ended.\n    Browsers and programs elsewhere need the new \(configuration.tls.caFile).\n    "
+        + "Backups from before now hold the former CA, so each server that keeps backups takes a new one.")
     guard !list.leftOut.isEmpty else { return }
     say("==> These machines are shut out.\n" + table(of: list.leftOut))
     say(

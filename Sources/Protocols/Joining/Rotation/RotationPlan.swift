@@ -92,6 +92,19 @@ public struct RotationList: Sendable {
   public var included: [Machine] = []
   /// Those that get nothing, and are shut out by the last step.
   public var leftOut: [Machine] = []
+  /// The Raft configurations in which the included servers were found to be a quorum.
+  var raftMembers: Set<RaftMember> = []
+
+  /// An entry of a region's Raft configuration.
+  struct RaftMember: Hashable, Sendable {
+    let address: String
+    let isVoter: Bool
+
+    init(_ server: ServerReport.Server) {
+      address = server.address
+      isVoter = server.isVoter
+    }
+  }
 
   mutating func add(_ machine: Machine, leftOutBecause reason: String? = nil) {
     guard let reason else { return included.append(machine) }

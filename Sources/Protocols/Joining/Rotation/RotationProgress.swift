@@ -14,6 +14,9 @@ public struct RotationProgress: Sendable {
     case stalled(RotationStep, [RotationList.Machine])
     /// A later rotation has reached the server with this name, so the plan is void.
     case superseded(String)
+    /// Since the list was made, this server has entered a Raft configuration or has got a vote there. It is not
+    /// included, so shutting it out could cost its region the quorum.
+    case serverJoined(RotationList.Machine)
   }
 
   private typealias Machine = RotationList.Machine
@@ -107,6 +110,7 @@ public struct RotationProgress: Sendable {
       }
       if !machine.reason.isEmpty { waiting.append(machine) }
     }
+    if step != .drop, let newcomer = newRaftMember(in: reports) { throw .serverJoined(newcomer) }
     haveServersMoved = waiting.isEmpty
     let asked = step == .drop ? lateServers : []
     for (server, answer) in zip(asked, answers.dropFirst(servers.count)) {
@@ -148,6 +152,14 @@ public struct RotationProgress: Sendable {
     case .issue: issuer == pin
     case .drop: issuer == pin && trusted == [pin]
     }
+  }
+
+  private func newRaftMember(in reports: [ServerReport]) -> Machine? {
+    let newcomer = reports.flatMap(\.servers).first { row in
+      row.isMember && !list.raftMembers.contains(RotationList.RaftMember(row))
+        && !servers.contains { $0.machine.address == row.address }
+    }
+    return newcomer.map { Machine($0) }
   }
 
   /// Takes in what clients have said, and finds the machines that are not on the list.

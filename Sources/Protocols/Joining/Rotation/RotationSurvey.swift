@@ -115,7 +115,10 @@ private struct Findings {
           list.add(machine, leftOutBecause: "it is away: \(clause)")
         } else if let report = answer.report {
           list.add(machine, leftOutBecause: member == nil ? "it is not in the Raft configuration" : nil)
-          if member != nil { reports.append(report) }
+          if member != nil {
+            reports.append(report)
+            list.raftMembers.formUnion(report.servers.filter(\.isMember).map(RotationList.RaftMember.init))
+          }
           if member?.isVoter == true { votes += 1 }
         } else {
           let clause = row.isNomad ? "it is a Nomad server, which cannot be given a new CA" : answer.clause
