@@ -37,9 +37,10 @@ private struct Bench {
   var stored: [TokenUse] = []
   var leaderSays = JoinAcceptor.Outcome.recorded
 
-  init(_ authority: ClusterAuthority? = nil, founderUses: [TokenUse]? = []) throws {
+  init(_ authority: ClusterAuthority? = nil, founderUses: [TokenUse]? = [], boundUses: [TokenUse] = []) throws {
     self.authority = try authority ?? .create(region: "global", at: start.wall)
-    acceptor = JoinAcceptor(self.authority, founderUses: founderUses)
+    acceptor = JoinAcceptor(self.authority, founderUses: founderUses, boundUses: boundUses)
+    cluster.serverID = "one"
     cluster.rpcAddresses = [Self.address, SocketAddress("10.0.0.2:4647")!]
     cluster.gossipKey = Array(repeating: 7, count: 32)
   }
@@ -183,6 +184,19 @@ extension JoinDialer {
     var bench = try Bench(founderUses: nil)
     let dialer = try bench.ask(.token(bench.token(.client)))
     #expect(dialer.outcome == nil && dialer.server == bench.cluster.rpcAddresses[1])
+  }
+
+  @Test func `a token that is bound to a server is counted there without a leader, and refused elsewhere`() throws {
+    var bench = try Bench(founderUses: nil)
+    bench.leaderSays = .failed("the region has no leader")
+    let token = try bench.authority.token(
+      for: .server, uses: 1, until: later(.hours(1)).wall, beforeQuorum: false, addresses: ["10.0.0.1"], boundTo: "one")
+    #expect(try bench.ask(.token(token)).grant != nil)
+    bench = try Bench(bench.authority, founderUses: nil, boundUses: bench.stored)
+    #expect(try bench.ask(.token(token)).refusal.contains("already been used"))
+    var other = try Bench(bench.authority)
+    other.cluster.serverID = "two"
+    #expect(try other.ask(.token(token)).refusal.contains("not valid"))
   }
 
   @Test func `the leader decides about every later token, also on the first server`() throws {

@@ -53,16 +53,18 @@ public struct ClusterAuthority: Hashable, Sendable {
     return RecordID<Self>(high: bytes.bytes.uint64(at: 0), low: bytes.bytes.uint64(at: 8)).description
   }
 
-  /// Makes a token. `beforeQuorum`: the cluster has not formed yet.
+  /// Makes a token. `beforeQuorum`: the cluster has not formed yet. With the ID of a `server`, only that one accepts
+  /// the token. It counts the uses by itself, and so needs no leader.
   public func token(
-    for role: PeerIdentity.Role, uses: UInt8, until expiry: WallTime, beforeQuorum: Bool, addresses: [String]
+    for role: PeerIdentity.Role, uses: UInt8, until expiry: WallTime, beforeQuorum: Bool, addresses: [String],
+    boundTo server: String? = nil
   ) throws(CryptoError) -> JoinToken {
     let bit = JoinToken.Terms.founderBit
     let random = try Self.random(8)
     let id = random.bytes.uint64(at: 0) & ~bit | (beforeQuorum ? bit : 0)
     let terms = JoinToken.Terms(role: role, id: id, expiry: UInt32(clamping: expiry.unixSeconds), uses: uses)
     return JoinToken(
-      terms: terms, pin: authority.certificate.publicKey.fingerprint, secret: try secret(of: terms),
+      terms: terms, pin: authority.certificate.publicKey.fingerprint, secret: try secret(of: terms, boundTo: server),
       addresses: addresses)
   }
 
@@ -82,8 +84,9 @@ public struct ClusterAuthority: Hashable, Sendable {
       for: Self.clockTolerance + Self.certificateLife)
   }
 
-  func secret(of terms: JoinToken.Terms) throws(CryptoError) -> [UInt8] {
-    Array(try code(of: terms.bytes, key: key(for: "join")).prefix(JoinToken.secretBytes))
+  func secret(of terms: JoinToken.Terms, boundTo server: String? = nil) throws(CryptoError) -> [UInt8] {
+    let message = terms.bytes + Array((server ?? "").utf8)
+    return Array(try code(of: message, key: key(for: "join")).prefix(JoinToken.secretBytes))
   }
 
   private func key(for purpose: String) throws(CryptoError) -> [UInt8] {

@@ -13,7 +13,7 @@ public struct JoinAcceptor: Sendable {
   public enum Event: Hashable, Sendable {
     /// Have the leader record the use. Answered by `handleRecorded`.
     case record(ConnectionID, TokenUse)
-    /// Replace the first server's file by these uses. Answered by `handleRecorded`.
+    /// Replace the file of the uses that this server counts by these. Answered by `handleRecorded`.
     case store(ConnectionID, [TokenUse])
     /// Store this authority and use it; see `CertificateRenewal.adopt`. Answered by `handleStored`.
     case adopt(ClusterAuthority, keptKeys: Set<[UInt8]>?)
@@ -32,6 +32,8 @@ public struct JoinAcceptor: Sendable {
 
   /// What a server knows of its region at the moment.
   public struct Cluster {
+    /// The ID of the server that admits the machine.
+    public var serverID = ""
     /// The datacenter of the server that admits the machine.
     public var datacenter = ""
     /// 0 once the cluster has formed.
@@ -82,23 +84,26 @@ public struct JoinAcceptor: Sendable {
   /// A server without a leader holds a call for five seconds.
   static let recordingTime = Interval.seconds(8)
   private static let invalidToken =
-    "the token is not valid: it was changed, made in another region, or made before `nomadd rotate-ca`; copy it "
-    + "again, or get a new one"
+    "the token is not valid: it was changed, made in another region or for another server, or made before `nomadd "
+    + "rotate-ca`; copy it again, or get a new one"
   private static let serversMax = JoinToken.addressesMax
   private static let absent = "it does not see this machine's agent in the cluster"
 
   var authority: ClusterAuthority
   var rotation = Rotation()
-  /// Nil unless this is the first server.
-  private var founderUses: [TokenUse]?
+  private let isFounder: Bool
+  /// The uses that this server counts by itself: of tokens that are bound to it, and on the first server also of those
+  /// from before the quorum.
+  private var localUses: [TokenUse]
   var connections: [ConnectionID: Connection] = [:]
   private var tally = AddressTally()
   var events: [Event] = []
 
-  /// `founderUses` is what the first server's file holds; nil on all other servers.
-  public init(_ authority: ClusterAuthority, founderUses: [TokenUse]?) {
+  /// `founderUses` is what the first server's file holds; nil on all other servers. `boundUses` is what those hold.
+  public init(_ authority: ClusterAuthority, founderUses: [TokenUse]?, boundUses: [TokenUse] = []) {
     self.authority = authority
-    self.founderUses = founderUses
+    isFounder = founderUses != nil
+    localUses = (founderUses ?? []) + boundUses
   }
 
   /// Whether the events of this connection must be passed to this machine.
@@ -159,7 +164,12 @@ public struct JoinAcceptor: Sendable {
     }
     switch outcome {
     case .usedUp: refuse(id, Self.usedUp(terms), at: now.instant, &effects)
-    case .failed(let reason): postpone(id, "the use of the token cannot be recorded: \(reason)", in: cluster, &effects)
+    case .failed(let reason):
+      var sentence = "the use of the token cannot be recorded: \(reason)"
+      if terms.role == .server, cluster.details()?.hasLeader == false {
+        sentence += "; a token that `nomadd join-token server` prints now needs no leader"
+      }
+      postpone(id, sentence, in: cluster, &effects)
     case .recorded:
       do throws(CryptoError) {
         let grant = try grant(for: key, as: terms.role, from: connection.from.host, in: cluster, at: now.wall)
@@ -190,10 +200,14 @@ public struct JoinAcceptor: Sendable {
     _ request: JoinRequest, on id: ConnectionID, _ connection: Connection, in cluster: Cluster, at now: Moment,
     _ effects: inout Effects
   ) throws(JoinFailure) {
-    guard let terms = JoinToken.Terms(bytes: request.terms),
-      let proof = try? code(of: request.challenge(in: connection.sessionSecret), key: authority.secret(of: terms)),
-      proof.isEqualInConstantTime(to: request.proof)
-    else { throw JoinFailure(Self.invalidToken) }
+    guard let terms = JoinToken.Terms(bytes: request.terms) else { throw JoinFailure(Self.invalidToken) }
+    let challenge = request.challenge(in: connection.sessionSecret)
+    let isProved = { [authority] (server: String?) -> Bool in
+      let proof = try? code(of: challenge, key: authority.secret(of: terms, boundTo: server))
+      return proof?.isEqualInConstantTime(to: request.proof) ?? false
+    }
+    let isBound = !isProved(nil)
+    guard !isBound || isProved(cluster.serverID) else { throw JoinFailure(Self.invalidToken) }
     guard now.wall.unixSeconds < terms.expiry else {
       throw JoinFailure(
         "the token expired at \(Self.text(Int64(terms.expiry))), and the server's clock says "
@@ -221,21 +235,20 @@ public struct JoinAcceptor: Sendable {
     if terms.role == .server, !terms.isCountedByFounder { use.newRegion = request.newRegion }
     (use.token, use.uses, use.role) = (terms.name, Int(terms.uses), terms.role.rawValue)
     (use.key, use.name, use.address) = (key.name, Self.printable(request.name), "\(connection.from.host)")
-    if terms.isCountedByFounder {
-      guard var uses = founderUses else {
+    if isBound || terms.isCountedByFounder {
+      guard isBound || isFounder else {
         return postpone(
           id,
           "the token is from before the cluster formed, so only the first server can take it; if that one is "
             + "down, \(Self.remedy(terms.role))", in: cluster, &effects)
       }
-      let earlier = uses.filter { $0.token == use.token }
+      let earlier = localUses.filter { $0.token == use.token }
       if !earlier.contains(where: { $0.key == use.key }) {
         guard earlier.count < use.uses else { throw JoinFailure(Self.usedUp(terms)) }
-        uses.append(use)
+        // It counts from now on, so that a second machine cannot take the same use while the file is written.
+        localUses.append(use)
       }
-      // It counts from now on, so that a second machine cannot take the same use while the file is written.
-      founderUses = uses
-      events.append(.store(id, uses))
+      events.append(.store(id, localUses))
     } else {
       events.append(.record(id, use))
     }

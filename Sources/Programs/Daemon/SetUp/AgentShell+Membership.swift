@@ -69,7 +69,7 @@ struct StoredMembership {
       throw StartFailure(sentence: "\(secrets.authorityFile.path): \(error)")
     }
     machines = ClusterMembership(
-      acceptor: JoinAcceptor(authority, founderUses: try secrets.founderUses()),
+      acceptor: JoinAcceptor(authority, founderUses: try secrets.founderUses(), boundUses: try secrets.boundUses()),
       renewal: CertificateRenewal(
         certificate, key: key, signedBy: .own(authority, hosts: names.hosts, addresses: names.addresses),
         at: now.instant))
@@ -123,7 +123,14 @@ extension AgentShell {
 
   func store(_ uses: [TokenUse], for id: ConnectionID) {
     var failure: String?
-    do { try ServerSecrets(configuration).usesFile.replace(uses.packed) } catch { failure = "\(error)" }
+    do {
+      let secrets = try ServerSecrets(configuration)
+      // The first server is known by its file, so no other may make one of that name.
+      let file = SmallFile.exists(secrets.usesFile.path) ? secrets.usesFile : secrets.boundUsesFile
+      try file.replace(uses.packed)
+    } catch {
+      failure = "\(error)"
+    }
     agent.tokenUsesStored(for: id, failure: failure, at: loop.moment)
   }
 }

@@ -173,6 +173,9 @@ struct JoinCommand {
         + "\(setUp.directory.path).\n"
     let waitsForLeader = role == .client && grant.details?.hasLeader == false
     if waitsForLeader { text += "    The servers have no leader yet; this client registers when they have one.\n" }
+    if role == .server, let details = grant.details, !details.hasLeader, !details.members.isEmpty {
+      text += "    The servers had no leader when it asked; if that lasts, `nomad operator quorum` says why.\n"
+    }
     if grant.details == nil { text += "    That server is too old to confirm the agent's arrival; see its log.\n" }
     let given = try setUp.configuration()
     return try setUp.start(announcing: text, hidingArguments: true) { [role] in

@@ -119,16 +119,24 @@ private func printToken(_ flags: Flags) throws {
   guard (.seconds(1) ... .hours(8760)).contains(flags.duration("for")) else {
     throw FlagError.misuse("--for must be between 1s and 8760h")
   }
-  let files = try ServerSecrets(SetUpDirectory(flags).configuration(flags))
+  let given = try SetUpDirectory(flags).configuration(flags)
+  let files = try ServerSecrets(given)
   guard let authority = try files.authority() else {
     throw StartFailure(
       sentence: "\(files.directory) holds no CA; tokens are made on a server that `nomadd init` or `nomadd join` has "
         + "set up")
   }
   try authority.requireValidNow(in: files.authorityFile.path)
+  // The server that is to join may be the voter without which there is no leader.
+  var lacksLeader = false
+  if role == .server, files.hasFormed {
+    let address = try JoinInquiry.ownServer(given)
+    let inquiry = JoinInquiry(servers: [address], given: given)
+    lacksLeader = try inquiry.details(at: address, authority.ownCredential(), key: .generate())?.hasLeader == false
+  }
   let token = try files.token(
     of: authority, for: role, uses: flags.integer("uses"), life: flags.duration("for"),
-    addresses: flags.strings("address"), needsNoLeader: !files.hasFormed)
+    addresses: flags.strings("address"), needsNoLeader: !files.hasFormed || lacksLeader)
   printText(isatty(STDOUT_FILENO) == 1 ? "nomadd join " + token.text.forShell : token.text, to: STDOUT_FILENO)
 }
 

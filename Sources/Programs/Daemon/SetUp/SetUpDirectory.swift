@@ -118,6 +118,8 @@ struct ServerSecrets {
   var authorityFile: SmallFile { SmallFile(directory + "/ca-key.pem") }
   /// Exists on the first server alone: the uses of tokens from before the quorum.
   var usesFile: SmallFile { SmallFile(directory + "/join-uses") }
+  /// On the other servers: the uses of the tokens that are bound to this one.
+  var boundUsesFile: SmallFile { SmallFile(directory + "/join-uses-bound") }
   /// Holds a `ServerOrigin`.
   var originFile: SmallFile { SmallFile(directory + "/origin") }
   /// This server has been part of a quorum.
@@ -141,13 +143,22 @@ struct ServerSecrets {
 
   /// Nil unless this is the first server.
   func founderUses() throws(StartFailure) -> [TokenUse]? {
-    guard let bytes = try StartFailure.reporting({ () throws(DurableError) in try usesFile.read() }) else { return nil }
+    try uses(in: usesFile, removalCost: "voids the tokens that init printed")
+  }
+
+  func boundUses() throws(StartFailure) -> [TokenUse] {
+    try uses(in: boundUsesFile, removalCost: "lets this server's unexpired join tokens be used again") ?? []
+  }
+
+  private func uses(in file: SmallFile, removalCost: String) throws(StartFailure) -> [TokenUse]? {
+    guard let bytes = try StartFailure.reporting({ () throws(DurableError) in try file.read() }) else { return nil }
     do throws(WireError) { return try [TokenUse](decoding: bytes.bytes) } catch {
-      throw StartFailure(sentence: "\(usesFile.path) is damaged; remove it, which voids the tokens that init printed")
+      throw StartFailure(sentence: "\(file.path) is damaged; remove it, which \(removalCost)")
     }
   }
 
-  /// `addresses` default to this server's. With `needsNoLeader` the first server counts the uses.
+  /// `addresses` default to this server's. With `needsNoLeader` the uses are counted by the first server, or by this
+  /// one if the cluster has formed.
   func token(
     of authority: ClusterAuthority, for role: PeerIdentity.Role, uses: Int, life: Interval, addresses: [String],
     needsNoLeader: Bool
@@ -158,10 +169,12 @@ struct ServerSecrets {
     let usual = AgentConfiguration.defaultRPCPort
     let endpoints =
       addresses.isEmpty ? [configuration.advertise.rpc] : try addresses.map { try HostAndPort($0, defaultPort: usual) }
+    let isBound = needsNoLeader && hasFormed && !SmallFile.exists(usesFile.path)
+    let server = isBound ? try configuration.serverIdentity()?.id : nil
+    let expiry = WallTime(unixNanoseconds: Loop.wallNow().unixNanoseconds + life.nanoseconds)
     return try authority.token(
-      for: role, uses: UInt8(clamping: uses),
-      until: WallTime(unixNanoseconds: Loop.wallNow().unixNanoseconds + life.nanoseconds), beforeQuorum: needsNoLeader,
-      addresses: endpoints.map { $0.port == usual ? $0.host.description : $0.description })
+      for: role, uses: UInt8(clamping: uses), until: expiry, beforeQuorum: needsNoLeader && !isBound,
+      addresses: endpoints.map { $0.port == usual ? $0.host.description : $0.description }, boundTo: server)
   }
 }
 

@@ -140,6 +140,7 @@ extension ServerMachine {
     let (own, state) = (core.configuration.region, core.replica.state)
     let others = core.region.directory.localAlive.filter { $0.id != own.id && !$0.isWitness }
     var cluster = JoinAcceptor.Cluster()
+    cluster.serverID = own.id
     cluster.datacenter = own.datacenter
     cluster.bootstrapExpect = core.region.raft.configuration.isEmpty ? own.bootstrapExpect : 0
     cluster.gossipKey = core.region.membership.gossip.cipher?.keys.first ?? []
