@@ -15,7 +15,8 @@ enum SnapshotCommands {
         run: save),
       Subcommand(
         words: ["operator", "snapshot", "restore"], synopsis: "Restore snapshot of Nomad server state",
-        usage: "[options] <file>", help: "Replaces the cluster state with a snapshot.", run: restore),
+        usage: "[options] <file>", help: "Replaces the cluster state with a snapshot.",
+        options: [.init("force", help: "Restore a server's backup although it is of another region.")], run: restore),
       Subcommand(
         words: ["operator", "snapshot", "inspect"], synopsis: "Displays information about a Nomad snapshot file",
         usage: "[options] <file>",
@@ -130,9 +131,12 @@ enum SnapshotCommands {
   private static func restore(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <filename>") }
     let archive: Spool
+    var backupRegion: String?
     do {
+      let file = try openSpool(call.arguments[0])
       // The keys in a server's backup stay on this machine.
-      archive = try ClusterBackup.snapshot(in: openSpool(call.arguments[0]))
+      archive = try ClusterBackup.snapshot(in: file)
+      if try ClusterBackup.isBackup(file) { backupRegion = try ClusterBackup.manifest(of: file).region }
     } catch let error as SystemError {
       return call.fail("Error opening snapshot file: \"\(error.text)\"")
     } catch {
@@ -140,6 +144,7 @@ enum SnapshotCommands {
     }
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
+      if let backupRegion, !call.flags.bool("force") { try requireRegion(backupRegion, of: client) }
       _ = try client.send("PUT", "/v1/operator/snapshot", [], upload: archive)
     } catch {
       return call.fail("Failed to get restore snapshot: \(error.text)")
@@ -154,6 +159,15 @@ enum SnapshotCommands {
           + "management.token.")
     }
     return 0
+  }
+
+  /// The state of another region knows none of this one's allocations, so the clients would stop them all.
+  private static func requireRegion(_ wanted: String, of client: APIClient) throws(ClientError) {
+    let region = client.region.isEmpty ? try client.get("/v1/agent/members").text("ServerRegion") : client.region
+    guard region != wanted else { return }
+    throw ClientError(
+      text: "the backup is of the region \(wanted.quoted), and would stop the tasks of \(region.quoted). Add -region "
+        + "\(wanted) to restore it there, or -force to restore it here")
   }
 
   // MARK: Keys
