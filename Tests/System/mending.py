@@ -271,7 +271,8 @@ def regions_are_connected_again():
     wait("its end", lambda: "are not being replicated" not in west.attempt("nomad status")[1], 60, 1)
 
     west.kill()
-    expect_in(west.run("rm /etc/nomadd.d/secure.hcl && nomadd init"), "Warning", "--federate-with")
+    expect_in(west.run("rm /etc/nomadd.d/secure.hcl && nomadd init", 1), "the server runs", "--federate-with")
+    wait("the verdict", lambda: "are not being replicated" in west.attempt("nomad status")[1], 150, 1)
     federate(west)
     replicates(west)
 
@@ -298,9 +299,21 @@ def regions_are_connected_again():
     west.kill()
     home.ask("nomad server force-leave -prune west.west")
     new, backup = Host("west2"), sorted(west.data.glob("backups/*.tar"))[-1]
-    expect_in(new.run(f"nomadd init --from-backup {backup}"), "--federate-with")
+    expect_in(home.run(f"nomad operator snapshot restore {backup}", 1), '"west"', "-force")
+    home.await_state()
+    expect_in(new.run(f"nomadd init --from-backup {backup}", 1), "--federate-with")
     federate(new, options=f"--from-backup {backup}")
     replicates(new)
+
+    # The first region is gone for good, and the further one goes on alone.
+    home.kill()
+    new.run("sed -i '/authoritative_region/d; /replication_token/d' /etc/nomadd.d/secure.hcl")
+    new.kill()
+    new.start()
+    eventually(lambda: expect_in(new.attempt("nomad acl bootstrap")[1], "reset index: 0"))
+    new.run("echo 0 > /var/lib/nomadd/server/acl-bootstrap-reset && nomad acl bootstrap")
+    wait("its end", lambda: "are not being replicated" not in new.attempt("nomad status")[1], 150, 1)
+    new.run("nomad acl token create -type management -global")
 
 
 def clients_are_copied_or_damaged():
@@ -542,10 +555,41 @@ def a_former_ca_stays_replaced():
     cluster.check()
 
 
+def a_rotation_meets_other_changes():
+    """A server that joins during a rotation is not shut out, and one that has missed it restores the quorum"""
+    cluster = form(1, 0)
+    first, second, third = cluster.servers[0], Host("server2"), Host("server3")
+    first.run("mkfifo answer")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        rotation = pool.submit(first.run, "nomadd rotate-ca <> answer > list 2>&1", 1)
+        eventually(lambda: first.run("grep -q 'Type yes' list"))
+        for server in (second, third):
+            server.join(first.token("server"))
+        first.run("echo yes > answer")
+        rotation.result()
+    expect_in(first.run("cat list"), "has joined after the list was made")
+    cluster.servers += [second, third]
+    cluster.check()
+
+    third.kill()
+    expect_in(first.run("nomadd rotate-ca --yes"), "replaced on 2 of the servers")
+    for server in (first, second):
+        eventually(lambda: server.run("tar -xOf $(ls /var/lib/nomadd/backups/*.tar | tail -n 1) ca-key.pem"
+                                      " | cmp - /var/lib/nomadd/server/ca-key.pem"))
+    first.kill()
+    wait("the leader to be gone", lambda: not second.api("/v1/operator/quorum")["Leader"])
+    token = second.token("server")
+    third.join(token)
+    second.ask("nomad var put -force back again=true")
+    expect_in(Host("stranger").run(f"nomadd join {token}", 1), "already been used")
+    first.start()
+    cluster.check()
+
+
 def main():
     return run_parts(__doc__, [
         a_server_is_not_what_the_others_think, a_single_machine_is_copied, a_majority_was_only_cut_off,
         regions_are_connected_again, servers_return, a_blocked_server, a_moving_server_is_killed, inits_are_killed,
         joins_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated, clients_are_copied_or_damaged,
         wrong_clocks, the_lost_servers_return, a_cluster_is_recovered_twice, an_old_image_is_started,
-        an_abandoned_backup, a_former_ca_stays_replaced])
+        an_abandoned_backup, a_former_ca_stays_replaced, a_rotation_meets_other_changes])

@@ -38,6 +38,7 @@ extension AgentMachine {
     self.now = now
     membership.renewal?.handleStored(update, failure: failure, at: now.instant, effects: &effects)
     membership.acceptor?.handleStored(update, failure: failure, effects: &effects)
+    if failure == nil, update.dropsFormerAuthority { server?.authorityReplaced(at: now, effects: &effects) }
     checkExpiries()
   }
 

@@ -102,7 +102,7 @@ public struct Expiry: Hashable, Sendable {
     case .failingAuditLog: "The agent's log says why, under 'cannot write the audit log'. It keeps trying."
     case .failingReplication:
       "Check that the authoritative region has a leader and is among 'nomad server members'. If its replication token "
-        + "is gone, run 'nomadd init --federate-with' here with a server's token of that region."
+        + "or secure.hcl is gone, run 'nomadd init --federate-with' here with a server's token of that region."
     }
   }
 

@@ -61,6 +61,9 @@ public struct CertificateUpdate: Sendable {
     keptKeys = known.allSatisfy { own in all.contains { $0.pin == own.pin } } ? nil : Set(grant.serverKeys)
   }
 
+  /// Whether this is the last step of a rotation.
+  public var dropsFormerAuthority: Bool { keptKeys != nil }
+
   /// Whether a server that starts with this certificate and these CAs in `tls.ca_file` must store the update first:
   /// the certificate is due or lacks a name, or the last update was interrupted.
   public func isNeeded(having old: Certificate, trusting known: [Certificate], at now: WallTime) -> Bool {

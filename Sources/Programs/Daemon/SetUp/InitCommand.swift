@@ -26,7 +26,7 @@ struct InitCommand {
   private let stored: ClusterAuthority?
   /// Set when this run has asked the first region to admit this one.
   private var federation: Federation?
-  /// Set when a region that was federated before could not ask the other one.
+  /// Set when a region that was federated before could not ask the other one, or no longer knows it.
   private var unconfirmed: StartFailure?
   /// What the log amounts to; nil unless this run had to read it.
   private var state: StateStore?
@@ -80,7 +80,7 @@ struct InitCommand {
       founds = try prepare(servers: servers, isNewAuthority: isNewAuthority)
     }
     let secret = try managementSecret(authority, hasLog: servers != nil || seed != nil, founds: founds)
-    if servers != nil || seed != nil { try warnIfReplicationIsLost() }
+    if servers != nil || seed != nil { try checkReplication() }
     let own = setUp.directory.credentials
     let keepsKey = own?.certificate.identity.region(as: .server) != nil && !isNewAuthority
     try setUp.installServer(authority, key: (keepsKey ? own?.key : nil) ?? .generate(), managementSecret: secret)
@@ -104,15 +104,17 @@ struct InitCommand {
 
   /// A backup does not say which region is authoritative, and a lost `secure.hcl` no longer does. Such a region would
   /// go on honouring the tokens that the other one deletes.
-  private func warnIfReplicationIsLost() throws {
+  private mutating func checkReplication() throws {
     guard try !followsOtherRegion() else { return }
     let mustRead = try state == nil && !wasComplete && !setUp.isAgentRunning()
     guard let state = mustRead ? try secrets.storedState() : state, state.bootstrapIndex == 0,
       state.access.tokens.count > 0
     else { return }
-    printNote(
-      "Warning: this region copied its ACLs from another one, and does not now. Repeat this command with "
-        + "--federate-with and a token for a server of that region.")
+    let sentence =
+      "this region copied its ACLs from another one, and does not now. Repeat this command with --federate-with and a "
+      + "token for a server of that region. If that region is gone for good, see \"A second region\" in the guide"
+    printNote("Warning: \(sentence).")
+    unconfirmed = StartFailure(sentence: "the server runs, but " + sentence)
   }
 
   // MARK: Keys
@@ -312,10 +314,11 @@ struct InitCommand {
     let given = try setUp.configuration()
     let uses = try secrets.founderUses()
     func line(_ role: PeerIdentity.Role, uses count: Int) throws -> String {
-      // A server that has joined before the quorum leads the joiner to the first server, which counts the uses.
+      // A server that has joined before the quorum leads the joiner to the first server, which counts the uses. Later,
+      // the server that is to join may be the voter without which there is no leader.
       let token = try secrets.token(
         of: authority, for: role, uses: count, life: .hours(1), addresses: [],
-        needsNoLeader: uses != nil || !secrets.hasFormed)
+        needsNoLeader: uses != nil || !secrets.hasFormed || role == .server && seed == nil)
       return "      nomadd join \(token.text.forShell)\n"
     }
     let opening: String

@@ -84,10 +84,18 @@ extension ServerMachine {
     !core.configuration.acl.replicationToken.isEmpty && !ACLAuthority.isHere(core)
   }
 
+  /// The server has taken the last step of a rotation, and so needs a new backup.
+  public mutating func authorityReplaced(at now: Moment, effects: inout Effects) {
+    core.advance(to: now)
+    backups.authorityReplaced(core)
+    settle(&effects)
+  }
+
   /// Whether this server leads, and has not been able to copy the authoritative region's ACLs for longer than an
-  /// election there takes.
+  /// election there takes; or no longer knows which region that is, and so would not copy them if it led.
   public func isReplicationFailing(at now: Instant) -> Bool {
-    core.region.isEstablished && acl.replication.failingSince.map { now - $0 >= .seconds(20) } == true
+    if ACLService.hasLostAuthoritativeRegion(core) { return true }
+    return core.region.isEstablished && acl.replication.failingSince.map { now - $0 >= .seconds(20) } == true
   }
 
   /// When `acl.replication_token` was made and when it ends, by the copy of it that has been replicated; nil if it

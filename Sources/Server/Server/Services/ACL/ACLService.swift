@@ -43,7 +43,7 @@ struct ACLService: Service {
     guard let secret = core.configuration.initialManagementSecret, core.replica.state.bootstrapIndex == 0 else {
       return
     }
-    guard core.replica.state.access.tokens.count == 0 else {
+    if Self.hasLostAuthoritativeRegion(core) {
       return effects.log.log(
         .error, "nomad.acl",
         "ACLs are not replicated: this region's tokens are copies, but this server has no authoritative_region; run "
@@ -59,6 +59,13 @@ struct ACLService: Service {
       core.proposeOwn(MessageType.oneTimeTokenUpsert.entry(link), &effects)
     }
     core.noteChange(to: [.accessRules])
+  }
+
+  /// Whether this server takes its region for the authoritative one, although the region has tokens that no bootstrap
+  /// of its own has led to.
+  static func hasLostAuthoritativeRegion(_ core: borrowing ServerCore) -> Bool {
+    core.configuration.acl.isEnabled && core.configuration.initialManagementSecret != nil && ACLAuthority.isHere(core)
+      && core.replica.state.bootstrapIndex == 0 && core.replica.state.access.tokens.count > 0
   }
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
@@ -127,7 +134,8 @@ struct ACLService: Service {
   mutating func bootstrap(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     if core.defers(request, until: [.accessRules], &effects) { return }
     let last = core.replica.state.bootstrapIndex
-    if last > 0 {
+    // A further region whose first one is gone for good becomes authoritative in the same way.
+    if last > 0 || Self.hasLostAuthoritativeRegion(core) {
       guard let file = try lookups.answer(to: .bootstrapReset, within: .zero, for: request, &core) else { return }
       let text = String(decoding: try file.mapError { RequestError.refused($0.text) }.get(), as: UTF8.self)
       guard let index = text.split(whereSeparator: \.isWhitespace).first.flatMap({ UInt64($0) }) else {

@@ -16,6 +16,8 @@ struct BackupSeries: Sendable {
     var manifest: ClusterBackup.Manifest
     /// The operator's command has succeeded for it.
     var isCopied = false
+    /// It holds another CA than the server has now.
+    var hasFormerAuthority = false
   }
 
   let cluster: String
@@ -58,8 +60,11 @@ struct BackupSeries: Sendable {
         continue
       }
       do {
-        let manifest = try ClusterBackup(reading: content).manifest
-        return (Member(name: name, manifest: manifest, isCopied: names.contains(receipt(for: name))), damaged)
+        let backup = try ClusterBackup(reading: content)
+        var member = Member(name: name, manifest: backup.manifest, isCopied: names.contains(receipt(for: name)))
+        // A key that cannot be read is reported by the backup that this brings about.
+        member.hasFormerAuthority = backup.authority != (try? store.authority())
+        return (member, damaged)
       } catch {
         try store.rename(name, to: name + ".damaged")
         damaged.append("\(store.path(of: name)).damaged: \(error)")

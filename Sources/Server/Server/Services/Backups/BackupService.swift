@@ -40,6 +40,8 @@ struct BackupService: Service {
   /// Why a backup that is due has not begun. That is normal for a moment, so it only explains one that is old.
   private(set) var obstacle: String?
   private var failuresInARow = 0
+  /// The CA has been replaced since the last backup began.
+  private var isAuthorityReplaced = false
   /// Operators whose backup has yet to begin, and those who wait for the one that is under way.
   private var waiting: [(caller: CallerID, until: Instant)] = []
   private var served: [(caller: CallerID, until: Instant)] = []
@@ -93,16 +95,22 @@ struct BackupService: Service {
     if case .resting = stage { stage = .resting(until: core.now.instant) }
   }
 
+  /// A cluster that is rebuilt from a backup has that backup's CA, which may be the one that was stolen.
+  mutating func authorityReplaced(_ core: borrowing ServerCore) {
+    isAuthorityReplaced = true
+    if case .resting = stage { stage = .resting(until: core.now.instant) }
+  }
+
   private mutating func begin(_ core: inout ServerCore, _ effects: inout Effects) {
     guard let series, series.cluster == Self.cluster(core) else { return findNewest(&core, &effects) }
-    if !waiting.isEmpty || core.isDue(backupDue) { return askLeader(&core, &effects) }
+    if !waiting.isEmpty || isAuthorityReplaced || core.isDue(backupDue) { return askLeader(&core, &effects) }
     if needsCopy(core), core.isDue(copyDue) { return copyElsewhere(&core) }
     rest(core)
   }
 
   private mutating func rest(_ core: borrowing ServerCore) {
     let next = needsCopy(core) ? min(backupDue, copyDue) : backupDue
-    stage = .resting(until: waiting.isEmpty ? next : core.now.instant)
+    stage = .resting(until: waiting.isEmpty && !isAuthorityReplaced ? next : core.now.instant)
     peers.announceChange(at: core.now.instant)
   }
 
@@ -157,6 +165,7 @@ struct BackupService: Service {
       // One of the two clocks was wrong if the backup is from the future, so nobody knows how old it is.
       if age < .zero { return }
       note(member, takenAt: now - age, core)
+      if member.hasFormerAuthority { backupDue = min(backupDue, now + Self.firstDelay) }
     }
   }
 
@@ -253,6 +262,7 @@ struct BackupService: Service {
     guard let series, !core.replica.isDoubted, let position = core.region.raft.metadata(at: core.replica.appliedIndex)
     else { return postpone("this server waits for the leader's state", &core, &effects) }
     obstacle = nil
+    isAuthorityReplaced = false
     let began = core.now.instant
     guard core.replica.state.canSnapshot else {
       let text = "the state holds work that this server does not model; save snapshots from a Nomad server"
