@@ -180,6 +180,12 @@ let package = Package(
   ]
 )
 
+// No request passes through these modules, so a release optimises them for size, which is also quicker to build.
+let coldModules = ["Configuration", "Flags", "Joining", "Templates", "nomad"]
+for target in package.targets where coldModules.contains(target.name) {
+  target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
+}
+
 // `NOMADD_SUITES=Raft,Server` builds only those folders of Tests. A filter alone would still compile all of them.
 if let suites = Context.environment["NOMADD_SUITES"]?.split(separator: ",").map({ "\($0)Tests" }) {
   package.targets.removeAll { $0.type == .test && !suites.contains($0.name) }
