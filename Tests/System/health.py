@@ -6,6 +6,7 @@ import pathlib
 import re
 import socket
 import struct
+import subprocess
 import time
 
 from harness import eventually, expect, expect_in, sandbox, wait
@@ -79,6 +80,35 @@ def usual(server):
     checks(server, "usual", "", 1)
 
 
+def restart(server):
+    """A restart never lists an instance that does not answer, and ends at one that does not come back"""
+    slow = f"test -e {sandbox.HOME}/broken && exit 1; sleep 3; {SERVES}"
+    group = 'shutdown_delay = "3s"\nrestart {\n attempts = 0\n mode = "fail"\n}\n'
+    group += "reschedule {\n attempts = 0\n unlimited = false\n}\n"
+    run(server, job_file("shop", slow, count=2, group=group + CHECKED % ("shop", 'provider = "nomad"')))
+    wait("the deployment", lambda: (server.ask("job/shop/deployment") or {}).get("Status") == "successful")
+
+    def command():
+        words = [os.path.dirname(server.program[0]) + "/nomad", "job", "restart", "-yes", "shop"]
+        return subprocess.run(words, capture_output=True, text=True, timeout=300)
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        outcome = pool.submit(command)
+        while not outcome.done():
+            listed = server.ask("service/shop")
+            expect(bool(listed), True)
+            for each in listed:
+                socket.create_connection((each["Address"], each["Port"]), 20).close()
+            time.sleep(0.05)
+    expect((outcome.result().returncode, len(server.ask("service/shop"))), (0, 2))
+    eventually(lambda: expect([each["TaskStates"]["main"]["Restarts"] for each in running(server, "shop")], [1, 1]))
+
+    pathlib.Path(sandbox.HOME, "broken").touch()
+    expect_in(command().stderr, 'the check "up"', "does not pass again")
+    eventually(lambda: expect([each["TaskStates"]["main"]["Restarts"] for each in running(server, "shop")], [1]))
+    server.ask("job/shop", method="DELETE")
+
+
 def hung_run(server):
     """A run that blocks the next is named, until it is stopped"""
     top = 'type = "batch"\nperiodic {\n crons = ["*/3 * * * * * *"]\n prohibit_overlap = true\n}'
@@ -130,7 +160,7 @@ def stopped_engine(server):
     wait("its removal", lambda: not server.engine.containers(), 60)
 
 
-PARTS = {part.__name__: part for part in (native, usual, hung_run, variable, full_disk, stopped_engine)}
+PARTS = {part.__name__: part for part in (native, usual, restart, hung_run, variable, full_disk, stopped_engine)}
 
 
 def main():

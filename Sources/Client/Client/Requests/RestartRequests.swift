@@ -10,8 +10,11 @@ struct PendingRestart: Sendable {
   let since: Instant
   /// The tasks that it stops, by position, with their restart counts before.
   let runs: [(index: Int, restarts: UInt64)]
+  let probation: RestartProbation
   /// Set once they have exited.
   var answerBy: Instant?
+  /// Set while it waits for a check.
+  var failsAt: Instant?
 
   /// Nomad answers when the tasks have exited. Waiting this long at most for them and their services to be back keeps
   /// the next allocation from leaving the catalogue before this one has returned.
@@ -27,7 +30,7 @@ struct RestartRequests: Sendable {
   /// How long they took.
   private(set) var times = Series()
 
-  var deadline: Instant? { pending.reduce(nil) { earliest($0, $1.answerBy) } }
+  var deadline: Instant? { pending.reduce(nil) { earliest($0, $1.answerBy ?? $1.failsAt) } }
 
   mutating func abandon(_ request: RequestID) { pending.removeAll { $0.request == request } }
 
@@ -50,7 +53,9 @@ struct RestartRequests: Sendable {
     else { throw FileFailure(429, "too many requests are waiting for a restart; try again when it has finished") }
     var directives: [TaskDirective] = []
     let moment = core.clock
+    let probation = RestartProbation(of: machine.services, stopping: machine.stoppingTimeMax, at: core.now)
     core.allocations.change(machine.id) { machine in
+      machine.services.restartProbation = probation
       if task.isEmpty, request.isAllTasks || !running.isEmpty { machine.isRestartingAll = true }
       guard !request.isAllTasks else { return machine.isStartingOver = true }
       let reason = "User requested \(task.isEmpty ? "running tasks" : "task") to restart"
@@ -61,7 +66,7 @@ struct RestartRequests: Sendable {
     pending.append(
       PendingRestart(
         request: id, allocation: machine.id, since: core.now,
-        runs: running.map { ($0, machine.tasks[$0].state.restarts) }))
+        runs: running.map { ($0, machine.tasks[$0].state.restarts) }, probation: probation))
     return directives
   }
 
@@ -73,9 +78,19 @@ struct RestartRequests: Sendable {
     let (waiting, registering) = (pending, registering())
     pending = []
     for var restart in waiting {
-      if let machine = core.allocations.machines[restart.allocation], !machine.hasEnded,
-        !core.configuration.answersRestartsEarly
-      {
+      let machine = core.configuration.answersRestartsEarly ? nil : core.allocations.machines[restart.allocation]
+      if let machine, let check = restart.probation.awaitedChecks(in: machine.services).first {
+        if machine.hasEnded || core.now >= restart.probation.endsAt {
+          core.answer(restart.request, .error(machine.restartFailure(awaiting: check)), &effects)
+        } else {
+          restart.answerBy = nil
+          restart.failsAt = restart.probation.endsAt
+          pending.append(restart)
+        }
+        continue
+      }
+      restart.failsAt = nil
+      if let machine, !machine.hasEnded {
         let runs = restart.runs.filter { machine.tasks.indices.contains($0.index) && !machine.tasks[$0.index].isDead }
         if !machine.isStartingOver, runs.allSatisfy({ machine.tasks[$0.index].state.restarts != $0.restarts }) {
           restart.answerBy = restart.answerBy ?? core.now + PendingRestart.grace

@@ -18,6 +18,8 @@ struct AllocationServices: Sendable {
   var consul = AllocationConsul()
   /// During an update, other allocations serve while this one starts, so it must get no traffic until it is ready.
   var isOnProbation = true
+  /// Set by a restart that a user has asked for.
+  var restartProbation: RestartProbation?
   /// How many more checks of its job may run on this node. Each holds a descriptor or a process.
   var checkRoom = Int.max
 
@@ -32,7 +34,7 @@ struct AllocationServices: Sendable {
 
   /// What belongs in the catalogue now.
   var listed: [OfferedService] {
-    let offered = offered.filter { !isWithdrawn($0) }
+    let offered = offered.filter { !isWithdrawn($0) && !$0.checks.contains { isAwaitedAfterRestart($0.id) } }
     guard isOnProbation else { return offered }
     let awaited = Set(checks.lazy.filter { $0.check.countsForHealth && !$0.hasPassed }.map(\.check.id))
     return offered.filter { !$0.checks.contains { awaited.contains($0.id) } }
@@ -121,6 +123,7 @@ extension AllocationMachine {
     if !isSuccessor || allocation.deploymentID == nil || allocation.health?.isHealthy == true {
       services.isOnProbation = false
     }
+    if let probation = services.restartProbation, now >= probation.endsAt { services.restartProbation = nil }
     let offered = services.defined.filter { isOffering($0.owner.task) }
     let isJudgedByConsul = services.consul.isUsed && offered.contains { $0.consul != nil }
     if offered != services.offered || services.checks.contains(where: { $0.isJudgedByConsul != isJudgedByConsul }) {
@@ -135,7 +138,8 @@ extension AllocationMachine {
           continue
         }
         services.nextNumber += 1
-        let isUrgent = (services.isOnProbation && check.restartLimit == 0) || check.request.kind == .script
+        let isAwaited = services.isOnProbation || services.restartProbation?.checks.contains(check.id) == true
+        let isUrgent = (isAwaited && check.restartLimit == 0) || check.request.kind == .script
         let delay = isUrgent ? AllocationServices.probationInterval : check.interval / 2
         var run = CheckRun(
           check: check, number: services.nextNumber, isJudgedByConsul: isJudgedByConsul, graceEndsAt: now + check.grace)
@@ -193,7 +197,8 @@ extension AllocationMachine {
     let isFailure = outcome.problem != nil && (run.check.restartsOnWarnings || !outcome.isWarning)
     run.count(isFailure: isFailure, at: now.instant)
     // Running more often would reach the `check_restart` limit sooner.
-    let isUrgent = services.isOnProbation && !run.hasPassed && run.check.restartLimit == 0 && health != nil
+    let isAwaited = services.isOnProbation && health != nil || services.isAwaitedAfterRestart(run.check.id)
+    let isUrgent = isAwaited && !run.hasPassed && run.check.restartLimit == 0
     run.nextAt = now.instant + (isUrgent ? AllocationServices.probationInterval : run.check.interval)
     services.checks[index] = run
     recordResult(of: run, at: now)

@@ -56,7 +56,7 @@ export const startJob = job => ({
 export const restartJob = job => ({
   label: 'Restart', title: `Restart ${job.ID}`, done: `${job.ID} is restarting.`, values: {batch: 1},
   needs: capability(job, 'alloc-lifecycle'),
-  effect: () => 'Its instances restart in place and in turn, each when the one before runs again. Keep this tab open.',
+  effect: () => 'Its instances restart in place and in turn, each when the one before is healthy. Keep this tab open.',
   fields: values => field('Instances at a time', values, 'batch', {type: 'number', min: 1, max: 100, required: true}),
   command: ({batch}) => nomad(job, 'job restart', batch > 1 && `-batch-size=${batch}`, operand(job.ID)),
   run: ({batch}) => restartInTurn(job, Number(batch)),
