@@ -24,6 +24,7 @@ import Testing
   private static let changes = [
     "POST /v1/agent/join?address=10.0.0.9", "POST /v1/agent/force-leave?node=a", "POST /v1/agent/reload",
     "POST /v1/agent/leave?force=true", "PUT /v1/operator/snapshot x", "POST /v1/system/gc",
+    "POST /v1/agent/test-alert",
     "DELETE /v1/operator/raft/peer?id=a", #"POST /v1/node/a/eligibility {"Eligibility":"ineligible"}"#,
   ]
 

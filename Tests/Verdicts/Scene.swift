@@ -99,13 +99,19 @@ struct Scene {
   }
 
   func overview(for rights: Rights = .management) -> Overview {
+    survey(for: rights).finish(cluster) { id in allocations.first { $0.id == id } }
+  }
+
+  var healthReport: HealthReport { survey(for: .management).healthReport(cluster, backups: []) }
+
+  private func survey(for rights: Rights) -> Survey {
     var survey = Survey(rights: rights, at: Self.now)
     for node in nodes { survey.add(NodeOutline(node)) }
     for job in jobs { survey.add(JobOutline(job, versions: versions, zones: TimeZones { _ in nil }, at: Self.now)) }
     for deployment in deployments { survey.add(deployment) }
     for evaluation in evaluations { survey.add(evaluation) }
     for allocation in allocations { survey.add(allocation) }
-    return survey.finish(cluster) { id in allocations.first { $0.id == id } }
+    return survey
   }
 
   /// Each verdict as `severity subject: summary cause`.

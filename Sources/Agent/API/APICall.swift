@@ -28,6 +28,8 @@ public enum APICall: Hashable, Sendable {
   case leave(isForced: Bool)
   /// Re-read the configuration files, like SIGHUP; `.done`.
   case reload
+  /// nomadd only: send a test to the receiver of this server's notifications; `.json`, or why it has not arrived.
+  case testAlert
   /// The client's server list; `.servers`.
   case servers
   /// Ping the addresses (default port 4647) and keep those that answer; `.done`, or a failure with status 400.

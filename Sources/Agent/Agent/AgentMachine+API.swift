@@ -139,6 +139,15 @@ extension AgentMachine {
       respond(id, context, .done)
       leave(at: now)
     case .reload: events.append(.reload(expect(id, context)))
+    case .testAlert:
+      guard let send = readServer({ $0.alertTest }) ?? nil else {
+        let text =
+          settings.api.isServer
+          ? "this server sends no notifications; set webhook or command in server.alerts, and restart it"
+          : "only servers send notifications, and this agent is none; name one with -address"
+        return respond(id, context, .failure(APIFailure(text, status: 400)))
+      }
+      events.append(.work(.testAlert(expect(id, context), server: settings.api.name, send)))
     case .servers:
       respond(id, context, .servers((client?.status.servers ?? []).map(\.description).sorted()))
     case .setServers(let texts): events.append(.resolve(.setServers(expect(id, context), texts)))

@@ -23,6 +23,8 @@ public indirect enum LongWork: Sendable {
   case events(EventWork)
   /// Writes out metrics, of which a server has several for each job.
   case metrics(LocalCallID, @Sendable () -> APIAnswer)
+  /// Sends a test notification.
+  case testAlert(LocalCallID, server: String, @Sendable () -> Result<String, RPCErrorMessage>)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
   case library(LibraryFile, LibraryFile.Reader)
   case dashboard(DashboardWork)
@@ -51,9 +53,17 @@ public indirect enum LongWork: Sendable {
     case .compress(let response, let id): .rendered(id, response.compressed, replyBytes: response.body.count)
     case .events(let work): .events(work.carryOut(json: EventLine.json))
     case .metrics(let call, let write): .answered(call, write())
+    case .testAlert(let call, let server, let send): .answered(call, Self.answer(toTest: send(), from: server))
     case .parse(let call, let file, let seed): .answered(call, Self.parse(file, seed: seed))
     case .library(let library, let reader): .library(library, library.read(with: reader))
     case .dashboard(let work): .dashboard(work.carryOut())
+    }
+  }
+
+  private static func answer(toTest result: Result<String, RPCErrorMessage>, from server: String) -> APIAnswer {
+    switch result {
+    case .success(let outcome): .json(["Server": .string(server), "Outcome": .string(outcome)])
+    case .failure(let error): .failure(APIFailure("on \(server), \(error.text)", status: 502))
     }
   }
 

@@ -143,6 +143,7 @@ extension AgentConfiguration {
         "job_default_priority must be between 1 and \(server.admission.priorityMax); lower it, or raise "
           + "job_max_priority", "server.job_default_priority")
     }
+    try server.alerts.check(settings)
     serverJoin = try JoinSettings(server: settings, serfPort: bind.serf.port)
     settings.warnAboutPorts(of: serverJoin.endpoints.filter { $0.port != bind.serf.port }, wanted: .gossip)
     server.region.join.hasEntries = !serverJoin.retry.isEmpty || !serverJoin.start.isEmpty

@@ -58,7 +58,7 @@ struct NodeTally {
   }
 
   /// The verdicts on all nodes of a region, which are sorted by name.
-  static func verdicts(on nodes: [NodeTally]) -> [Verdict] {
+  static func verdicts(on nodes: [NodeTally], merging: Bool = true) -> [Verdict] {
     guard !nodes.isEmpty else {
       var verdict = Verdict(.noNodes, .warning, "Cluster", "There is no node yet, so no job can run.")
       verdict.remedy =
@@ -77,7 +77,7 @@ struct NodeTally {
     ]
     return kinds.flatMap { kind, predicate in
       let alike = all.filter { $0.kind == kind }
-      guard alike.count > maximumAlike else { return alike }
+      guard merging, alike.count > maximumAlike else { return alike }
       let severity = alike.map(\.severity).min { $0.rank < $1.rank } ?? .warning
       var verdict = Verdict(kind, severity, "Nodes", "\(alike.count) of \(nodes.count) nodes \(predicate).")
       (verdict.cause, verdict.since) = ("They are \(listed(alike.map(\.subject))).", alike.map(\.since).min() ?? 0)

@@ -40,7 +40,7 @@ extension Overview {
     if verdicts.count > Self.maximumVerdicts { verdicts.removeLast() }
   }
 
-  private static func verdict(on backups: [Backup]) -> Verdict? {
+  static func verdict(on backups: [Backup]) -> Verdict? {
     let failing = backups.filter { !$0.failure.isEmpty }
     let old = backups.filter(\.isOld)
     guard let first = failing.first ?? old.first else { return nil }

@@ -97,16 +97,9 @@ public struct Survey {
   public func finish(
     _ cluster: Overview.Cluster, withNodes: Bool = true, allocation: @escaping (AllocationID) -> Allocation?
   ) -> Overview {
-    let all = jobs.values.sorted { $0.job.key < $1.job.key }
-    let top = all.filter { tally in
-      guard let parent = jobs[JobKey(namespace: tally.job.key.namespace, id: tally.job.parentID)],
-        parent.job.isParent, !tally.job.isParent
-      else { return true }
-      parent.children.append(tally)
-      return false
-    }
+    let (all, top) = linkChildren()
     let directory = NodeDirectory(nodes, positions: nodePositions)
-    let nodes = nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) }
+    let nodes = nodesByName
     func isReadable(_ tally: JobTally) -> Bool { rights.allows(.readJob, in: tally.job.key.namespace) }
 
     var verdicts = top.filter(isReadable).flatMap { JobVerdicts(tally: $0, nodes: directory, now: now).all }
@@ -132,5 +125,31 @@ public struct Survey {
       .entries(jobs: all.filter(isReadable), nodes: nodes)
     overview.set(cluster)
     return overview
+  }
+
+  /// Instead of `finish`, for a survey with management rights.
+  public func healthReport(_ cluster: Overview.Cluster, backups: [Overview.Backup]) -> HealthReport {
+    let top = linkChildren().top
+    let directory = NodeDirectory(nodes, positions: nodePositions)
+    var verdicts = [cluster.verdict, Overview.verdict(on: backups)].compactMap { $0 }
+    verdicts += Expiry.verdicts(on: expiries, at: now)
+    verdicts += NodeTally.verdicts(on: nodesByName, merging: false)
+    verdicts += top.flatMap { JobVerdicts(tally: $0, nodes: directory, now: now).all }
+    return HealthReport(verdicts, jobs: top)
+  }
+
+  private var nodesByName: [NodeTally] { nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) } }
+
+  /// Hands each run to its parent. Returns all jobs by key, and those among them that are no runs.
+  private func linkChildren() -> (all: [JobTally], top: [JobTally]) {
+    let all = jobs.values.sorted { $0.job.key < $1.job.key }
+    let top = all.filter { tally in
+      guard let parent = jobs[JobKey(namespace: tally.job.key.namespace, id: tally.job.parentID)],
+        parent.job.isParent, !tally.job.isParent
+      else { return true }
+      parent.children.append(tally)
+      return false
+    }
+    return (all, top)
   }
 }

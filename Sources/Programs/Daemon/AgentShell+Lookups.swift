@@ -26,8 +26,8 @@ extension AgentShell {
     guard url.utf8.allSatisfy({ $0 >= 0x20 }) else {
       return .failure(RPCErrorMessage("the URL has a control character"))
     }
-    let escaped = url.utf8.flatMap { "\"\\".utf8.contains($0) ? [UInt8(ascii: "\\"), $0] : [$0] }
-    let request = Array("url = \"".utf8) + escaped + Array("\"\n".utf8)
+    var request = CurlOptions()
+    request.add("url", url)
     let file: MemoryFile
     do { file = try MemoryFile(Array(authorities.utf8)) } catch { return .failure(RPCErrorMessage("\(error)")) }
     defer { withExtendedLifetime(file) {} }
@@ -37,7 +37,7 @@ extension AgentShell {
     ]
     // Only these count, and so the system's directory is replaced by one without certificates.
     if !authorities.isEmpty { words += ["--cacert", file.path, "--capath", "/dev/null"] }
-    let call = ProgramCall(words, input: request, within: .seconds(10))
+    let call = ProgramCall(words, input: request.bytes, within: .seconds(10))
     return call.isSuccess ? .success(call.output) : .failure(RPCErrorMessage(String(call.errors.prefix { $0 != "\n" })))
   }
 }

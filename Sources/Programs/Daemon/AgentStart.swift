@@ -115,6 +115,8 @@ struct AgentStart {
     configuration.server.rpc.tls?.acceptsJoiners = membership.acceptsJoiners
     let backups = BackupDirectory(configuration, hasAuthority: membership.acceptsJoiners)
     configuration.server.backupStore = backups
+    let alerts = AlertSender(configuration.server.alerts)
+    configuration.server.alertReceiver = alerts
     let certificates = try AgentCertificates(configuration, at: loop.wall)
     network.tls = certificates?.context
     try listen(network, resolved)
@@ -171,6 +173,7 @@ struct AgentStart {
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
     backups?.close()
+    alerts?.close()
     watch?.cancel()
     waiting.cancel()
     _ = loop.run(shell, within: Self.lastAnswersWithin) { network.closingCount == 0 && !shell.hasUnsentBytes }

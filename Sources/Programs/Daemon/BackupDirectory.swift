@@ -60,13 +60,22 @@ final class BackupDirectory: BackupStore {
     let command = settings.command(for: path(of: name))
     let call = ProgramCall(unattended: command, within: settings.commandTimeout) { isClosed.load(ordering: .relaxed) }
     if call.isSuccess { return }
-    let lastLines = call.errors.split(whereSeparator: \.isNewline).suffix(2).joined(separator: " ").suffix(200)
-    let reasons = [call.exitCode.map { "exit status \($0)" } ?? "", String(lastLines)].filter { !$0.isEmpty }
-    throw SpoolError("the command \(command[0]) has failed: \(reasons.joined(separator: ": "))")
+    throw SpoolError("the command \(command[0]) has failed: \(call.failure(hiding: []))")
   }
 
   /// The store's own remedies are those for Raft's files, such as a restart, which a backup does not need.
   private func explained<Value>(_ body: () throws -> Value) throws -> Value {
     do { return try body() } catch let error as DurableError { throw SpoolError(error.cause) }
+  }
+}
+
+extension ProgramCall {
+  /// Why an operator's command has failed: its exit status, and the end of what it has printed. That is without
+  /// these arguments, unless they are too short for a secret.
+  func failure(hiding arguments: ArraySlice<String>) -> String {
+    let printed = arguments.filter { $0.count > 5 }.reduce(errors) { $0.replacing($1, with: "<argument>") }
+    let lastLines = printed.split(whereSeparator: \.isNewline).suffix(2).joined(separator: " ").suffix(200)
+    return [exitCode.map { "exit status \($0)" } ?? "", String(lastLines)].filter { !$0.isEmpty }
+      .joined(separator: ": ")
   }
 }

@@ -28,6 +28,10 @@ public struct ServerConfiguration: Sendable {
   public var backup = BackupSettings()
   /// Where they are kept. Nil: it takes none.
   public var backupStore: (any BackupStore)?
+  /// Who is notified of problems, and when.
+  public var alerts = AlertSettings()
+  /// Delivers the notifications. Nil: this server sends none.
+  public var alertReceiver: (any AlertReceiver)?
   /// How often servers compare their states, if anything has changed.
   public var stateCheckInterval = Interval.minutes(5)
 

@@ -14,9 +14,14 @@ extension ServerMachine {
     let isLeader = core.region.raft.role == .leader
     reportActivity(isLeader: isLeader, into: &metrics)
     backups.measure(core, into: &metrics)
+    alerts.measure(core, into: &metrics)
     if isLeader { locks.report(core.replica.state, into: &metrics) }
     let work = WorkMetrics(state: state, planning: core.activity.planning.map { ($0.id, $0.type) }, now: core.now.wall)
-    return { work.report(isLeader: isLeader, withDispatchedJobs: withDispatchedJobs, into: &$0) }
+    let health = HealthSurvey(core)
+    return {
+      work.report(isLeader: isLeader, withDispatchedJobs: withDispatchedJobs, into: &$0)
+      health?.measure(into: &$0)
+    }
   }
 
   /// `now` is only evaluated if a timed call was answered.

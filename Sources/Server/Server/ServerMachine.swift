@@ -31,6 +31,7 @@ public struct ServerMachine: ~Copyable {
   var acl = ACLService()
   var volumes = VolumeService()
   var backups = BackupService()
+  var alerts = AlertService()
   var backlog = Backlog()
   /// Reused for the events of each turn.
   private var batch = RPCEventBatch()

@@ -111,12 +111,17 @@ public struct ProgramCall: Sendable {
 
   /// A longer run of a program that may print any amount. `output` stays empty, and `errors` has the end of both its
   /// streams. It is killed with all that it has started after `limit`, or as soon as `isCancelled` returns true.
-  public init(unattended command: [String], within limit: Interval, isCancelled: () -> Bool) {
+  public init(
+    unattended command: [String], input: [UInt8] = [], environment: [String] = [], within limit: Interval,
+    isCancelled: () -> Bool
+  ) {
+    let source = unsafe csystem_memory_file(input, input.count)
     let file = unsafe csystem_memory_file([UInt8](), 0)
-    defer { if file >= 0 { close(file) } }
+    defer { for each in [source, file] where each >= 0 { close(each) } }
     do throws(LoopError) {
-      if file < 0 { throw LoopError(file, "cannot create a file in memory") }
-      let child = try Subprocess(command, output: file, errors: file, isDetached: true)
+      if min(source, file) < 0 { throw LoopError(min(source, file), "cannot create a file in memory") }
+      let child = try Subprocess(
+        command, environment: environment, input: source, output: file, errors: file, isDetached: true)
       let end = Loop.monotonicNow() + limit
       while exitCode == nil, Loop.monotonicNow() < end, !isCancelled() {
         // The child shares the file's position.

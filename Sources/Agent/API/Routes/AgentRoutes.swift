@@ -24,6 +24,9 @@ extension APIRequest {
     Route(
       .write, "/v1/agent/detach", .agent(.agentWrite, detach), "Detaches this region from another one (nomadd only).",
       on: .server),
+    Route(
+      .write, "/v1/agent/test-alert", .agent(.agentWrite, testAlert),
+      "Makes a server send a test notification, and answers with the outcome (nomadd only)."),
     Route(.get, "/v1/agent/servers", .agent(.agentRead, servers), "Lists the servers of a client.", on: .client),
     Route(.write, "/v1/agent/servers", .agent(.agentWrite, setServers), "Replaces that list.", on: .client),
     Route(
@@ -50,6 +53,7 @@ extension Permission {
 extension APIRequest {
   private func agentSelf() throws(APIFailure) -> RouteAction { .call(.agentSelf) }
   private func reload() throws(APIFailure) -> RouteAction { .call(.reload) }
+  private func testAlert() throws(APIFailure) -> RouteAction { .call(.testAlert) }
   private func bootstrap() throws(APIFailure) -> RouteAction { .call(.bootstrap) }
   private func servers() throws(APIFailure) -> RouteAction { .call(.servers) }
   private func members() throws(APIFailure) -> RouteAction { try read(.whole(MemberList.shape, .none)) }

@@ -124,6 +124,7 @@ extension SettingBlock {
   private static let serverBlocks: [Setting] = [
     Setting("server_join", join(\.serverJoin), "Other servers, at their gossip ports."),
     Setting("backup", backup, "The backups that this server keeps."),
+    Setting("alerts", alerts, "Notifications when a problem begins and ends. Give every server the same."),
     Setting("client_introduction", introduction, "Which new clients may register."),
     Setting("default_scheduler_config", scheduler, "Initial values, which the first leader of a region writes."),
     Setting("search", search, "Fuzzy search."),
@@ -203,7 +204,7 @@ extension SettingBlock {
 }
 
 extension SettingType where Value == Interval {
-  fileprivate var atLeastOneSecond: Self {
+  var atLeastOneSecond: Self {
     checked { $0 >= .seconds(1) ? nil : "{key} must be at least 1s; raise it, or remove it" }.atMost(.hours(8760))
   }
 }

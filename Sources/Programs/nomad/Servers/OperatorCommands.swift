@@ -62,7 +62,7 @@ enum OperatorCommands {
         help:
           "Shows what one server knows about the quorum. Works without a leader.\nNot in HashiCorp's nomad command.",
         options: [.init("json", help: "Print the report as JSON.")], run: quorum),
-      RestartCheck.make(), RegionsCommand.make(), BackupCommand.make(),
+      RestartCheck.make(), RegionsCommand.make(), BackupCommand.make(), AlertCommand.make(),
       Subcommand(
         words: ["operator", "api"], synopsis: "Query the HTTP API of an agent", usage: "[options] <path>",
         help: "Sends one request and prints the response body. Standard input, unless it is a terminal,\n"

@@ -1,5 +1,6 @@
 import ACL
 import Base
+import JobRules
 import Region
 import State
 import Verdicts
@@ -47,18 +48,23 @@ enum OverviewReads {
     }
     // Whoever may see nothing costs nothing.
     if !isForeign, !grants.node.isEmpty || rights.allows(anyOf: [.listJobs, .readJob], in: "*") {
-      let zones = query.configuration.timeZones
-      state.forEachNode { survey.add(NodeOutline($0)) }
-      state.forEachJob { survey.add(JobOutline($0, versions: state.versions(of: $0.key), zones: zones, at: query.now)) }
-      state.forEachDeployment { survey.add($0) }
-      state.forEachEvaluation { survey.add($0) }
-      state.forEachAllocation { survey.add($0) }
-      for service in state.services { survey.add(service) }
-      for claim in state.volumeClaims { survey.add(claim) }
+      survey.addRecords(of: state, zones: query.configuration.timeZones, at: query.now)
     }
     var overview = survey.finish(grants.showsServers ? cluster : cluster.anonymous, allocation: state.allocation)
     (overview.index, overview.grants, overview.isForeign) = (state.lastIndex, grants, isForeign)
     return overview
+  }
+}
+
+extension Survey {
+  mutating func addRecords(of state: StateStore, zones: TimeZones, at now: WallTime) {
+    state.forEachNode { add(NodeOutline($0)) }
+    state.forEachJob { add(JobOutline($0, versions: state.versions(of: $0.key), zones: zones, at: now)) }
+    state.forEachDeployment { add($0) }
+    state.forEachEvaluation { add($0) }
+    state.forEachAllocation { add($0) }
+    for service in state.services { add(service) }
+    for claim in state.volumeClaims { add(claim) }
   }
 }
 

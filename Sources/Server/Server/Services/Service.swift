@@ -54,6 +54,7 @@ extension ServerMachine {
     operators.handle(event, &core, &effects)
     evaluations.handle(event, &core, &effects)
     backups.handle(event, &core, &effects)
+    alerts.handle(event, &core, &effects)
   }
 
   var deadlineOfServices: Instant? {
@@ -67,6 +68,7 @@ extension ServerMachine {
     first = earliest(first, operators.deadline(core))
     first = earliest(first, evaluations.deadline(core))
     first = earliest(first, backups.deadline(core))
+    first = earliest(first, alerts.deadline(core))
     return first
   }
 }

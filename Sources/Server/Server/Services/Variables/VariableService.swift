@@ -25,6 +25,7 @@ struct VariableService {
   static func read(_ query: StateQuery) throws -> Reading {
     let key = ScopedName(try query.field(.path), in: query.namespace)
     try query.caller.require(.read, onVariable: key)
+    if key == AlertService.variable { try query.caller.require(.management) }
     return query.reading(query.state.variable(key)?.indexes, in: .variables) {
       EncodedFields("Data", try query.state.decrypted(key).map(Self(query: query).withoutLock))
     }

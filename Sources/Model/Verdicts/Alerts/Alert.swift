@@ -1,0 +1,90 @@
+import JSON
+
+/// A problem as a receiver of notifications gets it.
+public struct Alert: Hashable, Sendable {
+  /// Whether the problem has begun or ended. The words are those of Prometheus' Alertmanager.
+  public enum Status: String, Sendable {
+    case firing, resolved, test
+  }
+
+  /// What the notification says about the problem.
+  public var status = Status.firing
+  /// That of its verdict, which stays the same for as long as the problem lasts.
+  public var key: String
+  /// How urgent the problem is, or was.
+  public var severity: Verdict.Severity
+  /// As in the verdict. The subject of a job outside the default namespace is `job@namespace`.
+  public var subject: String, summary: String, cause = "", remedy = ""
+  /// How often in a row the problem has come back soon after its end was announced.
+  var relapses = 0
+
+  /// A job's ID can be very long, and what was announced is kept in the replicated state.
+  private static let maximumSubjectBytes = 200
+
+  init(key: String, _ severity: Verdict.Severity, _ subject: String, _ summary: String) {
+    self.key = key
+    self.severity = severity
+    self.subject = subject.clipped(toBytes: Self.maximumSubjectBytes)
+    self.summary = summary.asClause
+  }
+
+  /// The alert for a verdict.
+  public init(_ verdict: Verdict) {
+    let scope = ["", "default"].contains(verdict.namespace) ? "" : "@" + verdict.namespace
+    self.init(key: verdict.key, verdict.severity, verdict.subject + scope, verdict.summary)
+    cause = verdict.cause
+    remedy = verdict.remedy
+  }
+
+  /// The alert for servers without a leader; nil if they have one, or have never had one. It keeps its key and its
+  /// severity while the reason changes.
+  public init?(outageOf cluster: Overview.Cluster) {
+    guard cluster.state == .leaderless || cluster.state == .forming && cluster.hasFormed, var verdict = cluster.verdict
+    else { return nil }
+    verdict.kind = .noLeader
+    verdict.severity = .error
+    self.init(verdict)
+  }
+
+  /// What `nomad operator test-alert` sends.
+  public static func test(from server: String) -> Alert {
+    var alert = Alert(key: "test", .notice, server, "This is a test. Notifications from this server arrive here.")
+    alert.status = .test
+    return alert
+  }
+
+  var json: JSONValue {
+    [
+      "Status": .string(status.rawValue), "Key": .string(key), "Kind": .string(String(key.prefix { $0 != "/" })),
+      "Severity": .string(severity.rawValue), "Subject": .string(subject), "Summary": .string(summary),
+      "Cause": .string(cause), "Remedy": .string(remedy),
+    ]
+  }
+
+  /// What the next leader needs in order to announce the end of the problem.
+  public var stored: JSONValue {
+    [
+      "Key": .string(key), "Severity": .string(severity.rawValue), "Subject": .string(subject),
+      "Summary": .string(summary), "Relapses": .integer(Int64(relapses)),
+    ]
+  }
+
+  /// Nil for anything but a value of `stored`.
+  public init?(stored: JSONValue) {
+    guard let key = stored["Key"]?.string, let word = stored["Severity"]?.string,
+      let severity = Verdict.Severity(rawValue: word)
+    else { return nil }
+    self.init(key: key, severity, stored["Subject"]?.string ?? "", stored["Summary"]?.string ?? "")
+    relapses = Int(clamping: stored["Relapses"]?.unsigned ?? 0)
+  }
+}
+
+extension String {
+  /// At most this many bytes of UTF-8, with an ellipsis if something is missing.
+  func clipped(toBytes limit: Int) -> String {
+    guard utf8.count > limit else { return self }
+    var end = utf8.index(startIndex, offsetBy: limit - "…".utf8.count)
+    while UTF8.isContinuation(utf8[end]) { end = utf8.index(before: end) }
+    return String(decoding: utf8[..<end], as: UTF8.self) + "…"
+  }
+}

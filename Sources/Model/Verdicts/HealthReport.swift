@@ -1,0 +1,29 @@
+import Base
+import Workload
+
+/// What notifications and metrics need of a survey. Unlike in an overview, no verdict is left out or merged with
+/// others, either of which would look like the end of its problem.
+public struct HealthReport: Sendable {
+  /// How a periodic or parameterized job is doing, by the runs that have not been collected yet.
+  public struct Runs: Sendable {
+    /// The parent job.
+    public let job: JobKey
+    /// When the newest successful run ended; nil if there is none.
+    public let lastSuccess: WallTime?
+    /// How many runs have failed since.
+    public let failures: Int
+  }
+
+  /// The worst first.
+  public let verdicts: [Verdict]
+  /// By namespace and ID, without stopped jobs.
+  public let runs: [Runs]
+
+  init(_ verdicts: [Verdict], jobs: [JobTally]) {
+    self.verdicts = (0...2).flatMap { rank in verdicts.filter { $0.severity.rank == rank } }
+    runs = jobs.filter { $0.job.isParent && !$0.job.isStopped }.map { parent in
+      let success = parent.runs.first { $0.row.state == .complete }?.recent.first?.modifyTime
+      return Runs(job: parent.job.key, lastSuccess: success, failures: parent.failedRuns.count)
+    }
+  }
+}

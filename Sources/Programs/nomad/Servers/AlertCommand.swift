@@ -1,0 +1,28 @@
+import Flags
+import HTTP
+
+/// `nomad operator test-alert`.
+enum AlertCommand {
+  static func make() -> Subcommand {
+    Subcommand(
+      words: ["operator", "test-alert"], synopsis: "Make a server send a test notification", usage: "[options]",
+      help: """
+        Makes the server that is asked send a test to the webhook or the command in its
+        block server.alerts, and waits for the outcome. Fails unless the receiver takes it.
+        Any server may have to send notifications, so try each, with -address.
+        Not in HashiCorp's nomad command.
+        """, options: [], run: run)
+  }
+
+  private static func run(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard let client = call.client() else { return 1 }
+    do throws(ClientError) {
+      let reply = try client.json(client.put("/v1/agent/test-alert"))
+      call.console.print("Test sent from \(reply.text("Server")): \(reply.text("Outcome"))".withoutControls())
+      return 0
+    } catch {
+      return call.fail("Error sending a test: \(error.text)")
+    }
+  }
+}

@@ -1,0 +1,174 @@
+import Base
+import JSON
+import Metrics
+import Region
+import State
+import Verdicts
+import Wire
+import Workload
+
+/// Notifies the operator's receiver of problems (docs/guide/observe.md). `AlertMachine` decides what is sent and when.
+///
+/// The leader announces the region's problems, and then records that in a variable, which Nomad's servers replicate
+/// too. So a leader that is lost between the two steps causes a repetition, and never a silence. The lack of a leader
+/// cannot be recorded anywhere, so the server that announces it also announces its end.
+struct AlertService: Service {
+  private enum Topic {
+    case region, outage
+  }
+
+  /// Nil unless this server leads.
+  private var region: AlertMachine?
+  private var outage: AlertMachine?
+  /// Counts the machines that `region` has held, so that work for an earlier one is ignored.
+  private var generation = 0
+  private var checkDue = Instant.start
+  private var isSurveying = false
+  /// The variable lacks what was last announced.
+  private var needsRecording = false
+
+  /// It names jobs of all namespaces, so only a management token may read it.
+  static let variable = ScopedName("nomadd/alerts", in: "default")
+  private static let item = "announced"
+
+  func deadline(_ core: borrowing ServerCore) -> Instant? { core.configuration.alertReceiver == nil ? nil : checkDue }
+
+  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard core.configuration.alertReceiver != nil else { return }
+    leadershipLost(&core, &effects)
+    var announced: [Alert] = []
+    do {
+      if let text = try core.replica.state.decrypted(Self.variable)?.items?[Self.item] {
+        announced = try (JSONValue(parsing: Array(text.utf8)).array ?? []).compactMap { Alert(stored: $0) }
+      }
+    } catch {
+      effects.log.log(
+        .warn, "nomad.alerts", "cannot read what was announced, so current problems are announced again",
+        ["variable": Self.variable.name, "error": RequestError(error).text])
+    }
+    region = AlertMachine(core.configuration.alerts.policy, announced: announced, at: core.now.instant)
+    core.keyOrders.wantKey(in: core.replica.state)
+  }
+
+  mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
+    region = nil
+    generation += 1
+    needsRecording = false
+  }
+
+  mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+    checkDue = core.now.instant + core.configuration.alerts.policy.checkInterval
+    checkForOutage(&core)
+    record(&core, &effects)
+    guard region != nil, !isSurveying, let survey = HealthSurvey(core) else { return }
+    isSurveying = true
+    core.offLoop("alerts") {
+      survey.report().verdicts.map { Alert($0) }
+    } then: { [generation] server, problems, _ in
+      server.alerts.surveyed(problems, generation: generation, &server.core)
+    }
+  }
+
+  private mutating func surveyed(_ problems: [Alert], generation: Int, _ core: inout ServerCore) {
+    isSurveying = false
+    guard generation == self.generation, let news = region?.handleProblems(problems, at: core.now.instant) else {
+      return
+    }
+    deliver(news, about: .region, &core)
+  }
+
+  private mutating func checkForOutage(_ core: inout ServerCore) {
+    let now = core.now.instant
+    var machine = outage ?? AlertMachine(core.configuration.alerts.policy, at: now)
+    var problem: Alert?
+    if core.region.raft.leader == nil {
+      let cluster = core.region.cluster
+      if !machine.announced.isEmpty || Self.speaks(for: cluster, core) { problem = Alert(outageOf: cluster) }
+    }
+    let news = machine.handleProblems(problem.map { [$0] } ?? [], at: now)
+    outage = machine
+    deliver(news, about: .outage, &core)
+  }
+
+  /// Of the servers that reach each other, the first by name speaks for all. Gossip alone would miss a dead one for
+  /// most of a minute.
+  private static func speaks(for cluster: Overview.Cluster, _ core: borrowing ServerCore) -> Bool {
+    let own = core.configuration.region.gossipName
+    let reachable = cluster.servers.filter(\.isReachable).map(\.address)
+    return !core.region.directory.localAlive.contains {
+      !$0.isNomad && $0.gossipName < own && reachable.contains("\($0.address)")
+    }
+  }
+
+  private func deliver(_ alerts: [Alert], about topic: Topic, _ core: inout ServerCore) {
+    guard !alerts.isEmpty, let receiver = core.configuration.alertReceiver else { return }
+    let own = core.configuration.region
+    let message = AlertMessage(alerts, region: own.name, server: own.serverName)
+    core.offLoop("alerts") {
+      receiver.deliver(message)
+    } then: { [generation] server, result, effects in
+      var succeeded = false
+      switch result {
+      case .success:
+        succeeded = true
+        effects.log.log(.info, "nomad.alerts", "sent a notification", ["title": message.title])
+      case .failure(let error):
+        effects.log.log(
+          .error, "nomad.alerts", "cannot send a notification; trying again",
+          ["title": message.title, "error": error.text])
+      }
+      server.alerts.delivered(about: topic, succeeded: succeeded, generation: generation, &server.core, &effects)
+    }
+  }
+
+  private mutating func delivered(
+    about topic: Topic, succeeded: Bool, generation: Int, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    switch topic {
+    case .outage: outage?.handleDelivery(succeeded: succeeded, at: core.now.instant)
+    case .region:
+      guard generation == self.generation else { return }
+      region?.handleDelivery(succeeded: succeeded, at: core.now.instant)
+      needsRecording = needsRecording || succeeded
+      record(&core, &effects)
+    }
+  }
+
+  /// Waits for the region's first root key, which `takeOver` has ordered.
+  private mutating func record(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard needsRecording, let announced = region?.announced, !core.replica.state.lacksRootKey else { return }
+    needsRecording = false
+    do {
+      let items: JSONValue = [Self.item: .string(JSONValue.array(announced.map(\.stored)).text())]
+      let root = try RootKey(core.replica.state.activeRootKey)
+      var variable = VariableRecord(Self.variable)
+      variable.keyID = root.id
+      variable.data = try root.encrypt(Array(items.text().utf8))
+      variable.createTime = core.now.wall
+      variable.modifyTime = core.now.wall
+      core.proposeOwn(try VariableService.entry(announced.isEmpty ? .delete : .set, of: variable, core), &effects)
+      core.noteChange(to: [.rootKeyUse(root.id)])
+    } catch {
+      effects.log.log(
+        .error, "nomad.alerts", "cannot record what was announced, so the next leader will announce it again",
+        ["error": RequestError(error).text])
+    }
+  }
+
+  func measure(_ core: borrowing ServerCore, into metrics: inout Metrics) {
+    guard core.configuration.alertReceiver != nil else { return }
+    metrics.gauge("nomad.alerts.failed_deliveries", max(region?.failures ?? 0, outage?.failures ?? 0))
+  }
+}
+
+extension ServerMachine {
+  /// A function that sends a test to this server's receiver, and blocks meanwhile; nil if there is no receiver.
+  public var alertTest: (@Sendable () -> Result<String, RPCErrorMessage>)? {
+    guard let receiver = core.configuration.alertReceiver else { return nil }
+    let own = core.configuration.region
+    let message = AlertMessage([.test(from: own.serverName)], region: own.name, server: own.serverName)
+    let hasNomad = core.region.directory.localAlive.contains(where: \.isNomad)
+    let caveat = hasNomad ? ", but no problem is announced while one of Nomad's servers leads" : ""
+    return { receiver.deliver(message).map { $0 + caveat } }
+  }
+}

@@ -1,0 +1,56 @@
+import Base
+import JSON
+import Server
+import Synchronization
+import Testing
+import Verdicts
+
+@Suite struct AlertServiceTests {
+  private final class Inbox: AlertReceiver {
+    private let messages = Mutex<[String]>([])
+    let isUp = Atomic(true)
+
+    var texts: [String] { messages.withLock { $0 } }
+
+    func deliver(_ message: AlertMessage) -> Result<String, RPCErrorMessage> {
+      guard isUp.load(ordering: .relaxed) else { return .failure(RPCErrorMessage("down")) }
+      messages.withLock { $0.append(message.text) }
+      return .success("taken")
+    }
+  }
+
+  private let record: JSONObject = ["Path": "nomadd/alerts"]
+
+  @Test func `only what the receiver has taken is recorded, and only management reads the record`() throws {
+    let inbox = Inbox()
+    inbox.isUp.store(false, ordering: .relaxed)
+    let server = try LoneServer.withACLs { $0.alertReceiver = inbox }
+    server.pass(.minutes(1))
+    #expect(try server.call(.variablesRead, record)["Data"] == .null)
+    #expect(server.metrics().contains("nomad_alerts_failed_deliveries 3\n"))
+
+    inbox.isUp.store(true, ordering: .relaxed)
+    server.pass(.minutes(5))
+    #expect(inbox.texts.count == 1 && inbox.texts.joined().hasPrefix("warning Cluster: There is no node yet"))
+    #expect(server.metrics().contains("nomad_alerts_failed_deliveries 0\n"))
+    #expect(
+      try server.call(.variablesRead, record)["Data"]?["Items"]?["announced"]?.string?.contains("no-nodes") == true)
+    let reader = try server.token(#"namespace "default" { variables { path "*" { capabilities = ["read"] } } }"#)
+    #expect(try !server.denies(.variablesRead, ["Path": "other"], as: reader))
+    #expect(try server.denies(.variablesRead, record, as: reader))
+
+    let index = server.state.lastIndex
+    server.pass(.minutes(2))
+    #expect(server.state.lastIndex == index)
+  }
+
+  @Test func `the metrics count problems, also without a receiver`() throws {
+    let server = try LoneServer()
+    #expect(server.metrics().contains(#"nomad_health_problems{severity="warning"} 1"#))
+    try server.addNode()
+    #expect(server.metrics().contains(#"nomad_health_problems{severity="warning"} 0"#))
+    try server.run(task: ["Resources": ["MemoryMB": 100_000]])
+    let series = #"nomad_health_problem{job="web",kind="unplaced",namespace="default",node_id="",severity="error"} 1"#
+    #expect(server.metrics().contains(series))
+  }
+}
