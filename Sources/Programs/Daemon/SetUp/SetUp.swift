@@ -96,6 +96,8 @@ struct SetUp {
     if given.isServer, !secure.contains("server.client_introduction.enforcement") {
       try secure.set("server.client_introduction.enforcement", "none")
     }
+    let metrics = ["telemetry.prometheus_metrics", "telemetry.publish_node_metrics"]
+    for path in metrics where !secure.contains(path) { try secure.set(path, "true") }
   }
 
   /// `init` or `join` has finished here before.
