@@ -42,8 +42,8 @@ import Workload
     server.pass(.milliseconds(100))
   }
 
-  /// The client claims to be forwarded, and to have another key.
-  private func register(over connection: ConnectionID, secret: String, former: JSONValue = []) {
+  /// The client claims to have another key and, unless it `isDirect`, to be forwarded.
+  private func register(over connection: ConnectionID, secret: String, former: JSONValue = [], isDirect: Bool = false) {
     let node: JSONValue = [
       "ID": LoneServer.nodeID, "SecretID": .string(secret), "Name": "box", "Datacenter": "dc1", "Status": "ready",
       "Attributes": ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "2.0.5"],
@@ -52,7 +52,7 @@ import Workload
     ]
     var bytes: [UInt8] = []
     (["Seq": 1, "ServiceMethod": "Node.Register"] as JSONObject).packJob(into: &bytes)
-    bytes += server.encode(["Node": node, "AuthToken": "", "Forwarded": true, "FormerSecretIDs": former])
+    bytes += server.encode(["Node": node, "AuthToken": "", "Forwarded": .bool(!isDirect), "FormerSecretIDs": former])
     send(bytes, over: connection)
   }
 
@@ -65,6 +65,11 @@ import Workload
   private func nodeIdentity() throws -> String {
     let heartbeat: JSONObject = ["NodeID": LoneServer.nodeID, "Status": "ready"]
     return try #require(server.call(.nodeUpdateStatus, heartbeat, as: secret)["SignedIdentity"]?.string)
+  }
+
+  /// Whether the server has a connection over which it would pass the node's `alloc exec` sessions.
+  private func isConnected() throws -> Bool {
+    try server.call(.statusHasNodeConnection, aboutNode)["Connected"] == true
   }
 
   @Test func `a ban closes the key's connections and takes its nodes down at once`() throws {
@@ -138,5 +143,34 @@ import Workload
     #expect(node?.status == Node.ready)
     let refusals = try [secret, identity, newSecret].map { try server.denies(.nodeGetNode, aboutNode, as: $0) }
     #expect(refusals == [true, true, false])
+  }
+
+  @Test func `who held a node's ID before a purge gets nothing of the next node with that ID`() throws {
+    register(over: stolen, secret: secret, isDirect: true)
+    let identity = try nodeIdentity()
+    #expect(try isConnected() && !server.denies(.nodeGetNode, aboutNode, as: identity))
+    _ = try server.call(.nodeDeregister, aboutNode)
+    let fresh = ConnectionID(number: stolen.number + 1)
+    connect(fresh, key: 0xBB)
+    register(over: fresh, secret: newSecret)
+    #expect(node?.secretID == newSecret)
+    #expect(try !isConnected())
+    for method in [RPCMethod.nodeGetNode, .nodeGetClientAllocations] {
+      #expect(try server.denies(method, aboutNode, as: identity), "\(method)")
+    }
+    let heartbeat: JSONObject = ["NodeID": LoneServer.nodeID, "Status": "ready", "AuthToken": .string(identity)]
+    #expect(try server.refusal(.nodeUpdateStatus, heartbeat).contains("no longer valid"))
+  }
+
+  @Test(arguments: [false, true])
+  func `a connection stays a node's only if it has shown the node's new secret`(hasShownIt: Bool) throws {
+    register(over: stolen, secret: secret, isDirect: true)
+    #expect(try isConnected())
+    let other = ConnectionID(number: stolen.number + 1)
+    connect(other, key: 0xBB)
+    register(over: hasShownIt ? stolen : other, secret: newSecret, former: [LoneServer.secret], isDirect: hasShownIt)
+    #expect(node?.secretID == newSecret)
+    register(over: stolen, secret: secret, isDirect: true)
+    #expect(try isConnected() == hasShownIt)
   }
 }

@@ -54,7 +54,10 @@ struct Authenticator {
     guard claims.expiry >= now.unixSeconds - Self.leeway else { throw .expired }
     switch claims.subject {
     case .node(let id):
-      guard state.status(ofNode: id) != nil else { throw .nodeIsGone }
+      // Any client's key can register the ID of a removed node, so the next node with this ID may be another machine.
+      guard let created = state.createIndex(ofNode: id), claims.nodeCreateIndex ?? created == created else {
+        throw .nodeIsGone
+      }
       if state.isBanned(id, signedFor: claims.clientKey) { throw .banned }
       return (.node(id, isSigned: true), .none)
     case .workload(let id, var scope):

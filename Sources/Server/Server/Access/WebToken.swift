@@ -70,8 +70,11 @@ struct IdentityClaims: Sendable {
   let isMeantForAPI: Bool
   /// The name of the key with which a node had registered when this was signed for it.
   let clientKey: String?
+  /// The `createIndex` of the node's record when this was signed for it. Nil if Nomad or an earlier nomadd has signed.
+  let nodeCreateIndex: UInt64?
 
   static let clientKeyClaim = "nomadd_client_key"
+  static let nodeCreateIndexClaim = "nomadd_node_create_index"
 
   /// The kind is recognised by the claims that are present.
   fileprivate init?(_ claims: JSONValue, keyID: String) {
@@ -89,6 +92,7 @@ struct IdentityClaims: Sendable {
     }
     self.keyID = keyID
     clientKey = claims[Self.clientKeyClaim]?.string
+    nodeCreateIndex = claims[Self.nodeCreateIndexClaim]?.integer.map { UInt64(clamping: $0) }
     let audiences = (claims["aud"]?.array ?? [claims["aud"] ?? .null]).compactMap(\.string)
     isMeantForAPI = audiences.isEmpty || audiences.contains("nomadproject.io") || text("sub").hasSuffix(":default")
     notBefore = claims["nbf"]?.integer ?? 0

@@ -13,6 +13,9 @@ struct ClientSessions: Sendable {
     var number: UInt64
     var since: WallTime
     var standing = Standing.unproven
+    /// The node's secret when the session became the node's, and at most one other that it has shown since. Empty for a
+    /// heartbeat of a node that was not known yet, which only counts without ACLs.
+    var secrets: [String]
   }
 
   enum Standing: Hashable, Sendable {
@@ -68,11 +71,28 @@ struct ClientSessions: Sendable {
     clients[session]?.standing = standing
   }
 
-  mutating func sessionOpened(_ session: SessionID, by node: NodeID, at now: WallTime) {
+  mutating func sessionOpened(_ session: SessionID, by node: NodeID, secret: String?, at now: WallTime) {
     guard clients[session] == nil else { return }
-    clients[session] = Client(node: node, number: nextNumber, since: now)
+    clients[session] = Client(node: node, number: nextNumber, since: now, secrets: secret.map { [$0] } ?? [])
     nextNumber += 1
     sessionsByNode[node, default: []].append(session)
+  }
+
+  /// Lets a session of `node` outlast the change from the `stored` secret to the one that it has `shown`. That one need
+  /// not be checked here, because it only counts once the node's record has it.
+  mutating func noteSecret(_ shown: String, stored: String?, of node: NodeID, on session: SessionID) {
+    guard let client = clients[session], client.node == node, !client.secrets.contains(shown),
+      shown == stored || shown.utf8.count == NodeID.textLength
+    else { return }
+    clients[session]?.secrets = client.secrets.filter { $0 == stored } + [shown]
+  }
+
+  /// Forgets the sessions of `node` that have not shown its present `secret`.
+  mutating func forgetSessions(of node: NodeID, without secret: String) {
+    for session in sessionsByNode[node] ?? [] {
+      guard let secrets = clients[session]?.secrets, !secrets.isEmpty, !secrets.contains(secret) else { continue }
+      sessionEnded(session)
+    }
   }
 
   mutating func sessionEnded(_ session: SessionID) {
@@ -101,11 +121,24 @@ extension ServerCore {
 
   /// The connection over which a node can be called, and which shows that it lives. One with a banned key is neither.
   mutating func connection(of node: NodeID) -> (id: SessionID, since: WallTime)? {
+    forgetFormerHolders(of: node)
     while let session = clients.session(of: node) {
       guard isBanned(session.id) else { return session }
       clients.sessionEnded(session.id)
     }
     return nil
+  }
+
+  /// The newest connection over which the servers have accepted the node, other than `session`.
+  mutating func acceptedConnection(of node: NodeID, except session: SessionID?) -> (id: SessionID, since: WallTime)? {
+    forgetFormerHolders(of: node)
+    return clients.acceptedSession(of: node, except: session)
+  }
+
+  /// When a node's secret is replaced, or another machine registers its ID after a purge, the connections that were
+  /// opened with the former secret must not go on getting its `alloc exec` sessions.
+  private mutating func forgetFormerHolders(of node: NodeID) {
+    if let secret = replica.state.node(node)?.secretID { clients.forgetSessions(of: node, without: secret) }
   }
 
   /// Tells connected nomadd clients about a new server list at once. All others learn it with their next heartbeat, and
@@ -128,20 +161,22 @@ extension ServerCore {
 
   /// Remembers over which connection a client can be called, if the request comes from the client itself.
   mutating func rememberClient(_ request: borrowing Request) {
-    guard case .remote(_, let session) = request.caller, !clients.knows(session), !request.options.forwarded,
-      [.nodeRegister, .nodeUpdateStatus, .nodeGetClientAllocations].contains(request.method)
-    else { return }
+    guard case .remote(_, let session) = request.caller, !request.options.forwarded else { return }
+    let showsSecret = request.method == .nodeRegister || request.method == .nodeGetClientAllocations
+    guard showsSecret || request.method == .nodeUpdateStatus && !clients.knows(session) else { return }
     let names = request.method == .nodeRegister ? try? NodeService.Names(ofRegistration: request.body) : nil
     guard let id = try? NodeID(names?.id ?? request.body.text(at: .nodeID)) else { return }
     // The connection will get the node's `alloc exec` sessions, and may ask about its delegation tokens.
-    if request.method != .nodeUpdateStatus {
+    let stored = replica.state.node(id)?.secretID
+    if showsSecret {
       let secret = names?.secret ?? request.body.text(at: "SecretID")
+      if clients.knows(session) { return clients.noteSecret(secret, stored: stored, of: id, on: session) }
       // With ACLs, a node that is not in our state yet is remembered by a later request.
-      guard replica.state.node(id).map({ $0.secretID == secret }) ?? !configuration.acl.isEnabled else { return }
+      guard stored.map({ $0 == secret }) ?? !configuration.acl.isEnabled else { return }
     } else if configuration.acl.isEnabled {
       // Without ACLs, heartbeats are checked on arrival.
       guard (try? caller(presenting: request.options.authToken, from: origin(of: session)))?.node == id else { return }
     }
-    clients.sessionOpened(session, by: id, at: now.wall)
+    clients.sessionOpened(session, by: id, secret: stored, at: now.wall)
   }
 }

@@ -110,7 +110,7 @@ extension ServerCore {
     guard !surveys.isFull else { return false }
     let id = surveys.begin(.init(goal: goal, finish: finish))
     var hasAsked = false
-    if goal == .answering, let own = clients.acceptedSession(of: node, except: session) {
+    if goal == .answering, let own = acceptedConnection(of: node, except: session) {
       let connection = ConnectionSurveys.Connection(server: nil, since: .zero, peer: peerText(own.id))
       ping(own.id, &effects) { $0.surveyAnswered(id, $1 ? connection : nil, &$2) }
       surveys.asked(id)
@@ -154,7 +154,7 @@ extension ServerCore {
       let since = connection(of: node)?.since
       return respondConnection(request.caller, since: since, &effects)
     }
-    guard let session = clients.acceptedSession(of: node, except: nil) else {
+    guard let session = acceptedConnection(of: node, except: nil) else {
       return respondConnection(request.caller, since: nil, &effects)
     }
     let (caller, peer) = (request.caller, peerText(session.id))

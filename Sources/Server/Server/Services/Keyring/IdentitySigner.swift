@@ -68,6 +68,7 @@ struct IdentitySigner: Sendable {
     claims.claim("nomad_node_class", node.nodeClass)
     claims.claim("nomad_node_datacenter", node.datacenter)
     claims.claim(IdentityClaims.clientKeyClaim, state.keyName(ofNode: node.id) ?? "")
+    claims[IdentityClaims.nodeCreateIndexClaim] = .integer(Int64(clamping: node.createIndex))
     return try WebToken.sign([claims], with: try RootKey(state.activeRootKey)).joined()
   }
 
