@@ -46,6 +46,15 @@ import Wire
     }
   }
 
+  /// What the first server of `away` answers over HTTP to the management token.
+  private func read(_ target: String, from host: IPAddress) throws -> (status: Int, text: String) {
+    let headers = [HTTPHeader("X-Nomad-Token", Self.secret)]
+    let id = try #require(story.simulation.request(away[0], [("GET", target, [])], headers: headers, from: host).first)
+    try story.wait("an answer to \(target)") { away[0].responses[id] != nil }
+    let response = try #require(away[0].responses[id])
+    return (response.status, String(decoding: response.body, as: UTF8.self))
+  }
+
   private func policies(_ count: Int) -> ACLUpsert<ACLPolicy> {
     ACLUpsert(
       (0..<count).map { number in
@@ -101,15 +110,6 @@ import Wire
     try start()
     try awaitCopies()
     story.run(.seconds(30))
-    func read(_ target: String, from host: IPAddress) throws -> (status: Int, text: String) {
-      let headers = [HTTPHeader("X-Nomad-Token", Self.secret)]
-      let id = try #require(
-        story.simulation.request(away[0], [("GET", target, [])], headers: headers, from: host).first)
-      try story.wait("an answer") { away[0].responses[id] != nil }
-      let response = try #require(away[0].responses[id])
-      return (response.status, String(decoding: response.body, as: UTF8.self))
-    }
-    // Only the servers of this story have ACLs, so their HTTP APIs still ask for a trusted host.
     let elsewhere = away[1].plan.host
     story.simulation.isolate([1])
     story.run(.seconds(20))
@@ -128,6 +128,30 @@ import Wire
     story.simulation.heal()
     story.run(.minutes(1))
     #expect(try read("/v1/var/absent?stale", from: elsewhere).status == 404)
+  }
+
+  @Test func `a server that is cut off for a minute refuses other machines its tokens and auth methods`() throws {
+    try start()
+    try awaitCopies()
+    story.run(.seconds(30))
+    let accessor = try #require(home.server?.state.access.token(secret: Self.secret)).accessorID
+    let targets = ["/v1/acl/tokens?stale", "/v1/acl/token/\(accessor)?stale", "/v1/acl/auth-method/absent?stale"]
+    func statuses(from host: IPAddress) throws -> [Int] { try targets.map { try read($0, from: host).status } }
+    let answered = [200, 200, 404]
+    let elsewhere = away[1].plan.host
+    story.simulation.isolate([1])
+    story.run(.seconds(20))
+    #expect(try statuses(from: elsewhere) == answered)
+    story.run(.minutes(1))
+    let streams = ["", "?topic=ACLToken", "?topic=Job&topic=ACLAuthMethod"].map { "/v1/event/stream" + $0 }
+    for target in targets + streams {
+      let answer = try read(target, from: elsewhere)
+      #expect(answer.text.contains("only from its own machine") && !answer.text.contains(accessor), "\(target)")
+    }
+    #expect(try statuses(from: .loopback) == answered && statuses(from: away[0].plan.host) == answered)
+    story.simulation.heal()
+    story.run(.minutes(1))
+    #expect(try statuses(from: elsewhere) == answered)
   }
 
   /// Without a valid token the list of policies is an error or, worse, shorter.

@@ -46,9 +46,11 @@ extension Simulation {
       client?.restore(allocations: records, traces: agent.runner?.traces ?? [], at: moment(agent), effects: &effects)
       client?.setDrivers([NodeDriver("raw_exec")], at: now, effects: &effects)
     }
+    var settings = agent.plan.settings
+    settings.api.hasACLs = server?.configuration.acl.isEnabled ?? false
     agent.process = VirtualProcess(
       AgentMachine(
-        settings: agent.plan.settings, server: server, client: client, effects: effects,
+        settings: settings, server: server, client: client, effects: effects,
         budget: .requests(requestsPerTurn), at: moment(agent)))
     if let credentials = agent.credentials {
       do { agent.process?.machine.membership = try loadMembership(of: agent, credentials) } catch {

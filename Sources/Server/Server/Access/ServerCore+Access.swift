@@ -145,7 +145,7 @@ extension ServerCore {
 
   /// A server that is cut off from the others does not learn that a token was deleted. It goes on answering those who
   /// look into the outage, but hands out secrets and runs commands only for the users of its own machine.
-  fileprivate func requireCurrentTokens(for action: String, from host: IPAddress) throws(RequestError) {
+  func requireCurrentTokens(for action: String, from host: IPAddress) throws(RequestError) {
     guard configuration.acl.isEnabled, let since = leaderlessSince, now.instant - since >= Self.leaderlessGrace,
       !route.isOpen, !host.isLoopback, host != region.configuration.gossipAdvertise.host
     else { return }

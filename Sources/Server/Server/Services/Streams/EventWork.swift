@@ -18,6 +18,9 @@ struct EventFilter: Sendable {
     keys = request.topics.mapValues(Set.init)
   }
 
+  /// Whether the subscriber would get the events of tokens or of auth methods, which hold those records.
+  var showsCredentials: Bool { ["*", "ACLToken", "ACLAuthMethod"].contains { keys[$0] != nil } }
+
   /// Whether the caller may read something of every topic.
   func isAllowed(_ caller: Caller) -> Bool { keys.keys.allSatisfy { isAllowed(caller, topic: $0) } }
 

@@ -50,6 +50,14 @@ extension StreamService {
       let position = core.replica.watches.journal.position(ofIndex: fields.index)
       let filter = EventFilter(fields, in: request.options.namespace, for: request.from)
       if let denial = filter.denial(of: request.from) { return failStream(id, 403, denial.text, &core, &effects) }
+      do throws(RequestError) {
+        // The journal repeats past events, so a subscription is as good as a list.
+        if filter.showsCredentials {
+          try core.requireCurrentTokens(for: "the events of tokens and auth methods", from: request.from.address)
+        }
+      } catch {
+        return failStream(id, 500, error.text, &core, &effects)
+      }
       subscribers.list.append(.init(stream: id, filter: filter, position: position))
     } catch {
       return failStream(id, 400, "msgpack decode error: \(error)", &core, &effects)
