@@ -99,6 +99,24 @@ import Testing
     }
   }
 
+  @Test(arguments: ["yes", "no", "on", ""])
+  func `a switch of a driver that is neither true nor false stops the start`(word: String) throws {
+    let switches = DriverOption.all.filter(\.isBoolean)
+    #expect(switches.count == 10)
+    for option in switches {
+      let parts = try #require(option.pluginPath).split(separator: ".", maxSplits: 1)
+      func plugin(_ value: String) -> String {
+        "plugin \"\(parts[0])\" {\n\(file("config.\(parts[1])", "= " + value))\n}"
+      }
+      let inOptions = "client { options = { \"\(option.names[0])\" = \"\(word)\" } }"
+      for (text, key) in [(plugin("\"\(word)\""), String(parts[1])), (inOptions, option.names[0])] {
+        let sentence = refusal(text, both) ?? ""
+        #expect(sentence.contains(key) && sentence.contains("neither true nor false"), "\(text)")
+      }
+      for value in ["true", "\"F\"", "0"] { _ = try accepted(plugin(value), both) }
+    }
+  }
+
   @Test func `a misspelt restriction is not dropped`() {
     let text = refusal("plugin \"exec\" { config { denied_host_uid = \"0\" } }", both)
     #expect(text?.contains("did you mean denied_host_uids?") == true)

@@ -20,6 +20,9 @@ extension Settings {
       {
         value = ConfigurationValue(.text(list.map(\.text).joined(separator: ",")), at: value.place)
       }
+      if option.isBoolean, value.scalarText?.optionFlag == nil {
+        throw ConfigurationError(Self.notBoolean("\(given) is \(value.words)"), at: value.place)
+      }
       let name = option.names[0].hasSuffix("*") ? path : option.names[0]
       let pair = Block.Item(key: name, place: value.place, value: value)
       try merge("client.options", .block(Block(items: [pair])), from: value.place)
@@ -58,6 +61,9 @@ extension Settings {
       if row == nil, let meant = DriverOption.misspelt(as: option.key) {
         throw refused("unknown key \(option.key.quoted) in client.options: did you mean \(meant)?", "client.options")
       }
+      if row?.isBoolean == true, option.value.optionFlag == nil {
+        throw refused(Self.notBoolean("\(option.key) in client.options is \(option.value.quoted)"), "client.options")
+      }
       if DriverOption.unusedKeyFiles.contains(option.key) { unusedKeyFiles.append(option.value) }
       if row?.help == nil { warn("ignored: \(option.key.quoted) in client.options: nomadd does not use this setting") }
       guard row?.names.first == "fingerprint.denylist" else { continue }
@@ -66,9 +72,7 @@ extension Settings {
         warn("ignored: \(names.joined(separator: ", ")) in \(option.key): nomadd always looks at its own machine")
       }
     }
-    func isOn(_ key: String) -> Bool? {
-      options.last { $0.key == key }.map { ["1", "t", "true"].contains($0.value.lowercased()) }
-    }
+    func isOn(_ key: String) -> Bool? { options.last { $0.key == key }?.value.optionFlag }
     switch (isOn("nomad-driver-podman.volumes.enabled"), isOn("docker.volumes.enabled") ?? false) {
     case (false?, true):
       throw refused(
@@ -78,6 +82,11 @@ extension Settings {
       warn("ignored: volumes.enabled of plugin \"nomad-driver-podman\": set it in plugin \"docker\", for both drivers")
     default: break
     }
+  }
+
+  /// To take such a word for false would drop a protection like `disable_log_collection = "yes"`.
+  private static func notBoolean(_ finding: String) -> String {
+    finding + ", which is neither true nor false; use one of them"
   }
 
   /// The path of each value, without the word `config`.
@@ -92,6 +101,17 @@ extension Settings {
       } else {
         options.append((item.key == "config" ? "\(path).config" : inner, item.value))
       }
+    }
+  }
+}
+
+extension String {
+  /// The value of a driver's option that is true or false, in the words that Go's programs take; nil for other text.
+  fileprivate var optionFlag: Bool? {
+    switch lowercased() {
+    case "1", "t", "true": true
+    case "0", "f", "false": false
+    default: nil
     }
   }
 }

@@ -9,6 +9,8 @@ struct DriverOption: Sendable {
   let names: [String]
   /// What it does; nil for a key that protects nothing and has no effect here, which a warning says.
   let help: String?
+  /// Whether its value must be true or false.
+  var isBoolean = false
 
   /// Every key that Nomad documents for the drivers that nomadd has, and those that nomadd adds. Any other key in the
   /// block of such a driver is an error, because it may be a misspelt restriction.
@@ -26,10 +28,11 @@ struct DriverOption: Sendable {
 
   private static let client: [DriverOption] = [
     option(["driver.allowlist", "driver.whitelist"], "The only drivers that the node offers."),
-    option(["driver.denylist", "driver.blacklist"], "Drivers that the node does not offer."),
+    option(
+      ["driver.denylist", "driver.blacklist"], "Drivers that the node does not offer; `podman` is one of its own."),
     option(["env.denylist", "env.blacklist"], "Variables of the agent that no task gets, besides its known secrets."),
     option(["user.denylist", "user.blacklist"], "Users that tasks cannot run as. Default: `root`."),
-    option(["user.checked_drivers"], "The drivers that this list applies to. Default: `exec`."),
+    option(["user.checked_drivers"], "The drivers of that list; `docker` and `podman` count as one. Default: `exec`."),
     option(
       ["fingerprint.denylist", "fingerprint.blacklist"],
       "Only the clouds' `env_*` can be named, and nomadd never asks their metadata services."),
@@ -38,7 +41,7 @@ struct DriverOption: Sendable {
   ]
 
   private static let rawExec: [DriverOption] = [
-    plugin("raw_exec.enabled", as: ["driver.raw_exec.enable"], "Run tasks without any isolation. Default: false."),
+    flag("raw_exec.enabled", as: ["driver.raw_exec.enable"], "Run tasks without any isolation. Default: false."),
     plugin("raw_exec.denied_host_uids", "User IDs that tasks cannot run as, such as `0,10-15`."),
     plugin("raw_exec.denied_host_gids", "Groups that a task's user cannot be in."),
     plugin("raw_exec.denied_envvars", "Patterns for variables that no task gets."),
@@ -59,7 +62,7 @@ struct DriverOption: Sendable {
   private static let docker: [DriverOption] =
     [
       plugin("docker.endpoint", "The engine's socket, as `unix://PATH`."),
-      plugin("docker.allow_privileged", as: ["docker.privileged.enabled"], "Tasks may have all rights on the host."),
+      flag("docker.allow_privileged", as: ["docker.privileged.enabled"], "Tasks may have all rights on the host."),
       plugin(
         "docker.allow_caps", as: ["docker.caps.allowlist", "docker.caps.whitelist"],
         "The capabilities that tasks can have. Default: the engine's, without `net_raw`."),
@@ -72,21 +75,21 @@ struct DriverOption: Sendable {
     + ["pid", "ipc", "uts", "userns", "cgroupns", "network"].map {
       plugin("docker.allowed_modes.\($0)", "Patterns for the modes of this namespace that tasks may ask for.")
     } + [
-      plugin("docker.volumes.enabled", "Tasks may mount any path of the host, and named volumes."),
+      flag("docker.volumes.enabled", "Tasks may mount any path of the host, and named volumes."),
       plugin("docker.volumes.selinuxlabel", "Added to every mount."),
       plugin("docker.pids_limit", "The default and the maximum of a task's `pids_limit`."),
       plugin("docker.auth.config", "Docker's `config.json`, with the logins for registries."),
       plugin("docker.auth.helper", "The name of a credential helper."),
       plugin("docker.extra_labels", "Patterns for the labels of job and node that containers get."),
       plugin("docker.logging.*", "`type` and `config` for tasks without a `logging` block."),
-      plugin("docker.disable_log_collection", "The output of tasks is not copied to their log files."),
+      flag("docker.disable_log_collection", "The output of tasks is not copied to their log files."),
       plugin("docker.image_pull_timeout", "For one image."),
       plugin("docker.pull_activity_timeout", "For a download that makes no progress."),
-      plugin("docker.gc.image", as: ["docker.cleanup.image"], "Remove images that are no longer used."),
+      flag("docker.gc.image", as: ["docker.cleanup.image"], "Remove images that are no longer used."),
       plugin("docker.gc.image_delay", as: ["docker.cleanup.image.delay"], "After this time."),
-      plugin("docker.gc.dangling_containers.enabled", "Remove containers of unknown allocations."),
-      plugin("docker.gc.dangling_containers.dry_run", "With it they are not removed."),
-      plugin(
+      flag("docker.gc.dangling_containers.enabled", "Remove containers of unknown allocations."),
+      flag("docker.gc.dangling_containers.dry_run", "With it they are not removed."),
+      flag(
         "docker.gc.container", as: ["docker.cleanup.container"],
         "With `false`, a container that has exited stays until its task runs again or its allocation is collected."),
     ]
@@ -100,8 +103,8 @@ struct DriverOption: Sendable {
   private static let podman: [DriverOption] =
     [
       plugin("nomad-driver-podman.socket_path", as: ["docker.endpoint"], "The engine's socket, as `unix://PATH`."),
-      plugin("nomad-driver-podman.volumes.enabled", "Must not be false while that of `docker` is true, which counts."),
-      plugin("nomad-driver-podman.disable_log_collection", "As for `docker`, for the tasks of `podman`."),
+      flag("nomad-driver-podman.volumes.enabled", "Must not be false while that of `docker` is true, which counts."),
+      flag("nomad-driver-podman.disable_log_collection", "As for `docker`, for the tasks of `podman`."),
     ]
     + [
       "socket.*", "volumes.selinuxlabel", "gc.container", "recover_stopped", "extra_labels",
@@ -114,6 +117,10 @@ struct DriverOption: Sendable {
 
   private static func plugin(_ path: String, as names: [String]? = nil, _ help: String?) -> DriverOption {
     DriverOption(pluginPath: path, names: names ?? [path], help: help)
+  }
+
+  private static func flag(_ path: String, as names: [String]? = nil, _ help: String) -> DriverOption {
+    DriverOption(pluginPath: path, names: names ?? [path], help: help, isBoolean: true)
   }
 
   /// Whether `path` is the one that `pattern` names.
