@@ -272,6 +272,8 @@ import Workload
       ("docker", ":0", ["user.checked_drivers": "docker"], "user.denylist"),
       ("docker", "", ["user.checked_drivers": "docker"], "user.denylist"),
       ("docker", "named-by-the-image", ["user.checked_drivers": "docker"], "user.denylist"),
+      ("podman", "0", ["user.checked_drivers": "docker"], "user.denylist"),
+      ("docker", "0", ["user.checked_drivers": "podman"], "user.denylist"),
       ("exec", "", ["exec.denied_host_uids": "7,65000-65535"], "denied_host_uids"),
       ("raw_exec", "root", ["raw_exec.denied_host_uids": "0"], "denied_host_uids"),
       ("raw_exec", "daemon", ["raw_exec.denied_host_gids": "1"], "denied_host_gids"),

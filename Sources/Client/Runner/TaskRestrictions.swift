@@ -35,7 +35,10 @@ public struct TaskRestrictions: Sendable {
       case "driver.denylist", "driver.blacklist": deniedDrivers += list
       case "user.denylist": deniedUsers = list + (options["user.blacklist"]?.optionList ?? [])
       case "user.blacklist" where options["user.denylist"] == nil: deniedUsers = list
-      case "user.checked_drivers": checkedDrivers = list
+      case "user.checked_drivers":
+        // Both names lead to the same engine, and the job chooses between them.
+        let engineDrivers = ["docker", "podman"]
+        checkedDrivers = list + (list.contains(where: engineDrivers.contains) ? engineDrivers : [])
       case "exec.denied_host_uids", "raw_exec.denied_host_uids": deniedUserIDs[parts[0]] = try Self.ranges(list, key)
       case "exec.denied_host_gids", "raw_exec.denied_host_gids": deniedGroupIDs[parts[0]] = try Self.ranges(list, key)
       case "raw_exec.denied_envvars": deniedVariables = list
