@@ -140,7 +140,7 @@ def command(options):
     body, title = got.read_text().splitlines()
     expect_in(json.loads(body)["text"], title, "This is a test")
     script.write_text('echo "cannot mail to $1" >&2; exit 3')
-    expect_in(send_test(options, server, 1), "exit status 3: cannot mail to <argument>")
+    expect_in(send_test(options, server, 1), "exit status 3: cannot mail to <redacted>")
     script.write_text("sleep 4321; true")
     expect_in(send_test(options, server, 1), "has not ended within 5 seconds")
     wait("the end of all that it has started", lambda: not any("sleep 4321" in line for line in processes().values()))

@@ -63,21 +63,16 @@ public enum JoinEntry: Hashable, Sendable {
     switch self {
     case .endpoint(let endpoint): endpoint.description
     case .service(let query): "provider=srv \(query)"
-    case .program(let words, _): "exec=" + redacting(words[0]) + (words.count > 1 ? " \(Self.redaction)" : "")
+    case .program(let words, _): "exec=" + redacting(words[0]) + (words.count > 1 ? " \(String.redaction)" : "")
     case .file(let path, _): "file=\(path)"
     }
   }
 
-  /// Removes the values of a program's arguments from a message, such as one in which the program repeats them. The
-  /// names of options stay, and so do values that are too short to be secrets.
+  /// Removes the values of a program's arguments from a message, such as one in which the program repeats them.
   public func redacting(_ message: String) -> String {
     guard case .program(let words, _) = self else { return message }
-    // The first word is the program, unless a variable was put before it as in a shell.
-    let values = words.flatMap { $0.split(separator: "=") }.dropFirst().filter { $0.count > 5 && !$0.hasPrefix("--") }
-    return values.sorted { $0.count > $1.count }.reduce(message) { $0.replacing($1, with: Self.redaction) }
+    return message.redacting(argumentsOf: words)
   }
-
-  private static let redaction = "<redacted>"
 
   private static func serviceQuery(_ text: String) throws(EndpointError) -> String {
     var fields: [String: String] = [:]

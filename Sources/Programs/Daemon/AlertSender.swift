@@ -29,7 +29,7 @@ final class AlertSender: AlertReceiver {
     ) { isClosed.load(ordering: .relaxed) }
     let subject = "the command \(settings.command[0])"
     if call.isSuccess { return .success("\(subject) has succeeded") }
-    return .failure(RPCErrorMessage("\(subject) has failed: \(call.failure(hiding: settings.command.dropFirst()))"))
+    return .failure(RPCErrorMessage("\(subject) has failed: \(call.failure(of: settings.command))"))
   }
 
   /// Redirects are not followed, because they would take the message and its authorization elsewhere.

@@ -60,7 +60,7 @@ final class BackupDirectory: BackupStore {
     let command = settings.command(for: path(of: name))
     let call = ProgramCall(unattended: command, within: settings.commandTimeout) { isClosed.load(ordering: .relaxed) }
     if call.isSuccess { return }
-    throw SpoolError("the command \(command[0]) has failed: \(call.failure(hiding: []))")
+    throw SpoolError("the command \(command[0]) has failed: \(call.failure(of: settings.command))")
   }
 
   /// The store's own remedies are those for Raft's files, such as a restart, which a backup does not need.
@@ -71,9 +71,10 @@ final class BackupDirectory: BackupStore {
 
 extension ProgramCall {
   /// Why an operator's command has failed: its exit status, and the end of what it has printed. That is without
-  /// these arguments, unless they are too short for a secret.
-  func failure(hiding arguments: ArraySlice<String>) -> String {
-    let printed = arguments.filter { $0.count > 5 }.reduce(errors) { $0.replacing($1, with: "<argument>") }
+  /// the values of its arguments, which may be secrets.
+  func failure(of command: [String]) -> String {
+    // Cutting the text short first could leave a part of a secret.
+    let printed = errors.redacting(argumentsOf: command)
     let lastLines = printed.split(whereSeparator: \.isNewline).suffix(2).joined(separator: " ").suffix(200)
     return [exitCode.map { "exit status \($0)" } ?? "", String(lastLines)].filter { !$0.isEmpty }
       .joined(separator: ": ")

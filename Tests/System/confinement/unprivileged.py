@@ -59,7 +59,21 @@ def the_arguments_of_a_program_in_retry_join_are_not_shown(cluster):
         expect((role, secret in shown), (role, False))
 
 
+def the_arguments_of_the_backup_command_are_not_shown(cluster):
+    # The program repeats its argument in its error.
+    secret = "hush-of-a-backup"
+    backup = f'backup {{\ninterval = "1s"\ncommand = ["/bin/ls", "/{secret}"]\n}}'
+    settings = f'log_level = "trace"\nserver {{\nenabled = true\nbootstrap_expect = 1\n{backup}\n}}\n'
+    agent = Agent([cluster.program], "copying", "127.0.0.4", settings).start()
+    eventually(lambda: expect_in(agent.log.read_text(), "the command /bin/ls has failed", "No such file"))
+    overview = eventually(lambda: json.dumps(agent.ask("overview")))
+    shown = json.dumps(agent.ask("agent/self")) + overview + agent.log.read_text()
+    agent.kill()
+    expect(secret in shown, False)
+
+
 ALL = [
     an_agent_that_may_not_mount_passes_on_no_source_that_a_sibling_can_replace,
     a_containers_own_ports_take_none_from_a_program_of_the_host, the_arguments_of_a_program_in_retry_join_are_not_shown,
+    the_arguments_of_the_backup_command_are_not_shown,
 ]

@@ -1,0 +1,13 @@
+extension String {
+  /// Stands for a value that may be a secret.
+  static let redaction = "<redacted>"
+
+  /// This message without the values of the arguments of `command`, which is a program and its arguments. The names of
+  /// options stay, and so do values that are too short to be secrets.
+  public func redacting(argumentsOf command: [String]) -> String {
+    // The first word is the program, unless a variable was put before it as in a shell.
+    let words = command.flatMap { $0.split(separator: "=") }.dropFirst()
+    let values = words.filter { $0.count > 5 && !$0.hasPrefix("--") }
+    return values.sorted { $0.count > $1.count }.reduce(self) { $0.replacing($1, with: Self.redaction) }
+  }
+}
