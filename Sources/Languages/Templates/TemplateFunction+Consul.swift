@@ -32,14 +32,16 @@ extension TemplateFunction {
       return .map(groups.mapValues { .list($0) })
     },
     "datacenters": Self(0, to: 1) { given, run throws(TemplateError) in
-      let all = tags(try catalog("datacenters", [], &run))
+      let names = try catalog("datacenters", [], &run)
+      let all = tags(names)
       guard let flag = given.first else { return all }
       guard case .bool(let skipsFailing) = flag else { throw TemplateError("wrong type for value; expected bool") }
       guard skipsFailing else { return all }
       var reachable: [TemplateValue] = []
       for datacenter in try all.list() {
         var name = try ConsulName("@" + datacenter.text)
-        name.parameters.append(TemplateQuery.optionalParameter)
+        // Consul 1.7.3 lists the nearest first, which is its own. If that fails, as without a leader, Consul is away.
+        if datacenter.text != names.array?.first?.string { name.parameters.append(TemplateQuery.optionalParameter) }
         let answer = try run.ask(name.query("catalog/services", label: "catalog.datacenters"), waits: false)
         if !answer.isNull { reachable.append(datacenter) }
       }
