@@ -11,19 +11,25 @@ import Workload
 private struct SimulatedConsul {
   var services = JSONObject(), checks = JSONObject()
   var isAway = false
+  var discardsOutput = false
   var refusal: Int?
   var writes: [String] = []
 
   mutating func probe(_ status: String) {
     for member in checks.members {
-      checks[member.name] = ["ServiceID": member.value["ServiceID"] ?? .null, "Status": .string(status), "Output": "x"]
+      let output: JSONValue = discardsOutput ? "" : "x"
+      let service = member.value["ServiceID"] ?? .null
+      checks[member.name] = ["ServiceID": service, "Status": .string(status), "Output": output]
     }
   }
 
   mutating func answer(_ call: ConsulMachine.Call) -> ConsulMachine.Reply {
     if isAway { return .failure(status: 0, "connection refused") }
     guard let body = call.body else {
-      let agent: JSONValue = ["Config": ["Version": "1.7.3", "Datacenter": "dc1"]]
+      let agent: JSONValue = [
+        "Config": ["Version": "1.7.3", "Datacenter": "dc1"],
+        "DebugConfig": ["DiscardCheckOutput": .bool(discardsOutput)],
+      ]
       return .success(call.path == "self" ? agent : .object(call.path == "services" ? services : checks))
     }
     let parts = call.path.split(separator: "/").map(String.init)
@@ -56,13 +62,15 @@ private struct ConsulPlayer {
   var consul = SimulatedConsul()
   var version = ""
 
-  static func allocation(limit: Int64 = 0, path: String = "/", tag: String = "a") -> TestAllocation {
+  static func allocation(limit: Int64 = 0, path: String = "/", tag: String = "a", port: String = "80")
+    -> TestAllocation
+  {
     let check: Tree = [
       "Name": "up", "Type": "http", "Path": .text(path), "Interval": .seconds(10),
       "CheckRestart": ["Limit": .number(limit)],
     ]
     let service: Tree = [
-      "Name": "web", "Provider": "consul", "PortLabel": "80", "Checks": [check], "Tags": [.text(tag)],
+      "Name": "web", "Provider": "consul", "PortLabel": .text(port), "Checks": [check], "Tags": [.text(tag)],
       "EnableTagOverride": true,
     ]
     let migrate: Tree = ["HealthCheck": "checks", "MinHealthyTime": .seconds(2), "HealthyDeadline": .seconds(60)]
@@ -83,7 +91,9 @@ private struct ConsulPlayer {
   mutating func run(seconds: Int) {
     for _ in 0..<seconds {
       let now = player.now.instant
-      machine.announce(ConsulAnnouncement(services: player.machine.services.forConsul(isAwaited: true)), at: now)
+      let services = player.machine.services
+      machine.announce(
+        ConsulAnnouncement(services: services.forConsul(isAwaited: true), paused: services.pausedIDs), at: now)
       for _ in 0..<100 {
         guard let call = machine.nextCall(at: now) else { break }
         machine.handle(consul.answer(call), at: now)
@@ -186,6 +196,75 @@ private struct ConsulPlayer {
     world.consul.probe("passing")
     world.run(seconds: 6)
     #expect(world.player.machine.services.problem == nil)
+  }
+
+  @Test func `the status that a changed check began with proves nothing to the next agent either`() throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.probe("passing")
+    world.run(seconds: 2)
+    try world.player.update(ConsulPlayer.allocation(path: "/other"))
+    world.run(seconds: 2)
+    world.machine = ConsulMachine(isNamed: true)
+    world.run(seconds: 30)
+    #expect(world.player.machine.services.problem != nil)
+  }
+
+  @Test func `where Consul discards output, a result shows by a change or when its time has come`() throws {
+    var world = try ConsulPlayer(limit: 2)
+    world.consul.discardsOutput = true
+    world.run(seconds: 2)
+    world.consul.probe("passing")
+    world.run(seconds: 4)
+    #expect(world.isHealthy == true)
+    try world.player.update(ConsulPlayer.allocation(limit: 2, path: "/other"))
+    world.run(seconds: 10)
+    #expect(world.player.machine.services.problem != nil)
+    world.run(seconds: 5)
+    #expect(world.player.machine.services.problem == nil)
+    world.consul.probe("critical")
+    world.run(seconds: 15)
+    #expect(world.player.take() == ["stop main 5s"])
+  }
+
+  @Test(arguments: ["passing", "critical"])
+  func `a service that gets another ID is registered before it is removed, and keeps its status`(status: String) throws
+  {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.probe(status)
+    world.run(seconds: 2)
+    try world.player.update(ConsulPlayer.allocation(port: "81"))
+    world.run(seconds: 5)
+    #expect(world.consul.writes.dropFirst() == ["service register", "service deregister"])
+    #expect(world.consul.checks.members.map { $0.value["Status"] } == [.string(status)])
+    #expect(world.player.machine.services.problem != nil)
+  }
+
+  @Test func `a service whose task has ended hands nothing to another task's service of its name`() throws {
+    let check: Tree = ["Name": "up", "Type": "tcp", "Interval": .seconds(10)]
+    let service: Tree = ["Name": "web", "Provider": "consul", "PortLabel": "80", "Checks": [check]]
+    var world = try ConsulPlayer()
+    let tasks: [(String, [(String, Tree)])] = ["main", "late"].map { ($0, [("Services", [service])]) }
+    world.player = try AllocationPlayer(TestAllocation(tasks: tasks), rules: world.player.machine.rules)
+    world.player.report("main", .started)
+    world.run(seconds: 2)
+    world.consul.probe("passing")
+    world.run(seconds: 2)
+    world.player.exit("main", 0)
+    world.player.report("late", .started)
+    world.run(seconds: 1)
+    #expect(world.consul.writes.dropFirst() == ["service deregister", "service register"])
+    #expect(world.consul.checks.members.map { $0.value["Status"] } == ["critical"])
+  }
+
+  @Test func `new tags replace overridden ones, also if the agent restarts before Consul has them`() throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    try world.player.update(ConsulPlayer.allocation(tag: "b"))
+    world.machine = ConsulMachine(isNamed: true)
+    world.run(seconds: 2)
+    #expect(world.consul.services.members.map { $0.value["Tags"] } == [["b"]])
   }
 
   @Test func `a check of an earlier version passes its state on to its successor`() throws {

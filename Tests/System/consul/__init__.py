@@ -1,7 +1,8 @@
 """Services, checks and templates with a real Consul, judged by Consul's own view.
 
 `verdicts`: Consul's word decides deployments, restarts and the overview. `restarts`: either side goes away and comes
-back. `finding`: each way to name a Consul. `compare` needs --nomad, and `upgrade` needs --former.
+back. `finding`: each way to name a Consul. `changes`: updates in place. `no-output`: Consul discards the output of
+checks. `compare` needs --nomad, and `upgrade` needs --former.
 """
 import argparse
 import os
@@ -12,10 +13,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness import sandbox
 
-from . import finding, restarts, verdicts
+from . import changes, finding, restarts, verdicts
 
 PARTS = {"verdicts": verdicts.run, "restarts": restarts.run, "finding": finding.run, "compare": verdicts.compare,
-         "upgrade": restarts.upgrade}
+         "changes": changes.run, "no-output": changes.run_without_output, "upgrade": restarts.upgrade}
 
 
 def options():

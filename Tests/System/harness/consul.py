@@ -22,9 +22,9 @@ class Consul:
             "disable_update_check": True, "performance": {"raft_multiplier": 1}} | (settings or {})))
         self.start()
 
-    def start(self):
+    def start(self, has_leader=True):
         self.process = subprocess.Popen([self.program, "agent", "-config-file", self.file], **sandbox.log("consul"))
-        eventually(lambda: expect(len(self.ask("catalog/nodes")), 1))
+        eventually(lambda: expect(len(self.ask("catalog/nodes" if has_leader else "agent/members")), 1))
 
     def kill(self):
         self.process.kill()

@@ -48,6 +48,7 @@ public struct ConsulMachine: Sendable {
     case registering(ConsulService)
     case addingCheck(ConsulService, id: String)
     case updatingCheck(id: String)
+    case enablingMaintenance(id: String)
     case removingService(id: String)
     case removingCheck(id: String)
   }
@@ -74,8 +75,9 @@ public struct ConsulMachine: Sendable {
   private var checks = NameMap<JSONValue>()
   /// The results of script checks that were sent, and when they must be sent again.
   private var sentResults: [String: (result: JSONValue, expiresAt: Instant)] = [:]
-  /// The checks whose status in Consul is the one that their service had before, and no result of their own.
-  private var unproven: Set<String> = []
+  private var results = ConsulCheckResults()
+  /// The reasons for the maintenance that services take over from their predecessors, until Consul has been told.
+  private var inheritedMaintenance = NameMap<String>()
   private var step: Step?
   /// The next step of the round that is under way.
   private var listing: Step?
@@ -159,6 +161,7 @@ public struct ConsulMachine: Sendable {
     case (_, .failure(0, let reason)): fail(reason, at: now)
     case (.describing, .success(let answer)):
       attributes = Self.attributes(of: answer["Config"] ?? .null)
+      results.mayDiscardOutput = answer["DebugConfig"]?["DiscardCheckOutput"]?.bool != false
       listing = .listingServices
     // A token may be good for services without being allowed to read the agent.
     case (.describing, .failure(403, _)) where isNamed:
@@ -187,10 +190,12 @@ public struct ConsulMachine: Sendable {
       services[id] = .none
       if case .failure(_, let words) = reply { events.append(.warning("cannot deregister \(id): \(words)")) }
     case (.removingCheck(let id), _): checks[id] = .none
-    case (.updatingCheck(let id), .success) where unproven.contains(id):
-      // A script's result may have no output. The status that it has caused is unknown until the next round.
-      unproven.remove(id)
-      checks[id] = ["ServiceID": checks[id]?["ServiceID"] ?? .null]
+    case (.enablingMaintenance(let id), _):
+      inheritedMaintenance[id] = nil
+      if case .failure(_, let words) = reply { events.append(.warning("cannot keep \(id) in maintenance: \(words)")) }
+    case (.updatingCheck(let id), .success):
+      // The status that the first result has caused is unknown until the next round.
+      if results.acceptScriptResult(id) { checks[id] = ["ServiceID": checks[id]?["ServiceID"] ?? .null] }
     case (.updatingCheck, _): break
     }
   }
@@ -216,7 +221,7 @@ public struct ConsulMachine: Sendable {
     listing = nil
     roundAt = now + interval
     sentResults = sentResults.filter { checks[$0.key] != nil && $0.value.expiresAt > now }
-    unproven = unproven.filter { checks[$0] != nil && checks[$0]?["Output"]?.string?.isEmpty != false }
+    results.update(from: checks, of: entries.values.map(\.service), at: now)
     for entry in entries.values where entry.isRevised && isRegistered(entry) {
       entries[entry.service.id]?.isRevised = false
     }
@@ -230,6 +235,8 @@ public struct ConsulMachine: Sendable {
 
   private mutating func fail(_ reason: String, at now: Instant) {
     isAvailable = false
+    results.forget()
+    sentResults = [:]
     failures += 1
     problem = reason
     listing = nil
@@ -253,12 +260,18 @@ public struct ConsulMachine: Sendable {
 
   // MARK: Changes
 
-  /// Removals come first, because tasks wait for them before they stop.
+  /// Removals come before registrations, because tasks wait for them before they stop. But a service that has a
+  /// successor stays until Consul has that, and so also if Consul refuses it.
   private mutating func nextChange(at now: Instant) -> (Step, Call)? {
     guard isAvailable, let announcement else { return nil }
+    if let id = inheritedMaintenance.names.first, let reason = inheritedMaintenance[id] {
+      let path = "service/maintenance/\(id.percentEncoded())?enable=true&reason=\(reason.percentEncoded())"
+      return (.enablingMaintenance(id: id), Call(path: path, body: .null))
+    }
     for (id, listed) in services where entries[id] == nil {
       guard announcement.owns(listed),
-        !announcement.undecided.contains(where: { id.hasPrefix(OfferedService.idPrefix(of: $0)) })
+        !announcement.undecided.contains(where: { id.hasPrefix(OfferedService.idPrefix(of: $0)) }),
+        !entries.values.contains(where: { isPredecessor(id, of: $0.service) })
       else { continue }
       return (.removingService(id: id), Call(path: "service/deregister/\(id.percentEncoded())", body: .null))
     }
@@ -280,6 +293,18 @@ public struct ConsulMachine: Sendable {
     return nil
   }
 
+  /// Whether the listed service `id` is what `service`, which Consul lacks, was before an update. An ID names the task
+  /// and the port, as in Nomad, so it changes when a service moves between a task and its group, or to another port.
+  private func isPredecessor(_ id: String, of service: ConsulService) -> Bool {
+    guard services[service.id] == nil, entries[id] == nil, let listed = services[id] else { return false }
+    return service.hasName(of: listed) && id.hasPrefix(OfferedService.idPrefix(of: service.allocation))
+      && announcement?.paused.contains(id) == false
+  }
+
+  private func predecessor(of service: ConsulService) -> String? {
+    services[service.id] == nil ? services.names.first { isPredecessor($0, of: service) } : nil
+  }
+
   /// Consul 1.7.3 keeps the states of a service's checks when the service is registered again, and also the checks that
   /// the registration does not name. It takes the tags, even with `EnableTagOverride`.
   private func registration(of entry: Entry, at now: Instant) -> (Step, Call)? {
@@ -289,7 +314,11 @@ public struct ConsulMachine: Sendable {
     if isQuiet, entry.refusal != nil { return nil }
     if !matches(entry), !isQuiet {
       var body = service.definition
-      if service.allowsTagOverride, !entry.hasNewTags, let tags = listed?["Tags"] { body["Tags"] = tags }
+      if !entry.hasNewTags, let former = listed ?? predecessor(of: service).flatMap({ services[$0] }),
+        service.keepsTags(of: former)
+      {
+        body["Tags"] = former["Tags"]
+      }
       body["Checks"] = .array(service.checks.names.map { .object(definition(ofCheck: $0, of: service, as: "CheckID")) })
       return (.registering(service), Call(path: "service/register", body: .object(body)))
     }
@@ -308,21 +337,21 @@ public struct ConsulMachine: Sendable {
     return result
   }
 
-  /// The status with which a check begins that an update has changed or added; nil for Consul's default, `critical`.
+  /// The status with which a check begins that an update has changed, added or moved; nil for Consul's `critical`.
   ///
   /// An update in place reaches all instances at once, and the first probe of Consul 1.7.3 comes up to an interval
   /// later. So an instance that gets traffic keeps it until then, unless the job sets an `initial_status`.
   private func inheritedStatus(ofCheck id: String, of service: ConsulService) -> String? {
-    guard entries[service.id]?.isRevised == true, services[service.id] != nil, checks[id] == nil,
-      service.checks[id]?["Status"] == nil
-    else { return nil }
+    guard checks[id] == nil, service.checks[id]?["Status"] == nil else { return nil }
+    let isRevised = entries[service.id]?.isRevised == true && services[service.id] != nil
+    guard let source = isRevised ? service.id : predecessor(of: service) else { return nil }
     var status = "passing"
+    // The checks of others stay with their service, so they keep it out of service only while it keeps its ID.
     for (other, listed) in checks
-    where other.hasPrefix(ConsulService.checkPrefix) && listed["ServiceID"]?.string == service.id {
-      switch listed["Status"]?.string {
+    where listed["ServiceID"]?.string == source && (!isRevised || other.hasPrefix(ConsulService.checkPrefix)) {
+      switch listed["Status"]?.string ?? results.firstStatus(of: other) {
       case "passing": break
       case "warning": status = "warning"
-      case nil where unproven.contains(other): break
       default: return nil
       }
     }
@@ -331,7 +360,14 @@ public struct ConsulMachine: Sendable {
 
   private mutating func accept(_ service: ConsulService, checks ids: [String], isWhole: Bool, at now: Instant) {
     events.append(.registered(services: isWhole ? 1 : 0, checks: ids.count))
-    unproven.formUnion(ids.filter { inheritedStatus(ofCheck: $0, of: service) != nil })
+    for id in ids where checks[id] == nil {
+      let status = definition(ofCheck: id, of: service, as: "ID")["Status"]?.string ?? "critical"
+      let isResult = status != "critical" && checks[ConsulService.formerID(ofCheck: id)] != nil
+      results.begin(id, status: status, isResult: isResult, at: now)
+    }
+    if let former = predecessor(of: service), let check = checks[ConsulStatus.Exclusion.maintenancePrefix + former] {
+      inheritedMaintenance[service.id] = check["Notes"]?.string ?? ""
+    }
     if isWhole { services[service.id] = .object(service.definition) }
     // Their states are unknown until the next round.
     for id in ids where checks[id] == nil {
@@ -361,9 +397,8 @@ public struct ConsulMachine: Sendable {
     guard isRegistered(entry) else { return entry.refusal }
     var states: [String: ConsulCheck] = [:]
     for id in entry.service.checks.names {
-      guard let status = checks[id]?["Status"]?.string, !unproven.contains(id) else { continue }
-      let output = (checks[id]?["Output"]?.string ?? "").prefix(CheckRequest.maximumOutputBytes)
-      states[id] = ConsulCheck(status: status, output: String(output))
+      let initialStatus = entry.service.checks[id]?["Status"]?.string
+      states[id] = results.verdict(on: id, listed: checks[id], initialStatus: initialStatus)
     }
     return .registered(checks: states)
   }

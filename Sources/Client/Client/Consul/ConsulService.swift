@@ -13,6 +13,8 @@ struct ConsulService: Hashable, Sendable {
   /// The definitions of its checks, by their IDs. An ID changes with the definition, because Consul would otherwise
   /// keep the state of the old check for the new one.
   let checks: NameMap<JSONObject>
+  /// For each check that Consul runs, by its ID: how long after its registration it has a result at the latest.
+  let resultDelays: NameMap<Interval>
   /// Tells two versions of the service apart. It is the same in every process.
   let revision: Int
   /// The bodies of `/v1/agent/check/update` for script checks, by their IDs.
@@ -24,8 +26,13 @@ struct ConsulService: Hashable, Sendable {
   static let ownerKey = "nomadd-node"
   /// The `Meta` key by which a client that has lost its node ID knows the services that it had before.
   static let installationKey = "nomadd-installation"
+  /// The `Meta` key with a checksum of the job's tags, where others may override those. It shows whether the job has
+  /// changed them since the registration, also to an agent that has restarted.
+  static let tagsKey = "nomadd-tags"
   /// Consul 1.7.3 refuses a service with more keys.
   private static let metaKeysMax = 64
+  /// Consul 1.7.3 sets these tagged addresses to the service's own, unless the registration has them.
+  private static let defaultAddressTags = ["lan_ipv4", "wan_ipv4", "lan_ipv6", "wan_ipv6"]
   /// Distinguishes this client's checks from those that others have added to its services.
   static let checkPrefix = "_nomad-check-"
 
@@ -38,6 +45,9 @@ struct ConsulService: Hashable, Sendable {
     meta[Self.ownerKey] = .string(preparation.host.nodeID)
     if meta.members.count < Self.metaKeysMax, let mark = Self.installationMark(of: preparation.host) {
       meta[Self.installationKey] = .string(mark)
+    }
+    if meta.members.count < Self.metaKeysMax, block.allowsTagOverride {
+      meta[Self.tagsKey] = .string(String(Self.checksum(service.tags.joined(separator: "\n")), radix: 16))
     }
     var addresses = JSONObject()
     for (key, value) in block.taggedAddresses {
@@ -56,12 +66,19 @@ struct ConsulService: Hashable, Sendable {
     ]
     if !block.kind.isEmpty { definition["Kind"] = .string(block.kind) }
     self.definition = definition
-    checks = NameMap(
-      zip(service.checks, block.checks).map { check, block in
-        let definition = Self.definition(check, block)
-        let suffix = String(Self.checksum(JSONValue.object(definition).text()), radix: 16)
-        return (name: "\(Self.checkPrefix)\(check.id).\(suffix)", value: definition)
-      })
+    var checks = NameMap<JSONObject>()
+    var resultDelays = NameMap<Interval>()
+    for (check, block) in zip(service.checks, block.checks) {
+      let definition = Self.definition(check, block)
+      let suffix = String(Self.checksum(JSONValue.object(definition).text()), radix: 16)
+      let id = "\(Self.checkPrefix)\(check.id).\(suffix)"
+      checks[id] = definition
+      guard check.request.kind != .script else { continue }
+      let probes = max(1, block.successesBeforePassing, block.failuresBeforeCritical)
+      resultDelays[id] = (check.interval + check.request.timeout) * Int(clamping: probes)
+    }
+    self.checks = checks
+    self.resultDelays = resultDelays
     revision = Self.checksum(JSONValue.object(definition).text() + checks.names.joined())
   }
 
@@ -79,13 +96,33 @@ struct ConsulService: Hashable, Sendable {
   /// Whether an entry of `/v1/agent/services` is this service. Consul 1.7.3 adds tagged addresses of its own, and
   /// leaves out what is empty.
   func isListed(as listed: JSONValue) -> Bool {
-    let addresses = definition["TaggedAddresses"]?.object?.members ?? []
-    return (listed["Service"] ?? listed["Name"]) == definition["Name"]
+    hasName(of: listed)
       && ["Address", "Meta", "Weights", "EnableTagOverride"].allSatisfy { listed[$0] == definition[$0] }
       && listed["Port"]?.integer ?? 0 == definition["Port"]?.integer
       && listed["Kind"]?.string ?? "" == definition["Kind"]?.string ?? ""
       && (allowsTagOverride || listed["Tags"]?.array ?? [] == tags?.array)
-      && addresses.allSatisfy { listed["TaggedAddresses"]?[$0.name] == $0.value }
+      && hasTaggedAddresses(of: listed)
+  }
+
+  func hasName(of listed: JSONValue) -> Bool { (listed["Service"] ?? listed["Name"]) == definition["Name"] }
+
+  /// Whether the tags that Consul lists stay at the next registration, because others may have set them and the job has
+  /// not changed its own.
+  func keepsTags(of listed: JSONValue) -> Bool {
+    guard allowsTagOverride, listed["EnableTagOverride"] == true else { return false }
+    guard let former = listed["Meta"]?[Self.tagsKey]?.string else { return true }
+    return former == definition["Meta"]?[Self.tagsKey]?.string
+  }
+
+  private func hasTaggedAddresses(of listed: JSONValue) -> Bool {
+    let wanted = definition["TaggedAddresses"]?.object ?? JSONObject()
+    let found = listed["TaggedAddresses"]?.object ?? JSONObject()
+    guard wanted.members.allSatisfy({ found[$0.name] == $0.value }) else { return false }
+    return found.members.allSatisfy { member in
+      if wanted[member.name] != nil { return true }
+      return Self.defaultAddressTags.contains(member.name)
+        && ["Address", "Port"].allSatisfy { member.value[$0] == definition[$0] }
+    }
   }
 
   mutating func note(_ outcome: CheckOutcome, of check: ServiceCheck) {

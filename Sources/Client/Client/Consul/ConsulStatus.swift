@@ -20,13 +20,16 @@ public struct ConsulStatus: Hashable, Sendable {
     /// A critical check of the service, or of Consul's whole node.
     case check(name: String, isOfNode: Bool)
 
+    /// Followed by the ID of the service.
+    static let maintenancePrefix = "_service_maintenance:"
+
     /// Consul 1.7.3 keeps maintenance as a critical check with one of these IDs. Nil unless `check`, an entry of
     /// `/v1/agent/checks`, is critical and somebody else's.
     init?(_ check: JSONValue, id: String) {
       guard !id.hasPrefix(ConsulService.checkPrefix), check["Status"]?.string == "critical" else { return nil }
       if id == "_node_maintenance" {
         self = .nodeMaintenance
-      } else if id.hasPrefix("_service_maintenance:") {
+      } else if id.hasPrefix(Self.maintenancePrefix) {
         self = .serviceMaintenance
       } else {
         let name = String((check["Name"]?.string ?? id).prefix(100))
@@ -76,6 +79,8 @@ public struct ConsulAnnouncement: Hashable, Sendable {
   var services: [ConsulService] = []
   /// Allocations that do not know their services yet, as after a restart of the agent. What Consul has of them stays.
   var undecided: Set<AllocationID> = []
+  /// The IDs of services that their jobs still have, but whose tasks do not run. No other service succeeds them.
+  var paused: Set<String> = []
 
   /// Whether an entry of `/v1/agent/services` is this client's. Other clients may use the same Consul agent.
   func owns(_ listed: JSONValue) -> Bool {

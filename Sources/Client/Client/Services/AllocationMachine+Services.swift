@@ -62,6 +62,11 @@ struct AllocationServices: Sendable {
     }
   }
 
+  /// Of the services whose tasks do not run while others do.
+  var pausedIDs: Set<String> {
+    offered.isEmpty || offered.count == defined.count ? [] : Set(defined.map(\.id)).subtracting(offered.map(\.id))
+  }
+
   /// Without room, the end of another check is the next event.
   var deadline: Instant? {
     checks.reduce(consul.troubleChangesAt) { earliest($0, checkRoom > 0 || !$1.isRunByClient ? $1.nextAt : nil) }

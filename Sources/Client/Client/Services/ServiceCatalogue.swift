@@ -36,6 +36,7 @@ struct ServiceCatalogue: Sendable {
     wanted.installationMark = ConsulService.installationMark(of: core.allocations.host)
     for machine in core.allocations.machines.values {
       wanted.services += machine.services.forConsul(isAwaited: machine.health != nil || machine.turn != .none)
+      wanted.paused.formUnion(machine.services.pausedIDs)
       if machine.services.isStale, !machine.hasEnded { wanted.undecided.insert(machine.id) }
     }
     wanted.services.sort { $0.id < $1.id }

@@ -1,0 +1,71 @@
+import Base
+import JSON
+import Wire
+
+/// Tells whether the status that Consul lists for a check is a result of that check, or only what it began with.
+///
+/// Consul 1.7.3 does not say when it has probed. A result usually shows by its output, so nothing needs to be stored
+/// for the next agent. With `discard_check_output` there is never any: then a result shows by a change of the status,
+/// or by the time that has passed.
+struct ConsulCheckResults: Sendable {
+  private struct SilentCheck {
+    let firstStatus: String
+    let since: Instant
+    var hasResult: Bool
+  }
+
+  /// False once Consul has said that it keeps the output of checks.
+  var mayDiscardOutput = true
+  /// The checks that have no output, by their IDs, and all script checks.
+  private var silent: [String: SilentCheck] = [:]
+
+  /// For the reader of `nomad alloc checks`. It also tells a critical result from a check that has not run yet.
+  private static let missingOutput = "Consul has kept no output of this check"
+
+  /// Consul has accepted a new check with this status. `isResult`: the same check had it under another ID.
+  mutating func begin(_ id: String, status: String, isResult: Bool, at now: Instant) {
+    silent[id] = SilentCheck(firstStatus: status, since: now, hasResult: isResult)
+  }
+
+  /// Consul has accepted the result of a script. Returns whether that was the first.
+  mutating func acceptScriptResult(_ id: String) -> Bool {
+    defer { silent[id]?.hasResult = true }
+    return silent[id]?.hasResult == false
+  }
+
+  /// Consul may have restarted, and 1.7.3 then gives the checks that it runs their first status again.
+  mutating func forget() { silent = [:] }
+
+  /// Takes the answer to `/v1/agent/checks`.
+  mutating func update(from listed: NameMap<JSONValue>, of services: [ConsulService], at now: Instant) {
+    var remaining: [String: SilentCheck] = [:]
+    for service in services {
+      for id in service.checks.names {
+        guard let status = listed[id]?["Status"]?.string else { continue }
+        let hasOutput = listed[id]?["Output"]?.string?.isEmpty == false
+        let delay = service.resultDelays[id]
+        // The next result of a script may have no output, and must not look like none.
+        if hasOutput, delay != nil { continue }
+        var check = silent[id] ?? SilentCheck(firstStatus: status, since: now, hasResult: false)
+        let isOverdue = mayDiscardOutput && delay.map { now - check.since > $0 } == true
+        if hasOutput || isOverdue || status != check.firstStatus { check.hasResult = true }
+        remaining[id] = check
+      }
+    }
+    silent = remaining
+  }
+
+  /// The status that a check was registered with, until Consul lists it.
+  func firstStatus(of id: String) -> String? { silent[id]?.firstStatus }
+
+  /// What counts of an entry of `/v1/agent/checks`; nil if nothing does. A job's `initial_status` counts, as in Nomad.
+  func verdict(on id: String, listed: JSONValue?, initialStatus: String?) -> ConsulCheck? {
+    guard let status = listed?["Status"]?.string else { return nil }
+    let output = String((listed?["Output"]?.string ?? "").prefix(CheckRequest.maximumOutputBytes))
+    guard output.isEmpty else { return ConsulCheck(status: status, output: output) }
+    if silent[id]?.hasResult == true {
+      return ConsulCheck(status: status, output: status == "critical" ? Self.missingOutput : "")
+    }
+    return status == "critical" || status == initialStatus ? ConsulCheck(status: status, output: "") : nil
+  }
+}

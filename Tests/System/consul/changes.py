@@ -1,0 +1,142 @@
+"""Services that an update changes in place, beside a Consul 1.7.3 that keeps the output of checks or discards it."""
+import json
+import signal
+
+from harness import eventually, expect, wait
+from harness.consul import Consul
+
+from .site import ENVIRONMENT, Site, check, page, play, template
+
+
+def of_task(name, lines):
+    return f'service {{\nname = "{name}"\nport = "http"\n{lines}\n}}'
+
+
+def begin(site, name, service, count=1):
+    site.run(name, service, count=count)
+    site.await_deployment(name)
+    eventually(lambda: expect(len(site.consul.healthy(name)), count))
+
+
+def fewest_healthy(site, name, status):
+    """The fewest healthy instances that Consul lists until the deployment has ended with `status`."""
+    counts = set()
+
+    def is_over():
+        counts.add(len(site.consul.healthy(name)))
+        return site.deployment(name) in ("successful", "failed")
+
+    wait("the deployment", is_over, 150, pause=0.05)
+    expect(site.deployment(name), status)
+    return min(counts)
+
+
+def a_service_that_moves_to_its_task_keeps_its_instances(site):
+    # Nomad 1.11.3 has no healthy instance until Consul's first probes.
+    begin(site, "moved", check(interval="4s"), count=2)
+    site.run("moved", None, of_task("moved", check(interval="4s")), count=2)
+    expect((fewest_healthy(site, "moved", "successful"), len(site.allocations("moved"))), (2, 2))
+    eventually(lambda: expect([each["Service"]["ID"][-13:] for each in site.consul.instances("moved")],
+                              ["-t-moved-http"] * 2))
+
+
+def a_move_that_consul_refuses_leaves_the_service_until_its_job_stops(site):
+    begin(site, "stuck", "")
+    site.run("stuck", None, of_task("stuck", 'meta { consul-version = "2" }'))
+    expect((fewest_healthy(site, "stuck", "failed"), len(site.consul.healthy("stuck"))), (1, 1))
+    site.ask("job/stuck", method="DELETE")
+    eventually(lambda: expect(site.consul.instances("stuck"), []))
+
+
+def maintenance_and_overridden_tags_move_with_a_service(site):
+    lines = 'tags = ["replica"]\nenable_tag_override = true'
+    begin(site, "serviced", lines)
+    service = site.consul.instances("serviced")[0]["Service"]
+    site.consul.ask(f"agent/service/maintenance/{service['ID']}?enable=true&reason=new%20disk", "")
+    site.consul.ask("agent/service/register", {"Name": "serviced", "Tags": ["primary"]} | {
+        key: service[key] for key in ("ID", "Address", "Port", "Meta", "Weights", "EnableTagOverride")})
+    site.run("serviced", None, of_task("serviced", lines))
+    site.await_deployment("serviced")
+    [found] = wait("the move", lambda: (listed := site.consul.instances("serviced"))
+                   and all(each["Service"]["ID"] != service["ID"] for each in listed) and listed)
+    expect((found["Service"]["Tags"], [each["Notes"] for each in found["Checks"] if each["ServiceID"]]),
+           (["primary"], ["new disk"]))
+
+
+def a_tagged_address_goes_when_the_job_drops_it(site):
+    def addresses():
+        found = site.consul.instances("readdressed")[0]["Service"]["TaggedAddresses"]
+        return {name: each["Address"] for name, each in found.items()}
+
+    begin(site, "readdressed", 'tagged_addresses {\npublic = "192.0.2.1"\nwan_ipv4 = "192.0.2.2"\n}')
+    for lines, wan in (('tagged_addresses { wan_ipv4 = "192.0.2.2" }', "192.0.2.2"), ("", "127.0.0.1")):
+        site.run("readdressed", lines)
+        site.await_deployment("readdressed")
+        eventually(lambda: expect(addresses(), {"lan_ipv4": "127.0.0.1", "wan_ipv4": wan}), 30)
+
+
+def a_restart_of_the_agent_proves_no_changed_check(site):
+    begin(site, "unproven", check())
+    # This check is not probed during the test, and keeps the status that it has inherited.
+    site.run("unproven", check("/missing", "10000h"), deadline="12s")
+    eventually(lambda: expect([(each["Status"], each["Output"]) for each in site.consul.local_checks("unproven")],
+                              [("passing", "")]))
+    site.agent.kill()
+    site.agent.start(ENVIRONMENT)
+    site.await_deployment("unproven", "failed")
+
+
+def new_tags_arrive_after_both_sides_have_restarted(site):
+    begin(site, "retagged", 'tags = ["old"]\nenable_tag_override = true')
+    # A stopped Consul takes 15 s to be missed. Until then the node advertises it, and so gets the update.
+    site.consul.process.send_signal(signal.SIGSTOP)
+    site.run("retagged", 'tags = ["new"]\nenable_tag_override = true')
+    site.await_cause("retagged", "Consul is not available")
+    site.agent.kill()
+    site.consul.kill()
+    site.consul.start()
+    site.agent.start(ENVIRONMENT)
+    eventually(lambda: expect(site.consul.instances("retagged")[0]["Service"]["Tags"], ["new"]), 30)
+
+
+def a_consul_without_a_leader_empties_no_list_of_datacenters(site):
+    site.run("elected", None, template("{{ datacenters true }}"))
+    site.await_deployment("elected")
+    site.consul.kill()
+    peers = [{"id": (site.consul.data / "node-id").read_text(), "address": "127.0.0.1:8300"},
+             {"id": "11111111-1111-4111-8111-111111111111", "address": "127.0.0.77:8300"}]
+    (site.consul.data / "raft/peers.json").write_text(json.dumps(peers))
+    site.consul.start(has_leader=False)
+    # A new task is given the same answers.
+    site.run("waiting", None, template("{{ datacenters true }}"))
+    wait("Consul's error", lambda: "No cluster leader" in site.events("waiting"))
+    expect((site.rendered("elected"), site.restarts("elected")), (["[dc1]"], 0))
+
+
+def an_update_in_place_succeeds_without_the_output_of_checks(site):
+    begin(site, "quiet", check())
+    site.run("quiet", check(interval="2s"), deadline="30s")
+    expect(fewest_healthy(site, "quiet", "successful"), 1)
+
+
+def check_restart_works_without_the_output_of_checks(site):
+    page("mute").touch()
+    begin(site, "mute", check("/mute", more="check_restart {\nlimit = 2\n}"))
+    page("mute").unlink()
+    wait("a restart", lambda: site.restarts("mute"), 30)
+
+
+def run(wanted):
+    site = Site([wanted.nomadd], Consul(wanted.consul)).await_consul()
+    return sum(play(cases, site) for cases in [
+        [a_service_that_moves_to_its_task_keeps_its_instances, a_tagged_address_goes_when_the_job_drops_it,
+         a_move_that_consul_refuses_leaves_the_service_until_its_job_stops,
+         maintenance_and_overridden_tags_move_with_a_service],
+        [a_restart_of_the_agent_proves_no_changed_check], [new_tags_arrive_after_both_sides_have_restarted]])
+
+
+def run_without_output(wanted):
+    site = Site([wanted.nomadd], Consul(wanted.consul, {"discard_check_output": True})).await_consul()
+    return sum(play(cases, site) for cases in [
+        [an_update_in_place_succeeds_without_the_output_of_checks, check_restart_works_without_the_output_of_checks],
+        [a_consul_without_a_leader_empties_no_list_of_datacenters]])
