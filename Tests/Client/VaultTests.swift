@@ -75,23 +75,23 @@ import Workload
     }
   }
 
-  @Test(arguments: ["prestart", "poststart"])
-  func `only a finished prestart task keeps its token and leases, also across a restart of the agent`(hook: String)
+  @Test(arguments: ["prestart", "poststart", ""])
+  func `a finished task keeps its token and leases unless it is a main task, also across a restart`(hook: String)
     throws
   {
-    let members: [(String, Tree)] = [
+    var members: [(String, Tree)] = [
       ("Templates", [password]), ("Vault", ["Cluster": "default"]), ("Identities", [["Name": "vault_default"]]),
-      ("Lifecycle", ["Hook": .text(hook)]),
     ]
+    if !hook.isEmpty { members.append(("Lifecycle", ["Hook": .text(hook)])) }
     var world = try VaultPlayer()
-    world.player = try AllocationPlayer(TestAllocation(tasks: [("main", members), ("other", [])]))
+    world.player = try AllocationPlayer(TestAllocation(type: "batch", tasks: [("main", members), ("other", [])]))
     world.run(for: .seconds(1))
     world.player.exit("main", 0)
     world.run(for: .minutes(5))
     try world.restartAgent()
     world.player.report("other", .recovered)
     world.run(for: .minutes(5))
-    #expect(world.vault.isValid(world.files["f"] ?? "", at: world.now) == (hook == "prestart"))
+    #expect(world.vault.isValid(world.files["f"] ?? "", at: world.now) == !hook.isEmpty)
     #expect(world.vault.times(of: "login").count == 1 && world.vault.log.count { $0.path == "db/creds" } == 1)
     world.player.exit("other", 0)
     world.player.machine.isForgotten = true

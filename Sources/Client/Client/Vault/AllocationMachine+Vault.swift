@@ -17,9 +17,11 @@ extension AllocationMachine {
     tasks[index].vault.token = VaultToken(block, rules.vault)
   }
 
-  /// A prestart task may have fetched credentials for the others, so its leases last as long as the allocation. Nomad
-  /// 1.11.3 also goes on renewing the token of such a task.
-  func keepsLeases(of run: TaskRun) -> Bool { run.kind == .prestart && !run.state.hasFailed && !hasEnded }
+  /// A prestart or poststart task may have fetched credentials for the others, so its leases last as long as the
+  /// allocation. Nomad 1.11.3 also goes on renewing the token of such a task.
+  func keepsLeases(of run: TaskRun) -> Bool {
+    (run.kind == .prestart || run.kind == .poststart) && !run.state.hasFailed && !hasEnded
+  }
 
   /// False while a task that is about to start waits for a token in place of one that was left to expire. Call it when
   /// the task has the latest output of its templates.
