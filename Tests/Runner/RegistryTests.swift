@@ -61,6 +61,44 @@ import Testing
     #expect(try find(both, "c.test/x") == .init(user: "a", password: "b"))
   }
 
+  /// Looks up the login for `r.test/b/x` in a file, where every helper runs `script`.
+  private func find(in file: String, script: String = "echo locked; exit 1") throws -> RegistryCredentials {
+    var settings = DockerSettings()
+    settings.credentialsFile = NSTemporaryDirectory() + "/credentials-\(UUID())"
+    defer { try? FileManager.default.removeItem(atPath: settings.credentialsFile) }
+    try file.write(toFile: settings.credentialsFile, atomically: false, encoding: .utf8)
+    return try RegistryCredentials.find(for: DockerImage("r.test/b/x"), settings) { _, input in
+      ProgramCall(["sh", "-c", script], input: input)
+    }
+  }
+
+  /// The command of Docker 20.10.24 sends `a:b` for each of these files.
+  @Test(arguments: [
+    #"{"auths": {"r.test": {"auth": "YTpi"}}, "credsStore": "locked"}"#,
+    #"{"auths": {"r.test": {"auth": "YT\npi\n"}}}"#,
+    #"{"auths": {"r.test/a": {"auth": "YTph"}, "r.test": {"auth": "YTpi"}}}"#,
+  ])
+  func `a stored login is found where Docker finds it`(file: String) throws {
+    #expect(try find(in: file) == .init(user: "a", password: "b"))
+  }
+
+  @Test func `a helper counts only under the exact name of its registry, and an empty file has no logins`() throws {
+    let file = #"{"auths": {"r.test": {"auth": "YTpi"}}, "credHelpers": {"https://r.test": "a", "r.test/a": "a"}}"#
+    #expect(try find(in: file, script: #"echo '{"Username": "h"}'"#) == .init(user: "a", password: "b"))
+    #expect(try find(in: "\n") == RegistryCredentials())
+  }
+
+  @Test func `of the logins for parts of a registry, that of the image's part is used`() throws {
+    let file = #"{"auths": {"r.test/a": {"auth": "YTph"}, "r.test/b": {"auth": "YTpi"}}}"#
+    #expect(try find(in: file) == .init(user: "a", password: "b"))
+  }
+
+  @Test(arguments: [("echo locked; exit 1", true), (#"echo '{"Secret": "locked"}'; exit 1"#, false)])
+  func `the reason of a helper's failure is shown, and its answer is not`(script: String, isShown: Bool) throws {
+    let error = try #require(throws: (any Error).self) { try find(in: #"{"credsStore": "a"}"#, script: script) }
+    #expect("\(error)".contains("locked") == isShown)
+  }
+
   @Test func `an image name cannot change a request to the engine`() {
     #expect(!DockerImage("x:1 HTTP").isValid && !DockerImage("x@../../containers").isValid)
   }

@@ -29,27 +29,47 @@ struct RegistryCredentials: Hashable, Sendable {
   ///
   /// As the command of Docker 20.10.24 does, it uses the first that the file has of: the registry's entry in
   /// `credHelpers`, `credsStore`, and the registry's entry in `auths`. An empty entry in `credHelpers` means `auths`.
+  /// So does a helper that fails. Where `auths` has no login either, Docker pulls without one; this throws, and leaves
+  /// that choice to `auth_soft_fail`.
   /// `run` calls a helper's program with an input.
   static func find(
     for image: DockerImage, _ settings: DockerSettings,
     run: (String, [UInt8]) -> ProgramCall = { ProgramCall([$0, "get"], input: $1) }
   ) throws(TaskFailure) -> RegistryCredentials {
-    let registry = host(image.repository)
     var found = RegistryCredentials()
     if !settings.credentialsFile.isEmpty {
-      guard let file = FileBytes.readAll(settings.credentialsFile, maximum: 1 << 20).flatMap(EngineRequest.json) else {
+      let bytes = FileBytes.readAll(settings.credentialsFile, maximum: 1 << 20)
+      // Docker takes an empty file for one without logins.
+      let isEmpty = bytes?.allSatisfy { $0 <= UInt8(ascii: " ") } == true
+      guard let file = isEmpty ? JSONValue.object(JSONObject()) : bytes.flatMap(EngineRequest.json) else {
         throw TaskFailure(.driver, "\(settings.credentialsFile) cannot be read as JSON")
       }
-      let entry = { (table: String) -> JSONValue in
-        let members = file[table]?.object?.members ?? []
-        let exact = members.first { $0.name == addresses(of: registry)[0] }
-        return (exact ?? members.first { host($0.name) == registry })?.value ?? JSONValue.null
+      let own = addresses(of: host(image.repository)).compactMap { file["credHelpers"]?[$0]?.string }.first
+      let helper = own ?? file["credsStore"]?.string ?? ""
+      let stored = entry(for: image, in: file["auths"]?.object ?? JSONObject())
+      if helper.isEmpty {
+        found = try read(stored)
+      } else {
+        do throws(TaskFailure) {
+          found = try ask(helper, for: image, run)
+        } catch {
+          found = try read(stored)
+          if found == RegistryCredentials() { throw error }
+        }
       }
-      let helper = entry("credHelpers").string ?? file["credsStore"]?.string ?? ""
-      found = helper.isEmpty ? try read(entry("auths")) : try ask(helper, for: image, run)
     }
     guard found == RegistryCredentials(), !settings.credentialsHelper.isEmpty else { return found }
     return try ask(settings.credentialsHelper, for: image, run)
+  }
+
+  /// Of several entries for one registry, Docker takes the one with its exact address, or else any. Podman stores
+  /// logins for parts of a registry, as `registry/team`, so the longest part that holds the image comes next.
+  private static func entry(for image: DockerImage, in table: JSONObject) -> JSONValue {
+    let registry = host(image.repository)
+    if let exact = table[addresses(of: registry)[0]] { return exact }
+    let candidates = table.members.filter { host($0.name) == registry }
+    let enclosing = candidates.filter { (image.repository + "/").hasPrefix($0.name + "/") }
+    return (enclosing.max { $0.name.count < $1.name.count } ?? candidates.first)?.value ?? JSONValue.null
   }
 
   /// What a registry's login is stored under. For Docker Hub, `docker login` uses the first and Podman the second.
@@ -67,7 +87,11 @@ struct RegistryCredentials: Hashable, Sendable {
       // These words are how the helpers' protocol says that.
       if run.output.starts(with: "credentials not found".utf8) { continue }
       guard run.isSuccess, let answer = EngineRequest.json(run.output) else {
-        throw TaskFailure(.driver, "\(program) with input \"\(image.repository)\" failed with stderr: \(run.errors)")
+        // By that protocol, the reason of a failure is on standard output. An answer there would hold a password.
+        let isReason = !run.isSuccess && !run.output.contains(UInt8(ascii: "{"))
+        let reason = isReason ? String(decoding: run.output.prefix(300), as: UTF8.self) : ""
+        throw TaskFailure(
+          .driver, "\(program) with input \"\(image.repository)\" failed with stderr: \(run.errors)\(reason)")
       }
       let user = answer["Username"]?.string ?? ""
       let secret = answer["Secret"]?.string ?? ""
@@ -81,7 +105,9 @@ struct RegistryCredentials: Hashable, Sendable {
     var result = RegistryCredentials(user: text("username"), password: text("password"), token: text("identitytoken"))
     result.registryToken = text("registrytoken")
     guard !text("auth").isEmpty else { return result }
-    guard let pair = try? Base64.decode(text("auth")), let colon = pair.firstIndex(of: UInt8(ascii: ":")) else {
+    // The program `base64` breaks long lines, and Docker accepts that.
+    let encoded = text("auth").filter { !$0.isNewline }
+    guard let pair = try? Base64.decode(encoded), let colon = pair.firstIndex(of: UInt8(ascii: ":")) else {
       throw TaskFailure(.driver, "its \"auth\" is not user:password in Base64")
     }
     result.user = String(decoding: pair[..<colon], as: UTF8.self)
