@@ -139,7 +139,8 @@ def the_command_reaches_the_agent_by_the_socket_of_a_task(desk):
     long_name = task(script % desk.command + " >$NOMAD_ALLOC_DIR/count", "t" * 60, more=identity + block(
         "lifecycle", 'hook = "prestart"'), memory=256)
     expect(output(desk, long_name + task("cat $NOMAD_ALLOC_DIR/count")), "1\n")
-    expect_in(desk.nomad("status", "-address=unix:///run/none.sock", status=1), "socket /run/none.sock")
+    for address in ("unix:///run/none.sock", "unix:/run/none.sock"):
+        expect_in(desk.nomad("status", f"-address={address}", status=1), "socket /run/none.sock")
 
 
 def a_link_out_of_the_tree_still_gives_name_servers(desk):

@@ -24,7 +24,8 @@ struct Address: Equatable {
   /// Without a scheme, `host` and `host:port` mean HTTP, by default on an agent's usual port.
   init(_ url: String) throws(Failure) {
     var rest = Substring(url)
-    let separator = rest.firstRange(of: "://")
+    // Nomad 1.11.3 also takes `unix:/path`.
+    let separator = rest.firstRange(of: url.hasPrefix("unix:/") && !url.hasPrefix("unix://") ? ":" : "://")
     scheme = separator.map { rest[..<$0.lowerBound].lowercased() } ?? "http"
     if let separator { rest = rest[separator.upperBound...] }
     if scheme == "unix" {
