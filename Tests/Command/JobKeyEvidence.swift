@@ -45,9 +45,9 @@ enum JobKeyEvidence {
     group.update group.migrate task.constraint task.affinity task.resources constraint.attribute constraint.value
     constraint.operator affinity.attribute affinity.value affinity.operator affinity.weight spread.attribute
     spread.weight spread.target target.percent update.max_parallel update.progress_deadline update.auto_promote
-    reschedule.interval reschedule.delay_function reschedule.max_delay reschedule.unlimited migrate.max_parallel
+    reschedule.interval reschedule.unlimited migrate.max_parallel
     disconnect.lost_after disconnect.replace disconnect.reconcile ephemeral_disk.sticky ephemeral_disk.size
-    resources.cpu resources.cores resources.memory_max resources.network port.host_network port.ignore_collision
+    resources.cpu resources.cores resources.network port.host_network port.ignore_collision
     """,
     "a sticky group returns to its volumes, and only then claims more": "volume.sticky",
     "access_modes_decide_what_fits": "volume.access_mode volume.attachment_mode",

@@ -11,7 +11,7 @@ import threading
 import time
 
 from harness import eventually, expect, expect_in, sandbox, shell, wait
-from workloads.desk import FOREVER, becomes, task, template
+from workloads.desk import FOREVER, NO_RESTART, becomes, task, template
 
 from .site import NO_RETRY, QUICK, block, failure, output, shows
 
@@ -126,6 +126,34 @@ def outer_blocks_are_inherited(desk):
                  block('group "b"', 'vault { role = "group" }', task("true")))
     groups = desk.ask("jobs/parse", {"JobHCL": text})["TaskGroups"]
     expect([each["Tasks"][0]["Vault"]["Role"] for each in groups], ["job", "group"])
+
+
+@shows("reschedule.delay_function", "reschedule.max_delay")
+def the_delay_of_rescheduling_grows_up_to_its_maximum(desk):
+    groups = [block(f'group "{name}"', NO_RESTART, task("exit 1"), block(
+        "reschedule", 'delay = "5s"', f'delay_function = "{name}"', 'max_delay = "7s"', "unlimited = true",
+        "attempts = 0"))
+        for name in ("constant", "exponential", "fibonacci")]
+    desk.nomad("job", "run", "-detach", "-", text=block(f'job "{desk.job}"', 'type = "batch"', *groups))
+
+    def delays():
+        return {one["TaskGroup"]: [event["Delay"] / 1e9 for event in one["RescheduleTracker"]["Events"]][:3]
+                for one in desk.allocations() if one["RescheduleTracker"]}
+
+    eventually(lambda: expect(delays(), {"constant": [5, 5, 5], "exponential": [5, 7, 7], "fibonacci": [5, 5, 7]}))
+
+
+@shows("resources.memory_max")
+def a_task_may_use_memory_up_to_its_maximum(desk):
+    desk.ask("operator/scheduler/configuration", {"MemoryOversubscriptionEnabled": True}, "PUT")
+    for driver in ("raw_exec", "exec"):
+        def using(megabytes):
+            # `dd` fills one block in its memory.
+            script = f"exec dd if=/dev/zero of=/dev/null bs={megabytes}M count=1"
+            return task(script, driver=driver).replace("cpu = 20", "cpu = 20\nmemory_max = 96")
+
+        output(desk, using(64))
+        expect_in(failure(desk, using(128)), "137")
 
 
 @shows("group.max_run_duration")
@@ -415,7 +443,8 @@ def run(site):
     site.play([short_forms_choose_the_node])
     return site.play([
         a_restart_waits_while_the_service_of_the_group_is_withdrawn, a_change_runs_a_script,
-        checks_ask_as_they_are_told,
+        the_delay_of_rescheduling_grows_up_to_its_maximum, checks_ask_as_they_are_told,
+        a_task_may_use_memory_up_to_its_maximum,
         names_and_variables_reach_the_task, scaling_has_bounds_and_a_policy_for_an_autoscaler,
         a_periodic_job_can_be_turned_off, raw_exec_runs_as_it_is_told, exec_runs_as_it_is_told,
         exit_codes_and_logs_follow_the_job, an_action_runs_in_its_task, artifacts_are_fetched_as_they_are_told,
