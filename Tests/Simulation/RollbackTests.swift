@@ -108,6 +108,25 @@ import Workload
     #expect(story.logs(NodeIDTaken.prefix).isEmpty)
   }
 
+  /// The registration that the restore causes ends while the report of the allocation's end is still waiting.
+  @Test func `work that has ended and was purged does not stay running on a node that registers again`() throws {
+    story.simulation.runJob("once", type: "batch", tasks: [.batch])
+    let key = JobKey(id: "once")
+    func statuses() -> [ClientStatus] { state?.allocations(of: key).map(\.clientStatus) ?? [] }
+    try story.wait("it runs") { statuses() == [.running] }
+    let backup = backUp()
+    try story.wait("it ends", within: .minutes(5)) { statuses() == [.complete] }
+    story.simulation.demandSuccess("PUT", "/v1/system/gc")
+    story.run(.seconds(20))
+    story.simulation.crash(client, .power)
+    story.simulation.start(client)
+    story.run(.seconds(20))
+    let starts = story.simulation.statistics.taskStarts
+    restore(backup)
+    story.run(.seconds(20))
+    #expect(statuses() == [.complete] && story.simulation.statistics.taskStarts == starts)
+  }
+
   @Test func `a deployment of an old backup does not fail before its clients have reported`() throws {
     let update = #""Update": {"MinHealthyTime": \#(JobShape.seconds(10))},"#
     story.simulation.runJob("web", type: "service", tasks: [.main], group: update)

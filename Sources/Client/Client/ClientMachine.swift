@@ -465,6 +465,8 @@ public struct ClientMachine: Sendable {
         core.allocations.reportAll()
         reports.schedule(core)
         catalogue.registerAgain(core)
+        // No allocation is fetched while the node is not registered, and no further list may come to ask for it.
+        if core.allocations.hasServerAnswered, !poll.asksLeader { pull.follow(&core, &effects) }
       case .mayHaveBeenDown: catalogue.registerAgain(core)
       case .answered(let server, let hasMoved):
         poll.follow(to: server, &core, &effects)

@@ -315,8 +315,9 @@ struct AllocationTable: Sendable {
 
   // MARK: Reports
 
-  /// Reports all allocations again: after a registration, servers may have marked them as lost.
-  mutating func reportAll() { unreported = Set(machines.keys).subtracting(restored.unconfirmed) }
+  /// Reports all allocations again: after a registration, servers may have marked them as lost. That includes
+  /// those without a machine, whose end a restored backup lacks and which nothing else would report again.
+  mutating func reportAll() { unreported = Set(machines.keys).subtracting(restored.unconfirmed).union(refused.keys) }
 
   /// Reports again whatever the server holds differently. An allocation whose index in `list` is not the known one is
   /// fetched first, and reported then.
