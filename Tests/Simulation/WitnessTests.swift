@@ -80,6 +80,18 @@ import Wire
     try story.expectOneElection(afterLargePacketsOf: try #require(story.leader))
   }
 
+  /// All three servers stand last here. If they drew their waits alike, the faulty one would win one time in three.
+  @Test(arguments: UInt64(1)...8)
+  func `a leader that cannot replicate does not win again beside both`(_ seed: UInt64) throws {
+    let (story, witness) = try formed(seed: seed)
+    try story.wait("a leader that is no witness") { story.leader.map { $0 !== witness } ?? false }
+    let first = try #require(story.leader)
+    first.diskHangsUntil = story.simulation.now + .seconds(22)
+    story.run(.seconds(25))
+    try story.wait("the other full server leads") { story.leader.map { $0 !== first && $0 !== witness } ?? false }
+    try story.expectOneElection(afterLargePacketsOf: try #require(story.leader))
+  }
+
   @Test func `a leaving server does not hand over to the witness`() throws {
     let (story, witness) = try formed()
     let fourth = story.addServer("s3", join: [story.servers[0]])

@@ -90,5 +90,9 @@ extension RaftMachine {
     effects.log.log(.error, "nomad.raft", reason)
     yieldsUntil = now + .minutes(1)
     becomeFollower(term: term, at: now, effects: &effects)
+    // All others may stand last too, as a witness does beside a server that gave way a moment ago. So this one wait
+    // begins only where the longest of theirs has ended, and a round after it.
+    let wait = pace.heartbeatTimeout * (2 * Self.lastFactor + 2)
+    electionDeadline = now + effects.random.interval(wait, wait + pace.heartbeatTimeout)
   }
 }
