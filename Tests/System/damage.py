@@ -280,7 +280,8 @@ class Accidents(Single):
         self.agent.kill()
         self.agent = SecureServer(self.options.nomadd, "alone", "127.0.4.1").start()
         server = self.agent.data / "server"
-        for case in (self.earlier_version, self.whole_store, self.backup_elsewhere, self.cut_while_running):
+        for case in (self.earlier_version, self.whole_store, self.backup_elsewhere, self.cut_while_running,
+                     self.journal_and_mark):
             self.work()
             case(server)
             eventually(self.check)
@@ -305,6 +306,18 @@ class Accidents(Single):
         self.agent.kill()
         shutil.rmtree(server / "raft")
         self.follow(self.start(), None)
+        expect(self.start(), None)
+
+    def journal_and_mark(self, server):
+        """a journal and a high-water mark that are both put back from an older copy are noticed"""
+        older = {name: (server / name).read_bytes() for name in ("raft/journal", "high-water")}
+        self.work()
+        self.agent.kill()
+        for name, content in older.items():
+            (server / name).write_bytes(content)
+        refusal = self.start() or "it has started"
+        expect_in(refusal, f"{server}/raft/journal", "were applied")
+        self.follow(refusal, None)
         expect(self.start(), None)
 
     def backup_elsewhere(self, server):

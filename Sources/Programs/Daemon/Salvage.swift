@@ -55,8 +55,9 @@ struct Salvage {
       var watches = WatchTable()
       for entry in log.entries { state.apply(entry, waking: &watches) }
       self.state = state
-      formerTerm = Term(max(remains.term, base?.term.value ?? 0, mark?.log.term ?? 0))
-      formerIndex = LogIndex(max(state.lastIndex, mark?.log.index ?? 0, mark?.snapshotIndex ?? 0))
+      let applied = try CommitMarkFile.read(raft + "/commit-mark") ?? (index: 0, term: 0)
+      formerTerm = Term(max(remains.term, base?.term.value ?? 0, mark?.log.term ?? 0, applied.term))
+      formerIndex = LogIndex(max(state.lastIndex, mark?.log.index ?? 0, mark?.snapshotIndex ?? 0, applied.index))
       let restored = RaftRestoredState(hardState: HardState(term: formerTerm), bounds: log.bounds, snapshot: base)
       summary = try RaftSummary(restored, log, raft)
     } catch {

@@ -178,6 +178,15 @@ final class ServerStorage {
     guard stored.bounds?.lowerBound ?? 0 <= covered + 1, max(covered, stored.bounds?.upperBound ?? 0) >= marked else {
       throw .damaged(path: snapshots.directory, what: "the newest snapshot is missing, and the log does not replace it")
     }
+    // The high-water mark may be lost together with the journal's end. The commit mark only names durable entries, and
+    // only a leader of a later term can take those away again.
+    let last = max(covered, stored.bounds?.upperBound ?? 0)
+    if let term = stored.hardState?.term, let applied = try CommitMarkFile.read(directory + "/raft/commit-mark"),
+      last > 0, applied.index > last, applied.term >= term
+    {
+      throw .damaged(
+        path: directory + "/raft/journal", what: "the log ends with entry \(last), but \(applied.index) were applied")
+    }
     if let snapshot = newest.snapshot {
       do throws(WireError) { raft.snapshot = try SnapshotMetadata(decoding: snapshot.metadata.bytes) } catch {
         throw .damaged(

@@ -21,7 +21,10 @@ public final class CommitMarkFile: Sendable {
   deinit { close(descriptor) }
 
   /// Nil if nothing was written yet, or the content is damaged or of an earlier version.
-  public func read() throws(DurableError) -> (index: UInt64, term: UInt64)? {
+  public func read() throws(DurableError) -> (index: UInt64, term: UInt64)? { try Self.read(path) }
+
+  /// The same without creating the file; nil also if it is missing.
+  public static func read(_ path: String) throws(DurableError) -> (index: UInt64, term: UInt64)? {
     guard let bytes = try Files.read(path), bytes.count >= Self.byteCount,
       CRC64.of(bytes.bytes(0..<16)) == bytes.bytes.uint64(at: 16)
     else { return nil }
