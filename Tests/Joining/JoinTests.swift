@@ -329,4 +329,19 @@ extension JoinDialer {
     renewal.handleStored(second, failure: nil, at: .start + week, effects: &effects)
     #expect(look(after: week + .hours(1)) == nil && second.certificate.publicKey == key.publicKey)
   }
+
+  @Test(arguments: [Int64(-400), 400])
+  func `a certificate from a wrong clock is replaced as soon as the clock is seen to be set`(days: Int64) throws {
+    let authority = try Bench().authority
+    let key = try PrivateKey.generate()
+    let wrong = Moment(instant: .start, wall: later(.hours(500 * 24)).wall)
+    let old = try authority.certificate(for: key.publicKey, as: .server, addresses: [], at: wrong.wall)
+    var renewal = CertificateRenewal(old, key: key, signedBy: .own(authority, hosts: [], addresses: []), at: .start)
+    var effects = Effects(seed: 0)
+    renewal.handleTimeout(servers: [], at: wrong, effects: &effects)
+    #expect(renewal.takeUpdate() == nil)
+    let right = Moment(instant: .start + .seconds(1), wall: later(.hours((500 + days) * 24)).wall)
+    renewal.handleTimeout(servers: [], at: right, effects: &effects)
+    #expect(renewal.takeUpdate()?.certificate.isCurrent(at: right.wall) == true)
+  }
 }

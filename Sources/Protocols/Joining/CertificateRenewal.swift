@@ -17,6 +17,8 @@ public struct CertificateRenewal: Sendable {
 
   /// The wall clock may jump, so it is looked at regularly instead of computing the moment.
   static let checkInterval = Interval.minutes(1)
+  /// A step of the wall clock beyond this ends every pause, since it may have made the certificate invalid.
+  private static let clockStepMax = Interval.minutes(1)
   /// The pause after a failure doubles between these.
   static let retryMin = Interval.seconds(2)
   static let retryMax = Interval.minutes(5)
@@ -33,6 +35,8 @@ public struct CertificateRenewal: Sendable {
   private var checksAt: Instant
   private var checksRotationAt: Instant
   private var pause = retryMin
+  /// The clocks at the last call of `handleTimeout`.
+  private var lastSeen: Moment?
   /// Why the last attempt has failed, and when; nil after a success.
   private var failure: (reason: String, at: Instant)?
 
@@ -66,8 +70,10 @@ public struct CertificateRenewal: Sendable {
 
   // MARK: Inputs
 
-  /// `servers` are the RPC addresses that a client knows.
+  /// `servers` are the RPC addresses that a client knows. A call before `deadline` only looks whether the clock was
+  /// set.
   public mutating func handleTimeout(servers: [SocketAddress], at now: Moment, effects: inout Effects) {
+    noteClock(now)
     guard deadline <= now.instant else { return }
     guard dialer == nil else {
       return drive(at: now, &effects) { $0.handleTimeout(at: now.instant, effects: &$1) }
@@ -154,6 +160,15 @@ public struct CertificateRenewal: Sendable {
   }
 
   // MARK: Steps
+
+  private mutating func noteClock(_ now: Moment) {
+    defer { lastSeen = now }
+    guard let lastSeen else { return }
+    let step = Interval.seconds(now.wall.unixSeconds - lastSeen.wall.unixSeconds) - (now.instant - lastSeen.instant)
+    guard step > Self.clockStepMax || step + Self.clockStepMax < .zero else { return }
+    checksAt = now.instant
+    pause = Self.retryMin
+  }
 
   private func isDue(at now: WallTime) -> Bool {
     if certificate.isDue(at: now) { return true }
