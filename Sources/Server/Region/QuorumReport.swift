@@ -79,6 +79,10 @@ extension RegionMachine {
       if configuration.servers.contains(where: isReplaced) {
         report.remedy +=
           " A server that lost its data cannot vote; if a majority did, use 'nomadd operator raft recover'."
+      } else {
+        report.remedy +=
+          " If they have new addresses, give those to 'nomad server join'. If they are gone for good, use "
+          + "'nomadd operator raft recover'."
       }
     } else if storing < configuration.quorum {
       report.summary =
@@ -156,6 +160,8 @@ extension RegionMachine {
         isVoter: false, expect: entry.expect, note: "belongs to another cluster")
     }
     for server in raft.configuration.servers where !list.contains(where: { $0.address == server.address }) {
+      // A server that has moved has its line already, and only a leader can give Raft the new address.
+      if directory.localAlive.contains(where: { $0.raftID == server.id }) { continue }
       list.append(
         QuorumReport.Server(
           name: "(unknown)", id: server.id, address: server.address, status: "unknown", isVoter: server.isVoter,
