@@ -130,6 +130,21 @@ def servers_return():
     cluster.check()
 
 
+def all_servers_move():
+    """Servers that have all moved say that they have no quorum, and the advice brings them together"""
+    cluster = form(3, 0)
+    first, *others = cluster.servers
+    for server in cluster.servers:
+        server.kill()
+        server.move()
+    for server in cluster.servers:
+        server.start()
+    eventually(lambda: expect_in(first.attempt("nomad status")[1], "1 of 3 servers can be reached"), 30)
+    expect_in(first.run("nomad operator quorum"), "new addresses", "nomad server join")
+    first.run("nomad server join " + " ".join(server.address for server in others))
+    cluster.check()
+
+
 def clients_change():
     """A running client becomes a server with its tasks, and leaves them for another cluster only when told to"""
     cluster, other = form(1, 2), form(1, 0, "--region other")
@@ -403,6 +418,29 @@ def a_single_machine_is_copied():
     original.await_cluster([original, copy], [original, copy])
 
 
+def the_original_returns():
+    """The copy of a single server that was off says what it is once that one is back, and `join` mends it"""
+    original, copy = Host("original"), Host("copy")
+    original.run("nomadd init --client")
+    original.await_cluster([original], [original])
+    original.kill()
+    copy.run(f"cp -a {original.config}/. /etc/nomadd.d && cp -a {original.data} /var/lib\n"
+             f"cat {original.root.parent}/machine-id > /etc/machine-id\n"
+             f"cp {original.root.parent}/wants/* {copy.root.parent}/wants && systemctl start nomadd-client")
+    copy.await_cluster([copy], [copy])
+    verdict = "This server is a copy"
+    expect(verdict in copy.attempt("nomad status")[1], False)
+
+    copy.kill()
+    copy.start()
+    original.start()
+    eventually(lambda: expect_in(copy.attempt("nomad status")[1], verdict, "nomadd join"))
+    expect_in(copy.journal.read_text(), f"original is running: address={original.address}")
+    expect_in(copy.join(original.token("server")), "copy of a server", "becomes a new node")
+    original.await_cluster([original, copy], [original, copy])
+    expect(verdict in copy.attempt("nomad status")[1], False)
+
+
 def an_old_image_is_started():
     """An image from before `rotate-ca` does not start beside its original, and a client's old disk needs one `join`"""
     cluster, image = form(1, 1), Host("image")
@@ -592,4 +630,5 @@ def main():
         regions_are_connected_again, servers_return, a_blocked_server, a_moving_server_is_killed, inits_are_killed,
         joins_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated, clients_are_copied_or_damaged,
         wrong_clocks, the_lost_servers_return, a_cluster_is_recovered_twice, an_old_image_is_started,
-        an_abandoned_backup, a_former_ca_stays_replaced, a_rotation_meets_other_changes])
+        an_abandoned_backup, a_former_ca_stays_replaced, a_rotation_meets_other_changes, the_original_returns,
+        all_servers_move])

@@ -117,6 +117,7 @@ extension AgentMachine {
       found.append(Expiry(.failingReplication, end: 0))
     }
     if readServer({ $0.region.raft.hasFailedSnapshot }) == true { found.append(Expiry(.failingSnapshots, end: 0)) }
+    if membership.original?.isOriginalRunning == true { found.append(Expiry(.runningOriginal, end: 0)) }
     return found.compactMap { $0 }
   }
 }

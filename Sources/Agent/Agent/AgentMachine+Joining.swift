@@ -10,19 +10,26 @@ import Wire
 public struct ClusterMembership: Sendable {
   var acceptor: JoinAcceptor?
   var renewal: CertificateRenewal?
+  var original: OriginalWatch?
   /// Calls that ask the leader to record the use of a token, with the connections that wait for them.
   var recordings: [LocalCallID: ConnectionID] = [:]
   var expiries = ExpiryWatch()
 
-  /// A server that has the CA's key has an acceptor, and an agent whose certificate is of that CA a renewal.
-  public init(acceptor: JoinAcceptor? = nil, renewal: CertificateRenewal? = nil) {
+  /// A server that has the CA's key has an acceptor, and an agent whose certificate is of that CA a renewal. A
+  /// cluster's only server watches for its original once it has moved.
+  public init(acceptor: JoinAcceptor? = nil, renewal: CertificateRenewal? = nil, original: OriginalWatch? = nil) {
     self.acceptor = acceptor
     self.renewal = renewal
+    self.original = original
   }
 
-  var deadline: Instant? { earliest(earliest(acceptor?.deadline, renewal?.deadline), expiries.checksAt) }
+  var deadline: Instant? {
+    earliest(earliest(acceptor?.deadline, renewal?.deadline), earliest(original?.deadline, expiries.checksAt))
+  }
 
-  func owns(_ id: ConnectionID) -> Bool { acceptor?.owns(id) ?? false || renewal?.owns(id) ?? false }
+  func owns(_ id: ConnectionID) -> Bool {
+    acceptor?.owns(id) == true || renewal?.owns(id) == true || original?.owns(id) == true
+  }
 }
 
 /// Admitting other machines, and renewing this agent's certificate.
@@ -49,29 +56,32 @@ extension AgentMachine {
   }
 
   mutating func joiningSecured(_ id: ConnectionID, _ peer: TLSPeer) {
-    membership.renewal?.drive(at: now, &effects) { [now] in
-      $0.handleSecured(id, peer, at: now.instant, effects: &$1)
-    }
+    driveDialers { [now] in $0.handleSecured(id, peer, at: now.instant, effects: &$1) }
   }
 
   mutating func joiningReceived(_ id: ConnectionID, _ bytes: RawSpan) {
     let cluster = cluster
     membership.acceptor?.handleReceived(id, bytes, in: cluster, at: now, effects: &effects)
-    membership.renewal?.drive(at: now, &effects) { [now] in
-      $0.handleReceived(id, bytes, at: now.instant, effects: &$1)
-    }
+    driveDialers { [now] in $0.handleReceived(id, bytes, at: now.instant, effects: &$1) }
   }
 
   mutating func joiningDisconnected(_ id: ConnectionID, _ end: StreamEnd) {
     membership.acceptor?.handleDisconnected(id)
-    membership.renewal?.drive(at: now, &effects) { [now] in
-      $0.handleDisconnected(id, end, at: now.instant, effects: &$1)
-    }
+    driveDialers { [now] in $0.handleDisconnected(id, end, at: now.instant, effects: &$1) }
+  }
+
+  /// Each dialer ignores the events of connections that are not its own.
+  private mutating func driveDialers(_ step: (inout JoinDialer, inout Effects) -> Void) {
+    membership.renewal?.drive(at: now, &effects, step)
+    membership.original?.drive(at: now, &effects, step)
   }
 
   mutating func joiningTimedOut() {
     membership.acceptor?.handleTimeout(at: now.instant, effects: &effects)
     membership.renewal?.handleTimeout(servers: client?.status.servers ?? [], at: now, effects: &effects)
+    if let acceptor = membership.acceptor {
+      membership.original?.handleTimeout(beside: acceptor, at: now, effects: &effects)
+    }
     checkExpiries()
   }
 

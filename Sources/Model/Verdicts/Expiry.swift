@@ -24,10 +24,12 @@ public struct Expiry: Hashable, Sendable {
     case failingReplication = "replication"
     /// A server cannot write Raft snapshots, so its log is not cut. It has no time.
     case failingSnapshots = "snapshots"
+    /// A cluster's only server has started from a copy of a disk, and the original runs too. It has no time.
+    case runningOriginal = "original"
 
     /// Whether it is a credential with an end, and not a state that lasts until it is mended.
     public var hasEnd: Bool {
-      ![.unfinishedRotation, .failingAuditLog, .failingReplication, .failingSnapshots].contains(self)
+      ![.unfinishedRotation, .failingAuditLog, .failingReplication, .failingSnapshots, .runningOriginal].contains(self)
     }
   }
 
@@ -83,6 +85,7 @@ public struct Expiry: Hashable, Sendable {
     case .replicationToken: "The ACL replication token \(ending)."
     case .unfinishedRotation: "The replacement of the CA is not finished."
     case .failingSnapshots: "Raft snapshots cannot be written."
+    case .runningOriginal: "This server is a copy, and its original is running too."
     case .failingAuditLog: "The audit log cannot be written."
     case .failingReplication: "The ACLs of the authoritative region are not being replicated."
     }
@@ -99,6 +102,9 @@ public struct Expiry: Hashable, Sendable {
     case .replicationToken: "Put a management token without an expiry into acl.replication_token, and restart."
     case .unfinishedRotation: "Run 'nomadd rotate-ca' again, on the server where it was begun if that is there."
     case .failingSnapshots: "The server's log says why, under 'failed to take snapshot'. It keeps trying."
+    case .runningOriginal:
+      "To keep the original's state, run 'nomadd join' here with a server's token of the original. To keep this one's, "
+        + "switch the original off, and run 'nomadd join' on its clients. The file server/moved-from has its address."
     case .failingAuditLog: "The agent's log says why, under 'cannot write the audit log'. It keeps trying."
     case .failingReplication:
       "Check that the authoritative region has a leader and is among 'nomad server members'. If its replication token "
@@ -114,6 +120,7 @@ public struct Expiry: Hashable, Sendable {
     case .replicationToken: "After that, changes to policies and global tokens no longer reach this region."
     case .unfinishedRotation: "Until it is, certificates of the former CA are still accepted."
     case .failingSnapshots: "Nothing is lost, but the Raft log grows until the disk is full."
+    case .runningOriginal: "They lead two clusters, and each runs the jobs that the disk had."
     case .failingAuditLog:
       "Changes go on. Their lines wait in memory, and are lost when that is full or the agent stops."
     case .failingReplication: "Global tokens that are deleted there stay valid here, and new ones do not work."
@@ -128,6 +135,7 @@ public struct Expiry: Hashable, Sendable {
     case .replicationToken: .tokenExpiring
     case .unfinishedRotation: .rotationUnfinished
     case .failingSnapshots: .snapshotsFailing
+    case .runningOriginal: .originalRunning
     case .failingAuditLog: .auditLogFailing
     case .failingReplication: .replicationFailing
     }

@@ -11,6 +11,7 @@ public struct Verdict: Record, Hashable, Sendable {
     case serverDown = "server-down"
     case serverStalled = "server-stalled"
     case serverCopied = "server-copied"
+    case originalRunning = "original-running"
     case authorityExpiring = "ca-expiring"
     case certificateExpiring = "certificate-expiring"
     case renewalFailing = "renewal-failing"

@@ -33,7 +33,7 @@ struct DamagedFiles {
       let files = [
         "in-use", "node-id", "high-water", "bootstrap", "ca-key.pem", "join-uses", "serf.keyring", "serf/snapshot",
         "raft/in-use", "raft/data.mdb", "raft/lock.mdb", "raft/journal", "raft/commit-mark", "raft/peers.info",
-        "raft/peers.json", "origin",
+        "raft/peers.json", "origin", "moved-from",
       ]
       warnings += try DamagedFiles(directory: path).clear(files: files, in: ["raft", "serf"], flat: ["raft/snapshots"])
     }

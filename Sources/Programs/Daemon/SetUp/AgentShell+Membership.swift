@@ -72,7 +72,8 @@ struct StoredMembership {
       acceptor: JoinAcceptor(authority, founderUses: try secrets.founderUses(), boundUses: try secrets.boundUses()),
       renewal: CertificateRenewal(
         certificate, key: key, signedBy: .own(authority, hosts: names.hosts, addresses: names.addresses),
-        at: now.instant))
+        at: now.instant),
+      original: try secrets.originalWatch(configuration, key: key, at: now.instant))
   }
 }
 

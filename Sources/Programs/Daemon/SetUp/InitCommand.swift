@@ -303,6 +303,7 @@ struct InitCommand {
       try secrets.usesFile.remove()
       // The backup's state is not the one that was copied.
       try secrets.copyFile.remove()
+      try secrets.movedFile.remove()
     }
     try adoptFederationKey()
     setUp.hasChanged = true

@@ -147,10 +147,9 @@ extension JoinDialer {
 }
 
 extension ClusterAuthority {
-  /// What a server proves itself with to the others. With `uses` 0 nothing is counted, so it needs no leader.
+  /// The same as `ownCredential(uses:at:)`, by this machine's clock.
   func ownCredential(uses: UInt8 = 0) throws(CryptoError) -> JoinDialer.Credential {
-    let end = WallTime(unixNanoseconds: Loop.wallNow().unixNanoseconds + 2 * Self.clockTolerance.nanoseconds)
-    return .token(try token(for: .server, uses: uses, until: end, beforeQuorum: false, addresses: []))
+    try ownCredential(uses: uses, at: Loop.wallNow())
   }
 }
 

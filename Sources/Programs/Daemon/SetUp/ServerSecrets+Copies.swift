@@ -11,6 +11,8 @@ import Joining
 extension ServerSecrets {
   /// Holds the address at which the original has answered. It keeps the copy from starting while that one restarts.
   var copyFile: SmallFile { SmallFile(directory + "/copy-of") }
+  /// Holds the former address of a cluster's only server, where nobody has answered. An original may return there.
+  var movedFile: SmallFile { SmallFile(directory + "/moved-from") }
 
   /// Throws if a server with this one's ID answers at the address that this one had, or has done so at an earlier
   /// start. It asks only if the address has changed, which takes up to five seconds, and only in a secure cluster.
@@ -31,6 +33,17 @@ extension ServerSecrets {
     }
   }
 
+  /// Nil unless this server has moved while it was its cluster's only one.
+  func originalWatch(_ given: AgentConfiguration, key: PrivateKey, at now: Instant) throws(StartFailure)
+    -> OriginalWatch?
+  {
+    let bytes = try StartFailure.reporting { () throws(DurableError) in try movedFile.read() }
+    guard let bytes, let former = SocketAddress(String(decoding: bytes, as: UTF8.self)),
+      let identity = try given.serverIdentity(), identity.address != "\(former)"
+    else { return nil }
+    return OriginalWatch(at: former, serverID: identity.id, name: given.name, key: key, since: now)
+  }
+
   /// Throws if this is its cluster's only server, and the one at its former address cannot be asked who it is.
   private func runningOriginal(_ given: AgentConfiguration) throws -> SocketAddress? {
     // The start itself reports or mends these files if they are damaged.
@@ -40,6 +53,7 @@ extension ServerSecrets {
       let listed = peers.first(where: { $0.id == identity.id }), listed.address != identity.address,
       let former = SocketAddress(listed.address)
     else { return nil }
+    if peers.count == 1 { try movedFile.replace(Array("\(former)".utf8)) }
     let inquiry = JoinInquiry(servers: [former], given: given)
     let dialer = try inquiry.ask(authority.ownCredential(), key: .generate(), patience: .zero)
     if case .success(let grant) = dialer.outcome { return grant.details?.serverID == identity.id ? former : nil }
