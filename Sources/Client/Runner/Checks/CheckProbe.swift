@@ -102,11 +102,33 @@ final class CheckProbe {
   }
 
   private var httpRequest: [UInt8] {
-    let headers = request.headers.flatMap { name, values in values.map { HTTPHeader(name, $0) } }
+    var headers = request.headers.flatMap { name, values in values.map { HTTPHeader(name, $0) } }
+    // Some servers and firewalls refuse a request without one.
+    if !headers.contains(where: { $0.name.lowercased() == "user-agent" }) {
+      headers.append(HTTPHeader("User-Agent", "nomadd"))
+    }
     let isHost = { (header: HTTPHeader) in header.name.lowercased() == "host" }
     return HTTPClient.request(
-      request.method, request.path, host: headers.first(where: isHost)?.value ?? request.address,
+      request.method, Self.target(request.path), host: headers.first(where: isHost)?.value ?? request.address,
       headers: headers.filter { !isHost($0) } + [HTTPHeader("Connection", "close")], body: Array(request.body.utf8))
+  }
+
+  /// A check's `path` as the target of a request: without its fragment, and with all encoded that RFC 3986 does not
+  /// allow in a path or a query. What is encoded already stays, and so do brackets, which queries commonly have.
+  static func target(_ path: String) -> String {
+    let bytes = Array(path.utf8.prefix { $0 != UInt8(ascii: "#") })
+    let digits = Array("0123456789ABCDEF".utf8)
+    var target: [UInt8] = []
+    for (index, byte) in bytes.enumerated() {
+      let following = bytes[(index + 1)...].prefix(2).filter { Character(Unicode.Scalar($0)).isHexDigit }
+      let isStrayPercent = byte == UInt8(ascii: "%") && following.count < 2
+      if isStrayPercent || !(0x21...0x7E).contains(byte) || #""<>\^`{|}"#.utf8.contains(byte) {
+        target += [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 15)]]
+      } else {
+        target.append(byte)
+      }
+    }
+    return String(decoding: target, as: UTF8.self)
   }
 
   /// Only the status matters, but a short response is read to the end, so that the service logs no broken connection.
