@@ -22,10 +22,13 @@ enum HostNetwork {
     return try body()
   }
 
-  static func firewall() throws(TaskFailure) -> FirewallRules {
+  static func firewall() throws(TaskFailure) -> FirewallRules { FirewallRules(saved: try savedFirewall()) }
+
+  /// What `iptables-save` prints.
+  static func savedFirewall() throws(TaskFailure) -> String {
     let run = ProgramCall(["iptables-save"], outputBytesMax: 64 << 20)
     guard run.isSuccess else { throw TaskFailure(.setup, "iptables-save: \(run.errors)") }
-    return FirewallRules(saved: String(decoding: run.output, as: UTF8.self))
+    return String(decoding: run.output, as: UTF8.self)
   }
 
   /// Applies a `script` of `FirewallRules`.
@@ -59,6 +62,24 @@ enum HostNetwork {
       if IPAddress.v4(UInt32(bigEndian: number)) == IPAddress(address) { return true }
     }
     return false
+  }
+
+  /// The MTU of the device that has the host's preferred default route for IPv4; nil if there is none.
+  static var defaultRouteMTU: Int? {
+    // The columns are the device, the destination, the gateway, flags, two counters, the metric and the mask.
+    let rows = (FileBytes.read("/proc/net/route", maximum: 4 << 20) ?? "").split(separator: "\n")
+    let defaults = rows.map { $0.split(separator: "\t") }.filter { $0.count > 7 && $0[7] == "00000000" }
+    guard let device = defaults.min(by: { Int($0[6]) ?? 0 < Int($1[6]) ?? 0 })?.first else { return nil }
+    let descriptor = socket(AF_INET, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+    guard descriptor >= 0 else { return nil }
+    defer { close(descriptor) }
+    // A `struct ifreq`: 16 bytes for the name, and then the answer.
+    var request = [UInt8](repeating: 0, count: 40)
+    for (index, byte) in device.utf8.prefix(15).enumerated() { request[index] = byte }
+    return unsafe request.withUnsafeMutableBytes { bytes in
+      guard let start = bytes.baseAddress, unsafe ioctl(descriptor, UInt(SIOCGIFMTU), start) == 0 else { return nil }
+      return Int(unsafe bytes.loadUnaligned(fromByteOffset: 16, as: Int32.self))
+    }
   }
 
   /// The IPv4 addresses in the network namespace of a process, which is given by its directory in `/proc`.

@@ -119,12 +119,16 @@ extension NetworkSettings {
     ]
   }
 
+  /// Packets that do not fit the host's way out get lost wherever ICMP is filtered. A larger MTU than Ethernet's is not
+  /// followed, because the groups that are on the bridge already would drop such frames.
+  private static var bridgeMTU: Int64 { Int64(min(HostNetwork.defaultRouteMTU ?? 1500, 1500)) }
+
   private var bridge: JSONValue {
     let plugins: [JSONValue] = [
       ["type": "loopback"],
       [
         "type": "bridge", "bridge": .string(bridgeName), "ipMasq": true, "isGateway": true, "forceAddress": true,
-        "hairpinMode": .bool(usesHairpin), "ipam": bridgeAddresses,
+        "hairpinMode": .bool(usesHairpin), "ipam": bridgeAddresses, "mtu": .integer(Self.bridgeMTU),
       ],
       ["type": "firewall", "backend": "iptables", "iptablesAdminChainName": .string(Self.adminChain)],
       ["type": "portmap", "capabilities": ["portMappings": true], "snat": true],
