@@ -40,7 +40,9 @@ struct PauseContainer {
   func run(hostname: String, completion: @escaping Completion) {
     inspect { result in
       guard case .failure(let failure) = result, !failure.isUnanswered else { return completion(result) }
-      remove { _ in
+      remove { isGone in
+        // Podman 4.3.1 and 5.8.2 keep a container that others have joined. A start gives it a new namespace too.
+        guard isGone else { return start(completion) }
         guard let image = FileBytes.read(imageRecord).flatMap(PauseImage.id) else {
           return importImage(hostname: hostname, completion)
         }
@@ -85,10 +87,14 @@ struct PauseContainer {
       } else if let failure = result.failure {
         completion(.failure(failure))
       } else {
-        engine.ask("POST", "/containers/\(name)/start") {
-          if let failure = $0.failure { completion(.failure(failure)) } else { inspect(completion) }
-        }
+        start(completion)
       }
+    }
+  }
+
+  private func start(_ completion: @escaping Completion) {
+    engine.ask("POST", "/containers/\(name)/start") {
+      if let failure = $0.failure { completion(.failure(failure)) } else { inspect(completion) }
     }
   }
 
