@@ -124,6 +124,16 @@ import Workload
     #expect(host.reports.count == 2)
   }
 
+  @Test func `an unknown user is named`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    var task = RunnerHost.task("web", "true")
+    task.user = "no-such-user"
+    host.perform(.start(task))
+    #expect(host.wait { host.failure != nil })
+    #expect(host.failure?.text.hasSuffix("unknown user no-such-user") == true)
+  }
+
   @Test func `a running process is recovered by a restarted agent, and no output is lost`() throws {
     let host = try RunnerHost()
     defer { host.end() }

@@ -4,6 +4,9 @@ import HTTP
 
 /// A process that stands in for a program in a container, with the same streams and exit code. This makes running a
 /// command in a container the same as running it in any other task.
+///
+/// No engine ends such a program when its connection closes. So the relay kills it, with its children, as soon as
+/// nobody reads the relay's standard error any more. That also happens when the agent is killed.
 public struct ContainerRelay {
   private let socket: String
   private let hasTerminal: Bool
@@ -12,11 +15,16 @@ public struct ContainerRelay {
   public static let word = "container-exec"
   private static let pieceBytes = 32 << 10
   private static let resizeMilliseconds: Int32 = 200
+  private static let inspectionMilliseconds: Int32 = 100
+  /// How often the engine is asked for the process of an abandoned program that it is still starting.
+  private static let killAttemptsMax = 100
 
   /// Runs a command in a container and returns its exit code, or 126 after printing why it could not. `arguments` are
   /// the engine's socket, the container, `true` for a terminal, and then the command.
   public static func run(_ arguments: [String]) -> Int32 {
     signal(SIGPIPE, SIG_IGN)
+    // A terminal that is closed sends this.
+    signal(SIGHUP, SIG_IGN)
     do throws(EngineFailure) {
       guard arguments.count > 3 else { throw EngineFailure(status: 0, text: "\(word) is for internal use only") }
       return try ContainerRelay(socket: arguments[0], hasTerminal: arguments[2] == "true")
@@ -33,6 +41,7 @@ public struct ContainerRelay {
       "Cmd": .array(words.map(JSONValue.string)),
     ]
     let path = "/exec/" + (try ask("POST", "/containers/\(container)/exec", body)?["Id"]?.string ?? "")
+    guard !Self.isAbandoned(within: 0) else { return 126 }
     let upgrade = [HTTPHeader("Connection", "Upgrade"), HTTPHeader("Upgrade", "tcp")]
     let stream = try send("POST", path + "/start", ["Detach": false, "Tty": .bool(hasTerminal)], headers: upgrade)
     var head: [UInt8] = []
@@ -46,14 +55,39 @@ public struct ContainerRelay {
       throw EngineFailure(status: 0, text: "the engine failed to start the command: \(status)")
     }
     relay(stream, path)
-    while true {
+    var pause: Int32 = 0
+    while !Self.isAbandoned(within: pause) {
       let state = try ask("GET", path + "/json")
       if state?["Running"]?.bool != true { return Int32(clamping: state?["ExitCode"]?.integer ?? 126) }
-      usleep(100_000)
+      pause = Self.inspectionMilliseconds
+    }
+    try kill(path, in: container)
+    return 128 + SIGKILL
+  }
+
+  /// A pipe, a socket and a terminal all report that their other end is closed, without being asked for any event.
+  private static var callerEvent: pollfd { pollfd(fd: STDERR_FILENO, events: 0, revents: 0) }
+
+  private static func isAbandoned(within milliseconds: Int32) -> Bool {
+    var event = callerEvent
+    return unsafe poll(&event, 1, milliseconds) > 0
+  }
+
+  /// The engine may number processes in another PID namespace, so only what is in the container's cgroup is killed.
+  private func kill(_ path: String, in container: String) throws(EngineFailure) {
+    for _ in 0..<Self.killAttemptsMax {
+      let state = try ask("GET", path + "/json")
+      let id = state?["Pid"]?.integer.flatMap { Int32(exactly: $0) } ?? 0
+      if id > 1 {
+        if state?["Running"]?.bool == true { TaskUsage.kill(below: id, in: container) }
+        return
+      }
+      usleep(UInt32(Self.inspectionMilliseconds) * 1000)
     }
   }
 
-  /// Runs until the output ends. Input never blocks, because the program may be waiting for its output to be read.
+  /// Runs until the output ends or the caller is gone. Input never blocks, because the program may be waiting for its
+  /// output to be read.
   private func relay(_ stream: Int32, _ path: String) {
     var mode = termios()
     if hasTerminal, unsafe tcgetattr(STDIN_FILENO, &mode) == 0 {
@@ -68,8 +102,10 @@ public struct ContainerRelay {
       var events = [
         pollfd(fd: stream, events: Int16(input.isEmpty ? POLLIN : POLLIN | POLLOUT), revents: 0),
         pollfd(fd: isInputOpen && input.isEmpty ? STDIN_FILENO : -1, events: Int16(POLLIN), revents: 0),
+        Self.callerEvent,
       ]
-      unsafe poll(&events, 2, hasTerminal ? Self.resizeMilliseconds : -1)
+      unsafe poll(&events, 3, hasTerminal ? Self.resizeMilliseconds : -1)
+      guard events[2].revents == 0 else { return }
       if events[1].revents != 0 {
         input = Self.read(STDIN_FILENO)
         isInputOpen = !input.isEmpty
@@ -133,6 +169,9 @@ public struct ContainerRelay {
     -> Int32
   {
     let stream = Glibc.socket(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0)
+    // Nobody else ends a relay whose engine hangs.
+    var limit = timeval(tv_sec: Int(DockerEngine.limit.seconds), tv_usec: 0)
+    unsafe setsockopt(stream, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
     var address = sockaddr_un()
     address.sun_family = sa_family_t(AF_UNIX)
     unsafe withUnsafeMutableBytes(of: &address.sun_path) { unsafe $0.copyBytes(from: socket.utf8.prefix($0.count - 1)) }

@@ -78,7 +78,7 @@ final class DockerTask: DriverTask {
     ProcessCommand(
       program: "/proc/\(getpid())/exe",
       arguments: [ContainerRelay.word, settings.socket, machine.container, "\(hasTerminal)"] + words,
-      directory: "/", environment: [:])
+      directory: "/", environment: [:], isRelay: true)
   }
 
   var processes: TaskProcesses? { machine.isRunning ? .inGroup(machine.container, first: machine.process) : nil }

@@ -83,7 +83,7 @@ public final class AllocationFiles {
     case .close(let id):
       snapshots.removeValue(forKey: id)?.close()
       readers.removeValue(forKey: id)?.timer?.cancel()
-      sessions.removeValue(forKey: id)?.close()
+      sessions.removeValue(forKey: id)?.closeWithChildren()
     }
   }
 

@@ -65,11 +65,7 @@ struct ExecRecipe: ProcessRecipe {
 
   func command(_ task: TaskSpecification, in directory: TaskDirectory) throws(TaskFailure) -> ProcessCommand {
     let config = try ExecConfig(task.config)
-    guard let user = HostUser(of: task) else {
-      throw TaskFailure(
-        .driver,
-        "failed host user validation: failed to identify user \"\(task.user)\": user: unknown user \(task.user)")
-    }
+    guard let user = HostUser(of: task) else { throw HostUser.unknown(task.user) }
     let bundle = "\(state)/bundles/\(name(task))"
     // The paths are resolved here, because some are relative to the agent's working directory.
     let views = HostViews(in: "\(bundle)/views", hiding: hiddenPaths.compactMap { FoundFile(onHost: $0)?.place })

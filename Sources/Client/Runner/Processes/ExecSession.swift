@@ -19,6 +19,7 @@ final class ExecSession {
   private var main: Int32 = -1
   private var errors: Int32 = -1
   private let hasTerminal: Bool
+  private let isRelay: Bool
   private var input: [UInt8] = []
   private var isInputEnded = false
   private var isPaused = false
@@ -44,6 +45,7 @@ final class ExecSession {
     self.send = send
     self.ended = ended
     self.hasTerminal = hasTerminal
+    isRelay = command.isRelay
     let streams = hasTerminal ? try Self.openTerminal(for: command.user) : try Self.openPipes()
     (main, errors) = (streams.main, streams.errors)
     for descriptor in [main, errors] where descriptor >= 0 {
@@ -160,7 +162,9 @@ final class ExecSession {
 
   /// Like `close`, but a runtime passes signals only to the program itself, and this also ends its children.
   func closeWithChildren() {
-    guard !isClosed, !hasExited, let id = process?.id else { return close() }
+    guard !isClosed, !hasExited, !isRelay, let id = process?.id else { return close() }
+    // Nothing more is sent, and the streams stay open so that the program does not exit before its children are found.
+    isClosed = true
     loop.submitWork {
       TaskUsage.kill(below: id)
     } completion: { [self] in
@@ -212,6 +216,7 @@ final class ExecSession {
     unsafe unlink(record)
     guard let process else { return }
     process.close()
+    guard !isRelay else { return }
     // A runtime forwards this to its child; the supervisor then kills whatever is left of the session.
     process.signal(SIGTERM, wholeGroup: true)
     var grace: DelayedCall?

@@ -25,6 +25,11 @@ struct HostUser {
     home = unsafe String(cString: entry.pw_dir)
   }
 
+  /// Why a task cannot run as a user that the host lacks, in Nomad's words.
+  static func unknown(_ name: String) -> TaskFailure {
+    TaskFailure(.driver, "failed host user validation: failed to identify user \"\(name)\": user: unknown user \(name)")
+  }
+
   /// Its own group, and those that list it as a member.
   var groups: [UInt32] {
     var count: Int32 = 64

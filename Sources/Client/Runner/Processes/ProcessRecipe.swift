@@ -25,6 +25,8 @@ struct ProcessCommand {
   /// As in `ProcessRequest`.
   var network = ""
   var pidFile = ""
+  /// It is a `ContainerRelay`, which ends when its streams are closed. Killing it would leave its program running.
+  var isRelay = false
 }
 
 /// The `raw_exec` driver: the process is the task.
@@ -34,6 +36,7 @@ struct RawExecRecipe: ProcessRecipe {
 
   func command(_ task: TaskSpecification, in directory: TaskDirectory) throws(TaskFailure) -> ProcessCommand {
     let config = try RawExecConfig(task.config)
+    guard task.user.isEmpty || HostUser(named: task.user) != nil else { throw HostUser.unknown(task.user) }
     var command = ProcessCommand(
       program: try config.program(in: directory, path: task.environment["PATH"]), arguments: config.arguments,
       user: task.user, directory: config.workDirectory.isEmpty ? directory.task : config.workDirectory,

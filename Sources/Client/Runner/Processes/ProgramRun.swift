@@ -6,6 +6,7 @@ import Reactor
 /// A program that runs to completion in the background. Its children are killed when it exits.
 final class ProgramRun {
   private let record: String
+  private let isRelay: Bool
   private var ended: ((Result<Int, TaskFailure>, _ errors: String) -> Void)?
   private var errors: [UInt8] = []
   private var pipe: PipeEndpoint?
@@ -21,6 +22,7 @@ final class ProgramRun {
   ) throws(TaskFailure) {
     self.record = record
     self.ended = ended
+    isRelay = command.isRelay
     let output = unsafe output ?? open("/dev/null", O_WRONLY | O_CLOEXEC)
     guard output >= 0, let (reader, writer) = Self.makePipe() else {
       defer { close(output) }
@@ -48,7 +50,7 @@ final class ProgramRun {
       pipe?.close()
       throw TaskFailure(.driver, "\(error)")
     }
-    timer = DelayedCall(on: loop, after: limit) { [weak self] in self?.finish(.success(-1)) }
+    timer = DelayedCall(on: loop, after: limit) { [weak self] in self?.timeOut(on: loop) }
   }
 
   /// A socket pair whose reading end does not block.
@@ -61,11 +63,22 @@ final class ProgramRun {
   }
 
   private func started(_ line: String, on loop: Loop) {
-    guard ended != nil else { return Self.kill(record) }
+    guard ended != nil else { return abandon() }
     process = RecordedProcess(line, record: record, on: loop)
     guard let process else { return finish(.failure(TaskFailure(.driver, RecordedProcess.reason(line)))) }
     process.follow { [weak self] exit in
       self?.finish(exit.map { .success($0.code) } ?? .failure(TaskFailure(.driver, "its exit code was not recorded")))
+    }
+  }
+
+  /// What `runc exec` has started is in another process group, and would outlive it.
+  private func timeOut(on loop: Loop) {
+    guard !isRelay, let id = process?.id else { return finish(.success(-1)) }
+    process?.close()
+    loop.submitWork {
+      TaskUsage.kill(below: id)
+    } completion: { [self] in
+      finish(.success(-1))
     }
   }
 
@@ -82,7 +95,11 @@ final class ProgramRun {
     process?.close()
     pipe?.close()
     (timer, process, pipe) = (nil, nil, nil)
-    Self.kill(record)
+    abandon()
+  }
+
+  private func abandon() {
+    if isRelay { unsafe unlink(record) } else { Self.kill(record) }
   }
 
   static func kill(_ record: String) {
