@@ -67,7 +67,7 @@ private struct ContainerWorld {
       if !random.chance(faults) { record = exit }
       machine.handleExitStored(record != nil)
     case .end(let outcome): outcomes.append(outcome)
-    case .followLogs, .checkLogs, .noteVolumes, .report, .watchProcess: break
+    case .followLogs, .checkLogs, .noteVolumes, .report, .watchProcess, .watchPorts: break
     }
   }
 
@@ -164,6 +164,50 @@ private struct ContainerWorld {
     world.machine.handleLogsDrained()
     world.step()
     #expect(world.record?.code == expected)
+  }
+
+  @Test(arguments: ["running", "exited"])
+  func `a restart is noticed although the wait stays open`(status: String) {
+    var machine = ContainerMachine(RunnerHost.task("t", ""), wantsProcess: false)
+    machine.recover(exit: nil)
+    let first: JSONValue = ["State": ["Status": "running", "Running": true, "StartedAt": "1"]]
+    machine.handle(.success(first), to: .inspect, at: .start)
+    machine.handleProcessEnd(at: .start)
+    while machine.nextDirective() != nil {}
+    let second: JSONValue = ["State": ["Status": .string(status), "ExitCode": 0, "StartedAt": "2"]]
+    for answer in [first, second] {
+      let now = machine.deadline ?? .start
+      machine.handleTimeout(at: now)
+      #expect(machine.nextDirective() == .ask(.reinspect))
+      machine.handle(.success(answer), to: .reinspect, at: now)
+    }
+    machine.handleLogsDrained()
+    machine.handleExitStored(true)
+    // This is no answer to the removal.
+    machine.handle(.success(["StatusCode": 0]), to: .wait, at: .start)
+    let exit = TaskExit(code: -1, message: "the container was restarted through its engine")
+    #expect((0..<4).map { _ in machine.nextDirective() } == [.drainLogs, .store(exit), .ask(.remove), nil])
+  }
+
+  @Test(arguments: [false, true], [false, true])
+  func `work that runs once waits for its exit code until it is stopped`(isRecovered: Bool, isStopped: Bool) {
+    var task = RunnerHost.task("t", "")
+    task.runsOnce = true
+    var world = ContainerWorld()
+    world.machine = ContainerMachine(task, wantsProcess: false)
+    world.container = .running
+    world.faults = isRecovered ? 1 : 0
+    world.machine.recover(exit: nil)
+    world.run()
+    world.faults = 1
+    world.container = .exited(0)
+    world.machine.handleProcessEnd(at: world.now)
+    world.run(steps: 1000)
+    #expect(world.now > .start + .minutes(2) && world.outcomes.isEmpty)
+    if isStopped { world.machine.stop(signal: "", within: .seconds(5), at: world.now) } else { world.faults = 0 }
+    world.run()
+    let code: Int? = if case .exited(let exit) = world.outcomes.first { exit.code } else { nil }
+    #expect(code == (isStopped ? -1 : 0))
   }
 
   @Test func `a stop does not wait for the image`() {

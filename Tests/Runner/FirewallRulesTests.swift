@@ -4,6 +4,17 @@ import Workload
 @testable import Runner
 
 @Suite struct FirewallRulesTests {
+  @Test(arguments: [("CNI", #"\"podman\" id: \"ID\""#), ("NETAVARK", "podman id: ID")])
+  func `the ports of a Podman container need its own rule and the jump to it`(backend: String, comment: String) {
+    let ours = String(repeating: "ab", count: 32)
+    let other = String(repeating: "cd", count: 32)
+    let jump = "-A PREROUTING -m addrtype --dst-type LOCAL -j \(backend)-HOSTPORT-DNAT\n"
+    let own = "-A \(backend)-HOSTPORT-DNAT -p tcp -m comment --comment \"dnat name: \(comment)\" -j \(backend)-DN-1\n"
+      .replacing("ID", with: ours)
+    let found = [jump + own, jump, own].map { PodmanPortWatch.mapped([ours, other], in: $0) }
+    #expect(found == [[ours], [], []])
+  }
+
   private static let id = RunnerHost.allocation
   private static let comment = #"name: \"nomad\" id: \"\#(id)\""#
 

@@ -111,6 +111,7 @@ public final class TaskRunner {
   private let networks: GroupNetworks
   private let images: ImageStore
   private let standby: StandbyLogger
+  private let ports: PodmanPortWatch
   /// Where services are announced; with nil, announcements are dropped.
   public var consul: ConsulAgent?
   /// Nil unless the agent's `vault` block is enabled.
@@ -139,6 +140,7 @@ public final class TaskRunner {
       }
     }
     standby = StandbyLogger(settings, on: loop)
+    ports = PodmanPortWatch(on: loop)
     networks = GroupNetworks(settings, on: loop) { report(TaskID(allocation: $0, task: ""), .network($1)) }
     images = ImageStore(settings, on: loop)
     images.sweeper.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
@@ -148,6 +150,7 @@ public final class TaskRunner {
   /// `warn` receives failures that do not belong to a task.
   public func watchFailures(_ warn: @escaping (String) -> Void) {
     (networks.warn, records.warn, removal.warn, cores.warn) = (warn, warn, warn, warn)
+    ports.warn = warn
     if settings.confinesTasks, settings.runsProcesses || settings.runtime != nil, !ControlGroup.enable("memory") {
       warn("plain processes have no memory limits: the agent cannot use the memory controller in /sys/fs/cgroup")
     }
@@ -302,7 +305,8 @@ public final class TaskRunner {
         restrictions: settings.restrictions, pins: pins)
       task = ProcessTask(specification, recipe, settings, on: loop, report: finish)
     case "docker" where !settings.docker.socket.isEmpty, "podman":
-      let container = DockerTask(specification, settings, images: images, standby: standby, on: loop, report: finish)
+      let container = DockerTask(
+        specification, settings, images: images, standby: standby, ports: ports, on: loop, report: finish)
       container.engineIsAway = { [weak self] in self?.probe?.recheckSoon() }
       task = container
     default:

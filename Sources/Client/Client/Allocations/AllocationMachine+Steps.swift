@@ -216,6 +216,7 @@ extension AllocationMachine {
     tasks[index].phase = .starting
     let name = tasks[index].task.name
     network.strandedTasks.removeAll { $0 == name }
+    network.unreachableTasks.removeAll { $0 == name }
     bootID = context.host.bootID
     let meter = WorkMeter()
     defer { workLeft -= meter.spent + WorkMeter.processCost }
@@ -245,6 +246,7 @@ extension AllocationMachine {
         // The node has changed, for example by losing a volume, but the task may still be running.
         var task = TaskSpecification(id: TaskID(allocation: id, task: tasks[index].task.name))
         (task.driver, task.run) = (tasks[index].task.driver, tasks[index].state.restarts)
+        task.runsOnce = !tasks[index].repeats(in: job.type)
         out.append(.recover(task))
       }
     }
@@ -256,6 +258,7 @@ extension AllocationMachine {
     var result = try TaskPreparation(self, run.task, host, meter).specification(
       rendered: run.rendered, written: run.written)
     result.run = run.state.restarts
+    result.runsOnce = !run.repeats(in: job.type)
     result.wantsAddress = services.defined.contains { $0.owner.task == run.task.name }
     return result
   }

@@ -68,6 +68,8 @@ public struct TaskSpecification: Hashable, Sendable {
   public var network: GroupNetwork?
   /// Its services may need the address of its container.
   public var wantsAddress = false
+  /// The task is not started again once it has succeeded, like the main task of a batch job or a prestart task.
+  public var runsOnce = false
   /// Job and node labels, for the operator to choose from.
   public var labels: NameMap<String> = [:]
   /// The group's ports.

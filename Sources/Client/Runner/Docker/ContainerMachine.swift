@@ -11,6 +11,8 @@ struct ContainerMachine {
   /// A request to the engine about `container`.
   enum Call: Hashable {
     case create, start, inspect, wait, remove
+    /// An inspection beside a wait that is still open although the container's process has ended.
+    case reinspect
     /// The image's stop signal, and after this many seconds SIGKILL.
     case stop(seconds: Int)
     /// The task's own stop signal.
@@ -31,6 +33,8 @@ struct ContainerMachine {
     case checkLogs(driver: String, dropsWhenFull: Bool)
     /// The engine names this as the container's first process: `handleProcessEnd`.
     case watchProcess(Int32)
+    /// The running container has ports that the engine maps.
+    case watchPorts
     /// The names of the volumes that the container has.
     case noteVolumes([String])
     /// `handleLogsDrained`
@@ -97,6 +101,12 @@ struct ContainerMachine {
   private var stop: Stop?
   /// When the container was first known to have ended, by its process or by the answer to a wait.
   private var endedAt: Instant?
+  /// When `reinspect` is asked next.
+  private var reinspectsAt: Instant?
+  /// The engine's text for the start of this run. It has another once somebody has restarted the container.
+  private var startedAt: String?
+  /// The engine has taken too long to tell the exit code, and the task may not end without that.
+  private var isAwaitingExitCode = false
   /// The last call has failed without saying anything about the container.
   private var isEngineAway = false
   /// The exit was decided without the engine, which is therefore not asked to remove the container either.
@@ -110,6 +120,8 @@ struct ContainerMachine {
     withCode: Interval.seconds(2), away: Interval.seconds(10), atRecovery: Interval.seconds(30),
     silent: Interval.minutes(1)
   )
+  /// Podman 4.3.1 does not end a wait when the container is restarted, so an open wait is trusted only this long.
+  private static let reinspectionPause = Interval.seconds(2)
   private static let stopPauses: [Interval] = [.seconds(5), .seconds(20), .seconds(80), .seconds(120)]
 
   /// Call `start` or `recover` next. With `keepsExited`, a container that has run is not removed.
@@ -125,7 +137,7 @@ struct ContainerMachine {
   var isRunning: Bool { state == .running }
 
   var deadline: Instant? {
-    let due = earliest(pausedUntil, givesUpAt)
+    let due = earliest(earliest(pausedUntil, givesUpAt), isRunning ? reinspectsAt : nil)
     guard isRunning, case .enforcing(_, let dueAt, _) = stop else { return due }
     return earliest(due, dueAt)
   }
@@ -135,6 +147,7 @@ struct ContainerMachine {
     guard let endedAt else { return nil }
     switch state {
     case .inspecting: return endedAt + (isEngineAway ? Self.patience.withCode : Self.patience.silent)
+    case _ where isAwaitingExitCode && stop == nil: return nil
     case .running: return endedAt + (isEngineAway ? Self.patience.away : Self.patience.silent)
     case .recovering: return endedAt + (isEngineAway ? Self.patience.atRecovery : Self.patience.silent)
     case .preparing, .creating, .clearing, .locating, .starting, .verifying, .describing, .draining, .storing,
@@ -183,7 +196,10 @@ struct ContainerMachine {
   mutating func handleStartRefused(_ failure: TaskFailure) { enter(.removing(stop == nil ? .failed(failure) : .lost)) }
 
   /// The container's first process has ended. The engine usually says so too, and with the exit code.
-  mutating func handleProcessEnd(at now: Instant) { endedAt = endedAt ?? now }
+  mutating func handleProcessEnd(at now: Instant) {
+    endedAt = endedAt ?? now
+    reinspectsAt = now + Self.reinspectionPause
+  }
 
   mutating func handleLogsDrained() { if case .draining(let exit) = state { enter(.storing(exit)) } }
 
@@ -196,6 +212,10 @@ struct ContainerMachine {
   mutating func handleTimeout(at now: Instant) {
     if let due = givesUpAt, now >= due { return giveUp() }
     if let due = pausedUntil, now >= due { enter(state) }
+    if isRunning, let due = reinspectsAt, now >= due {
+      reinspectsAt = nil
+      directives.append(.ask(.reinspect))
+    }
     if isRunning, case .enforcing(let seconds, let due?, let failures) = stop, now >= due {
       stop = .enforcing(seconds: seconds, dueAt: nil, failures: failures)
       directives.append(.ask(.stop(seconds: seconds)))
@@ -205,6 +225,11 @@ struct ContainerMachine {
   /// `answer` is the body of the response; null if it has none.
   mutating func handle(_ answer: Result<JSONValue, EngineFailure>, to call: Call, at now: Instant) {
     switch (call, answer) {
+    // The other one of these two has been answered first.
+    case (.wait, _) where !isRunning, (.reinspect, _) where !isRunning: break
+    case (.reinspect, .success(let body)) where isLaterRun(body) || body["State"]?["Status"]?.string == "exited":
+      enter(.draining(exit(code: body["State"]?["ExitCode"]?.integer.map { Int($0) }, describedBy: body)))
+    case (.reinspect, _): reinspectsAt = now + Self.reinspectionPause
     case (.create, _), (.start, _), (.inspect, _), (.wait, _), (.remove, _):
       isEngineAway = false
       switch answer {
@@ -250,7 +275,7 @@ struct ContainerMachine {
       enter(.inspecting(code: body["StatusCode"]?.integer.map { Int($0) }))
     // Podman 4.3.1 can answer a wait with 0 for a container that somebody is removing, which is no success.
     case .inspecting(0) where ["removing", "stopping"].contains(status): enter(.draining(Self.exit(code: nil, .none)))
-    case .inspecting(let code): enter(.draining(Self.exit(code: code, body["State"])))
+    case .inspecting(let code): enter(.draining(exit(code: code, describedBy: body)))
     case .removing(let outcome): end(outcome)
     case .preparing, .draining, .storing, .ended: break
     }
@@ -321,8 +346,17 @@ struct ContainerMachine {
 
   /// The container is left to the sweeper or to the next run.
   private mutating func giveUp() {
+    if case .inspecting(let code) = state {
+      hasGivenUp = true
+      return enter(.draining(Self.exit(code: code, .none)))
+    }
+    // An unknown exit code counts as a failure, and would run again what may have succeeded.
+    if task.runsOnce, stop == nil {
+      isAwaitingExitCode = true
+      let text = "The container has ended, and its engine does not answer. Waiting for the engine to tell the exit code"
+      return directives.append(.report(.message(text, details: [:])))
+    }
     hasGivenUp = true
-    if case .inspecting(let code) = state { return enter(.draining(Self.exit(code: code, .none))) }
     var exit = TaskExit(code: -1)
     exit.message = "the container has ended, and its engine does not answer, so the exit code is unknown"
     enter(.draining(exit))
@@ -336,6 +370,9 @@ struct ContainerMachine {
   private mutating func run(_ description: JSONValue, _ report: TaskReport?, at now: Instant) {
     // The engine has the last word on whether the process of an earlier agent's record still counts.
     endedAt = nil
+    reinspectsAt = nil
+    isAwaitingExitCode = false
+    startedAt = description["State"]?["StartedAt"]?.string
     if let id = description["State"]?["Pid"]?.integer.flatMap({ Int32(exactly: $0) }), id > 0 {
       if wantsProcess { process = id }
       directives.append(.watchProcess(id))
@@ -349,6 +386,8 @@ struct ContainerMachine {
     if report == .started, let log = description["HostConfig"]?["LogConfig"], let driver = log["Type"]?.string {
       directives.append(.checkLogs(driver: driver, dropsWhenFull: log["Config"]?["mode"]?.string == "non-blocking"))
     }
+    let bindings = description["HostConfig"]?["PortBindings"]?.object?.members ?? []
+    if report != nil, !bindings.isEmpty { directives.append(.watchPorts) }
     let volumes = (description["Mounts"]?.array ?? []).filter { $0["Type"]?.string == "volume" }
     if !volumes.isEmpty { directives.append(.noteVolumes(volumes.compactMap { $0["Name"]?.string })) }
     enter(.running)
@@ -383,9 +422,18 @@ struct ContainerMachine {
     return fileLogDrivers.contains(driver) ? description["LogPath"]?.string ?? "" : ""
   }
 
-  private static func exit(code: Int?, _ state: JSONValue?) -> TaskExit {
+  private func isLaterRun(_ description: JSONValue) -> Bool {
+    guard let startedAt, let latest = description["State"]?["StartedAt"]?.string else { return false }
+    return latest != startedAt
+  }
+
+  private func exit(code: Int?, describedBy description: JSONValue) -> TaskExit {
+    Self.exit(code: code, description["State"], isLaterRun: isLaterRun(description))
+  }
+
+  private static func exit(code: Int?, _ state: JSONValue?, isLaterRun: Bool = false) -> TaskExit {
     // Once somebody has started the container again, its state has the code 0, and the answer to a wait may have too.
-    let runsAgain = state?["Running"]?.bool == true || state?["Restarting"]?.bool == true
+    let runsAgain = isLaterRun || state?["Running"]?.bool == true || state?["Restarting"]?.bool == true
     let described = runsAgain ? -1 : state?["ExitCode"]?.integer.map { Int($0) }
     var exit = TaskExit(code: code.flatMap { $0 > 0 ? $0 : nil } ?? described ?? code ?? -1)
     exit.isOutOfMemory = state?["OOMKilled"]?.bool ?? false

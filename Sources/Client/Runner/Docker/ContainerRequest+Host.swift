@@ -265,7 +265,9 @@ extension ContainerRequest {
     let names = { (list: [String]) in
       Set(list).sorted().map { $0 == "all" ? "ALL" : "CAP_\($0.uppercased())" }
     }
-    host.add("CapAdd", names(added))
+    let isSettled = dropped.contains("all") || added.contains("all")
+    let defaults = isSettled ? [] : capabilitiesThatPodmanLacks.filter { !dropped.contains($0) }
+    host.add("CapAdd", names(added + defaults))
     host.add("CapDrop", names(dropped.contains("all") ? ["all"] : dropped))
   }
 

@@ -21,6 +21,14 @@ extension ContainerRequest {
     return result
   }
 
+  /// Those of Docker's defaults that Podman 5.8.2 does not give, for a task of the driver `docker` that runs as root.
+  /// Another user would be able to use whatever is added on Podman, and on Docker it is not.
+  var capabilitiesThatPodmanLacks: [String] {
+    let user = (specification.user.isEmpty ? imageUser : specification.user).prefix { $0 != ":" }
+    guard isPodman, specification.driver == "docker", ["", "0", "root"].contains(user) else { return [] }
+    return ["audit_write", "mknod", "net_raw"]
+  }
+
   /// Podman creates a container with a `tag` for its log file, and then fails to start it without naming the reason.
   func dropsLogTag(for driver: String?) -> Bool { isPodman && driver != "journald" }
 

@@ -17,6 +17,8 @@ struct ContainerRequest {
   var isMissing: (String) -> Bool = { _ in false }
   /// The major version; nil for Docker.
   var podmanVersion: Int?
+  /// The image's `USER`; empty if it has none.
+  var imageUser = ""
 
   var isPodman: Bool { podmanVersion != nil }
   var isOldPodman: Bool { podmanVersion.map { $0 < 5 } ?? false }

@@ -19,6 +19,7 @@ final class DockerTask: DriverTask {
   private let engine: DockerEngine
   private let images: ImageStore
   private let standby: StandbyLogger
+  private let ports: PodmanPortWatch
   private let report: (TaskReport) -> Void
   /// Called whenever the engine does not answer.
   var engineIsAway: () -> Void = {}
@@ -35,7 +36,7 @@ final class DockerTask: DriverTask {
 
   init(
     _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, standby: StandbyLogger,
-    on loop: Loop, report: @escaping (TaskReport) -> Void
+    ports: PodmanPortWatch, on loop: Loop, report: @escaping (TaskReport) -> Void
   ) {
     self.specification = specification
     self.settings = settings.docker
@@ -43,6 +44,7 @@ final class DockerTask: DriverTask {
     record = ContainerRecord(path: records.path(specification.run))
     self.images = images
     self.standby = standby
+    self.ports = ports
     self.loop = loop
     self.report = report
     allocations = settings.allocations
@@ -93,6 +95,7 @@ final class DockerTask: DriverTask {
   func leave() {
     machine.leave()
     wait?.cancel()
+    ports.remove(machine.container)
     processWatch?.close()
     timer?.cancel()
   }
@@ -127,6 +130,7 @@ final class DockerTask: DriverTask {
       guard let process = ContainerProcess(id, of: machine.container) else { return }
       record.note(process, of: machine.container)
       watch(process)
+    case .watchPorts: watchPorts()
     case .noteVolumes(let names): images.sweeper.adopt(volumes: names.filter(isAnonymous(volume:)))
     case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
     case .store(let exit): machine.handleExitStored(record.store(exit))
@@ -143,6 +147,17 @@ final class DockerTask: DriverTask {
   private func watch(_ process: ContainerProcess) {
     processWatch = ContainerProcessWatch(process, on: loop) { [weak self] in
       if let self { step { $0.handleProcessEnd(at: self.now) } }
+    }
+  }
+
+  private func watchPorts() {
+    guard isPodman, getuid() == 0 else { return }
+    ports.add(machine.container, wasMapped: record.wasMapped) { [weak self] finding in
+      guard let self, machine.isRunning else { return }
+      switch finding {
+      case .mapped: record.noteMapped()
+      case .lost: report(.network(.portsLost))
+      }
     }
   }
 
@@ -168,7 +183,7 @@ final class DockerTask: DriverTask {
       judgeAdditions(failed: finish) { [self] in
         requireFreePorts { [self] in engine.ask("POST", path + "/start", completion: finish) }
       }
-    case .inspect: engine.ask("GET", path + "/json", completion: finish)
+    case .inspect, .reinspect: engine.ask("GET", path + "/json", completion: finish)
     case .wait: wait = engine.ask("POST", path + "/wait?condition=not-running", within: nil, completion: finish)
     case .remove: engine.remove(container: machine.container, completion: finish)
     case .stop(let seconds):
@@ -261,13 +276,14 @@ final class DockerTask: DriverTask {
       switch result {
       case .success(let image):
         var config = config
-        if !config.hostArchive.isEmpty { config.image = image }
+        if !config.hostArchive.isEmpty { config.image = image.id }
         let request = ContainerRequest(
           specification: specification, config: config, settings: settings, directory: directory,
           readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },
-          isMissing: { FoundFile(onHost: $0) == nil && errno == ENOENT }, podmanVersion: images.podmanVersion)
-        prepared = (request, image)
-        if machine.isPreparing { images.sweeper.heldImages[specification.id] = image }
+          isMissing: { FoundFile(onHost: $0) == nil && errno == ENOENT }, podmanVersion: images.podmanVersion,
+          imageUser: image.user)
+        prepared = (request, image.id)
+        if machine.isPreparing { images.sweeper.heldImages[specification.id] = image.id }
         if machine.isPreparing, let warning = request.warning { report(.message(warning, details: [:])) }
         if machine.isPreparing, let warning = request.resolverWarning { report(.message(warning, details: [:])) }
         step { $0.handleImage(isPodman: request.isPodman) }

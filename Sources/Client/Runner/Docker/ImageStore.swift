@@ -7,8 +7,14 @@ import Workload
 
 /// Ensures that the engine has the images that tasks need.
 final class ImageStore {
-  /// Receives the image ID.
-  typealias Completion = (Result<String, TaskFailure>) -> Void
+  /// An image that the engine has.
+  struct Found {
+    let id: String
+    /// Its `USER`; empty if it has none.
+    let user: String
+  }
+
+  typealias Completion = (Result<Found, TaskFailure>) -> Void
 
   let sweeper: EngineSweeper
   /// The major version of the engine that last told an image's ID, if that was Podman.
@@ -36,12 +42,12 @@ final class ImageStore {
     guard config.hostArchive.isEmpty else { return provide(archive: config.hostArchive, directory, completion) }
     let image = DockerImage(config.image)
     let archive = config.texts["load"] ?? ""
-    identify(image) { [self] id, failure in
+    identify(image) { [self] local, failure in
       if let failure, failure.status != 404 {
         return completion(.failure(TaskFailure(.driver, failure.text, isFinal: !failure.isTransient)))
       }
       // A mutable tag is looked up at every start.
-      if let id, !image.isLatest, !config.flags.contains("force_pull") { return completion(.success(id)) }
+      if let local, !image.isLatest, !config.flags.contains("force_pull") { return completion(.success(local)) }
       let finish = { [self] (error: String?) in
         identify(image) { [self] fresh, _ in
           guard let fresh, error == nil || !config.flags.contains("force_pull") else {
@@ -50,7 +56,7 @@ final class ImageStore {
           }
           // An unreachable registry must not prevent using a local image, unless the job has asked for a fresh one.
           if let error { note("Image could not be updated; using the local one: \(error)") }
-          if fresh != id { sweeper.adopt(image: fresh, named: image.name) }
+          if fresh.id != local?.id { sweeper.adopt(image: fresh.id, named: image.name) }
           completion(.success(fresh))
         }
       }
@@ -67,7 +73,7 @@ final class ImageStore {
     pulls = [:]
   }
 
-  private func identify(_ image: DockerImage, then next: @escaping (String?, EngineFailure?) -> Void) {
+  private func identify(_ image: DockerImage, then next: @escaping (Found?, EngineFailure?) -> Void) {
     engine.ask("GET", "/images/\(image.name)/json") { [self] result in
       guard !isClosed else { return }
       let id = result.json?["Id"]?.string
@@ -75,7 +81,7 @@ final class ImageStore {
         sweeper.noteUse(of: id)
         podmanVersion = result.podmanVersion
       }
-      next(id, result.failure)
+      next(id.map { Found(id: $0, user: result.json?["Config"]?["User"]?.string ?? "") }, result.failure)
     }
   }
 
@@ -122,10 +128,10 @@ final class ImageStore {
       let line = lines.compactMap { $0["stream"]?.string }.first { $0.hasPrefix("Loaded image") } ?? ""
       let image = DockerImage(String(line.split(whereSeparator: \.isWhitespace).last?.prefix { $0 != "," } ?? ""))
       guard image.isValid else { return fail("the engine found no image in the archive \(path)") }
-      identify(image) { [self] id, _ in
-        guard let id else { return fail("the engine has lost the image of the archive \(path)") }
-        if known?.contains(id) == false { sweeper.adopt(image: id, named: image.name) }
-        completion(.success(id))
+      identify(image) { [self] found, _ in
+        guard let found else { return fail("the engine has lost the image of the archive \(path)") }
+        if known?.contains(found.id) == false { sweeper.adopt(image: found.id, named: image.name) }
+        completion(.success(found))
       }
     }
   }

@@ -40,6 +40,7 @@ struct ContainerRecord {
 
   /// The room is taken at the start, and the exit overwrites it, which works on a full disk.
   private static let size = 256
+  private static let mappedMark = "mapped"
 
   func reserve() throws(TaskFailure) {
     guard write("container") else { throw TaskDirectory.failure("write \(path)") }
@@ -50,12 +51,20 @@ struct ContainerRecord {
 
   /// On a second line, which earlier versions do not read. If this fails, the next agent relies on the engine alone.
   func note(_ process: ContainerProcess, of container: String) {
-    _ = write("container \(container)\nprocess \(process.id) \(process.start)")
+    _ = write("container \(container)\nprocess \(process.id) \(process.start)\n\(wasMapped ? Self.mappedMark : "")")
   }
+
+  /// On a third line. If this fails, the next agent does not notice rules that were lost while no agent ran.
+  func noteMapped() { _ = write((lines + [""]).prefix(2).joined(separator: "\n") + "\n" + Self.mappedMark) }
+
+  /// Whether the firewall was seen to have rules for the container's ports.
+  var wasMapped: Bool { lines.dropFirst(2).first == Self.mappedMark }
+
+  private var lines: [String] { (FileBytes.read(path) ?? "").fields(separatedBy: "\n") }
 
   /// Nil unless the container was seen to run.
   var process: ContainerProcess? {
-    let words = (FileBytes.read(path) ?? "").fields(separatedBy: "\n").dropFirst().first?.split(separator: " ") ?? []
+    let words = lines.dropFirst().first?.split(separator: " ") ?? []
     guard words.count == 3, words[0] == "process", let id = Int32(words[1]), let start = UInt64(words[2]) else {
       return nil
     }
@@ -64,7 +73,7 @@ struct ContainerRecord {
 
   /// Nil before the container has started and after its exit, and if an earlier version has written the record.
   var container: String? {
-    let words = (FileBytes.read(path) ?? "").fields(separatedBy: "\n")[0].split(separator: " ")
+    let words = lines[0].split(separator: " ")
     guard words.count == 2, words[0] == "container", words[1].count == 64, words[1].allSatisfy(\.isHexDigit) else {
       return nil
     }
@@ -74,8 +83,7 @@ struct ContainerRecord {
   func store(_ exit: TaskExit) -> Bool { write("ended \(exit.code) \(exit.isOutOfMemory) \(exit.message)") }
 
   var exit: TaskExit? {
-    let line = (FileBytes.read(path) ?? "").fields(separatedBy: "\n")[0]
-    let words = line.split(separator: " ", maxSplits: 3, omittingEmptySubsequences: false)
+    let words = lines[0].split(separator: " ", maxSplits: 3, omittingEmptySubsequences: false)
     guard words.count == 4, words[0] == "ended", let code = Int(words[1]) else { return nil }
     return TaskExit(code: code, isOutOfMemory: words[2] == "true", message: String(words[3]))
   }
