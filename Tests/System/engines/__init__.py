@@ -16,7 +16,7 @@ from .site import Site
 
 # These keep to their own jobs. The others kill programs or count what the engine has.
 SIDE_BY_SIDE = output.SIDE_BY_SIDE + surroundings.ALL + confined.ALL + accidents.ALL
-ALONE = surroundings.ALONE + leftovers.ALL + output.ALONE
+ALONE = surroundings.ALONE + leftovers.ALL + output.ALONE + accidents.ALONE
 # These run side by side too, and start more containers than all the others together.
 LONG = keys.ALL + logins.ALL
 

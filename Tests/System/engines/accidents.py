@@ -1,21 +1,20 @@
-"""Somebody ends or restarts a container behind the agent's back."""
-from harness import eventually, expect, expect_in, wait
+"""Somebody ends or restarts a container, ends the engine or flushes the firewall behind the agent's back."""
+from harness import eventually, expect, expect_in, fetch, shell, wait
 
-from .leftovers import RESTARTS
+from .leftovers import RESTARTS, containers_of
 from .site import BRIDGE, HOLD, container_task
 
 REPLACED = "The network of the group was replaced"
 
 
 def a_container_that_somebody_restarts_has_not_succeeded(site):
-    # Podman 4.3.1 does not always end a wait at a restart, and the task then goes on in the new run.
-    if site.engine.is_podman:
-        return
+    # Podman 4.3.1 does not always end a wait at a restart.
     for _ in range(3):
-        job = site.start(HOLD).reach().await_start()
+        job = site.start(f"trap 'exit 9' TERM; {HOLD}").reach().await_start()
         # The agent may remove the container before the engine has answered.
         site.engine.request(f"/containers/{job.container}/restart?t=0", method="POST")
-        job.end("failed")
+        eventually(lambda: expect(job.allocation()["ClientStatus"], "failed"), 45)
+        eventually(lambda: expect(containers_of(site, job), []), 45)
 
 
 def siblings_follow_a_task_into_a_new_network(site):
@@ -33,13 +32,63 @@ def siblings_follow_a_task_into_a_new_network(site):
 
         site.engine.ask(f"/containers/nomad_init_{job.id}/{accident}", method="POST")
         site.engine.ask(f"/containers/{job.container}/kill", method="POST")
-        if site.engine.is_podman:
-            # No new pause container can be made there while a sibling runs in the old one.
-            expect_in(job.end("failed").events(), "failed to create network")
-            return
         eventually(lambda: expect([len(runs("t")), runs("steady")], [2, runs("t")]))
         expect_in(runs("steady")[1], "eth0")
         expect(job.finish().events().count(REPLACED), 1)
+        eventually(lambda: expect(containers_of(site, job), []))
+
+
+def work_that_ends_while_the_engine_is_away_runs_once(site):
+    jobs = [site.start(f"echo ran >>/alloc/data/runs; {HOLD}; exit {code}", group=group).reach().await_start()
+            for code, group in ((0, RESTARTS), (3, {}))]
+    site.engine.kill()
+    try:
+        for job in jobs:
+            job.signal("go")
+        for job in jobs:
+            eventually(lambda: expect_in(job.events(), "Waiting for the engine to tell the exit code"), 45)
+    finally:
+        site.engine.start()
+    expect((jobs[0].end().directory / "alloc/data/runs").read_text(), "ran\n")
+    expect_in(jobs[1].end("failed").events(), "Exit Code: 3")
+    for agent in site.agents.values():
+        site.await_driver(agent)
+
+
+def ports_come_back_after_a_reload_of_the_firewall(site):
+    agent = site.agent()
+    script = f"echo hello >/tmp/index.html; httpd -p 80 -h /tmp; {HOLD}"
+
+    def serving(port, **more):
+        group = {"Networks": [{"ReservedPorts": [{"Label": "http", "Value": port, "To": 80}]}]}
+        return site.start(script, group=group, ports=["http"], **more).reach().await_start()
+
+    def answers(port):
+        eventually(lambda: expect(fetch(f"http://{agent.address}:{port}/", timeout=1), "hello\n"))
+
+    service, batch = serving(8101, kind="service"), serving(8102)
+    answers(8101)
+    if site.engine.is_podman:
+        for job in (service, batch):
+            [record] = agent.data.rglob(f"{job.id}.t.0")
+            wait("the agent's first look at the rules", lambda: b"\nmapped\n" in record.read_bytes())
+    # The next agent must know that there were rules.
+    agent.kill()
+    saved = shell("iptables-save")
+    shell("iptables -F; iptables -t nat -F; iptables -X; iptables -t nat -X")
+    agent.start()
+    site.await_driver(agent)
+    answers(8101)
+    if site.engine.is_podman:
+        eventually(lambda: expect_in(batch.events(), "has lost Podman's rules", "Restart the task"))
+    else:
+        # Docker's proxy serves the ports, but Docker starts no container with a port while it lacks its chains.
+        shell(f"iptables-restore <<'END'\n{saved}END")
+    expect([job.events().count("Task started") for job in (service, batch)], [1 + site.engine.is_podman, 1])
+    batch.finish()
+    service.collect()
+    eventually(lambda: expect(containers_of(site, service) + containers_of(site, batch), []))
 
 
 ALL = [a_container_that_somebody_restarts_has_not_succeeded, siblings_follow_a_task_into_a_new_network]
+ALONE = [work_that_ends_while_the_engine_is_away_runs_once, ports_come_back_after_a_reload_of_the_firewall]

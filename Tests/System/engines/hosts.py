@@ -1,5 +1,10 @@
 """What the engines do differently with the host's directories and processes, and nomadd evens out."""
+import contextlib
+import json
+import urllib.parse
+
 from harness import eventually, expect, expect_in, processes, shell, wait
+from harness.websocket import WebSocket
 
 from .site import HOLD, container_task
 
@@ -30,10 +35,79 @@ def a_volume_has_the_file_systems_in_it_and_is_never_made_anew(site):
     expect(gone.exists(), False)
 
 
-def a_script_check_that_hangs_is_killed_with_its_children(site):
-    def hangers(mark):
-        return {number for number, line in processes().items() if line.strip().endswith(f"sleep {mark}")}
+def hangers(mark):
+    return {number for number, line in processes().items() if line.strip().endswith(f"sleep {mark}")}
 
+
+def traces(mark):
+    """The command lines of the sleeper, of its shell, and of what has started that."""
+    return [line for line in processes().values() if f"sleep {mark}" in line]
+
+
+def hanging_exec(job, mark, has_terminal):
+    """Returns the connection of an `alloc exec` once its child runs, which only SIGKILL ends."""
+    command = json.dumps(["/bin/sh", "-c", f"trap '' HUP TERM; sleep {mark}; true"])
+    query = urllib.parse.urlencode({"task": "t", "tty": json.dumps(has_terminal), "command": command})
+    connection = WebSocket(job.agent.address, f"/v1/client/allocation/{job.id}/exec?{query}")
+    wait("the child", lambda: hangers(mark))
+    return contextlib.closing(connection)
+
+
+def an_abandoned_exec_is_killed_with_its_children(site):
+    for config in ({}, {"driver": "exec", "image": None}):
+        job = site.start(HOLD, **config).reach().await_start()
+        for has_terminal in (False, True):
+            with hanging_exec(job, 7783, has_terminal):
+                pass
+            eventually(lambda: expect(traces(7783), []), 45)
+        job.finish()
+
+
+def an_exec_in_a_container_ends_with_its_agent(site):
+    job = site.start(HOLD).reach().await_start()
+    with hanging_exec(job, 7784, False):
+        job.agent.kill()
+    try:
+        eventually(lambda: expect(traces(7784), []), 45)
+    finally:
+        job.agent.start()
+        site.await_driver(job.agent)
+    job.finish()
+
+
+def a_change_script_that_hangs_is_killed_with_its_children(site):
+    agent = site.agent()
+    agent.await_root_key()
+    script = {"Command": "/bin/sh", "Args": ["-c", "sleep 7785; true"], "Timeout": 8 * 10**9}
+    template = {"DestPath": "local/word", "EmbeddedTmpl": '{{ with nomadVar "hanging" }}{{ .word }}{{ end }}',
+                "ChangeMode": "script", "ChangeScript": script, "Splay": 0}
+    for config in ({}, {"driver": "exec", "image": None}):
+        agent.ask("var/hanging", {"Items": {"word": "first"}}, "PUT")
+        job = site.start(HOLD, task={"Templates": [template]}, **config).reach().await_start()
+        agent.ask("var/hanging", {"Items": {"word": "second"}}, "PUT")
+        wait("the script's child", lambda: hangers(7785))
+        eventually(lambda: expect(traces(7785), []), 45)
+        job.finish()
+
+
+def root_has_dockers_capabilities_and_other_users_have_none(site):
+    site.engine.add_image("unprivileged:1", "USER 1234")
+    script = "grep CapEff /proc/self/status | cut -f 2"
+    # The first is Docker's 14 without net_raw, and the second lacks mknod too.
+    cases = [({}, 0xa80405fb), ({"cap_drop": ["mknod"]}, 0xa00405fb), ({"cap_drop": ["all"]}, 0),
+             ({"task": {"User": "1234"}}, 0), ({"image": "unprivileged:1"}, 0)]
+    expect([site.run(script, **more) for more, _ in cases], [f"{mask:016x}" for _, mask in cases])
+
+
+def the_stop_signal_of_an_image_counts(site):
+    site.engine.add_image("signalled:1", "STOPSIGNAL SIGUSR1")
+    job = site.start(f"trap 'exit 7' USR1; trap 'exit 8' TERM; {HOLD}", image="signalled:1",
+                     task={"KillTimeout": 20 * 10**9}).reach().await_start()
+    job.agent.ask(f"job/{job.name}", method="DELETE")
+    expect_in(job.end().events(), "Exit Code: 7")
+
+
+def a_script_check_that_hangs_is_killed_with_its_children(site):
     for driver, mark in (("docker", 7781), ("exec", 7782)):
         check = {"Type": "script", "Name": "c", "Command": "/bin/sh", "Args": ["-c", f"sleep {mark}; true"],
                  "Interval": 10**9, "Timeout": 5 * 10**9}
@@ -63,4 +137,7 @@ def a_task_of_the_podman_driver_joins_the_network_of_another(site):
 
 
 ALL = [a_volume_has_the_file_systems_in_it_and_is_never_made_anew,
-       a_script_check_that_hangs_is_killed_with_its_children, a_task_of_the_podman_driver_joins_the_network_of_another]
+       a_script_check_that_hangs_is_killed_with_its_children, a_task_of_the_podman_driver_joins_the_network_of_another,
+       an_abandoned_exec_is_killed_with_its_children, a_change_script_that_hangs_is_killed_with_its_children,
+       root_has_dockers_capabilities_and_other_users_have_none, the_stop_signal_of_an_image_counts]
+ALONE = [an_exec_in_a_container_ends_with_its_agent]

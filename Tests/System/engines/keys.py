@@ -217,7 +217,7 @@ def what_the_operator_allows_is_given_and_nothing_else(site):
 
 
 def by_default_a_container_is_confined(site):
-    # Docker's 14 capabilities without net_raw. Podman 5.8.2 gives fewer.
+    # Docker's 14 capabilities without net_raw.
     probes = [({}, "echo $((0x$(grep CapBnd /proc/self/status | cut -f 2) & ~0xa80405fb))", "0"),
               ({}, "grep Seccomp: /proc/self/status", "Seccomp: 2"),
               ({}, group_file("memory/memory.limit_in_bytes", "memory.max"), str(64 * MEGABYTE))]

@@ -152,12 +152,12 @@ def container_task(script, name="t", driver="docker", **config):
 
 
 class Job:
-    """A batch job with the container `t`. `task` and `group` add fields of the API, and `config` is the driver's."""
+    """A job with the container `t`. `task` and `group` add fields of the API, and `config` is the driver's."""
 
-    def __init__(self, site, agent, script, task=None, group=None, beside=(), **config):
+    def __init__(self, site, agent, script, task=None, group=None, beside=(), kind="batch", **config):
         self.engine, self.agent, self.name = site.engine, agent, f"job{next(NUMBERS)}"
         tasks = [container_task(script, **config) | (task or {}), *beside]
-        agent.ask("jobs", {"Job": {"ID": self.name, "Type": "batch", "TaskGroups": [{
+        agent.ask("jobs", {"Job": {"ID": self.name, "Type": kind, "TaskGroups": [{
             "Name": "g", "Tasks": tasks, "RestartPolicy": {"Attempts": 0, "Mode": "fail"},
             "ReschedulePolicy": {"Attempts": 0, "Unlimited": False}} | (group or {})]}})
         self.id = wait(f"the placement of {self.name}", lambda: agent.ask(f"job/{self.name}/allocations"))[0]["ID"]

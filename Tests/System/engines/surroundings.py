@@ -1,4 +1,6 @@
 """What a container finds around it: name servers, host names, files and mounts."""
+import re
+
 from harness import eventually, expect, expect_in, shell
 
 from . import hosts
@@ -109,10 +111,40 @@ def containers_of_a_group_find_the_servers_behind_dnsmasq(site):
         shell("mv /run/systemd/resolve/away /run/systemd/resolve/resolv.conf")
 
 
-ALONE = [containers_of_a_group_find_the_servers_behind_dnsmasq]
+def a_group_has_the_mtu_of_the_hosts_default_route(site):
+    shell("""ip link add narrow mtu 1380 up type bridge; ip route add default dev narrow metric 5
+        ip link add narrower mtu 1300 up type bridge; ip route add default dev narrower metric 6""")
+    try:
+        expect(site.run("cat /sys/class/net/eth0/mtu", group=BRIDGE), "1380")
+    finally:
+        shell("ip link delete narrow; ip link delete narrower")
+    expect(site.run("cat /sys/class/net/eth0/mtu", group=BRIDGE), "1500")
+
+
+def an_http_check_names_its_sender_and_encodes_its_path(site):
+    checks = [{"Name": "plain", "Path": "/caf\u00e9 au%2Flait/100%?a=b|c&d[]=1#top"},
+              {"Name": "own", "Path": "/own", "Header": {"user-agent": ["mine"]}}]
+    checks = [check | {"Type": "http", "Interval": 10**9, "Timeout": 10**9} for check in checks]
+    service = {"Name": "asked", "Provider": "nomad", "PortLabel": "http", "Checks": checks}
+    group = {"Networks": [{"Mode": "bridge", "DynamicPorts": [{"Label": "http", "To": 80}]}], "Services": [service]}
+    record = """sh -c 'head=$(sed "/^\\r$/q"); echo $head >>/alloc/data/requests'"""
+    job = site.start(f"nc -ll -p 80 -e {record} & {HOLD}", group=group).reach()
+
+    def senders(target):
+        lines = (job.directory / "alloc/data/requests").read_bytes().decode().split("\n")
+        return {tuple(re.findall(r"(?i)user-agent: (\w+)", line)) for line in lines if f"GET {target} " in line}
+
+    eventually(lambda: expect([senders("/caf%C3%A9%20au%2Flait/100%25?a=b%7Cc&d[]=1"), senders("/own")],
+                              [{("nomadd",)}, {("mine",)}]), 45)
+    job.finish()
+
+
+ALONE = [containers_of_a_group_find_the_servers_behind_dnsmasq, a_group_has_the_mtu_of_the_hosts_default_route,
+         *hosts.ALONE]
 ALL = [containers_of_a_group_have_a_name_server_and_one_host_name, the_tasks_name_servers_count_in_any_network,
        containers_of_a_group_share_their_hosts_file, a_file_that_is_mounted_by_itself_follows_its_template,
        a_tmpfs_is_open_to_any_user, a_sibling_cannot_turn_a_mount_into_a_path_of_the_host,
        a_tmpfs_may_end_with_a_slash, any_user_can_bind_a_low_port_in_a_network_of_its_own,
        a_tag_for_the_log_does_not_keep_a_container_from_starting,
-       the_jobs_own_resolver_and_hosts_files_count_in_a_group, *hosts.ALL]
+       the_jobs_own_resolver_and_hosts_files_count_in_a_group,
+       an_http_check_names_its_sender_and_encodes_its_path, *hosts.ALL]
