@@ -1,4 +1,6 @@
 """Somebody ends or restarts a container, ends the engine or flushes the firewall behind the agent's back."""
+import signal
+
 from harness import eventually, expect, expect_in, fetch, shell, wait
 
 from .leftovers import RESTARTS, containers_of
@@ -8,13 +10,27 @@ REPLACED = "The network of the group was replaced"
 
 
 def a_container_that_somebody_restarts_has_not_succeeded(site):
-    # Podman 4.3.1 does not always end a wait at a restart.
     for _ in range(3):
         job = site.start(f"trap 'exit 9' TERM; {HOLD}").reach().await_start()
         # The agent may remove the container before the engine has answered.
         site.engine.request(f"/containers/{job.container}/restart?t=0", method="POST")
         eventually(lambda: expect(job.allocation()["ClientStatus"], "failed"), 45)
         eventually(lambda: expect(containers_of(site, job), []), 45)
+
+
+def a_restart_that_no_wait_has_seen_is_noticed(site):
+    # Podman 4.3.1 sometimes keeps a wait open across a restart. Here the wait is certain to be for the second run.
+    job = site.start(f"trap 'exit 9' TERM; {HOLD}").reach().await_start()
+    job.agent.process.send_signal(signal.SIGSTOP)
+    try:
+        site.engine.kill()
+        site.engine.start()
+        site.engine.ask(f"/containers/{job.container}/restart?t=0", method="POST")
+    finally:
+        job.agent.process.send_signal(signal.SIGCONT)
+    eventually(lambda: expect_in(job.events(), "the container was restarted through its engine"), 45)
+    eventually(lambda: expect(containers_of(site, job.end("failed")), []), 45)
+    site.await_driver(job.agent)
 
 
 def siblings_follow_a_task_into_a_new_network(site):
@@ -91,4 +107,5 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
 
 
 ALL = [a_container_that_somebody_restarts_has_not_succeeded, siblings_follow_a_task_into_a_new_network]
-ALONE = [work_that_ends_while_the_engine_is_away_runs_once, ports_come_back_after_a_reload_of_the_firewall]
+ALONE = [a_restart_that_no_wait_has_seen_is_noticed, work_that_ends_while_the_engine_is_away_runs_once,
+         ports_come_back_after_a_reload_of_the_firewall]

@@ -100,7 +100,13 @@ def root_has_dockers_capabilities_and_other_users_have_none(site):
 
 
 def the_stop_signal_of_an_image_counts(site):
-    site.engine.add_image("signalled:1", "STOPSIGNAL SIGUSR1")
+    if site.engine.is_podman:
+        site.engine.add_image("signalled:1", "STOPSIGNAL SIGUSR1")
+    else:
+        # The import of Docker 20.10.24 refuses that line.
+        site.engine.ask("/containers/create?name=model", {"Image": "busybox:1", "Cmd": ["true"]})
+        site.engine.ask("/commit?container=model&repo=signalled&tag=1", {"StopSignal": "SIGUSR1"})
+        site.engine.ask("/containers/model", method="DELETE")
     job = site.start(f"trap 'exit 7' USR1; trap 'exit 8' TERM; {HOLD}", image="signalled:1",
                      task={"KillTimeout": 20 * 10**9}).reach().await_start()
     job.agent.ask(f"job/{job.name}", method="DELETE")
