@@ -167,6 +167,16 @@ import Wire
     #expect(!story.logs("cannot replicate ACLs").isEmpty)
   }
 
+  @Test func `a deleted replication token ends in the region that has used it`() throws {
+    try start()
+    try awaitCopies()
+    let token = try #require(away[0].server?.state.access.token(secret: Self.secret))
+    #expect(try call(home, .aclDeleteTokens, ACLDeletion<ACLToken>([token.accessorID])) == nil)
+    try story.wait("the end of its copies") {
+      away.allSatisfy { $0.server?.state.access.token(secret: Self.secret) == nil }
+    }
+  }
+
   @Test func `a follower that does not know a token yet asks its leader for a snapshot`() throws {
     try start()
     try awaitCopies()

@@ -1,3 +1,4 @@
+import ACL
 import ACLRecords
 import Base
 import RPC
@@ -97,8 +98,19 @@ struct ACLReplication {
       do { try proceed(position, followers[position].table.objects, reply.bytes, &core, &effects) } catch {
         failed(position, RequestError(error).text, core, &effects)
       }
-    case .refused(let text), .none(let text): failed(position, text, core, &effects)
+    case .refused(let text):
+      if followers[position].table == .tokens, Denial.isDenial(text) { deleteCopyOfOwnToken(&core, &effects) }
+      failed(position, text, core, &effects)
+    case .none(let text): failed(position, text, core, &effects)
     }
+  }
+
+  /// The end of the replication token stops the replication that would carry it here, so its copy would stay a
+  /// management token. If the refusal passes, the token is copied again.
+  private func deleteCopyOfOwnToken(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard let copy = core.replica.state.access.token(secret: core.configuration.acl.replicationToken), copy.isGlobal
+    else { return }
+    ACLAuthority.delete([copy.key], of: ACLToken.self, &core, &effects)
   }
 
   private mutating func proceed<Object: StoredACLObject>(
