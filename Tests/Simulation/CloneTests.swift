@@ -42,6 +42,24 @@ import Workload
     #expect(try node(original, story).name == "original")
   }
 
+  @Test(arguments: [true, false])
+  func `after an outage of the servers, a copy takes over only if its original is gone`(isGone: Bool) throws {
+    let story = Story()
+    let original = story.addClient("original", of: 0)
+    try story.form()
+    story.run(.seconds(5))
+    let clone = story.addClient("clone", of: 0)
+    story.simulation.copyIdentity(of: original, to: clone)
+    for server in story.servers { story.simulation.crash(server) }
+    // The original's pauses between attempts grow, and those of a copy that has just started are short.
+    story.run(.minutes(2))
+    if isGone { story.simulation.crash(original) }
+    for agent in story.servers + [clone] { story.simulation.start(agent) }
+    story.run(.minutes(1))
+    #expect(try node(original, story).name == (isGone ? "clone" : "original"))
+    #expect(try node(original, story).status == Node.ready)
+  }
+
   /// A disk copied to another machine: the clone takes a new identity, and its source is unaffected.
   @Test func `a clone on another machine takes a new identity`() throws {
     let story = Story()

@@ -24,6 +24,11 @@ struct CloneChecks: Sendable {
   /// Registrations that are proposed and not applied yet.
   var registering: [NodeID: Registrant] = [:]
   private var reported: Set<String> = []
+  /// When this server began to lead, and the last index of its log then.
+  var takeover = (time: Instant.start, index: UInt64(0))
+
+  /// After an outage of the servers, a client that is alive has connected again within this time.
+  static let reconnectionTime = Interval.seconds(25)
 
   var isFull: Bool { checks.count >= Self.maximum }
 
@@ -85,6 +90,14 @@ extension NodeService {
     }
     // Another leader has to decide.
     guard core.region.isEstablished else { return core.resume(check.waiting) }
+    if mayBeReconnecting(id, check, core) {
+      // The node must not go down meanwhile if this is the same machine at a new address.
+      let patience = core.now.instant + CloneChecks.reconnectionTime * 2
+      if let due = watch.timers.deadline(of: id), due < patience { watch.timers.arm(id, at: patience) }
+      let text = "node \(id) was at \(check.rival.httpAddress), and a new leader waits a moment for it; try again"
+      for kept in check.waiting { core.fail(kept.caller, text, &effects) }
+      return
+    }
     for kept in check.waiting {
       do throws(RequestError) {
         let change = try core.replica.state.prepareRegister(kept.body.bytes, at: core.now.wall)
@@ -93,6 +106,14 @@ extension NodeService {
         core.fail(kept.caller, error.text, &effects)
       }
     }
+  }
+
+  /// Whether the agent that holds the ID may be alive at its address, and has only not found the servers again yet.
+  private func mayBeReconnecting(_ id: NodeID, _ check: CloneChecks.Check, _ core: borrowing ServerCore) -> Bool {
+    guard check.rival.httpAddress != check.registrant.httpAddress,
+      core.now.instant - clones.takeover.time < CloneChecks.reconnectionTime, let node = core.replica.state.node(id)
+    else { return false }
+    return node.status == Node.ready && node.modifyIndex <= clones.takeover.index
   }
 
   private mutating func refuse(

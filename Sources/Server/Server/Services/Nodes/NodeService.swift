@@ -210,6 +210,7 @@ struct NodeService: Service {
   /// This server leads, or its state was replaced: the timers begin again.
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     watch = NodeWatch(growing: core.hasFlaw(.heartbeatTimersGrow), collectAt: core.now.instant)
+    clones.takeover = (core.now.instant, core.region.raft.lastLogIndex.value)
     armAllAfterFailover(core)
     expireBannedNodes(core)
   }
