@@ -91,6 +91,11 @@ import Testing
     #expect(player.status == "failed: Failed tasks")
   }
 
+  @Test func `the words of a driver are shown without identities`() {
+    let text = "cannot run /no/eyJhbGciOiJub25lIn0.eyJhIjoxfQ.c2ln: eyJ.txt is missing"
+    #expect(text.withoutWebTokens == "cannot run /no/[redacted]: eyJ.txt is missing")
+  }
+
   @Test func `a task waits for its named identity, keeps it across restarts, and is told of renewals`() throws {
     let block: Tree = ["Name": "aws", "File": true, "ChangeMode": "signal", "ChangeSignal": "HUP"]
     var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Identities", [block])])]))

@@ -105,6 +105,20 @@ extension AllocationMachine {
   }
 }
 
+extension String {
+  /// Without anything in the form of a JWT, such as a task's identities, which need no template to be interpolated.
+  var withoutWebTokens: String {
+    // Every header begins with `{"`, which is this in Base64.
+    let start = "eyJ"
+    guard contains(start) else { return self }
+    let words = split { !$0.isASCII || !($0.isLetter || $0.isNumber || "-_.".contains($0)) }
+    let tokens = words.compactMap { word in word.firstRange(of: start).map { word[$0.lowerBound...] } }
+    return tokens.filter { $0.split(separator: ".").count >= 3 }.prefix(64).reduce(self) { text, token in
+      text.replacing(token, with: "[redacted]")
+    }
+  }
+}
+
 extension JSONValue {
   /// At any depth.
   fileprivate var strings: [String] {
@@ -118,7 +132,9 @@ extension TaskRun {
   fileprivate static let searchedBytesMax = 16 << 10
 
   /// For the words of a driver or a download, which may quote what was interpolated.
-  func redacted(_ text: String) -> String { holdsSecrets ? redacted(text, also: [], unlessIn: "") : text }
+  func redacted(_ text: String) -> String {
+    (holdsSecrets ? redacted(text, also: [], unlessIn: "") : text).withoutWebTokens
+  }
 
   fileprivate func redacted(_ text: String, also more: [String], unlessIn known: String) -> String {
     var values = more
