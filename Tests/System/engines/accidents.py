@@ -100,7 +100,9 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
     else:
         # Docker's proxy serves the ports, but Docker starts no container with a port while it lacks its chains.
         shell(f"iptables-restore <<'END'\n{saved}END")
-    expect([job.events().count("Task started") for job in (service, batch)], [1 + site.engine.is_podman, 1])
+    # A port answers before the servers have the event.
+    starts = [1 + site.engine.is_podman, 1]
+    eventually(lambda: expect([job.events().count("Task started") for job in (service, batch)], starts))
     batch.finish()
     service.collect()
     eventually(lambda: expect(containers_of(site, service) + containers_of(site, batch), []))
