@@ -192,6 +192,15 @@ def with_large_packets_dropped(servers):
     eventually(lambda: follower.write("large", 5000))
     leader.firewall("")
 
+    # This leader could replicate, but would get no large request that the others forward.
+    leader, follower, _ = await_healthy(servers)
+    leader.firewall("table ip link { chain in { type filter hook input priority 0; "
+                    f"iifname eth0 ip saddr != {sandbox.ADDRESS} ip length > 1400 drop; }}; }}")
+    wait("another leader", lambda: follower.ask("status/leader?stale") not in ("", f"{leader.address}:4647"))
+    eventually(lambda: follower.write("large", 6000))
+    eventually(lambda: expect_in(follower.nomad("operator", "restart-check", status=1), f"{leader.name}.global is not"))
+    leader.firewall("")
+
 
 def in_a_broken_restore(servers):
     leader, follower, _ = await_healthy(servers)

@@ -19,7 +19,7 @@ public final class OutageScenario: Scenario {
 
   /// What a seed can draw.
   public enum Accident: CaseIterable, Sendable {
-    case leaderDiskHangs, followerDiskHangs, largePacketsDropped, oldEntryUnreadable
+    case leaderDiskHangs, followerDiskHangs, largePacketsDropped, largePacketsMissed, oldEntryUnreadable
     case restartWithoutQuorum, deposedLeaderBacksUp, restoreInterrupted
   }
 
@@ -56,6 +56,7 @@ public final class OutageScenario: Scenario {
       case .leaderDiskHangs: hangDisk(of: leader)
       case .followerDiskHangs: hangDisk(of: pick(followers))
       case .largePacketsDropped: dropLargePackets(of: leader)
+      case .largePacketsMissed: dropLargePackets(to: leader)
       case .oldEntryUnreadable: damageOldEntry(of: leader, missedBy: pick(followers))
       case .restartWithoutQuorum: restartAlone(pick(servers))
       case .deposedLeaderBacksUp: backUp(onDeposed: leader, successorAmong: followers)
@@ -103,6 +104,24 @@ public final class OutageScenario: Scenario {
     simulation.run(until: simulation.now + .seconds(8))
     if isHealthy(accordingTo: leader) || ask(leader, "GET", "/v1/agent/health")?.status == 200 {
       fail("a leader whose entries reach nobody is healthy")
+    }
+    simulation.run(until: simulation.now + Self.reactionTime)
+    demandWrites(1, through: witness, padding: 5000)
+    crashPerhaps(leader)
+    simulation.run(until: end)
+  }
+
+  /// The leader can replicate, but gets no large request that others forward. Small writes keep its links busy.
+  private func dropLargePackets(to leader: VirtualAgent) {
+    let end = simulation.now + Self.faultTime
+    let witness = pick(servers.filter { $0 !== leader })
+    leader.missesLargePacketsUntil = end
+    for _ in 0..<16 {
+      _ = simulation.request(leader, "PUT", "/v1/namespace", namespace(named: "small", padding: 0))
+      simulation.run(until: simulation.now + .milliseconds(500))
+    }
+    if isHealthy(accordingTo: leader) || ask(leader, "GET", "/v1/agent/health")?.status == 200 {
+      fail("a leader that gets no large packet is healthy")
     }
     simulation.run(until: simulation.now + Self.reactionTime)
     demandWrites(1, through: witness, padding: 5000)

@@ -131,7 +131,7 @@ extension Simulation {
       return queue.push(.arrival(stream, side), at: stream[side].retransmit(at: now))
     }
     if case .bytes(let bytes) = item, bytes.count > Self.smallPacketBytes,
-      now < agents[stream[side.other].agent].dropsLargePacketsUntil
+      now < max(agents[stream[side.other].agent].dropsLargePacketsUntil, agent.missesLargePacketsUntil)
     {
       return queue.push(.arrival(stream, side), at: stream[side].retransmit(at: now))
     }

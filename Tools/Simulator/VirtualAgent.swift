@@ -62,8 +62,14 @@ public final class VirtualAgent {
   var clockSkew = Interval.zero
   /// No write to Raft's store completes before this time.
   var diskHangsUntil = Instant.start
+  /// No access to the backup directory returns before this time.
+  var backupsHangUntil = Instant.start
+  /// How many pieces of work the thread pool has not completed.
+  var busyThreads = 0
   /// Until this time, only packets that fit `Simulation.smallPacketBytes` leave this machine.
   var dropsLargePacketsUntil = Instant.start
+  /// Until this time, only packets that fit `Simulation.smallPacketBytes` reach this machine.
+  var missesLargePacketsUntil = Instant.start
   var diskLatency = (Interval.microseconds(100), Interval.milliseconds(4))
 
   init(number: Int, plan: AgentPlan, random: inout RandomSource) {

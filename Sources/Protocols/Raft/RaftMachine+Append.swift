@@ -89,7 +89,7 @@ extension RaftMachine {
     let limit = flaw == .commitBeyondVerified ? log.lastIndex : verified
     advanceCommit(to: min(request.commitIndex, limit), effects: &effects)
     heardFromLeader(at: now, effects: &effects)
-    answerAppend(true, lastIndex, token, whenDurable: verified)
+    answerAppend(true, lastIndex, token, whenDurable: verified, isPadded: request.isPadded)
   }
 
   private mutating func heardFromLeader(at now: Instant, effects: inout Effects) {
@@ -173,10 +173,11 @@ extension RaftMachine {
 
   private mutating func answerAppend(
     _ success: Bool, _ lastIndex: LogIndex, noRetryBackoff: Bool = false, _ token: ReplyToken,
-    whenDurable index: LogIndex = 0
+    whenDurable index: LogIndex = 0, isPadded: Bool = false
   ) {
-    let response = AppendEntriesResponse(
+    var response = AppendEntriesResponse(
       header: header, term: term, lastIndex: lastIndex, success: success, noRetryBackoff: noRetryBackoff)
+    response.isPadded = isPadded
     reply(RaftReply(.appendEntries(response)), to: token, whenDurable: index)
   }
 }

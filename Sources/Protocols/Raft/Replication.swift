@@ -52,6 +52,8 @@ struct PeerProgress {
   var retryAt: Instant
   /// When to send an empty request if nothing else was sent.
   var refreshAt: Instant
+  /// From when on the next request is padded; nil before the first request.
+  var paddingAt: Instant?
   /// When to send a request that only announces a new commit index.
   var noticeAt: Instant?
   var heartbeatAt: Instant
@@ -83,6 +85,13 @@ struct PeerProgress {
   func stall(at now: Instant) -> Interval { waitingSince.map { now - $0 } ?? .zero }
 
   mutating func madeProgress(at now: Instant) { waitingSince = inFlight > 0 ? now : nil }
+
+  /// Whether the request that is sent now has to be padded, which one is in each `interval`.
+  mutating func takePadding(at now: Instant, every interval: Interval) -> Bool {
+    let isDue = paddingAt.map { $0 <= now } ?? false
+    if isDue || paddingAt == nil { paddingAt = now + interval }
+    return isDue
+  }
 
   /// Starts over after requests in flight were lost or became obsolete.
   mutating func restart() {

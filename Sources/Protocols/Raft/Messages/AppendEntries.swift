@@ -23,7 +23,7 @@ public struct AppendEntriesRequest: Hashable, Sendable {
   /// Makes the request larger than an Ethernet frame. An extension of nomadd that receivers skip, as Nomad 1.11.3 does.
   var isPadded = false
 
-  private static let padding = String(repeating: " ", count: 2000)
+  fileprivate static let padding = String(repeating: " ", count: 2000)
 
   public init(
     header: RaftHeader, term: Term, leader: String, previousIndex: LogIndex = 0, previousTerm: Term = 0,
@@ -53,6 +53,9 @@ public struct AppendEntriesRequest: Hashable, Sendable {
       case "PrevLogEntry": previousIndex = try reader.readIndex()
       case "PrevLogTerm": previousTerm = try reader.readTerm()
       case "LeaderCommitIndex": commitIndex = try reader.readIndex()
+      case "Padding":
+        try reader.skip()
+        isPadded = true
       case "Stalled":
         let count = try reader.readArrayHeader()
         guard count <= RaftWire.maximumServers else { throw .outOfRange }
@@ -115,6 +118,8 @@ public struct AppendEntriesResponse: Hashable, Sendable {
   /// The receiver's state is not part of the leader's history, and only a snapshot can replace it. An extension of
   /// nomadd, which is sent only when it is true.
   public var needsSnapshot = false
+  /// A padded request gets a padded answer, which tries the link in the other direction.
+  var isPadded = false
 
   public init(header: RaftHeader, term: Term, lastIndex: LogIndex, success: Bool, noRetryBackoff: Bool = false) {
     self.header = header
@@ -142,12 +147,16 @@ public struct AppendEntriesResponse: Hashable, Sendable {
   }
 
   func encode(into out: inout [UInt8]) {
-    out.packMapHeader((needsSnapshot ? 5 : 4) + header.fieldCount)
+    out.packMapHeader(4 + (needsSnapshot ? 1 : 0) + (isPadded ? 1 : 0) + header.fieldCount)
     out.packAddress(header)
     out.packID(header)
     out.pack("LastLog", lastIndex)
     if needsSnapshot { out.pack("NeedsSnapshot", needsSnapshot) }
     out.pack("NoRetryBackoff", noRetryBackoff)
+    if isPadded {
+      out.pack("Padding" as StaticString)
+      out.pack(AppendEntriesRequest.padding)
+    }
     out.packVersion(header)
     out.pack("Success", success)
     out.pack("Term", term)
