@@ -193,6 +193,17 @@ import Testing
     #expect(directory.backups().count == 1)
   }
 
+  @Test func `a directory that begins to hang is named, and does not use up the thread pool`() throws {
+    let story = try formed()
+    story.run(.seconds(20))
+    story.servers[0].backupsHangUntil = story.simulation.now + .minutes(11)
+    story.run(.minutes(10))
+    #expect(story.servers[0].busyThreads <= 3)
+    #expect(try overview(story).contains("backup directory has not answered"))
+    story.run(.minutes(4))
+    #expect(try !overview(story).contains("\"backup-"))
+  }
+
   @Test func `a failing command is shown by every server, and repeated on the same file, after a restart too`() throws {
     directory.content.withLock { $0.commandFails = true }
     let story = try formed(servers: 3, command: ["copy"])

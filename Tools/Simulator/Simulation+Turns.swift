@@ -96,7 +96,11 @@ extension Simulation {
     case .task(let directive): if agent.runner?.perform(directive) != true { carryOut(directive, agent, life) }
     case .work(let work):
       // The thread pool takes a while, and the agent continues meanwhile.
-      after(random.interval(.zero, .milliseconds(50))) { [self] in
+      var hang = Interval.zero
+      if case .server(let piece) = work, piece.name == "backup" { hang = max(.zero, agent.backupsHangUntil - now) }
+      agent.busyThreads += 1
+      after(hang + random.interval(.zero, .milliseconds(50))) { [self] in
+        agent.busyThreads -= 1
         turn(agent, life: life) { $0.finished(work.carryOut(), at: $1) }
       }
     case .resolve(let query):

@@ -47,13 +47,17 @@ struct BackupPeers {
 
 /// What a server says about backups: to the other servers, in the overview and in its metrics.
 extension BackupService {
+  private var failure: String? {
+    isDirectoryHanging ? "the backup directory has not answered for a minute or more" : writeFailure ?? copyFailure
+  }
+
   func report(_ core: borrowing ServerCore) -> BackupReport {
     var report = BackupReport()
     guard let store = core.configuration.backupStore, oldAt != .distantFuture else { return report }
     let now = core.now.instant
     report.server = core.configuration.region.serverName
     report.oldInMilliseconds = (oldAt - now).nanoseconds / 1_000_000
-    report.failure = writeFailure ?? copyFailure ?? ""
+    report.failure = failure ?? ""
     report.obstacle = obstacle ?? ""
     if let newest {
       report.path = store.path(of: newest.member.name)
@@ -77,7 +81,7 @@ extension BackupService {
 
   func measure(_ core: borrowing ServerCore, into metrics: inout Metrics) {
     guard core.configuration.backupStore != nil else { return }
-    let isWell = writeFailure == nil && copyFailure == nil && metrics.now < oldAt
+    let isWell = failure == nil && metrics.now < oldAt
     metrics.gauge("nomad.backup.healthy", isWell ? 1 : 0)
     if let newest { metrics.gauge("nomad.backup.age_seconds", Int((metrics.now - newest.takenAt).seconds)) }
   }

@@ -40,6 +40,10 @@ struct BackupService: Service {
   /// Why a backup that is due has not begun. That is normal for a moment, so it only explains one that is old.
   private(set) var obstacle: String?
   private var failuresInARow = 0
+  /// A thread is looking whether the newest backup is still there.
+  private var isCheckingPresence = false
+  /// That thread had not returned when the next look was due, as on a network file system whose server is gone.
+  private(set) var isDirectoryHanging = false
   /// The CA has been replaced since the last backup began.
   private var isAuthorityReplaced = false
   /// Operators whose backup has yet to begin, and those who wait for the one that is under way.
@@ -184,12 +188,25 @@ struct BackupService: Service {
   /// A backup that somebody has removed is none, unless the command has it, which may have moved the file.
   private mutating func checkPresence(_ core: inout ServerCore) {
     guard let store = series?.store, let member = newest?.member, !member.isCopied else { return }
+    // Each further look at a directory that hangs would hold another thread, until none is left for the planner.
+    guard !isCheckingPresence else {
+      isDirectoryHanging = true
+      return peers.announceChange(at: core.now.instant)
+    }
+    isCheckingPresence = true
     core.offLoop("backup") {
       // A directory that cannot be listed is reported by the search that follows.
       (try? store.names())?.contains(member.name) ?? false
     } then: { server, isThere, _ in
+      server.backups.finishPresenceCheck(at: server.core.now.instant)
       if !isThere { server.backups.forget(member.name, server.core) }
     }
+  }
+
+  private mutating func finishPresenceCheck(at now: Instant) {
+    if isDirectoryHanging { peers.announceChange(at: now) }
+    isCheckingPresence = false
+    isDirectoryHanging = false
   }
 
   private mutating func forget(_ name: String, _ core: borrowing ServerCore) {
