@@ -19,7 +19,7 @@ BLOCK = 4096
 # Each case takes a snapshot and shortens the log.
 SMALL_LOG = 'raft_snapshot_threshold = 12\nraft_trailing_logs = 6\nraft_snapshot_interval = "10ms"'
 KEY = "5vWbNzTBzZUdJxF3FEEJfkGVKWhlh3Dqk0qDk6CR0Fs="
-WAYS = ("missing", "empty", "cut", "changed byte", "zeroed block", "older copy", "directory")
+WAYS = ("missing", "empty", "cut", "changed byte", "zeroed block", "older copy", "directory", "pipe")
 # These files exist only between the writing of a new one and the removal of the oldest.
 PASSING = {"server/raft/snapshots/2", "backups/1"}
 
@@ -27,10 +27,12 @@ PASSING = {"server/raft/snapshots/2", "backups/1"}
 def damage(path, way, older, draw):
     content = path.read_bytes()
     used = len(content.rstrip(b"\0"))
-    if way in ("missing", "directory"):
+    if way in ("missing", "directory", "pipe"):
         path.unlink()
         if way == "directory":
             path.mkdir()
+        if way == "pipe":
+            os.mkfifo(path)
         return
     changed = bytearray(content)
     if way == "changed byte" and used:
@@ -281,7 +283,7 @@ class Accidents(Single):
         self.agent = SecureServer(self.options.nomadd, "alone", "127.0.4.1").start()
         server = self.agent.data / "server"
         for case in (self.earlier_version, self.whole_store, self.backup_elsewhere, self.cut_while_running,
-                     self.journal_and_mark):
+                     self.journal_and_mark, self.journal_and_both_marks):
             self.work()
             case(server)
             eventually(self.check)
@@ -317,6 +319,20 @@ class Accidents(Single):
             (server / name).write_bytes(content)
         refusal = self.start() or "it has started"
         expect_in(refusal, f"{server}/raft/journal", "were applied")
+        self.follow(refusal, None)
+        expect(self.start(), None)
+
+    def journal_and_both_marks(self, server):
+        """a young server notices that its journal is gone, although both marks are gone too"""
+        self.agent.kill()
+        self.agent = SecureServer(self.options.nomadd, "young", "127.0.4.2").start()
+        self.acknowledged = set()
+        self.work()
+        self.agent.kill()
+        for name in ("raft/journal", "raft/commit-mark", "high-water"):
+            (self.agent.data / "server" / name).unlink()
+        refusal = self.start() or "it has started"
+        expect_in(refusal, "raft/journal", "missing")
         self.follow(refusal, None)
         expect(self.start(), None)
 

@@ -25,15 +25,15 @@ struct DamagedFiles {
     return directory + "/" + folder
   }
 
-  /// Sets aside every directory that is in the place of one of an agent's files, and every file in the place of one of
-  /// its directories. From then on they count as missing. Returns a sentence for each.
+  /// Sets aside every directory, pipe or device in the place of one of an agent's files, and every file in the place of
+  /// one of its directories. From then on they count as missing. Returns a sentence for each.
   static func clearPlaces(of configuration: AgentConfiguration) throws(DurableError) -> [String] {
     var warnings: [String] = []
     if configuration.isServer, let path = configuration.serverDirectory {
       let files = [
         "in-use", "node-id", "high-water", "bootstrap", "ca-key.pem", "join-uses", "serf.keyring", "serf/snapshot",
         "raft/in-use", "raft/data.mdb", "raft/lock.mdb", "raft/journal", "raft/commit-mark", "raft/peers.info",
-        "raft/peers.json", "origin", "moved-from",
+        "raft/peers.json", "origin", "moved-from", "join-uses-bound",
       ]
       warnings += try DamagedFiles(directory: path).clear(files: files, in: ["raft", "serf"], flat: ["raft/snapshots"])
     }
@@ -55,11 +55,14 @@ struct DamagedFiles {
       }
     }
     let misplaced = (directories + flat).filter { SmallFile.exists(directory + "/" + $0) && !isDirectory($0) }
-    let names = misplaced + candidates.filter(isDirectory)
+    let irregular = candidates.filter { name in
+      SmallFile.exists(directory + "/" + name) && !SmallFile.regularFileExists(directory + "/" + name)
+    }
+    let names = misplaced + irregular
     guard !names.isEmpty else { return [] }
     let folder = try setAside(names)
     return names.map { name in
-      let kind = misplaced.contains(name) ? "not a directory" : "a directory"
+      let kind = misplaced.contains(name) ? "not a directory" : "not a regular file"
       return "\(directory)/\(name) was \(kind), and is now in \(folder)"
     }
   }

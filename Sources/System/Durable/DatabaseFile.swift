@@ -68,7 +68,7 @@ final class DatabaseFile {
   /// the file cannot be read at all.
   init(in directory: String, visit: ([UInt8], RawSpan) -> Void) throws(DurableError) {
     let path = directory + "/" + Self.name
-    let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    let descriptor = unsafe open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
     guard descriptor >= 0 || errno == ENOENT else { throw Files.failure("open", path) }
     self.path = path
     self.descriptor = descriptor

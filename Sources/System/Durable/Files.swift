@@ -29,6 +29,11 @@ enum Files {
     return Int(clamping: UInt128(room.f_bavail) * UInt128(room.f_frsize))
   }
 
+  static func isRegularFile(_ path: String) -> Bool {
+    var status = stat()
+    return unsafe stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
+  }
+
   static func parent(of path: String) -> String { String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]) }
 
   /// Creates the directory and its parents, readable only by the owner.
@@ -144,7 +149,8 @@ enum Files {
 
   /// Reads the whole file; `nil` if it does not exist.
   static func read(_ path: String) throws(DurableError) -> [UInt8]? {
-    let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    // Opening a pipe would wait for a writer. With this flag it reads as an empty file.
+    let descriptor = unsafe open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
     guard descriptor >= 0 else {
       if errno == ENOENT { return nil }
       throw failure("open", path)

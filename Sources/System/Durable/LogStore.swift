@@ -81,7 +81,7 @@ public final class LogStore: Sendable {
     }
     var defect: String?
     let reached = journal?.lastSequence ?? sequence ?? 0
-    if journal == nil, max(reached, known.sequence) > 0 {
+    if journal == nil, sequence != nil || known.sequence > 0 {
       defect = "the file is missing"
     } else if reached < known.sequence {
       defect = "it ends with batch \(reached), but \(known.sequence) were written"
@@ -241,6 +241,8 @@ public final class LogStore: Sendable {
         in: directory, fileBytes: Journal.headerBytes + limits.journalBytes, after: state.sequence ?? 0)
       noteInode(of: Journal.name)
     }
+    // The database records that there is a journal before any batch depends on it, so that its loss is noticed.
+    if state.sequence == nil { try commit([], &state) }
     return state.journal?.hasRoom(for: bytes) ?? false
   }
 

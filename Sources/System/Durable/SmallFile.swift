@@ -53,6 +53,9 @@ public struct SmallFile: Hashable, Sendable {
   /// False if the path is missing or is something other than a directory.
   public static func directoryExists(_ path: String) -> Bool { Files.isDirectory(path) }
 
+  /// False if the path is missing, or is a directory, a pipe, a socket or a device. Follows symbolic links.
+  public static func regularFileExists(_ path: String) -> Bool { Files.isRegularFile(path) }
+
   /// Like `replace`, with a checksum that `readChecked` verifies.
   public func replaceChecked(_ bytes: [UInt8]) throws(DurableError) {
     var whole = bytes

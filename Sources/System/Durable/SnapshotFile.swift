@@ -41,7 +41,7 @@ final class SnapshotFile: SpoolFile {
 
   /// An existing file, for reading: all of it, or the part after `gap`.
   init(reading path: String, gap: Int = 0) throws(DurableError) {
-    let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    let descriptor = unsafe open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
     guard descriptor >= 0 else { throw Files.failure("open", path) }
     (self.path, self.gap) = (path, gap)
     let size = max(0, Int(lseek(descriptor, 0, SEEK_END)) - gap)
