@@ -61,6 +61,8 @@ extension Overview {
     public var servers: [Server] = []
     /// The names of the running servers that have the same ID as another one.
     public var copies: [String] = []
+    /// The names that two running servers have, each as `s3 (10.0.0.3:4647 and 10.0.0.9:4647)`.
+    public var duplicateNames: [String] = []
     /// The names of the running servers without a vote that do not answer the leader, or store nothing of it.
     public var stuckNonvoters: [String] = []
     /// The agent's own account of why there is no leader, or no answer, and of what helps; empty for none.
@@ -84,6 +86,7 @@ extension Overview {
       field("Needed", &needed)
       field("Servers", &servers)
       field("Copies", &copies, .omitEmpty)
+      field("DuplicateNames", &duplicateNames, .omitEmpty)
       field("StuckNonvoters", &stuckNonvoters, .omitEmpty)
     }
 
@@ -99,6 +102,7 @@ extension Overview {
       var copy = self
       (copy.leader, copy.servers, copy.cause, copy.remedy) = ("", [], "", "")
       copy.copies = []
+      copy.duplicateNames = []
       copy.stuckNonvoters = []
       guard state == .leaderless else { return copy }
       copy.servers = servers.filter(\.isVoter).map { known in
@@ -115,6 +119,8 @@ extension Overview {
       switch state {
       case .forming: verdict = forming
       case .leaderless where !copies.isEmpty && reachableVoters > voters: verdict = copied
+      case .leaderless where !duplicateNames.isEmpty && reachableVoters - stalledVoters >= needed:
+        verdict = nameConflict
       case .leaderless: verdict = leaderless
       case .unreachable:
         verdict = Verdict(.unreachable, .error, Self.subject, "No server answers this agent.")
@@ -125,6 +131,7 @@ extension Overview {
       case .ready where !copies.isEmpty && present > max(voters, expected): verdict = copied
       case .ready where reachableVoters < voters || present < expected: verdict = shortHanded
       case .ready where !stuckNonvoters.isEmpty: verdict = stuck
+      case .ready where !duplicateNames.isEmpty: verdict = nameConflict
       case .ready: return nil
       }
       verdict.actions = [Verdict.Action(.servers, "Servers", "nomad operator quorum")]
@@ -143,6 +150,19 @@ extension Overview {
       verdict.remedy =
         "Switch the copy off, or make it a server of its own with 'nomadd join' or a new data_dir. If a machine was "
         + "only renamed and moved, this ends within a minute."
+      return verdict
+    }
+
+    private var nameConflict: Verdict {
+      let hasLeader = state == .ready
+      let summary = "Two running servers have the name \(listed(duplicateNames))."
+      var verdict = Verdict(.serverCopied, hasLeader ? .warning : .error, Self.subject, summary)
+      verdict.cause = sentences(
+        "One is a copy of the other or has replaced it, and only one of them takes part.",
+        hasLeader ? "" : "The server that answers hears from no leader.")
+      verdict.remedy =
+        "Switch off the one that the leader's 'nomad operator raft list-peers' lacks, or make it a server of its own "
+        + "with 'nomadd join --name', or with a new name and data_dir."
       return verdict
     }
 
@@ -214,7 +234,7 @@ extension Overview {
       let names = servers.filter(\.isStalled).map(\.name)
       verdict.cause = sentences(
         names.isEmpty ? "" : "Running, but storing nothing: \(listed(names)).", missing(\.isVoter))
-      verdict.remedy = "Check the disks of those servers, and that large packets reach them from the leader."
+      verdict.remedy = "Check the disks of those servers, and that large packets pass between them and the leader."
       return verdict
     }
 

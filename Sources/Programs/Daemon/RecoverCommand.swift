@@ -194,7 +194,7 @@ struct RecoverPlan {
         : "  - The \(after.voterCount) voters elect a leader. Copy the same peers.json to raft/ of each, all stopped.",
       "", "What may be lost:",
       "  - Every change after index \(summary.lastIndex) that only the other servers have.",
-      "    If another one can still be read, compare: recover the one with the highest term and index.",
+      "    Compare with each other server, also a damaged one: recover the one with the highest term and index.",
       "  - Changes up to index \(summary.lastIndex) that were never confirmed become valid.",
     ]
     if !removed.isEmpty {

@@ -126,6 +126,7 @@ extension RegionMachine {
     case .bootstrap(let id): handleBootstrapAnswer(answer, to: id, &effects)
     case .identity(let claim): handleIdentity(answer, of: claim, &effects)
     case .voters(let id): handleVoters(answer, of: id, &effects)
+    case .claimant(let name): handleClaimantProbe(answer, of: name)
     case .removal: handleRemovalAnswer(answer, &effects)
     }
   }

@@ -78,7 +78,8 @@ extension RegionMachine {
       report.remedy = "Start enough of the missing servers that \(configuration.quorum) voters are reachable."
       if configuration.servers.contains(where: isReplaced) {
         report.remedy +=
-          " A server that lost its data cannot vote; if a majority did, use 'nomadd operator raft recover'."
+          " A server that lost its data cannot vote; if a majority did, use 'nomadd operator raft recover'. Compare its "
+          + "-dry-run on all servers first, because a damaged one may have later entries than this one."
       } else {
         report.remedy +=
           " If they have new addresses, give those to 'nomad server join'. If they are gone for good, use "
@@ -140,7 +141,8 @@ extension RegionMachine {
     case .joinsCluster(let name): "If this lasts, see 'nomad operator quorum' on \(name)."
     case .waitsForLeader where configuration.hasFormed:
       "If other servers have a leader, run 'nomadd join' here with a token of theirs. If a majority has lost or "
-        + "damaged its data, stop one that is intact, or else this one, and run 'nomadd operator raft recover' there. "
+        + "damaged its data, stop them all, compare 'nomadd operator raft recover -dry-run' on each, damaged or not, "
+        + "and recover the one with the highest term and index. "
         + "If no data is left, run 'nomadd init --from-backup'."
     case .waitsForLeader: "Set bootstrap_expect, or join a cluster that has a leader."
     case .leftToPeer, .ready, .finished: ""

@@ -31,6 +31,7 @@ extension RegionMachine {
         if member.name != configuration.gossipName, nameClaimants.count < Self.maximumRivals {
           nameClaimants[member.name] = claimant
         }
+        trackNameConflict(over: member.name, claimedBy: claimant.host)
         let text = "Name conflict for '\(member.name)' both \(member.address) and \(claimant) are claiming"
         guard complaints.names.count(text, at: now.instant) != nil else { continue }
         effects.log.log(.error, "nomad.serf", text)

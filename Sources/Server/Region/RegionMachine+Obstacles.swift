@@ -94,7 +94,7 @@ extension RegionMachine {
     report.summary += " Writes are not being stored on \(names.joined(separator: ", "))."
     report.add(
       remedy: "Run 'nomad operator quorum' there, which tells whether a disk hangs. If none does, check that large "
-        + "packets get through from the leader (the MTU).")
+        + "packets get through to the leader and back (the MTU).")
   }
 
   /// The gossip names of the live servers that share their ID with one at another address, sorted.
@@ -109,6 +109,13 @@ extension RegionMachine {
     if !copies.isEmpty {
       report.summary += " A data directory was copied: \(copies.joined(separator: ", ")) have the same ID."
       report.add(remedy: "Switch the copy off, or make it a server of its own with 'nomadd join' or a new data_dir.")
+    }
+    let duplicates = duplicateNames
+    for (name, member, claimant) in duplicates {
+      report.summary += " Two running servers have the name \(name): \(member) and \(claimant)."
+    }
+    if !duplicates.isEmpty {
+      report.add(remedy: "Switch off the one that the leader does not list, or run 'nomadd join --name' there.")
     }
     addStalls(to: &report)
     addSilence(to: &report)

@@ -51,6 +51,8 @@ public struct RegionMachine {
   static let maximumRivals = 64
   /// For a member's name, the other address that has last claimed it in vain. At most `maximumRivals` are kept.
   var nameClaimants: [String: SocketAddress] = [:]
+  /// By the gossip name that is claimed twice, which may be this server's own.
+  var nameConflicts: [String: NameConflict] = [:]
   /// The pool's latest verdict about our own name, which another server claims as well.
   var nameVerdict: (verdict: NameVerdict, at: Instant)?
   /// Address of the leader that was known last.
@@ -219,6 +221,7 @@ public struct RegionMachine {
     continueLeaving(&effects)
     performDuties(&effects)
     announceTrouble(&effects)
+    probeNameClaimants()
     // Without a leader, who is reachable over Raft changes without any other sign.
     if raft.leader == nil { status.isStale = true }
   }

@@ -84,6 +84,8 @@ public struct RegionQuery: Sendable {
     case removal
     /// Who votes in the cluster of the Nomad server with this ID.
     case voters(of: String)
+    /// Whether the server that claims this gossip name in vain is running.
+    case claimant(of: String)
   }
 
   /// Why it is asked; comes back with the answer.

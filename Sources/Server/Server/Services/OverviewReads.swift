@@ -90,6 +90,9 @@ extension RegionMachine {
     cluster.reachableVoters = cluster.servers.count { $0.isVoter && $0.isReachable }
     cluster.stalledVoters = cluster.servers.count { $0.isVoter && $0.isReachable && $0.isStalled }
     cluster.copies = copiedServers.map { Overview.Cluster.name($0, in: cluster.region) }
+    cluster.duplicateNames = duplicateNames.map { name, member, claimant in
+      "\(Overview.Cluster.name(name, in: cluster.region)) (\(member) and \(claimant))"
+    }
     let nonvoters = raft.configuration.servers.filter { !$0.isVoter }.map(\.address)
     cluster.stuckNonvoters = cluster.servers.filter { server in
       nonvoters.contains(server.address) && server.status == "alive" && (server.isStalled || !server.isReachable)
