@@ -441,6 +441,43 @@ def the_original_returns():
     expect(verdict in copy.attempt("nomad status")[1], False)
 
 
+def a_displaced_server_returns():
+    """A server whose copy has taken its place is named on both sides, until `join` makes it a server of its own"""
+    cluster = form(3, 0)
+    first, second, original = cluster.servers
+    original.kill()
+    copy = Host(original.name)
+    copy.run(f"cp -a {original.config}/. /etc/nomadd.d && cp -a {original.data} /var/lib && systemctl start nomadd")
+    first.await_cluster([first, second, copy])
+    verdict = "Two running servers have the name server3"
+    expect(verdict in first.attempt("nomad status")[1], False)
+
+    original.start()
+    for server in (first, second, original):
+        eventually(lambda: expect_in(server.attempt("nomad status")[1], verdict, original.address, copy.address), 240)
+    expect_in(original.join(first.token("server"), "--name server4"), "copy of a server")
+    first.await_cluster([first, second, copy, original])
+    wait("the end of the verdict", lambda: verdict not in first.run("nomad status"))
+
+
+def a_gossip_key_is_altered():
+    """`join` mends the gossip key of a running server that the others still count as alive, whoever's token it has"""
+    cluster = form(3, 0)
+    first, _, third = cluster.servers
+    keyring = third.data / "server/serf.keyring"
+    right, wrong = keyring.read_text(), f'["{"A" * 43}="]'
+    for issuer, running, stored in ((first, wrong, wrong), (first, right, wrong), (third, wrong, right)):
+        third.kill()
+        keyring.write_text(running)
+        third.start()
+        keyring.write_text(stored)
+        third.await_state()
+        expect_in(third.join(issuer.token("server")), "Joined as a server")
+        expect(keyring.read_text(), right)
+        first.ask("nomad operator gossip keyring list")
+        cluster.check()
+
+
 def an_old_image_is_started():
     """An image from before `rotate-ca` does not start beside its original, and a client's old disk needs one `join`"""
     cluster, image = form(1, 1), Host("image")
@@ -631,4 +668,4 @@ def main():
         joins_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated, clients_are_copied_or_damaged,
         wrong_clocks, the_lost_servers_return, a_cluster_is_recovered_twice, an_old_image_is_started,
         an_abandoned_backup, a_former_ca_stays_replaced, a_rotation_meets_other_changes, the_original_returns,
-        all_servers_move])
+        all_servers_move, a_displaced_server_returns, a_gossip_key_is_altered])

@@ -71,7 +71,7 @@ struct JoinCommand {
     guard let own = try ownCredential() else { return try adopt(inquiry.useToken(token, for: setUp), isMember: false) }
     let dialer = try inquiry.ask(own.credential, key: own.key)
     guard case .failure(let failure) = dialer.outcome else {
-      return try adopt(dialer.admission(for: own.key), isMember: true)
+      return try adopt(fromAnotherServer(dialer.admission(for: own.key), own.credential), isMember: true)
     }
     if dialer.isRefused, role == .client {
       // The key may be banned, so it must not be the one that an interrupted run has left for the token.
@@ -140,10 +140,12 @@ struct JoinCommand {
     var isPresent = false
     if isMember, let details = grant.details, try setUp.isAgentRunning(), let agent = try identity() {
       isPresent = try inquiry.absence(of: agent, credential, key: admission.key) == nil
-      if isPresent {
+      if isPresent, role == .server {
         isPresent =
-          role == .server
-          ? try inquiry.dissent(from: details, credential, key: admission.key) == nil : !hasStaleServers(admission)
+          try inquiry.dissent(from: details, credential, key: admission.key) == nil
+          && hasGossipKey(of: admission, credential)
+      } else if isPresent {
+        isPresent = !hasStaleServers(admission)
       }
     }
     try setUp.options.set("region", grant.region)
@@ -200,6 +202,35 @@ struct JoinCommand {
   }
 
   // MARK: Servers
+
+  /// If the token names this very server, returns the grant of another one of its cluster that has a leader. A server
+  /// that is compared with itself would always be found in order.
+  private func fromAnotherServer(_ admission: ReceivedGrant, _ credential: JoinDialer.Credential) throws
+    -> ReceivedGrant
+  {
+    guard role == .server, let details = admission.grant.details, let own = try identity(), details.serverID == own.id
+    else { return admission }
+    for address in details.members.filter({ $0.id != own.id }).compactMap({ SocketAddress($0.address) }) {
+      if let grant = try inquiry.grant(at: address, credential, key: admission.key), grant.details?.hasLeader == true,
+        grant.details?.raftCluster == details.raftCluster
+      {
+        return ReceivedGrant(grant: grant, server: address, key: admission.key)
+      }
+    }
+    return admission
+  }
+
+  /// Whether the running server encrypts gossip with the cluster's key, and will after its next start. Raft goes on
+  /// without gossip, and the others need up to 45 seconds to count a server with another key as failed.
+  private func hasGossipKey(of admission: ReceivedGrant, _ credential: JoinDialer.Credential) throws -> Bool {
+    let given = try setUp.configuration()
+    let secrets = try ServerSecrets(given)
+    let stored = SmallFile.exists(secrets.keyringFile.path) ? secrets.gossipKeys.first : given.gossipKey
+    guard stored ?? [] == admission.grant.gossipKey else { return false }
+    // A server without the cluster's state gives no grant, and `dissent` has judged that.
+    let running = try inquiry.grant(at: JoinInquiry.ownServer(given), credential, key: admission.key)
+    return running.map { $0.gossipKey == admission.grant.gossipKey } ?? true
+  }
 
   /// Throws if this is a server of a region that is federated with the token's. Its operator most likely wants the two
   /// connected again, and would lose this one.
@@ -274,7 +305,7 @@ struct JoinCommand {
   ) throws {
     let name = inquiry.given.name
     guard let address = admission.grant.details?.addressesByName[name].flatMap({ SocketAddress($0) }),
-      let holder = try inquiry.details(at: address, credential, key: admission.key), holder.serverName == name,
+      let holder = try inquiry.grant(at: address, credential, key: admission.key)?.details, holder.serverName == name,
       holder.serverID != own
     else { return }
     throw StartFailure(
@@ -300,7 +331,7 @@ struct JoinCommand {
     if let listed = admission.grant.details?.members.first(where: { $0.id == former.id }),
       listed.address != identity?.address, let address = SocketAddress(listed.address)
     {
-      former.isCopy = try inquiry.details(at: address, credential, key: admission.key)?.serverID == identity?.id
+      former.isCopy = try inquiry.grant(at: address, credential, key: admission.key)?.details?.serverID == identity?.id
     }
     if SmallFile.exists(secrets.copyFile.path) { former.isCopy = true }
     switch former.fate(in: admission.grant.details) {

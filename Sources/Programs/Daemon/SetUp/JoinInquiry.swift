@@ -99,11 +99,10 @@ struct JoinInquiry {
   }
 
   /// What the server at `address` itself says; nil if none answers there.
-  func details(at address: SocketAddress, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> RegionDetails?
-  {
+  func grant(at address: SocketAddress, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> JoinGrant? {
     let dialer = try ask(credential, key: key, patience: .zero, at: [address])
     guard case .success(let grant) = dialer.outcome, dialer.server == address else { return nil }
-    return grant.details
+    return grant
   }
 
   /// Where the server on this machine listens.

@@ -132,7 +132,8 @@ private func printToken(_ flags: Flags) throws {
   if role == .server, files.hasFormed {
     let address = try JoinInquiry.ownServer(given)
     let inquiry = JoinInquiry(servers: [address], given: given)
-    lacksLeader = try inquiry.details(at: address, authority.ownCredential(), key: .generate())?.hasLeader == false
+    lacksLeader =
+      try inquiry.grant(at: address, authority.ownCredential(), key: .generate())?.details?.hasLeader == false
   }
   let token = try files.token(
     of: authority, for: role, uses: flags.integer("uses"), life: flags.duration("for"),
