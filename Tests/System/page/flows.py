@@ -130,6 +130,17 @@ def keyboard(browser, cluster, folder):
     expect(cluster.first.ask("job/api/deployment")["Status"], "successful")
 
 
+def late_events(browser, cluster, folder):
+    """A dialog that the browser has closed, as on Escape, stays closed if the page is drawn before it hears of that"""
+    browser.click("Search")
+    browser.has("dialog[open]", 1)
+    expect(browser.script("""return import('/ui/core/store.js').then(({drawNow}) => {
+      document.querySelector('dialog').close();
+      drawNow();
+      return document.querySelector('dialog').open;
+    })"""), False)
+
+
 def versions(browser, cluster, folder):
     """Versions show their difference and can be gone back to; a deployment can be paused and given up"""
     first = cluster.first
@@ -301,6 +312,7 @@ def nodes(browser, cluster, folder):
     browser.go(f"clients/{lost[:8]}")
     browser.act("Forget", f"nomad operator api -X POST /v1/node/{lost}/purge")
     browser.sees("3 of 3 nodes ready")
+    return f"{lost}.* status of 404"
 
 
 def variables(browser, cluster, folder):
@@ -435,6 +447,8 @@ def at_a_client(browser, cluster, folder):
     browser.sees("Leader server", "Live")
     leader.start()
     browser.has(verdict("server-down"), 0)
+    # A read that was on its way to the leader fails, and is repeated.
+    return "status of 500"
 
 
 def outages(browser, cluster, folder):
@@ -466,7 +480,7 @@ def outages(browser, cluster, folder):
 
 # Each goes on from the one before, and may return a pattern for the failed requests that it provokes.
 CHECKS = [
-    forming, first_screen, every_page, plain_words, keyboard, versions, logs, job_actions, runs, running_a_file,
-    allocation, nodes, variables, volumes, hostile, addresses, *([tabs] if os.environ.get("FULL") else []),
-    at_a_client, outages,
+    forming, first_screen, every_page, plain_words, keyboard, late_events, versions, logs, job_actions, runs,
+    running_a_file, allocation, nodes, variables, volumes, hostile, addresses,
+    *([tabs] if os.environ.get("FULL") else []), at_a_client, outages,
 ]

@@ -104,8 +104,12 @@ function safely(view) {
 }
 
 let prefetch;
+let drawnDialog = null;
 
 drawWith(() => {
+  // Escape closes the element at once, and its event comes later. A drawing in between must not open it again.
+  if (state.dialog === drawnDialog && !document.querySelector('dialog[open]')) state.dialog = null;
+  drawnDialog = state.dialog;
   patch(document.body,
     h('button.button.skip', {onclick: focusContent}, 'Skip to the content'),
     sidebar(),
@@ -113,7 +117,7 @@ drawWith(() => {
       h('.notices', staleness(), restartNotice()),
       h('.stack.page', {key: segments().slice(0, 2).join('/')}, safely(content))),
     h('dialog', {
-      'aria-labelledby': state.dialog && 'dialog-title', onclose: ({target}) => !target.open && closeDialog(),
+      'aria-labelledby': state.dialog && 'dialog-title', onclose: () => redraw(),
       onmousedown: ({target}) => target.localName === 'dialog' && state.dialog?.kind === 'search' && closeDialog(),
     }, state.dialog && dialogView(state.dialog)),
     h('p.spoken', {role: 'status'}, state.overview && `${plural(state.overview.Totals.Verdicts, 'problem')}.`),
