@@ -14,14 +14,17 @@ PARTS = {"flows": flows.CHECKS, "access": access.CHECKS, "exposure": exposure.CH
          "steps": steps.CHECKS}
 
 
-def perform(check, browser, cluster, folder):
+def perform(check, browser, cluster, folder, provoked_before):
+    """Returns the pattern of the failed requests that the check provokes. Their answers may arrive in the next one."""
     began = time.monotonic()
     try:
-        browser.expect_quiet(check(browser, cluster, folder) or r"$^")
+        provoked = check(browser, cluster, folder) or r"$^"
+        browser.expect_quiet(f"{provoked}|{provoked_before}")
     except Failure as failure:
         browser.picture(f"{sandbox.HOME}/failure.png")
         raise Failure(f"{check.__doc__}: {failure}") from failure
     print(f"ok  {check.__doc__} ({time.monotonic() - began:.1f} s)")
+    return provoked
 
 
 def main():
@@ -41,9 +44,10 @@ def main():
     browser, cluster = Browser(), Cluster(os.path.abspath(f"{options.bin}/nomadd"))
     if options.nomad:
         return size.beside_nomad(browser, cluster, options.nomad)
+    provoked = r"$^"
     for part in options.part or PARTS:
         for check in PARTS[part]:
-            perform(check, browser, cluster, options.pictures)
+            provoked = perform(check, browser, cluster, options.pictures, provoked)
         browser.driver.get("about:blank")
         for agent in [*cluster.servers, *cluster.nodes.values()]:
             agent.kill()

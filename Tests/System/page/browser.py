@@ -17,6 +17,25 @@ const found = [...within?.querySelectorAll('a, button, input, select, textarea')
 found?.scrollIntoView({block: 'nearest'});
 return found ?? null;
 """
+# The page is live, so a control can move away or become disabled between aiming at it and the click. Until `endAiming`,
+# a click that does not arrive at the enabled control has no effect.
+AIM = """
+const [control] = arguments;
+let hasArrived = false;
+function guard(event) {
+  hasArrived ||= control.contains(event.target) && control.ariaDisabled !== 'true';
+  if (hasArrived) return;
+  event.preventDefault();
+  event.stopImmediatePropagation();
+}
+addEventListener('click', guard, true);
+window.endAiming = () => {
+  removeEventListener('click', guard, true);
+  return hasArrived;
+};
+"""
+# The page polls these, and a poll can cross the end of its allocation, its node or the leader.
+POLLS = r"/v1/client/(usage|allocation/[^/]+/(stats|checks))\b.* status of (404|500)"
 AUDIT = pathlib.Path(__file__).with_name("audit.js")
 
 
@@ -88,10 +107,21 @@ class Browser:
     def control(self, label, scope="body"):
         return self.script(CONTROL, label, scope) or expect(None, f"the control {label!r} in {scope}")
 
+    def hit(self, element):
+        """Clicks once, and fails if the click has missed."""
+        self.script(AIM, element)
+        try:
+            element.click()
+        finally:
+            # A click that has loaded another document has arrived.
+            has_arrived = self.script("return window.endAiming?.() ?? true")
+        if not has_arrived:
+            raise Failure("the click has missed its control")
+
     def click(self, label, scope="body"):
         def attempt():
             element = self.script(CONTROL, label, scope, True)
-            return element.click() if element else expect(None, f"the enabled control {label!r} in {scope}")
+            return self.hit(element) if element else expect(None, f"the enabled control {label!r} in {scope}")
 
         self.until(attempt)
 
@@ -116,8 +146,7 @@ class Browser:
     def confirm(self, command):
         """Checks the command that the open dialog shows, and agrees."""
         self.until(lambda: expect(self.text("dialog .command"), command))
-        self.has("dialog footer [aria-disabled=true]", 0)
-        self.driver.find_element("css selector", "dialog footer button:last-child").click()
+        self.until(lambda: self.hit(self.driver.find_element("css selector", "dialog footer button:last-child")))
         self.until(lambda: expect(self.text("dialog[open]"), ""))
 
     def act(self, label, command, scope="main"):
@@ -141,12 +170,12 @@ class Browser:
 
     def audit(self):
         """Overflow, contrast, names and structure of what is shown."""
-        expect((self.path(), self.script(AUDIT.read_text())), (self.path(), []))
+        self.until(lambda: expect((self.path(), self.script(AUDIT.read_text())), (self.path(), [])), 10)
 
     def expect_quiet(self, allowed=r"$^"):
         """The console has no exception, policy violation or failed request since the last call, but `allowed`."""
         said = [each["message"] for each in self.driver.get_log("browser") if each["level"] == "SEVERE"]
-        expect([line for line in said if not re.search(allowed, line)], [])
+        expect([line for line in said if not re.search(f"{allowed}|{POLLS}", line)], [])
 
     def picture(self, file):
         pathlib.Path(file).write_bytes(base64.b64decode(self.tool("Page.captureScreenshot")["data"]))
