@@ -59,6 +59,14 @@ public final class ChildProcess {
   /// The part of that which no file backs (`RssAnon`), so that the kernel can neither share nor drop it.
   public var anonymousBytes: Int? { memory("RssAnon:") }
 
+  /// What all its threads have used so far; nil once it has ended.
+  public var processorTime: Interval? {
+    var clock = clockid_t()
+    var time = timespec()
+    guard unsafe clock_getcpuclockid(pid, &clock) == 0, unsafe clock_gettime(clock, &time) == 0 else { return nil }
+    return .seconds(Int64(time.tv_sec)) + .nanoseconds(Int64(time.tv_nsec))
+  }
+
   private func memory(_ field: String) -> Int? {
     guard result == nil, let status = try? FileText.read("/proc/\(pid)/status") else { return nil }
     for line in status.split(separator: "\n") where line.hasPrefix(field) {

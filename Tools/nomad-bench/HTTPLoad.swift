@@ -58,6 +58,18 @@ final class HTTPLoad {
     try wait(for: [caller], until: { caller.awaitedEvents == 0 })
   }
 
+  /// Returns how long one request takes, with no probe beside it. Throws if the response is an error.
+  func time(_ request: Request, on caller: HTTPCaller) throws -> Interval {
+    let start = MonotonicClock.now()
+    caller.send(request.method, request.path, headers: request.headers, body: request.body)
+    while try answer(of: caller) == nil {
+      guard MonotonicClock.now() < end else { throw LoadFailure.timedOut("the run") }
+      var entry = pollfd(fd: caller.descriptor, events: caller.awaitedEvents, revents: 0)
+      unsafe poll(&entry, 1, 100)
+    }
+    return MonotonicClock.now() - start
+  }
+
   /// Only measures stalls, and serves these connections.
   func wait(_ time: Interval, for callers: [HTTPCaller] = []) throws {
     let end = MonotonicClock.now() + time

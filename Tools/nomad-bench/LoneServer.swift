@@ -40,6 +40,9 @@ final class LoneServer {
   /// `RssAnon` in bytes; 0 while it does not run.
   var memory: Int { process?.anonymousBytes ?? 0 }
 
+  /// Nil while it does not run.
+  var processorTime: Interval? { process?.processorTime }
+
   /// Starts the agent, and returns when it has sent a list of jobs that is complete.
   func start(isComplete: ([UInt8]) throws -> Bool) throws {
     let log = directory.path + "/log"

@@ -14,6 +14,8 @@ struct ScaleCommand {
         deliver   the nodes fetch their allocations with identities (the first 20,000)
         list      GET /v1/allocations, plain and compressed
         reads     a page, a filter, searches, metrics and the job overview
+        requests  after 1,000 more jobs and 2,000 variables: the median latency and the
+                  server's processor time of 29 everyday requests, one at a time
         events    jobs are registered until each of -readers has got 100 events
         queries   -queries blocking queries are woken by one write
         snapshot  small writes until the server has taken a snapshot
@@ -105,7 +107,7 @@ struct ScaleCommand {
 
 /// What follows the placing, in this order.
 enum ScaleStep: String, CaseIterable {
-  case deliver, list, reads, events, queries, snapshot, backup, restore, restart, remove
+  case deliver, list, reads, requests, events, queries, snapshot, backup, restore, restart, remove
 }
 
 /// The cluster of one measurement.

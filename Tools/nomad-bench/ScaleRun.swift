@@ -77,6 +77,9 @@ final class ScaleRun {
     case .deliver: break
     case .list: try list()
     case .reads: try read()
+    case .requests:
+      try place((0..<1000).map { "small-\(name)-\($0)" }, count: 1)
+      figures += try EverydayRequests(api: api, server: server, jobID: jobIDs[0]) { self.job($0, count: 1) }.measure()
     case .events: try followEvents()
     case .queries: try wakeQueries()
     case .snapshot: note(.snapshot, try watch("snapshot", awaitSnapshot))

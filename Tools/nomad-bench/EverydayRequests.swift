@@ -1,0 +1,109 @@
+import Base
+import Glibc
+import Harness
+
+/// The step `requests` of `nomad-bench scale`: what people and their tools ask all day, one request at a time.
+struct EverydayRequests {
+  let api: HTTPLoad
+  /// Nil if somebody else has started the server, whose processor time is then unknown.
+  let server: LoneServer?
+  /// A job with many allocations.
+  let jobID: String
+  /// Makes the request that registers a job of one allocation under this ID.
+  let registration: (String) -> HTTPLoad.Request
+
+  private static let variableCount = 2000
+  private static let timeForEach = Interval.milliseconds(700)
+  private static let roundsMin = 3
+
+  /// Returns the median latency and the server's processor time for each request, and the geometric means of both.
+  func measure() throws -> [(figure: Figure, value: Double)] {
+    try api.ask((0..<Self.variableCount).map { variable($0, value: 0) })
+    var latencies: [(figure: Figure, value: Double)] = []
+    var costs: [(figure: Figure, value: Double)] = []
+    let constant = try reads().map { name, request in (name, { (_: Int) in request }) }
+    for (name, request) in try constant + writes() {
+      let before = server?.processorTime
+      let times = try repeatedly(request)
+      latencies.append((Figure(name: name, unit: "ms"), times.sorted()[times.count / 2].milliseconds))
+      if let before, let after = server?.processorTime {
+        let each = (after - before).milliseconds / Double(times.count)
+        costs.append((Figure(name: "processor: \(name)", unit: "ms"), each))
+      }
+      try api.meanwhile()
+    }
+    return latencies + Self.mean("latency", of: latencies) + costs + Self.mean("processor", of: costs)
+  }
+
+  private static func mean(_ name: String, of rows: [(figure: Figure, value: Double)])
+    -> [(figure: Figure, value: Double)]
+  {
+    guard !rows.isEmpty else { return [] }
+    let mean = exp(rows.reduce(0) { $0 + log($1.value) } / Double(rows.count))
+    return [(Figure(name: "\(name): geometric mean", unit: "ms"), mean)]
+  }
+
+  private func repeatedly(_ request: (Int) -> HTTPLoad.Request) throws -> [Interval] {
+    let caller = try api.makeCaller()
+    caller.sink = { _ in }
+    let end = MonotonicClock.now() + Self.timeForEach
+    var times: [Interval] = []
+    while times.count < Self.roundsMin || MonotonicClock.now() < end {
+      times.append(try api.time(request(times.count), on: caller))
+    }
+    return times
+  }
+
+  private func reads() throws -> KeyValuePairs<String, HTTPLoad.Request> {
+    guard let allocation = try api.ask([.init("/v1/job/\(jobID)/allocations")])[0].elements.first,
+      let id = allocation["ID"].text, let node = allocation["NodeID"].text
+    else { throw LoadFailure.refused("the job \(jobID) has no allocation") }
+    let file = #"job \"a\" {\n group \"g\" {\n task \"t\" {\n driver = \"raw_exec\"\n }\n }\n}"#
+    return [
+      "fuzzy search": .init("/v1/search/fuzzy", posting: #"{"Text": "b[1", "Context": "all"}"#),
+      "prefix search": .init("/v1/search", posting: #"{"Prefix": "\#(id.prefix(4))", "Context": "all"}"#),
+      "a page of allocations": .init("/v1/allocations?per_page=50"),
+      "a page of job statuses": .init("/v1/jobs/statuses?per_page=25"),
+      "a page of jobs": .init("/v1/jobs?per_page=50"),
+      "a page of evaluations": .init("/v1/evaluations?per_page=50"),
+      "allocation by prefix": .init("/v1/allocations?prefix=\(id.prefix(8))"),
+      "a job's allocations": .init("/v1/job/\(jobID)/allocations"),
+      "a job's deployment": .init("/v1/job/\(jobID)/deployment"),
+      "a job's summary": .init("/v1/job/\(jobID)/summary"),
+      "a node's allocations": .init("/v1/node/\(node)/allocations"),
+      "one job": .init("/v1/job/\(jobID)"),
+      "one node": .init("/v1/node/\(node)"),
+      "one variable": .init("/v1/var/\(jobID)/0"),
+      "one allocation": .init("/v1/allocation/\(id)"),
+      "metrics": .init("/v1/metrics"),
+      "all deployments": .init("/v1/deployments"),
+      "all nodes": .init("/v1/nodes"),
+      "nodes with resources": .init("/v1/nodes?resources=true"),
+      "all variables": .init("/v1/vars"),
+      "all jobs": .init("/v1/jobs"),
+      "all evaluations": .init("/v1/evaluations"),
+      "all allocations": .init("/v1/allocations"),
+      "filtered allocations": .init("/v1/allocations?filter=JobID%3D%3D%22\(jobID)%22"),
+      "parse a job": .init("/v1/jobs/parse", posting: #"{"JobHCL": "\#(file)", "Canonicalize": true}"#),
+      "plan a job": .init("/v1/job/planned/plan", method: "POST", body: registration("planned").body),
+    ]
+  }
+
+  /// Each gets the number of its round, so that no write repeats the one before.
+  private func writes() throws -> [(String, (Int) -> HTTPLoad.Request)] {
+    let parent = """
+      {"Job": {"ID": "on-demand-\(jobID)", "Type": "batch", "ParameterizedJob": {}, "TaskGroups": [{"Name": "g",
+      "Tasks": [{"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/true"}}]}]}}
+      """
+    try api.ask([.init("/v1/jobs", posting: parent)])
+    return [
+      ("write a variable", { variable(0, value: $0 + 1) }),
+      ("register a job", { registration("new-\(jobID)-\($0)") }),
+      ("dispatch a job", { _ in .init("/v1/job/on-demand-\(jobID)/dispatch", posting: "{}") }),
+    ]
+  }
+
+  private func variable(_ number: Int, value: Int) -> HTTPLoad.Request {
+    .init("/v1/var/\(jobID)/\(number)", method: "PUT", body: Array(#"{"Items": {"value": "\#(value)"}}"#.utf8))
+  }
+}
