@@ -43,6 +43,55 @@ import Wire
     #expect(server.stalledLists.count == room + 1)
   }
 
+  /// Follows the tokens through pages of two rows.
+  private func pages(_ method: RPCMethod, _ field: String, _ fields: JSONObject) throws -> [JSONValue] {
+    var request = fields
+    request["PerPage"] = 2
+    var rows: [JSONValue] = []
+    for _ in 0..<100 {
+      let reply = try server.call(method, request)
+      rows += reply[field]?.array ?? []
+      guard let next = reply["NextToken"]?.string, !next.isEmpty else { break }
+      request["NextToken"] = .string(next)
+    }
+    return rows
+  }
+
+  @Test func `pages of jobs follow their tokens across namespaces, whose table has another order`() throws {
+    _ = try server.call(.namespaceUpsertNamespaces, ["Namespaces": [["Name": "a"], ["Name": "a-b"], ["Name": "b"]]])
+    for (namespace, id): (JSONValue, JSONValue) in [("a", "w"), ("a", "wé"), ("a", "x"), ("a-b", "wz"), ("b", "v")] {
+      try register(id, ["Namespace": namespace])
+    }
+    func ids(_ fields: JSONObject) throws -> [String] {
+      try pages(.jobList, "Jobs", fields).compactMap { $0["ID"]?.string }
+    }
+    #expect(try ids(["Namespace": "*"]) == ["wz", "w", "wé", "x", "v", "api", "web"])
+    #expect(try ids(["Namespace": "*", "Prefix": "w", "Reverse": true]) == ["web", "wé", "w", "wz"])
+    #expect(try ids(["Namespace": "a", "Prefix": "wé"]) == ["wé"])
+    #expect(try ids(["Namespace": "a"]) == ["w", "wé", "x"])
+    #expect(try ids(["Namespace": "none"]) == [])
+  }
+
+  @Test func `the orders of pages follow changes and removals`() throws {
+    try register("db")
+    try register("api", ["Priority": 70])
+    _ = try server.call(.jobDeregister, ["JobID": "web", "Purge": true])
+    server.pass(.seconds(1))
+    #expect(try pages(.jobStatuses, "Jobs", [:]).map { $0["ID"]?.string } == ["api", "db"])
+    var stored: [(UInt64, String)] = []
+    server.state.forEachEvaluation { stored.append(($0.createIndex, "\($0.id)")) }
+    let oldestFirst = stored.sorted { $0 < $1 }.map { $0.1 }
+    func ids(_ fields: JSONObject) throws -> [String] {
+      try pages(.evalList, "Evaluations", fields).compactMap { $0["ID"]?.string }
+    }
+    #expect(try ids([:]) == oldestFirst)
+    #expect(try ids(["Reverse": true]) == oldestFirst.reversed())
+    let id = try #require(oldestFirst.first)
+    for prefix in [String(id.prefix(1)), String(id.prefix(9)), id, "-", "z"] {
+      #expect(try ids(["Prefix": .string(prefix)]) == oldestFirst.filter { $0.hasPrefix(prefix) })
+    }
+  }
+
   private func refusal(_ body: () throws -> Void) -> String {
     #expect(throws: RPCErrorMessage.self, performing: body)?.text ?? ""
   }

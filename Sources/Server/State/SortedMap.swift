@@ -28,7 +28,7 @@ struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
 
   /// Precondition: `position` is inside `0 ..< count`.
   subscript(at position: Int) -> Value {
-    let chunk = Self.first(of: starts.count) { starts[$0] > position }
+    let chunk = firstPosition(of: starts.count) { starts[$0] > position }
     return chunks[chunk][position - start(of: chunk)].value
   }
 
@@ -102,21 +102,22 @@ struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
   /// The first entry not below the key in the only chunk that may hold it, or that chunk's end.
   private func lowerPlace(_ key: Key) -> Place {
     guard count > 0 else { return (0, 0) }
-    let chunk = Self.first(of: bounds.count) { key < bounds[$0] }
+    let chunk = firstPosition(of: bounds.count) { key < bounds[$0] }
     let entries = chunks[chunk]
-    return (chunk, Self.first(of: entries.count) { !(entries[$0].key < key) })
+    return (chunk, firstPosition(of: entries.count) { !(entries[$0].key < key) })
   }
+}
 
-  /// Binary search; `count` if there is none.
-  @inline(__always)
-  private static func first(of count: Int, where isReached: (Int) -> Bool) -> Int {
-    var (low, high) = (0, count)
-    while low < high {
-      let middle = (low + high) / 2
-      if isReached(middle) { high = middle } else { low = middle + 1 }
-    }
-    return low
+/// Binary search for the first position in `0 ..< count` from which on `isReached` holds; `count` if there is none.
+@inlinable @inline(__always)
+public func firstPosition(of count: Int, where isReached: (Int) -> Bool) -> Int {
+  var low = 0
+  var high = count
+  while low < high {
+    let middle = (low + high) / 2
+    if isReached(middle) { high = middle } else { low = middle + 1 }
   }
+  return low
 }
 
 extension SortedMap: Equatable where Value: Equatable {

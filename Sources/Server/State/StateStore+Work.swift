@@ -26,6 +26,11 @@ extension StateStore {
   /// Whether a table of the catalogue has more records than this.
   public func hasMore(than limit: Int, in table: CatalogTable) -> Bool { catalog.packed(table, at: limit) != nil }
 
+  /// The log index of the last change to one of the job's allocations; nil if it has none. O(its allocations).
+  public func allocationsIndex(of job: JobKey) -> UInt64? {
+    work.allocationsOfJob[job].compactMap { work.allocations.read($0) { $0.modifyIndex } }.max()
+  }
+
   /// The first `limit` of them. Precondition: `limit` is positive.
   public func allocationIDs(of job: JobKey, limit: Int) -> [AllocationID] {
     var ids: [AllocationID] = []
@@ -67,28 +72,6 @@ extension StateStore {
   public func forEachEvaluation(_ body: (Evaluation) -> Void) { work.evaluations.forEach(body) }
   /// Visits every allocation of all namespaces, in the order of their IDs.
   public func forEachAllocation(_ body: (Allocation) -> Void) { work.allocations.forEach(body) }
-
-  /// Visits the allocations whose IDs begin with this text, with their positions, while `body` returns true. O(log n)
-  /// for the first.
-  public func forEachAllocation(withPrefix prefix: String, while body: (Int, Allocation) -> Bool) {
-    guard let digits = try? NodeIDPrefix(prefix) else { return }
-    work.allocations.forEach(digits) { prefix.isEmpty || "\($1.id)".hasPrefix(prefix) ? body($0, $1) : true }
-  }
-
-  /// The same for evaluations.
-  public func forEachEvaluation(withPrefix prefix: String, while body: (Int, Evaluation) -> Bool) {
-    guard let digits = try? NodeIDPrefix(prefix) else { return }
-    work.evaluations.forEach(digits) { prefix.isEmpty || "\($1.id)".hasPrefix(prefix) ? body($0, $1) : true }
-  }
-
-  /// The allocation at a position in the order of IDs, O(log n). Precondition: it is below `workCounts.allocations`.
-  public func allocation(at position: Int) -> Allocation { work.allocations[at: position] }
-  /// Lends that allocation, which saves counting its references.
-  public func readAllocation(at position: Int, _ body: (Allocation) -> Void) {
-    work.allocations.read(at: position, body)
-  }
-  /// The evaluation at a position in the order of IDs. Precondition: it is below `workCounts.evaluations`.
-  public func evaluation(at position: Int) -> Evaluation { work.evaluations[at: position] }
   /// Visits every deployment of all namespaces, in the order of their IDs.
   public func forEachDeployment(_ body: (Deployment) -> Void) { work.deployments.forEach(body) }
 

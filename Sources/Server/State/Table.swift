@@ -11,15 +11,7 @@ protocol TableRecord: Hashable, Sendable {
 struct Table<Record: TableRecord>: Hashable, Sendable {
   typealias Key = Record.Key
 
-  private final class Box: Hashable, Sendable {
-    let record: Record
-    init(_ record: Record) { self.record = record }
-
-    static func == (a: Box, b: Box) -> Bool { a === b || a.record == b.record }
-    func hash(into hasher: inout Hasher) { hasher.combine(record) }
-  }
-
-  private var boxes = SortedMap<Key, Box>()
+  private var boxes = SortedMap<Key, RecordBox<Record>>()
 
   var count: Int { boxes.count }
   var isEmpty: Bool { count == 0 }
@@ -32,8 +24,24 @@ struct Table<Record: TableRecord>: Hashable, Sendable {
   /// Precondition: `position` is inside `0 ..< count`.
   subscript(at position: Int) -> Record { boxes[at: position].record }
 
-  /// The same without a copy.
-  func read(at position: Int, _ body: (Record) -> Void) { body(boxes[at: position].record) }
+  /// The records in these ranges of positions, one range after the other.
+  func list(_ ranges: [Range<Int>]) -> RecordList<Record> {
+    var total = 0
+    let ends = ranges.map { range in
+      total += range.count
+      return total
+    }
+    return RecordList(count: total) { [boxes] position in
+      let part = firstPosition(of: ends.count) { ends[$0] > position }
+      return boxes[at: ranges[part].upperBound - (ends[part] - position)]
+    }
+  }
+
+  /// The records with these keys, in their order.
+  func list(keys: [Key]) -> RecordList<Record> {
+    let found = keys.compactMap { boxes[$0] }
+    return RecordList(count: found.count) { found[$0] }
+  }
 
   /// Position of the first record whose key is not below `key`.
   func lowerBound(_ key: Key) -> Int { boxes.lowerBound(key) }
@@ -49,21 +57,12 @@ struct Table<Record: TableRecord>: Hashable, Sendable {
   /// which it stopped, nil at the end.
   func forEach(from start: Key, while body: (Record) -> Bool) -> Key? { boxes.forEach(from: start) { body($1.record) } }
 
-  /// The records whose IDs have these first digits, each with its position, for as long as `body` returns true.
-  func forEach<Subject>(_ prefix: NodeIDPrefix, while body: (Int, Record) -> Bool) where Key == RecordID<Subject> {
-    let first = Key(high: prefix.first.high, low: prefix.first.low)
-    let last = Key(high: prefix.last.high, low: prefix.last.low)
-    var position = lowerBound(first) - 1
-    boxes.forEach(from: first) { key, box in
-      position += 1
-      return key <= last && body(position, box.record)
-    }
-  }
-
   /// Inserts or replaces.
-  mutating func store(_ record: Record) {
-    let box = Box(record)
-    boxes.update(record.key, or: box) { $0 = box }
+  mutating func store(_ record: Record) { _ = store(box: RecordBox(record)) }
+
+  /// Returns the box that it has replaced.
+  mutating func store(box: RecordBox<Record>) -> RecordBox<Record>? {
+    boxes.update(box.record.key, or: box) { stored in stored === box ? nil : exchange(&stored, with: box) }
   }
 
   @discardableResult

@@ -8,9 +8,14 @@ extension Evaluation: TableRecord { var key: EvaluationID { id } }
 extension Allocation: TableRecord { var key: AllocationID { id } }
 extension Deployment: TableRecord { var key: DeploymentID { id } }
 
-extension Job {
+extension Job: ListedRecord {
   var key: JobKey { specification.key }
+  var listKey: ListKey<String> { ListKey(index: modifyIndex, name: "\(key.namespace).\(key.id)") }
 }
+
+extension Evaluation: ListedRecord { var listKey: ListKey<EvaluationID> { ListKey(index: createIndex, name: id) } }
+extension Allocation: ListedRecord { var listKey: ListKey<AllocationID> { ListKey(index: createIndex, name: id) } }
+extension Deployment: ListedRecord { var listKey: ListKey<DeploymentID> { ListKey(index: createIndex, name: id) } }
 
 /// The versions of a job that are kept, newest first.
 struct JobHistory: TableRecord {
@@ -70,6 +75,12 @@ struct WorkTables: Hashable, Sendable {
   private(set) var allocations = Table<Allocation>()
   private(set) var deployments = Table<Deployment>()
 
+  private(set) var jobsByChange = ListIndex<Job>()
+  private(set) var evaluationsByAge = ListIndex<Evaluation>()
+  private(set) var allocationsByAge = ListIndex<Allocation>()
+  private(set) var deploymentsByAge = ListIndex<Deployment>()
+  /// The jobs that have a scaling policy.
+  private(set) var scaledJobs = Table<Job>()
   private(set) var childrenOfJob = GroupIndex<JobKey, JobKey>()
   private(set) var evaluationsOfJob = GroupIndex<JobKey, EvaluationID>()
   private(set) var allocationsOfJob = GroupIndex<JobKey, AllocationID>()
@@ -84,25 +95,27 @@ struct WorkTables: Hashable, Sendable {
   private var pool = AllocationPool()
 
   mutating func store(_ job: Job) {
-    jobs.store(job)
+    jobsByChange.store(job, in: &jobs)
+    if job.scalingPolicies.isEmpty { scaledJobs.remove(job.key) } else { scaledJobs.store(job) }
     if let parent = job.parentKey { childrenOfJob.insert(job.key, into: parent) }
   }
 
   @discardableResult
   mutating func removeJob(_ key: JobKey) -> Job? {
-    guard let job = jobs.remove(key) else { return nil }
+    guard let job = jobsByChange.remove(key, from: &jobs) else { return nil }
+    scaledJobs.remove(key)
     if let parent = job.parentKey { childrenOfJob.remove(key, from: parent) }
     return job
   }
 
   mutating func store(_ evaluation: Evaluation) {
     if evaluations[evaluation.id] == nil { evaluationsOfJob.insert(evaluation.id, into: evaluation.jobKey) }
-    evaluations.store(evaluation)
+    evaluationsByAge.store(evaluation, in: &evaluations)
   }
 
   @discardableResult
   mutating func removeEvaluation(_ id: EvaluationID) -> Evaluation? {
-    guard let evaluation = evaluations.remove(id) else { return nil }
+    guard let evaluation = evaluationsByAge.remove(id, from: &evaluations) else { return nil }
     evaluationsOfJob.remove(id, from: evaluation.jobKey)
     return evaluation
   }
@@ -118,7 +131,7 @@ struct WorkTables: Hashable, Sendable {
       allocationsOfJob.insert(allocation.id, into: allocation.jobKey)
       if let node = allocation.nodeID { allocationsOnNode.insert(allocation.id, into: NodeID(node)) }
     }
-    allocations.store(allocation)
+    allocationsByAge.store(allocation, in: &allocations)
     return allocation
   }
 
@@ -137,7 +150,7 @@ struct WorkTables: Hashable, Sendable {
 
   @discardableResult
   mutating func removeAllocation(_ id: AllocationID) -> Allocation? {
-    guard let allocation = allocations.remove(id) else { return nil }
+    guard let allocation = allocationsByAge.remove(id, from: &allocations) else { return nil }
     count(nil, replacing: allocation)
     allocationsOfJob.remove(id, from: allocation.jobKey)
     if let node = allocation.nodeID { allocationsOnNode.remove(id, from: NodeID(node)) }
@@ -146,11 +159,11 @@ struct WorkTables: Hashable, Sendable {
 
   mutating func store(_ deployment: Deployment) {
     if deployments[deployment.id] == nil { deploymentsOfJob.insert(deployment.id, into: deployment.jobKey) }
-    deployments.store(deployment)
+    deploymentsByAge.store(deployment, in: &deployments)
   }
 
   mutating func removeDeployment(_ id: DeploymentID) {
-    guard let deployment = deployments.remove(id) else { return }
+    guard let deployment = deploymentsByAge.remove(id, from: &deployments) else { return }
     deploymentsOfJob.remove(id, from: deployment.jobKey)
   }
 

@@ -156,10 +156,7 @@ extension RPCMethod {
     case .serviceRegistrationDeleteByID: .write(DiscoveryService.delete)
 
     // MARK: Variables and root keys
-    case .variablesList:
-      .read(.variables, of: .secrets, with: .steersTasks, isLong: { $0.isLong(reading: .variables) }) {
-        try VariableService(query: $0).list()
-      }
+    case .variablesList: .read(of: .secrets, with: .steersTasks, VariableService.list)
     case .variablesRead: .read(of: .secrets, with: .steersTasks, VariableService.read)
     case .variablesApply:
       .leader(needsRootKey: true) {

@@ -9,22 +9,15 @@ enum AllocationReads {
   /// `Alloc.List`.
   static func list(_ request: AllocationListRequest, _ query: StateQuery) -> Reading {
     let (state, prefix) = (query.state, query.options.prefix)
-    let isLong = query.isLong(listing: state.workCounts.allocations)
+    let isLong = query.isLong(listing: state.allocations(idPrefix: prefix).count)
     return .list(.allocationList, index: max(1, state.allocationsIndex), isLong: isLong) {
-      var (shown, shows) = (OrderByAge(), NamespaceCheck(query))
-      state.forEachAllocation(withPrefix: prefix) { position, allocation in
-        if shows(allocation.jobKey.namespace) { shown.add(position, createdAt: allocation.createIndex) }
-        return true
-      }
-      let (resources, states) = (request.extras?.resources ?? false, request.extras?.taskStates ?? true)
-      // Through `query`: a closure that captures the state itself may copy it for each row.
-      let (page, next) = try Listing.allocations.page(
-        of: shown.positions(), { query.state.allocation(at: $0) }, query.options)
-      return Rows(name: "Allocations", count: page.count, next: next) { row, out in
-        query.state.readAllocation(at: page[row]) {
-          AllocationStub.pack($0, withResources: resources, withTaskStates: states, into: &out)
-        }
-      }
+      var shows = NamespaceCheck(query)
+      let resources = request.extras?.resources ?? false
+      let states = request.extras?.taskStates ?? true
+      return try Listing.allocations.rows(
+        "Allocations", pageOf: query.state.allocationsByAge(idPrefix: prefix), query.options,
+        where: { shows($0.jobKey.namespace) },
+        pack: { AllocationStub.pack($0, withResources: resources, withTaskStates: states, into: &$1) })
     }
   }
 
@@ -116,7 +109,7 @@ enum AllocationReads {
       }
     }
     let isLong = state.hasMoreAllocations(than: LongList.length, of: key)
-    let newest = isLong ? nil : state.allocations(of: key).map(\.modifyIndex).max()
+    let newest = isLong ? nil : state.allocationsIndex(of: key)
     return stubs(of: key, query, topic: .job(key), index: newest ?? state.allocationsIndex) { _ in true }
   }
 
@@ -139,13 +132,13 @@ enum AllocationReads {
     let state = query.state
     let isLong = job.map { state.hasMoreAllocations(than: LongList.length, of: $0) } ?? false
     return .list(topic, index: max(1, index ?? state.allocationsIndex), isLong: isLong) {
-      let all = (job.map { state.allocations(of: $0) } ?? []).filter(isWanted)
+      // No job has the empty ID.
+      let all = query.state.allocationsByAge(of: job ?? JobKey())
       let readsJob = job.map { query.caller.rights.allows(.readJob, in: $0.namespace) } ?? true
       let listing = readsJob ? Listing.allocations : Listing.allocationStubs
-      let sorted = try listing.filter(all, query.options).sorted {
-        ($0.createIndex, $0.id) < ($1.createIndex, $1.id)
+      return try listing.rows("Allocations", pageOf: all, query.options.withoutPaging, where: isWanted) {
+        AllocationStub.pack($0, withResources: false, withTaskStates: true, into: &$1)
       }
-      return Rows("Allocations", each: sorted) { AllocationStub($0) }
     }
   }
 }

@@ -11,11 +11,10 @@ enum DeploymentReads {
     let state = query.state
     let isLong = state.workCounts.deployments > LongList.length
     return .list(.deployments, index: max(1, state.deploymentsIndex), isLong: isLong) {
-      var all: [Deployment] = []
-      state.forEachDeployment {
-        if query.shows($0.jobKey.namespace), "\($0.id)".hasPrefix(query.options.prefix) { all.append($0) }
-      }
-      return try Listing.deployments.rows("Deployments", pageOf: all, query.options) { $0 }
+      var shows = NamespaceCheck(query)
+      return try Listing.deployments.rows(
+        "Deployments", pageOf: query.state.deploymentsByAge(idPrefix: query.options.prefix), query.options,
+        where: { shows($0.jobKey.namespace) }, pack: { $0.pack(into: &$1) })
     }
   }
 

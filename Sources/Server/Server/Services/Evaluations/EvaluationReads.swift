@@ -10,11 +10,7 @@ enum EvaluationReads {
   static func list(_ request: EvaluationListRequest, _ query: StateQuery) -> Reading {
     let state = query.state
     return .list(.evaluations, index: state.evaluationsIndex, isLong: state.workCounts.evaluations > LongList.length) {
-      let (page, next) = try Listing.evaluations.page(
-        of: select(request, query), { query.state.evaluation(at: $0) }, query.options)
-      return Rows(name: "Evaluations", count: page.count, next: next) {
-        query.state.evaluation(at: page[$0]).pack(into: &$1)
-      }
+      try select(request, query, query.options)
     }
   }
 
@@ -23,23 +19,21 @@ enum EvaluationReads {
     let state = query.state
     return Reading(.evaluations, index: state.evaluationsIndex, isLong: state.workCounts.evaluations > LongList.length)
     {
-      let all = select(EvaluationListRequest(), query).map { state.evaluation(at: $0) }
-      return EncodedFields("Count", try Listing.evaluations.filter(all, query.options).count)
+      EncodedFields("Count", try select(EvaluationListRequest(), query, query.options.withoutPaging).count)
     }
   }
 
-  /// Positions in the table, the oldest first.
-  private static func select(_ request: EvaluationListRequest, _ query: StateQuery) -> [Int] {
-    var (shown, shows) = (OrderByAge(), NamespaceCheck(query))
-    query.state.forEachEvaluation(withPrefix: query.options.prefix) { position, evaluation in
-      if request.jobID.isEmpty || evaluation.jobKey.id == request.jobID,
-        request.status.isEmpty || evaluation.status.rawValue == request.status, shows(evaluation.jobKey.namespace)
-      {
-        shown.add(position, createdAt: evaluation.createIndex)
-      }
-      return true
+  private static func select(_ request: EvaluationListRequest, _ query: StateQuery, _ options: QueryOptions) throws
+    -> Rows
+  {
+    var shows = NamespaceCheck(query)
+    func isShown(_ evaluation: Evaluation) -> Bool {
+      (request.jobID.isEmpty || evaluation.jobKey.id == request.jobID)
+        && (request.status.isEmpty || evaluation.status.rawValue == request.status)
+        && shows(evaluation.jobKey.namespace)
     }
-    return shown.positions()
+    let all = query.state.evaluationsByAge(idPrefix: options.prefix)
+    return try Listing.evaluations.rows("Evaluations", pageOf: all, options, where: isShown) { $0.pack(into: &$1) }
   }
 
   /// `Eval.GetEval`.

@@ -12,16 +12,22 @@ extension JobQuery {
 enum JobReads {
   /// `Job.List`.
   static func list(_ request: JobListRequest, _ query: StateQuery) -> Reading {
-    let state = query.state
-    return .list(.jobs, index: max(1, state.jobsIndex), isLong: query.isLong(listing: state.workCounts.jobs)) {
-      var jobs: [Job] = []
-      state.forEachJob {
-        if $0.key.id.hasPrefix(query.options.prefix), query.shows($0.key.namespace, to: .listJobs) { jobs.append($0) }
-      }
-      return try Listing.jobs(for: query.caller.rights).rows("Jobs", pageOf: jobs, query.options) {
-        JobStub($0, summary: state.summary(of: $0.key), withMeta: request.withMeta)
-      }
+    let prefix = query.options.prefix
+    let jobs = query.state.jobs(in: query.namespace, narrowedTo: prefix)
+    return .list(.jobs, index: max(1, query.state.jobsIndex), isLong: query.isLong(listing: jobs.count)) {
+      try stubs(of: jobs, request, query) { $0.key.id.hasPrefix(prefix) }
     }
+  }
+
+  /// The wanted page of those jobs that the caller may list.
+  static func stubs(
+    of jobs: RecordList<Job>, _ request: JobListRequest, _ query: StateQuery, where isWanted: (Job) -> Bool
+  )
+    throws -> Rows
+  {
+    try Listing.jobs(for: query.caller.rights).rows(
+      "Jobs", pageOf: jobs, query.options, where: { isWanted($0) && query.shows($0.key.namespace, to: .listJobs) },
+      pack: { JobStub($0, summary: query.state.summary(of: $0.key), withMeta: request.withMeta).pack(into: &$1) })
   }
 
   /// `Job.GetJob`.

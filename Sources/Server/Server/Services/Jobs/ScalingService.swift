@@ -76,9 +76,7 @@ struct ScalingService {
   }
 
   func policies(where isWanted: (JobKey) -> Bool) -> [ScalingBlock] {
-    var jobs: [Job] = []
-    query.state.forEachJob { if isWanted($0.key) { jobs.append($0) } }
-    return jobs.flatMap(\.scalingPolicies)
+    query.state.scaledJobs.filter { isWanted($0.key) }.flatMap(\.scalingPolicies)
   }
 }
 

@@ -28,9 +28,9 @@ enum Sweep: Sendable {
 
   private static func signSome(_ signer: IdentitySigner) -> [Allocation] {
     var some: [Allocation] = []
-    signer.state.forEachAllocation(withPrefix: "") { _, allocation in
+    for allocation in signer.state.allocations(idPrefix: "") {
       if !allocation.clientStatus.hasEnded, allocation.awaitsSignatures { some.append(allocation) }
-      return some.count < 256
+      if some.count == 256 { break }
     }
     signer.sign(&some)
     return some

@@ -27,37 +27,33 @@ struct Listing<Record>: Sendable {
 
   /// `next` is empty on the last page.
   func page(_ records: [Record], _ options: QueryOptions) throws(RequestError) -> (records: [Record], next: String) {
-    let page = try page(of: order(of: records), { records[$0] }, options)
-    return (page.positions.map { records[$0] }, page.next)
-  }
-
-  private func order(of records: [Record]) -> [Int] {
     let tokens = records.map(token)
-    return tokens.indices.sorted { tokens[$0] < tokens[$1] }
+    let order = tokens.indices.sorted { tokens[$0] < tokens[$1] }
+    let page = try page(count: order.count, record: { records[order[$0]] }, isShown: { _ in true }, options)
+    return (page.positions.map { records[order[$0]] }, page.next)
   }
 
-  /// The same for the records at these positions of a table, which are in the order of their tokens. The filter sees
-  /// only as many as fill the page.
-  func page(
-    of order: consuming [Int], _ record: (Int) -> Record, _ options: QueryOptions
+  /// The page among records that are in the order of their tokens. The filter sees only those that are shown to the
+  /// caller, and only as many as fill the page.
+  private func page(
+    count: Int, record: (Int) -> Record, isShown: (Int) -> Bool, _ options: QueryOptions
   ) throws(RequestError) -> (positions: [Int], next: String) {
-    var (filter, order) = (try makeFilter(options), order)
-    if options.reverse { order.reverse() }
-    var (start, end) = (0, order.count)
-    if let some = order.first, !options.nextToken.isEmpty {
-      let first = PageToken(options.nextToken, hasIndex: token(record(some)).index != nil)
-      while start < end {
-        let middle = (start + end) / 2
-        let found = token(record(order[middle]))
-        if options.reverse ? found > first : found < first { start = middle + 1 } else { end = middle }
+    var filter = try makeFilter(options)
+    func position(_ rank: Int) -> Int { options.reverse ? count - 1 - rank : rank }
+    var start = 0
+    if count > 0, !options.nextToken.isEmpty {
+      let first = PageToken(options.nextToken, hasIndex: token(record(0)).index != nil)
+      start = firstPosition(of: count) { rank in
+        let found = token(record(position(rank)))
+        return options.reverse ? found <= first : found >= first
       }
     }
-    let count = options.perPage == 0 ? order.count : max(0, Int(options.perPage))
+    let length = options.perPage == 0 ? count : max(0, Int(options.perPage))
     var page: [Int] = []
-    for position in order[start...] {
-      if filter != nil, try !passes(record(position), &filter) { continue }
-      guard page.count < count else { return (page, token(record(position)).text) }
-      page.append(position)
+    for rank in start..<count where isShown(position(rank)) {
+      if filter != nil, try !passes(record(position(rank)), &filter) { continue }
+      guard page.count < length else { return (page, token(record(position(rank))).text) }
+      page.append(position(rank))
     }
     return (page, "")
   }
@@ -90,17 +86,6 @@ struct Listing<Record>: Sendable {
   }
 }
 
-extension Listing where Record: Sendable {
-  /// The wanted page of these records.
-  func rows<Item: WireValue & SendableMetatype>(
-    _ name: StaticString, pageOf records: [Record], _ options: QueryOptions,
-    _ item: @escaping @Sendable (Record) -> Item
-  ) throws(RequestError) -> Rows {
-    let (page, next) = try page(records, options)
-    return Rows(name: name, count: page.count, next: next) { item(page[$0]).pack(into: &$1) }
-  }
-}
-
 extension Listing where Record: WireValue {
   /// Of records that filters see as they are.
   init(token: @escaping @Sendable (Record) -> PageToken) where Record: Sendable {
@@ -108,17 +93,15 @@ extension Listing where Record: WireValue {
   }
 }
 
-/// Finds the order of a table that may be huge, without making a token for each record.
-struct OrderByAge {
-  private var keys: [(createIndex: UInt64, position: Int)] = []
-
-  /// Call it in the order of the records' IDs.
-  mutating func add(_ position: Int, createdAt index: UInt64) { keys.append((index, position)) }
-
-  /// The oldest first. The sort is stable, so those of one entry stay in the order of their IDs.
-  consuming func positions() -> [Int] {
-    keys.sort { $0.createIndex < $1.createIndex }
-    return keys.map { $0.position }
+extension Listing where Record: Hashable & Sendable {
+  /// The wanted page of a list that is in the order of its tokens. `isShown` says what the caller may see and asks for.
+  func rows(
+    _ name: StaticString, pageOf list: RecordList<Record>, _ options: QueryOptions, where isShown: (Record) -> Bool,
+    pack: @escaping @Sendable (Record, inout [UInt8]) -> Void
+  ) throws(RequestError) -> Rows {
+    let (page, next) = try page(
+      count: list.count, record: { list[$0] }, isShown: { list.read(at: $0, isShown) }, options)
+    return Rows(name: name, count: page.count, next: next) { row, out in list.read(at: page[row]) { pack($0, &out) } }
   }
 }
 
@@ -141,6 +124,15 @@ extension PageToken {
 }
 
 extension QueryOptions {
+  /// For the endpoints that take a filter, but have no pages.
+  var withoutPaging: QueryOptions {
+    var options = self
+    options.perPage = 0
+    options.nextToken = ""
+    options.reverse = false
+    return options
+  }
+
   func refuseFilter() throws(RequestError) {
     guard filter.isEmpty else { throw .invalid("nomadd does not support filters on this endpoint") }
   }
@@ -157,9 +149,17 @@ extension Listing<ScalingPolicyStub> { static let scalingPolicies = Listing { Pa
 
 extension Listing<VariableRecord> {
   /// Nomad only knows `VariableMetadata.Path`; the plain `Path` is what people try first.
-  static let variables = Listing(
-    token: { PageToken($0.key) }, shape: VariableRecord.shape.with("VariableMetadata", VariableRecord.shape)
-  ) { _ in { $0.metadata.pack(with: EncodedFields("VariableMetadata", $0.metadata), into: &$1) } }
+  /// `visible` removes what the caller may not read.
+  static func variables(seenAs visible: @escaping @Sendable (VariableRecord) -> VariableRecord) -> Listing {
+    Listing(token: { PageToken($0.key) }, shape: variableShape) { _ in
+      { variable, out in
+        let metadata = visible(variable).metadata
+        metadata.pack(with: EncodedFields("VariableMetadata", metadata), into: &out)
+      }
+    }
+  }
+
+  private static let variableShape = VariableRecord.shape.with("VariableMetadata", VariableRecord.shape)
 }
 
 extension Listing<Node> {

@@ -39,23 +39,15 @@ struct Overviews {
     let request: NodeListRequest = try query.decoded()
     let (pool, fields) = (request.pool, request.fields ?? NodeStubFields())
     let prefix = try NodeIDPrefix(query.options.prefix)
-    var nodes: [Node] = []
-    query.state.forEachNode {
-      if Self.pool(pool, includes: $0.nodePool), prefix.first <= $0.id, $0.id <= prefix.last { nodes.append($0) }
-    }
-    return try Listing.nodes.rows("Nodes", pageOf: nodes, query.options) { NodeStub($0, fields) }
+    return try Listing.nodes.rows(
+      "Nodes", pageOf: query.state.nodes(matching: prefix), query.options,
+      where: { Self.pool(pool, includes: $0.nodePool) }, pack: { NodeStub($0, fields).pack(into: &$1) })
   }
 
   private func jobs() throws -> Rows {
     let request: JobListRequest = try query.decoded()
-    let (pool, withMeta) = (request.pool, request.withMeta)
-    var jobs: [Job] = []
-    query.state.forEachJob {
-      if query.shows($0.key.namespace, to: .listJobs), Self.pool(pool, includes: $0.nodePool) { jobs.append($0) }
-    }
-    return try Listing.jobs(for: query.caller.rights).rows("Jobs", pageOf: jobs, query.options) {
-      JobStub($0, summary: query.state.summary(of: $0.key), withMeta: withMeta)
-    }
+    let all = query.state.jobs(in: query.namespace, narrowedTo: "")
+    return try JobReads.stubs(of: all, request, query) { Self.pool(request.pool, includes: $0.nodePool) }
   }
 
   /// Records that predate node pools are in the default pool.
@@ -91,12 +83,9 @@ struct Overviews {
     let request: JobStatusesRequest = try query.decoded()
     let (fallback, includesChildren) = (query.namespace == "*" ? "default" : query.namespace, request.includesChildren)
     let named = Set(request.jobs.map { JobKey(namespace: $0.namespace.isEmpty ? fallback : $0.namespace, id: $0.id) })
-    var jobs: [Job] = []
-    query.state.forEachJob {
-      let isWanted = named.isEmpty ? query.covers($0.key.namespace) : named.contains($0.key)
-      if isWanted, includesChildren || $0.parentID.isEmpty, query.caller.rights.allows(.readJob, in: $0.key.namespace) {
-        jobs.append($0)
-      }
+    func isShown(_ job: Job) -> Bool {
+      (named.isEmpty ? query.covers(job.key.namespace) : named.contains(job.key))
+        && (includesChildren || job.parentID.isEmpty) && query.caller.rights.allows(.readJob, in: job.key.namespace)
     }
     var options = query.options
     options.reverse.toggle()
@@ -104,7 +93,9 @@ struct Overviews {
     if options.reverse, let index = UInt64(options.nextToken), index < .max { options.nextToken = String(index + 1) }
     // A token without an index counts as index 0.
     if options.nextToken.first?.isNumber == false { options.nextToken = "0" }
-    return try Listing.jobsByChange.rows("Jobs", pageOf: jobs, options) { status(of: $0) }
+    return try Listing.jobsByChange.rows("Jobs", pageOf: query.state.jobsByChange, options, where: isShown) {
+      status(of: $0).pack(into: &$1)
+    }
   }
 
   private func status(of job: Job) -> EncodedFields {

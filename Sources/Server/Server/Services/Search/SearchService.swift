@@ -15,7 +15,7 @@ public struct FuzzySearchSettings: Sendable {
   public var lengthMin = 2
 }
 
-/// Finds objects by ID prefix or name substring. Scans each requested table.
+/// Finds objects by ID prefix or name substring. A prefix is looked up, and a substring needs a scan.
 struct SearchService {
   private static let maximumMatches = 20
 
@@ -71,7 +71,8 @@ struct SearchService {
     for context in try contexts() where isHexadecimal || !context.hasUUIDs {
       var ids: [String] = []
       forEach(in: context, withPrefix: query.options.prefix) { id, _, _ in
-        if ids.count <= Self.maximumMatches { ids.append(id()) }
+        ids.append(id())
+        return ids.count <= Self.maximumMatches
       }
       matches[context.rawValue] = .some(ids.isEmpty ? nil : Array(ids.prefix(Self.maximumMatches)))
       truncations[context.rawValue] = ids.count > Self.maximumMatches
@@ -103,8 +104,12 @@ struct SearchService {
       truncations[kind] = false
       if !hasNames { found[kind] = [] }
       forEach(in: context, withPrefix: hasNames ? "" : text) { id, name, namespace in
-        guard hasNames else { return consider(kind, id(), []) }
-        consider(kind, name, context == .namespaces ? [] : [namespace, id()].compactMap { $0 })
+        guard hasNames else {
+          consider(kind, id(), [])
+          return true
+        }
+        consider(kind, name(), context == .namespaces ? [] : [namespace, id()].compactMap { $0 })
+        return true
       }
       if context == .jobs { forEachJobComponent { consider($0, $1, $2) } }
     }
@@ -153,50 +158,52 @@ struct SearchService {
     }
   }
 
-  /// Visits what the caller may see, and whose ID has this prefix. Writing an ID takes time, so that is left to `take`.
+  /// Visits what the caller may see, and whose ID has this prefix, while `take` returns true. Writing an ID or a name
+  /// takes time, so that is left to `take`.
   private func forEach(
     in context: Context, withPrefix prefix: String,
-    _ take: (_ id: () -> String, _ name: String, _ namespace: String?) -> Void
+    while take: (_ id: () -> String, _ name: () -> String, _ namespace: String?) -> Bool
   ) {
-    let state = query.state
+    let rights = query.caller.rights
     var shows = NamespaceCheck(query)
-    func body(_ id: String, _ name: String, _ namespace: String?) {
-      if id.hasPrefix(prefix) { take({ id }, name, namespace) }
+    func visit<Record>(_ list: RecordList<Record>, while body: (Record) -> Bool) {
+      for position in list.indices where !list.read(at: position, body) { return }
     }
-    func visit(_ id: String, _ name: String, _ namespace: String) {
-      if shows(namespace) { body(id, name, namespace) }
+    func visit(names: [String]) {
+      for name in names where name.hasPrefix(prefix) && !take({ name }, { name }, nil) { return }
     }
     switch context {
     case .allocations:
-      state.forEachAllocation(withPrefix: prefix) { _, one in
-        if shows(one.jobKey.namespace) { take({ "\(one.id)" }, one.name, one.jobKey.namespace) }
-        return true
+      visit(query.state.allocations(idPrefix: prefix)) { one in
+        !shows(one.jobKey.namespace) || take({ "\(one.id)" }, { one.name }, one.jobKey.namespace)
       }
     case .evaluations:
-      state.forEachEvaluation(withPrefix: prefix) { _, one in
-        if shows(one.jobKey.namespace) { take({ "\(one.id)" }, "", one.jobKey.namespace) }
-        return true
+      visit(query.state.evaluations(idPrefix: prefix)) { one in
+        !shows(one.jobKey.namespace) || take({ "\(one.id)" }, { "" }, one.jobKey.namespace)
       }
-    case .jobs: state.forEachJob { visit($0.key.id, $0.name, $0.key.namespace) }
-    case .deployment: state.forEachDeployment { visit("\($0.id)", "", $0.jobKey.namespace) }
+    case .deployment:
+      visit(query.state.deployments(idPrefix: prefix)) { one in
+        !shows(one.jobKey.namespace) || take({ "\(one.id)" }, { "" }, one.jobKey.namespace)
+      }
+    case .jobs:
+      visit(query.state.jobs(in: query.namespace, narrowedTo: prefix)) { one in
+        guard one.key.id.hasPrefix(prefix), shows(one.key.namespace) else { return true }
+        return take({ one.key.id }, { one.name }, one.key.namespace)
+      }
     case .variables:
-      for one in VariableService(query: query).listable { body(one.key.name, one.key.name, one.key.namespace) }
-    case .nodes: state.forEachNode { body("\($0.id)", $0.name, nil) }
-    case .nodePools:
-      for one in state.nodePools where query.caller.rights.allows(.read, nodePool: one.name) {
-        body(one.name, one.name, nil)
+      visit(query.state.variables(in: query.namespace, narrowedTo: prefix)) { one in
+        guard one.key.name.hasPrefix(prefix), query.caller.may(.list, onVariable: one.key) else { return true }
+        return take({ one.key.name }, { one.key.name }, one.key.namespace)
       }
-    case .namespaces:
-      for one in state.namespaces where query.caller.rights.allowsSeeing(namespace: one.name) {
-        body(one.name, one.name, nil)
-      }
+    case .nodes: visit(query.state.nodes(idPrefix: prefix)) { one in take({ "\(one.id)" }, { one.name }, nil) }
+    case .nodePools: visit(names: query.state.nodePools.map(\.name).filter { rights.allows(.read, nodePool: $0) })
+    case .namespaces: visit(names: query.state.namespaces.map(\.name).filter { rights.allowsSeeing(namespace: $0) })
     case .scalingPolicy:
       let scaling = ScalingService(query: query)
-      for policy in scaling.policies(where: scaling.isListed) { body(policy.id, "", nil) }
+      visit(names: scaling.policies(where: scaling.isListed).map { $0.id })
     case .hostVolumes:
-      for one in state.hostVolumes where query.shows(one.site.namespace, to: .hostVolumeRead) {
-        body(one.site.id, "", nil)
-      }
+      let volumes = query.state.hostVolumes.filter { query.shows($0.site.namespace, to: .hostVolumeRead) }
+      visit(names: volumes.map(\.site.id))
     // `contexts` has verified that the region has none.
     case .plugins, .volumes: break
     }

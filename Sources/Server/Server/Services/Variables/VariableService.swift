@@ -12,14 +12,17 @@ struct VariableService {
 
   let query: StateQuery
 
-  /// The variables of the request's namespace whose paths the caller may know.
-  var listable: [VariableRecord] {
-    query.state.variables.filter { query.covers($0.key.namespace) && query.caller.may(.list, onVariable: $0.key) }
-  }
-
-  func list() throws -> EncodedFields {
-    let all = listable.filter { $0.key.name.hasPrefix(query.options.prefix) }.map(withoutLock)
-    return try Listing.variables.reply("Data", pageOf: all, query.options, \.metadata)
+  static func list(_ query: StateQuery) -> Reading {
+    let service = Self(query: query)
+    let prefix = query.options.prefix
+    let all = query.state.variables(in: query.namespace, narrowedTo: prefix)
+    let index = query.state.index(ofCatalog: .variables)
+    return .list(.catalog(.variables), index: index, isLong: all.count > LongList.length) {
+      try Listing.variables(seenAs: { service.withoutLock($0) }).rows(
+        "Data", pageOf: all, query.options,
+        where: { $0.key.name.hasPrefix(prefix) && query.caller.may(.list, onVariable: $0.key) },
+        pack: { service.withoutLock($0).metadata.pack(into: &$1) })
+    }
   }
 
   static func read(_ query: StateQuery) throws -> Reading {

@@ -1,0 +1,114 @@
+import Wire
+
+/// A stored record. It is immutable, so copies of a table and its indexes share it.
+final class RecordBox<Record: Hashable & Sendable>: Hashable, Sendable {
+  let record: Record
+  init(_ record: Record) { self.record = record }
+
+  static func == (a: RecordBox, b: RecordBox) -> Bool { a === b || a.record == b.record }
+  func hash(into hasher: inout Hasher) { hasher.combine(record) }
+}
+
+/// Records in some order, as they were when the list was made. Reading one is O(log n), so a page of a huge table costs
+/// only what it shows.
+public struct RecordList<Record: Hashable & Sendable>: RandomAccessCollection, Sendable {
+  public let endIndex: Int
+  fileprivate let box: @Sendable (Int) -> RecordBox<Record>
+
+  init(count: Int, box: @escaping @Sendable (Int) -> RecordBox<Record>) {
+    endIndex = count
+    self.box = box
+  }
+
+  public var startIndex: Int { 0 }
+  public subscript(position: Int) -> Record { box(position).record }
+
+  /// Lends a record, which saves counting the references that it holds.
+  public func read<Part>(at position: Int, _ part: (Record) -> Part) -> Part { part(box(position).record) }
+}
+
+/// A record that the API lists in another order than that of its table.
+protocol ListedRecord: TableRecord {
+  associatedtype Name: Comparable & Hashable & Sendable
+  /// Unique, and ordered like the record's page token.
+  var listKey: ListKey<Name> { get }
+}
+
+/// Orders records by a log index, and those of one entry by a name or an ID.
+struct ListKey<Name: Comparable & Hashable & Sendable>: Comparable, Hashable, Sendable {
+  let index: UInt64
+  let name: Name
+
+  static func < (a: ListKey, b: ListKey) -> Bool { a.index != b.index ? a.index < b.index : a.name < b.name }
+}
+
+/// A secondary index with all records of a table, in the order of their `listKey`.
+struct ListIndex<Record: ListedRecord>: Hashable, Sendable {
+  private var boxes = SortedMap<ListKey<Record.Name>, RecordBox<Record>>()
+
+  var list: RecordList<Record> { RecordList(count: boxes.count) { [boxes] in boxes[at: $0] } }
+
+  /// Stores the record in its table and in this index.
+  mutating func store(_ record: Record, in table: inout Table<Record>) {
+    let box = RecordBox(record)
+    let key = record.listKey
+    if let former = table.store(box: box)?.record.listKey, former != key { boxes.remove(former) }
+    boxes.update(key, or: box) { $0 = box }
+  }
+
+  /// Removes the record from its table and from this index.
+  mutating func remove(_ key: Record.Key, from table: inout Table<Record>) -> Record? {
+    guard let record = table.remove(key) else { return nil }
+    boxes.remove(record.listKey)
+    return record
+  }
+}
+
+extension RecordList where Record: ListedRecord {
+  /// The same records in the order of their `listKey`. O(n log n).
+  func inListOrder() -> RecordList {
+    let boxes = indices.map(box)
+    let keys = boxes.map { $0.record.listKey }
+    let order = keys.indices.sorted { keys[$0] < keys[$1] }
+    return RecordList(count: count) { boxes[order[$0]] }
+  }
+}
+
+extension Table {
+  /// The records whose UUIDs begin with this text, in the order of those. O(log n).
+  func list<Subject>(idPrefix text: String) -> RecordList<Record> where Key == RecordID<Subject> {
+    guard let prefix = NodeIDPrefix(exactly: text) else { return list([]) }
+    let last = Key(high: prefix.last.high, low: prefix.last.low)
+    let start = lowerBound(Key(high: prefix.first.high, low: prefix.first.low))
+    return list([start..<(lowerBound(last) + (self[last] == nil ? 0 : 1))])
+  }
+
+  /// The records of a namespace, or with `*` of all, among which are those whose names begin with `prefix`. They are in
+  /// the order of their page tokens, `NAMESPACE.NAME`. O(namespaces · log n).
+  func list(
+    in namespace: String, namePrefix prefix: String, key: (_ namespace: String, _ name: String) -> Key,
+    namespaceOf: (Key) -> String
+  ) -> RecordList<Record> {
+    func end(of namespace: String) -> Int { lowerBound(key(namespace + "\0", "")) }
+    var namespaces = namespace == "*" ? [] : [namespace]
+    while namespace == "*", case let next = namespaces.last.map(end) ?? 0, next < count {
+      namespaces.append(namespaceOf(self[at: next].key))
+    }
+    // Swift orders strings by their composed form, in which only a prefix of ASCII is sure to stay a prefix.
+    let plain = Array(prefix.unicodeScalars.allSatisfy { $0.value < 0x7F } ? prefix.utf8 : "".utf8)
+    let first = String(decoding: plain, as: UTF8.self)
+    let beyond = plain.last.map { String(decoding: plain.dropLast() + [$0 + 1], as: UTF8.self) }
+    return list(
+      namespaces.sorted { $0 + "." < $1 + "." }.map { namespace in
+        lowerBound(key(namespace, first))..<(beyond.map { lowerBound(key(namespace, $0)) } ?? end(of: namespace))
+      })
+  }
+}
+
+extension NodeIDPrefix {
+  /// Nil unless the text is the beginning of a UUID as it is printed: in lower case, and with its hyphens.
+  init?(exactly text: String) {
+    guard let prefix = try? NodeIDPrefix(text), "\(prefix.first)".hasPrefix(text) else { return nil }
+    self = prefix
+  }
+}
