@@ -63,6 +63,13 @@ extension RaftMachine {
     probeIdleDisk(at: now)
     // Whatever is acknowledged now would be dropped with the log a moment later.
     guard incoming?.isRollback != true else { return answerAppend(false, lastIndex, token) }
+    if hasLedAlone {
+      let reason = "this server has led alone, from a data directory that is older than its cluster's other servers"
+      if rollbackTerm != term {
+        effects.log.log(.error, "nomad.raft", reason + "; it takes their state, and loses what it has written alone")
+      }
+      return dispute(commitIndex, reason, token, effects: &effects)
+    }
     if let index = contradiction(of: request) {
       let reason = "entry \(index) from the leader differs from the committed entry on this server"
       return dispute(index, reason, token, effects: &effects)

@@ -6,6 +6,7 @@ import MessagePack
 extension RaftMachine {
   mutating func becomeLeader(at now: Instant, effects: inout Effects) {
     role = .leader
+    if history.latest.voterCount == 1 { soleLeaderTerm = term }
     ballot = VoteTally()
     earlyUntil = nil
     withoutLeader = []

@@ -1,9 +1,10 @@
 import Base
 import MessagePack
 
-// What a follower does when its leader contradicts its state. Raft's own rules exclude that, but two things that
-// operators do can cause it: a restored snapshot that never reached a majority, and a recovery with `peers.json` that
-// this server missed. The follower then takes the leader's snapshot, even an older one, and drops its log.
+// What a follower does when its leader contradicts its state. Raft's own rules exclude that, but three things that
+// operators do can cause it: a restored snapshot that never reached a majority, a recovery with `peers.json` that this
+// server missed, and a disk that is put back to the time when this server was alone. The follower then takes the
+// leader's snapshot, even an older one, and drops its log.
 
 extension RaftMachine {
   /// True if a snapshot has replaced the whole log and nothing after it is known to be committed. The wire format does
@@ -11,6 +12,11 @@ extension RaftMachine {
   var hasUnconfirmedSnapshot: Bool {
     log.snapshotIndex > 0 && commitIndex == log.snapshotIndex && log.firstIndex > log.snapshotIndex
   }
+
+  /// True if this server has elected itself as the only voter, and its log still says that it is. No other leader can
+  /// exist then, unless the cluster has grown in a part of the log that this disk has lost. The server has used a term
+  /// for the second time in that case, so equal indexes and terms no longer mean equal entries.
+  var hasLedAlone: Bool { soleLeaderTerm == log.lastTerm && history.latest.voterCount == 1 && isVoter }
 
   /// The commit index that a leader tells its peers. Followers answer stale reads only from what it covers.
   var announcedCommit: LogIndex { hasUnconfirmedSnapshot && commitIndex < leadership.firstIndex ? 0 : commitIndex }
@@ -33,9 +39,10 @@ extension RaftMachine {
 
   /// Whether the current leader may replace a state that it contradicts at `index`. What this server has seen committed
   /// since its start is never given up: then two clusters are running, and only the operator knows which is right.
+  /// The exception is what it has committed alone, because the leader speaks for a majority of the grown cluster.
   func mayRollBack(_ index: LogIndex) -> Bool {
     guard term > log.lastTerm else { return false }
-    return hasUnconfirmedSnapshot || commitIndex == resumedCommit && index > log.snapshotIndex
+    return hasLedAlone || hasUnconfirmedSnapshot || commitIndex == resumedCommit && index > log.snapshotIndex
   }
 
   /// Rejects a request that contradicts our state at `index`, and asks for a snapshot if that may be rolled back. Halts

@@ -87,6 +87,8 @@ struct RaftMachine {
   var snapshotSenderTerm: Term = 0
   /// The term of the leader that was asked for a snapshot to roll this server back with.
   var rollbackTerm: Term?
+  /// The last term since the start in which this server was elected as the only voter.
+  var soleLeaderTerm: Term?
   /// See `SnapshotMetadata.voteFloor`.
   var voteFloor: Term
   /// The owner's replicated state is wrong.
