@@ -18,7 +18,7 @@ struct AllocationTable: Sendable {
   private(set) var highestIndex: UInt64 = 0
   private var restoreExpectedBy: Instant?
   /// Stopped allocations that should run according to a restored backup. They restart once their tasks have exited.
-  private var revived: [AllocationID: Allocation] = [:]
+  private(set) var revived: [AllocationID: Allocation] = [:]
   /// Allocations that cannot run here or must not run again, with the index at which they were refused.
   private(set) var refused: [AllocationID: (index: UInt64, report: AllocationReport)] = [:]
   private(set) var hasServerAnswered = false
@@ -221,6 +221,8 @@ struct AllocationTable: Sendable {
           machine.handleUpdate(fresh, at: now)
         } else if let next = try? AllocationMachine(fresh, at: now) {
           machine = next
+          // An allocation that has its sticky disk waits for this.
+          settlesAt = now.instant
           advance(&machine, &checks, at: now, &effects, into: &directives)
         }
       }
@@ -228,12 +230,13 @@ struct AllocationTable: Sendable {
       if only != nil && machine.hasEnded || machine.isPostponed && !restored.holdsBack(machine) {
         settlesAt = now.instant
       }
-      if machine.isForgotten, machine.hasEnded {
+      if machine.isForgotten, machine.hasEnded, let returned = returnDisk(of: machine) {
+        if !returned.isEmpty { settlesAt = now.instant }
         unreported.remove(id)
         finished.add(machine)
         // The removal takes the tasks' exits with it, and the agent may die before the record is gone.
         if machine.isChanged { outputs.append(.store(id, machine.encoded())) }
-        outputs += directives.map { .task($0) } + Self.removal(of: machine)
+        outputs += directives.map { .task($0) } + returned + Self.removal(of: machine)
         continue
       }
       if machine.isChanged {
@@ -285,7 +288,8 @@ struct AllocationTable: Sendable {
       listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex && !restored.unconfirmed.contains(machine.id)
     return AllocationMachine.Context(
       host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
-      isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine),
+      isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine)
+        && !awaitsReturnedDisk(machine),
       isPreviousHere: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
       isInCatalogue: inCatalogue.contains(machine.id), nextContact: nextContact,
       isIdentityInDoubt: isIdentityInDoubt, isDisplaced: isDisplaced, isHostShuttingDown: isHostShuttingDown,

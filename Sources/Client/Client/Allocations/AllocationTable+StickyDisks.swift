@@ -1,0 +1,36 @@
+import Workload
+
+/// A sticky disk moves from an allocation to its replacement. When a restore undoes that replacement, the disk has to
+/// move back before the replacement's directory is removed, because it holds the only copy of the data.
+extension AllocationTable {
+  /// Whether the allocation must not start yet, because a later one that is being removed may have its disk.
+  func awaitsReturnedDisk(_ machine: AllocationMachine) -> Bool {
+    machine.canTakeDisk && machines.values.contains { $0.mayHaveDisk(of: machine.allocation) }
+  }
+
+  /// What has to precede the removal of an allocation that the servers no longer list. Nil while the allocation that
+  /// gets its disk may still be on its way from the servers.
+  mutating func returnDisk(of removed: AllocationMachine) -> [Output]? {
+    guard removed.hasInheritedDisk else { return [] }
+    guard missing.ids.isEmpty, !revived.values.contains(where: removed.mayHaveDisk) else { return nil }
+    let candidates = machines.values.filter { $0.canTakeDisk && removed.mayHaveDisk(of: $0.allocation) }
+    guard let owner = candidates.min(by: { $0.id < $1.id }) else { return [] }
+    // The disk of the owner's own predecessor is older than this one.
+    machines[owner.id]?.disk = .done
+    return [.task(.moveData(from: removed.id, to: owner.id, tasks: owner.tasks.map(\.task.name)))]
+  }
+}
+
+extension AllocationMachine {
+  private var hasStickyDisk: Bool { group.disk.isSticky || group.disk.migrates }
+
+  fileprivate var hasInheritedDisk: Bool { !isForeign && allocation.previousAllocation != nil && hasStickyDisk }
+
+  fileprivate var canTakeDisk: Bool { !mustStop && tasks.allSatisfy { $0.phase == .waiting } }
+
+  /// Whether this is a later instance of the same name that the servers no longer know.
+  fileprivate func mayHaveDisk(of earlier: Allocation) -> Bool {
+    isForgotten && hasInheritedDisk && allocation.jobKey == earlier.jobKey && allocation.name == earlier.name
+      && allocation.job?.createIndex == earlier.job?.createIndex && allocation.createIndex > earlier.createIndex
+  }
+}
