@@ -14,11 +14,15 @@ struct Rollouts {
     var isDue = false
     /// By group.
     var progress: [String: ProgressDeadline] = [:]
+    /// No deadline passes before this time, until which the clients of a rebuilt cluster may be unable to report.
+    var heldUntil: WallTime?
 
     /// The deployment with the progress deadlines that this leader goes by.
     func corrected(_ deployment: Deployment) -> Deployment {
       var deployment = deployment
-      for (name, deadline) in progress { deployment.groups[name]?.requireProgressBy = GoTime(deadline.due) }
+      for (name, deadline) in progress {
+        deployment.groups[name]?.requireProgressBy = GoTime(max(deadline.due, heldUntil ?? deadline.due))
+      }
       return deployment
     }
   }
@@ -34,8 +38,11 @@ struct Rollouts {
   init() {}
 
   /// Knows the deployments only: `note` their allocations before the first review.
-  init(_ state: StateStore, at now: WallTime) {
-    state.forEachDeployment { note($0.id, $0, at: now, isInherited: true) }
+  init(_ state: StateStore, at now: WallTime, awaitingClientsFor wait: Interval) {
+    state.forEachDeployment { deployment in
+      if wait > .zero { rollouts[deployment.id] = Rollout(heldUntil: now + wait + ProgressDeadline.reportingTime) }
+      note(deployment.id, deployment, at: now, isInherited: true)
+    }
   }
 
   /// The clock has been set by this much, which must neither shorten nor lengthen any wait.
@@ -43,6 +50,7 @@ struct Rollouts {
     for (id, var rollout) in rollouts {
       for name in rollout.progress.keys { rollout.progress[name]?.shift(by: step) }
       rollout.unreported.shift(by: step)
+      rollout.heldUntil = rollout.heldUntil.map { $0 + step }
       rollouts[id] = rollout
     }
     progressDeadlines = progressDeadlines.mapValues { $0 + step }
@@ -149,7 +157,7 @@ private struct ProgressDeadline {
   private(set) var due: WallTime
 
   /// Clients have this long to report to a new leader what has become healthy meanwhile.
-  private static let reportingTime = Interval.seconds(30)
+  static let reportingTime = Interval.seconds(30)
 
   /// `isInherited`: the last progress was made before this server led. Otherwise it is being made now.
   init(_ group: DeploymentGroup, at now: WallTime, isInherited: Bool) {

@@ -23,10 +23,7 @@ extension NodeService {
     let nodes = core.replica.state.nodeCount
     let configuration = core.configuration
     let longest = Self.baseTTL(nodes: nodes, configuration) * 2 + configuration.heartbeatGrace + Self.retryMargin
-    let awaited = configuration.clientsAwaitedUntil.map { Interval.seconds($0.unixSeconds - core.now.wall.unixSeconds) }
-    let wait = max(
-      configuration.heartbeatFailoverTTL ?? longest,
-      awaited.flatMap { $0 <= ServerConfiguration.clientsAwaitedFor ? $0 : nil } ?? .zero)
+    let wait = max(configuration.heartbeatFailoverTTL ?? longest, core.waitForRestoredClients)
     watch.timers.reserve(nodes)
     watch.arming = NodeWatch.Arming(next: NodeID(high: 0, low: 0), until: core.now.instant + wait, at: core.now.instant)
     armSomeAfterFailover(core)
@@ -152,5 +149,20 @@ extension Allocation {
     guard desiredStatus == .run, let limit = group?.disconnect?.lostAfter, limit > .zero else { return false }
     guard clientStatus == .unknown, let since = statusChanges.last?.time.wall else { return clientStatus == .running }
     return now < since + limit
+  }
+}
+
+extension ServerCore {
+  /// How much longer the clients of a cluster that was rebuilt from a backup have to join it; zero in any other. The
+  /// stored end may come from a wrong clock, so the wait begins anew if that is over while nodes are still awaited.
+  var waitForRestoredClients: Interval {
+    guard let end = configuration.clientsAwaitedUntil else { return .zero }
+    let left = Interval.seconds(end.unixSeconds - now.wall.unixSeconds)
+    if left > .zero, left <= ServerConfiguration.clientsAwaitedFor { return left }
+    let isAwaiting = replica.state.nodes(matching: .all).contains { node in
+      // Events that cannot be read are not ours.
+      node.status == Node.initializing && (try? node.events.decoded())?.last?.message == NodeEvent.awaitedAfterRestore
+    }
+    return isAwaiting ? ServerConfiguration.clientsAwaitedFor : .zero
   }
 }
