@@ -123,5 +123,14 @@ extension AgentMachine {
     membership.acceptor?.handleRecorded(id, outcome, in: cluster, at: now, effects: &effects)
   }
 
-  private var cluster: JoinAcceptor.Cluster { readServer { $0.clusterForJoiners } ?? JoinAcceptor.Cluster() }
+  private var cluster: JoinAcceptor.Cluster {
+    var cluster = readServer { $0.clusterForJoiners } ?? JoinAcceptor.Cluster()
+    // The agent's own client connects while the server's state may still be old, so its connection proves nothing.
+    guard let node = client?.persisted.nodeID, let isRegistered = client?.status.isRegistered else { return cluster }
+    let address = client?.configuration.node.httpAddress
+    cluster.isPresent = { [isPresent = cluster.isPresent] agent in
+      agent.address.isEmpty && agent.id == node && agent.httpAddress == address ? isRegistered : isPresent(agent)
+    }
+    return cluster
+  }
 }

@@ -84,6 +84,7 @@ struct RecoverPlan {
     let stored = try ServerStorage.storedID(in: directory)
     var ids = [stored, mark?.owner].compactMap { $0 }
     store = try Self.read(directory, id: ids.last, mark: mark, flags)
+    try Self.returnFilesToOwner(of: directory)
     switch store {
     case .intact(_, let found): summary = found
     case .damaged(let damage, let salvage):
@@ -121,6 +122,13 @@ struct RecoverPlan {
     let path = path.count > 1 && path.hasSuffix("/") ? String(path.dropLast()) : path
     for candidate in [path + "/server", path] where SmallFile.directoryExists(candidate + "/raft") { return candidate }
     throw StartFailure(sentence: "\(path) holds no server data (\(path)/server/raft); check -data-dir")
+  }
+
+  /// Reading the store makes its missing lock files and directories, which a service could not open as root's.
+  private static func returnFilesToOwner(of directory: String) throws(StartFailure) {
+    var status = stat()
+    guard geteuid() == 0, unsafe stat(directory, &status) == 0, status.st_uid != 0 else { return }
+    try SetUpWriter(service: (status.st_uid, status.st_gid)).handOver(directory)
   }
 
   /// Judges the store as the start will.

@@ -89,10 +89,25 @@ struct InitCommand {
     let text = try announcement(authority, founds: founds, signsIn: isFirstStart && !followsOtherRegion())
     let given = try setUp.configuration()
     return try setUp.start(announcing: text, hidingArguments: flags.isGiven("federate-with")) {
-      [federation, unconfirmed] in
+      [federation, unconfirmed, wasRestored] in
       if let unconfirmed { throw unconfirmed }
+      if wasRestored { try Self.confirmLeader(given, authority) }
       try federation?.confirm(given)
     }
+  }
+
+  /// A repeated restore keeps the server's log, whose other voters may have been lost since.
+  private static func confirmLeader(_ given: AgentConfiguration, _ authority: ClusterAuthority) throws {
+    let inquiry = try JoinInquiry(ownServerOf: given)
+    let key = try PrivateKey.generate()
+    let hasLeader = try waitUntil(within: .seconds(30)) {
+      try inquiry.grant(at: JoinInquiry.ownServer(given), authority.ownCredential(), key: key)?.details?.hasLeader
+        == true
+    }
+    guard !hasLeader else { return }
+    throw StartFailure(
+      sentence: "this server runs with what it has written since that backup, but has no leader; `nomad operator "
+        + "quorum` says why. Start the other servers, or use `nomadd operator raft recover` if they are gone for good")
   }
 
   /// The machine has a server's certificate for another region.
@@ -208,7 +223,7 @@ struct InitCommand {
   private func currentManagementSecret(_ authority: ClusterAuthority, preferring own: String?) throws -> String? {
     guard setUp.lock == nil, try setUp.isAgentRunning() else { return nil }
     let given = try setUp.configuration()
-    let inquiry = JoinInquiry(servers: [try JoinInquiry.ownServer(given)], given: given)
+    let inquiry = try JoinInquiry(ownServerOf: given)
     let dialer = try inquiry.ask(authority.ownCredential(), key: .generate(), patience: .zero)
     guard case .success(let grant) = dialer.outcome, let details = grant.details, details.hasLeader else { return nil }
     let valid = details.managementTokens.map(\.secret)

@@ -143,7 +143,7 @@ struct JoinCommand {
       if isPresent, role == .server {
         isPresent =
           try inquiry.dissent(from: details, credential, key: admission.key) == nil
-          && hasGossipKey(of: admission, credential)
+          && hasGossipKey(of: admission, credential) && !lacksOwnClient(admission, credential)
       } else if isPresent {
         isPresent = !hasStaleServers(admission)
       }
@@ -187,6 +187,11 @@ struct JoinCommand {
         if Self.clientState(given)?.needsNewNode == true { throw RefusedAsCopy() }
         return try Self.identity(as: role, given)
       }
+      guard role == .server, given.isClient, grant.details?.hasLeader == true else { return }
+      try JoinInquiry(ownServerOf: given).confirm(credential, key: admission.key) {
+        if Self.clientState(given)?.needsNewNode == true { throw RefusedAsCopy() }
+        return try Self.identity(as: .client, given)
+      }
     }
   }
 
@@ -218,6 +223,14 @@ struct JoinCommand {
       }
     }
     return admission
+  }
+
+  /// Whether this server also runs tasks, and its node is not registered although there is a leader.
+  private func lacksOwnClient(_ admission: ReceivedGrant, _ credential: JoinDialer.Credential) throws -> Bool {
+    let given = try setUp.configuration()
+    guard given.isClient, admission.grant.details?.hasLeader == true else { return false }
+    guard let node = try Self.identity(as: .client, given) else { return true }
+    return try JoinInquiry(ownServerOf: given).absence(of: node, credential, key: admission.key) != nil
   }
 
   /// Whether the running server encrypts gossip with the cluster's key, and will after its next start. Raft goes on

@@ -135,6 +135,11 @@ struct JoinInquiry {
   }
 }
 
+extension JoinInquiry {
+  /// Asks the server on this machine.
+  init(ownServerOf given: AgentConfiguration) throws { self.init(servers: [try Self.ownServer(given)], given: given) }
+}
+
 extension JoinDialer {
   /// Throws why there is no grant.
   func admission(for key: PrivateKey) throws -> ReceivedGrant {
