@@ -1,0 +1,136 @@
+"""The cluster, or one of its machines, goes back to an earlier state: by a backup, or by an old copy of a disk."""
+import shutil
+
+from harness import eventually, expect, expect_in, wait
+from harness.host import JOB, Host, form, printed_tokens, sleepers
+from harness.parts import run_parts
+
+
+def run_service(server, name, seconds, group):
+    """Returns when the task runs. `group` is more lines for the job's only group."""
+    text = JOB.format(name=name, type="service", seconds=seconds).replace('task "main"', f'{group}\ntask "main"')
+    (server.root / "job.hcl").write_text(text)
+    server.ask("nomad job run -detach job.hcl")
+    return wait("the task", lambda: sleepers(seconds))
+
+
+def back_up(server, receiver):
+    server.ask("nomad operator backup")
+    shutil.copy(max((server.data / "backups").glob("*.tar")), receiver.root / "backup.tar")
+
+
+def copy_disk(host):
+    host.kill()
+    host.run("cp -a /var/lib/nomadd copy")
+    host.start()
+
+
+def put_back_disk(host):
+    host.kill()
+    host.run("rm -rf /var/lib/nomadd && cp -a copy /var/lib/nomadd")
+
+
+def a_founder_goes_back():
+    """A server whose disk is from the time when it was alone takes the state of the cluster that has grown since"""
+    cluster = form(1, 0)
+    founder = cluster.servers[0]
+    copy_disk(founder)
+    founder.ask("nomad var put -force later a=b")
+    cluster.servers += [Host("second"), Host("third")]
+    for server in cluster.servers[1:]:
+        server.join(founder.token("server"))
+    cluster.check()
+    put_back_disk(founder)
+    cluster.servers[1].ask("nomad var put -force away a=b")
+    founder.run("nft 'table ip wall { chain in { type filter hook input priority 0; iifname eth0 drop; }; }'")
+    founder.start()
+    founder.ask("nomad var put -force alone a=b")
+    founder.run("nft flush ruleset")
+    for server in cluster.servers:
+        eventually(lambda: expect([each["Path"] for each in server.api("/v1/vars?stale") if "/" not in each["Path"]],
+                                  ["away", "kept", "later"]), 180)
+    expect_in(founder.journal.read_text(), "has led alone")
+    cluster.check()
+
+
+def a_sticky_disk_returns():
+    """A restore that undoes two updates gives the sticky disk back to the allocation of the backup"""
+    cluster = form(1, 1)
+    server, client = cluster.servers[0], cluster.clients[0]
+    sticky = "ephemeral_disk { sticky = true }"
+    run_service(server, "db", 7001, sticky)
+    rows = client.data / "alloc" / server.api("/v1/job/db/allocations")[0]["ID"] / "alloc/data/rows"
+    rows.write_text("precious")
+    back_up(server, server)
+    for seconds in (7002, 7003):
+        run_service(server, "db", seconds, sticky)
+    expect(rows.exists(), False)
+    server.run("nomad operator snapshot restore backup.tar")
+    wait("the first version", lambda: sleepers(7001))
+    expect(rows.exists() and rows.read_text(), "precious")
+
+
+def a_deployment_awaits_its_clients():
+    """A deployment in a backup does not fail while the rebuilt cluster waits for its clients"""
+    cluster, new = form(1, 1), Host("new")
+    server = cluster.servers[0]
+    update = 'update {\nmin_healthy_time = "12s"\nhealthy_deadline = "29s"\nprogress_deadline = "30s"\n}'
+    tasks = run_service(server, "web", 7001, update)
+    back_up(server, new)
+    server.kill()
+    token = printed_tokens(new.run("nomadd init --from-backup backup.tar"))["c"]
+    index = eventually(lambda: new.api("/v1/job/web/deployment")["ModifyIndex"])
+    # The query returns early if the deadline ends the deployment.
+    expect(new.api(f"'/v1/job/web/deployment?index={index}&wait=35s'")["Status"] == "failed", False)
+    cluster.clients[0].join(token)
+    eventually(lambda: expect(new.api("/v1/job/web/deployment")["Status"], "successful"))
+    expect(sleepers(7001), tasks)
+
+
+def a_slow_clock_ends_no_wait():
+    """A cluster that was rebuilt under a slow clock still waits for its clients once the clock is right"""
+    cluster, new = form(1, 1), Host("new")
+    back_up(cluster.servers[0], new)
+    cluster.servers[0].kill()
+    (new.config / "short.hcl").write_text('server { failover_heartbeat_ttl = "2s" }\n')
+    new.run("faketime -f -30m nomadd init --from-backup backup.tar --no-start && systemctl start nomadd")
+    index = eventually(lambda: new.api("/v1/nodes")[0]["ModifyIndex"])
+    expect(new.api(f"'/v1/nodes?index={index}&wait=10s'")[0]["Status"], "initializing")
+
+
+def both_roles_are_confirmed():
+    """One `join` brings back the client of a server whose disk is from before its node's secret was replaced"""
+    first, both, third = form(1, 0).servers[0], Host("both"), Host("third")
+    both.join(first.token("server"), "--client")
+    third.join(first.token("server"))
+    first.await_cluster([first, both, third], [both])
+    copy_disk(both)
+    first.ask("nomad node identity renew both")
+    eventually(lambda: expect_in(first.run("nomad node status both"), "secret replaced"))
+    put_back_disk(both)
+    expect_in(both.join(first.token("server")), "becomes a new node")
+    expect_in(both.join(first.token("server")), "is in the cluster")
+
+
+def a_repeated_rebuild_has_no_quorum():
+    """`init --from-backup` fails on a rebuilt region that has lost its majority since, and its advice works"""
+    lost, new, other = form(1, 0).servers[0], Host("new"), Host("other")
+    back_up(lost, new)
+    lost.kill()
+    command = "nomadd init --from-backup backup.tar --bootstrap-expect 2"
+    other.join(printed_tokens(new.run(command))["s"])
+    new.await_cluster([new, other])
+    other.wipe()
+    new.kill()
+    expect_in(new.run(command, 1), "no leader", "raft recover")
+    new.kill()
+    # Root makes these files again, and the service's user has to open them.
+    new.run("cd /var/lib/nomadd/server && rm in-use raft/in-use raft/lock.mdb")
+    new.run("nomadd operator raft recover -data-dir /var/lib/nomadd -yes")
+    new.start()
+    expect_in(new.run(command), "is back")
+
+
+def main():
+    return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
+                               both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait])
