@@ -50,15 +50,19 @@ extension ServerCore {
     let options = (try? QueryOptions(decoding: body)) ?? QueryOptions()
     var entry = AuditEntry(
       action: name, method: method, token: options.authToken, from: origin.host, over: .rpc, at: now.wall)
-    let isServer =
-      origin.certificate == .unchecked ? region.directory.hasServer(at: origin.host) : origin.certificate == .server
-    entry.isForwarded = options.forwarded && isServer
+    entry.isForwarded = options.forwarded && isServerOfAnyRegion(origin)
     entry.actor = actor(presenting: entry.token)
     if entry.actor.isIdentified || body.byteCount <= Self.describedBytesMax {
       entry.describe(request: body, ownRegion: configuration.region.name)
     }
     nameJob(in: &entry)
     return entry
+  }
+
+  private func isServerOfAnyRegion(_ origin: Origin) -> Bool {
+    if origin.certificate == .unchecked { return region.directory.hasServer(at: origin.host) }
+    guard let session = origin.session else { return false }
+    return rpc.certificate(of: session)?.identity.region(as: .server) != nil
   }
 
   fileprivate mutating func actor(presenting token: String) -> AuditActor {
