@@ -21,6 +21,7 @@ import Wire
       story.addServer("s\(number)", region: isHome ? "global" : "away", expect: isHome ? 1 : 3, join: story.servers) {
         $0.acl.isEnabled = true
         ($0.acl.authoritativeRegion, $0.acl.replicationToken) = (isHome ? authority : "global", Self.secret)
+        $0.acl.replicationMaxStale = .minutes(5)
         $0.initialManagementSecret = isHome ? Self.secret : nil
       }
     }
@@ -29,15 +30,19 @@ import Wire
   }
 
   /// The error, if there is one.
-  private func call(_ agent: VirtualAgent, _ method: RPCMethod, _ request: some Record) throws -> String? {
-    let id = send(agent, method, request)
+  private func call(_ agent: VirtualAgent, _ method: RPCMethod, _ request: some Record, as token: String = secret)
+    throws -> String?
+  {
+    let id = send(agent, method, request, as: token)
     try story.wait("an answer to \(method)") { agent.answers[id] != nil }
     return agent.answers[id]?.errorText
   }
 
-  private func send(_ agent: VirtualAgent, _ method: RPCMethod, _ request: some Record) -> LocalCallID {
+  private func send(_ agent: VirtualAgent, _ method: RPCMethod, _ request: some Record, as token: String = secret)
+    -> LocalCallID
+  {
     var (request, options) = (request, WriteRequest(region: agent.plan.region))
-    options.authToken = Self.secret
+    options.authToken = token
     return story.simulation.call(agent, method) { out in
       Fields.write(into: &out) {
         $0.embed(&request)
@@ -175,6 +180,86 @@ import Wire
     try story.wait("the end of its copies") {
       away.allSatisfy { $0.server?.state.access.token(secret: Self.secret) == nil }
     }
+  }
+
+  /// A management token, which is global if `agent` is of the authoritative region.
+  private func makeToken(_ name: String, at agent: VirtualAgent) throws -> ACLToken {
+    var token = ACLToken()
+    token.name = name
+    token.type = ACLToken.management
+    token.isGlobal = agent === home
+    #expect(try call(agent, .aclUpsertTokens, ACLUpsert([token])) == nil)
+    story.run(.seconds(1))
+    try awaitCopies()
+    return try #require(agent.server?.state.access.tokens.filter { $0.name == name }.first)
+  }
+
+  /// What the servers of `away` say to a stale read and to a route that each answers by itself.
+  private func outcomes(of token: ACLToken) throws -> Set<String> {
+    var found: Set<String> = []
+    for server in away where server.isRunning {
+      let ids = story.simulation.request(
+        server, [("GET", "/v1/nodes?stale", []), ("GET", "/v1/agent/self", [])],
+        headers: [HTTPHeader("X-Nomad-Token", token.secretID)])
+      try story.wait("the answers") { ids.allSatisfy { server.responses[$0] != nil } }
+      for response in ids.compactMap({ server.responses[$0] }) {
+        let isSuspended = String(decoding: response.body, as: UTF8.self).contains("are suspended")
+        found.insert("\(response.status)" + (isSuspended ? " suspended" : ""))
+      }
+    }
+    return found
+  }
+
+  @Test func `a region whose replication token is refused suspends global tokens until it copies them again`() throws {
+    try start()
+    try awaitCopies()
+    let kept = try makeToken("kept", at: home)
+    let deleted = try makeToken("deleted", at: home)
+    let local = try makeToken("local", at: away[0])
+    let replication = try #require(home.server?.state.access.token(secret: Self.secret))
+    var demoted = replication
+    demoted.type = ACLToken.client
+    demoted.policies = ["p0"]
+    #expect(try call(home, .aclUpsertTokens, ACLUpsert([demoted])) == nil)
+    #expect(try call(home, .aclDeleteTokens, ACLDeletion<ACLToken>([deleted.accessorID]), as: kept.secretID) == nil)
+    story.run(.seconds(10))
+    #expect(try outcomes(of: deleted) == ["403 suspended"])
+    #expect(try outcomes(of: local) == ["200"])
+    var login = LoginRequest()
+    login.method = "any"
+    login.token = "any"
+    #expect(try call(away[0], .aclLogin, login)?.contains("are suspended") == true)
+    #expect(try call(away[0], .aclResolveToken, deleted)?.contains("are suspended") == true)
+
+    // The next leader hears no refusal.
+    story.simulation.isolate([0])
+    story.simulation.crash(try #require(story.simulation.agreedLeader(of: "away")))
+    story.run(.seconds(15))
+    #expect(try outcomes(of: deleted) == ["403 suspended"])
+
+    story.simulation.heal()
+    #expect(try call(home, .aclUpsertTokens, ACLUpsert([replication]), as: kept.secretID) == nil)
+    try awaitCopies()
+    story.run(.seconds(5))
+    #expect(try outcomes(of: kept) == ["200"])
+    #expect(try outcomes(of: deleted) == ["403"])
+  }
+
+  @Test func `a region that is cut off honours global tokens for a bounded time, whoever leads it`() throws {
+    try start()
+    try awaitCopies()
+    let global = try makeToken("global", at: home)
+    let local = try makeToken("local", at: away[0])
+    story.simulation.isolate([0])
+    story.run(.minutes(4))
+    #expect(try outcomes(of: global) == ["200"])
+    story.simulation.crash(try #require(story.simulation.agreedLeader(of: "away")))
+    story.run(.minutes(3))
+    #expect(try outcomes(of: global) == ["403 suspended"])
+    #expect(try outcomes(of: local) == ["200"])
+    story.simulation.heal()
+    story.run(.minutes(3))
+    #expect(try outcomes(of: global) == ["200"])
   }
 
   @Test func `a follower that does not know a token yet asks its leader for a snapshot`() throws {

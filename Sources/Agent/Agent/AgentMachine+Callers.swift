@@ -64,7 +64,10 @@ extension AgentMachine {
     var sender = sender
     if server != nil, !sender.isTask {
       sender.caller = server?.caller(presenting: sender.token, from: request.remote.host, at: now)
-      guard sender.caller != nil else { return refuse(id, request, sender, Denial.invalidToken.text) }
+      guard sender.caller != nil else {
+        let denial = readServer { $0.denial(ofToken: sender.token) } ?? .invalidToken
+        return refuse(id, request, sender, denial.text)
+      }
     } else {
       // All tasks count as one address, and each has a token of its own.
       guard sender.isTask || unidentified.hasRoom(for: sender.token, from: request.remote.host) else {

@@ -18,6 +18,8 @@ public struct ACLSettings: Hashable, Sendable {
   public var tokenGCThreshold = Interval.hours(1)
   /// A management token of the authoritative region.
   public var replicationToken = ""
+  /// `replication_max_stale`: how long global tokens count while the authoritative region cannot be reached.
+  public var replicationMaxStale = Interval.hours(24)
   /// This agent's own region unless another is named.
   public var authoritativeRegion = ""
 

@@ -117,13 +117,15 @@ public struct Expiry: Hashable, Sendable {
     switch kind {
     case .clusterAuthority: "After that, browsers and programs with a copy of ca.pem no longer trust the cluster."
     case .providedAuthority, .failingRenewal, .providedCertificate: "After that, no new connection succeeds there."
-    case .replicationToken: "After that, changes to policies and global tokens no longer reach this region."
+    case .replicationToken: "After that, this region gets no changes to policies, and refuses all global tokens."
     case .unfinishedRotation: "Until it is, certificates of the former CA are still accepted."
     case .failingSnapshots: "Nothing is lost, but the Raft log grows until the disk is full."
     case .runningOriginal: "They lead two clusters, and each runs the jobs that the disk had."
     case .failingAuditLog:
       "Changes go on. Their lines wait in memory, and are lost when that is full or the agent stops."
-    case .failingReplication: "Global tokens that are deleted there stay valid here, and new ones do not work."
+    case .failingReplication:
+      "Deletions of global tokens do not arrive, so all global tokens are suspended here: at once if the replication "
+        + "token is refused, and otherwise after acl.replication_max_stale. Local tokens go on working."
     }
   }
 

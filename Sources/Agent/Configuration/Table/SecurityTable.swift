@@ -64,6 +64,9 @@ extension SettingBlock {
       "replication_token", .text, \.acl.replicationToken,
       "A management token of `authoritative_region`, with which other regions copy its policies and tokens."
     ).secret,
+    Setting(
+      "replication_max_stale", .duration.positive, \.acl.replicationMaxStale,
+      "How long a server accepts global tokens while its region cannot reach `authoritative_region`."),
   ])
 
   static let introduction = SettingBlock([

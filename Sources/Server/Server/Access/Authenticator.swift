@@ -17,6 +17,8 @@ struct Authenticator {
     case nodeIsGone
     /// It belongs to a node whose key is banned, or to a task there.
     case banned
+    /// It is a global token, and the region would not learn of its deletion (`ReplicationStop`).
+    case suspended
   }
 
   /// Clocks may differ by this many seconds.

@@ -86,6 +86,7 @@ extension ServerCore {
     // The entries after the snapshot may have deleted the token, and this server may have applied them before.
     if lacksState, !token.isEmpty, region.raft.snapshotIndex > 0 { throw .unknown }
     (caller.identity, caller.rights) = try authenticator.identify(token, in: replica.state, at: now.wall)
+    if case .token = caller.identity, suspension(ofToken: token) != nil { throw .suspended }
     return caller
   }
 
@@ -100,6 +101,9 @@ extension ServerCore {
     _ method: RPCMethod, _ options: QueryOptions, _ body: RawSpan, from origin: Origin
   ) throws(RequestError) -> Caller {
     let permission = method.permission
+    if method == .aclResolveToken, let denial = suspension(ofToken: body.text(at: "SecretID")) {
+      throw .forbidden(denial)
+    }
     switch permission {
     case .anyone, .server: return Caller(address: origin.host, identity: .anonymous, rights: .none)
     case .registration: return try registrant(presenting: options.authToken, body, from: origin)
@@ -122,11 +126,29 @@ extension ServerCore {
     }
     // As in Nomad, whoever may not read an allocation does not learn that it exists.
     if method == .allocationGetAllocation, caller != nil { throw .unknownAllocation(body.text(at: .allocationID)) }
-    guard let caller else { throw .forbidden(.invalidToken) }
+    guard let caller else { throw .forbidden(suspension(ofToken: options.authToken) ?? .invalidToken) }
     var named = Caller.Target(namespace: options.namespace)
     if permission.object == .namespace { named.namespace = body.text(at: .name) }
     if permission.object == .nodePool { named.name = body.text(at: .name) }
     throw .forbidden(caller.denial(lacking: permission, on: named))
+  }
+
+  /// The stop because of which global tokens and logins are refused now; nil while they count.
+  var replicationSuspension: ReplicationStop? {
+    guard !ACLAuthority.isHere(self) || ACLService.hasLostAuthoritativeRegion(self) else { return nil }
+    // A Nomad leader replicates without ever removing the record.
+    if case .leader(let address) = route, region.directory.server(address: address)?.isNomad == true { return nil }
+    if replica.state.variable(ReplicationStop.refused.variable) != nil { return .refused }
+    guard let since = replica.state.variable(ReplicationStop.interrupted.variable)?.createTime else { return nil }
+    return now.wall - since >= configuration.acl.replicationMaxStale ? .interrupted : nil
+  }
+
+  /// Why `secret` is refused although it is that of a stored token; nil if it is not a suspended global one.
+  func suspension(ofToken secret: String) -> Denial? {
+    guard let stop = replicationSuspension, replica.state.access.token(secret: secret)?.isGlobal == true else {
+      return nil
+    }
+    return stop.denial
   }
 
   /// How long a server without a leader trusts its own record of tokens for everything.
@@ -261,6 +283,9 @@ extension ServerMachine {
     core.advance(to: now)
     return try? core.caller(presenting: token, from: core.origin(ofLocal: host))
   }
+
+  /// Why `caller(presenting:from:at:)` has found `token` not valid.
+  public func denial(ofToken token: String) -> Denial { core.suspension(ofToken: token) ?? .invalidToken }
 
   /// Throws if this server has been without a leader for too long to trust a token from `host` with a secret. It is for
   /// what the agent serves without an RPC; the error names `action`.

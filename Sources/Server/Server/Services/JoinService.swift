@@ -175,10 +175,12 @@ extension ServerMachine {
       details.authoritativeRegion = core.configuration.acl.authoritativeRegion
       details.replicationToken = core.configuration.acl.replicationToken
     }
+    let isSuspended = core.replicationSuspension != nil
     // Strangers can make a server prepare this, so the tokens are read only for a joiner that has proved itself.
     return { [details, state = core.replica.state] in
       var details = details
-      details.managementTokens = Array(JoinService.managementTokens(in: state).prefix(RegionDetails.tokensMax))
+      let valid = JoinService.managementTokens(in: state).filter { !(isSuspended && $0.isGlobal) }
+      details.managementTokens = Array(valid.prefix(RegionDetails.tokensMax))
       return details
     }
   }

@@ -95,7 +95,7 @@ extension ServerMachine {
   /// election there takes; or no longer knows which region that is, and so would not copy them if it led.
   public func isReplicationFailing(at now: Instant) -> Bool {
     if ACLService.hasLostAuthoritativeRegion(core) { return true }
-    return core.region.isEstablished && acl.replication.failingSince.map { now - $0 >= .seconds(20) } == true
+    return core.region.isEstablished && acl.replication.stop(at: now) != nil
   }
 
   /// When `acl.replication_token` was made and when it ends, by the copy of it that has been replicated; nil if it

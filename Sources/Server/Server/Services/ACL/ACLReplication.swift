@@ -34,6 +34,7 @@ struct ACLReplication {
   private static let roundPause = Interval.milliseconds(100)
   private static let pauseMax = Interval.seconds(30)
   private static let blockingTime = Interval.seconds(60)
+  private static let failurePatience = Interval.seconds(20)
   private static let objectsPerFetch = 256
   private static let entryBytes = 256 << 10
 
@@ -42,7 +43,17 @@ struct ACLReplication {
   /// delete the rest.
   private var isManagement = false
   /// Since when the tokens cannot be listed; nil while they can.
-  private(set) var failingSince: Instant?
+  private var failingSince: Instant?
+  /// The replication token is missing, or was refused since the tokens were last listed.
+  private var isRefused = false
+  /// All changes of the last list of tokens have been proposed here, and no call for tokens has failed since.
+  private(set) var hasCurrentTokens = false
+
+  /// Nil while replication works, or has failed for less time than an election in the other region may take.
+  func stop(at now: Instant) -> ReplicationStop? {
+    if isRefused { return .refused }
+    return failingSince.map { now - $0 >= Self.failurePatience } == true ? .interrupted : nil
+  }
 
   var deadline: Instant? {
     followers.reduce(nil) { if case .resting(let until) = $1.step { earliest($0, until) } else { $0 } }
@@ -58,7 +69,9 @@ struct ACLReplication {
   /// Answers to the calls of an earlier start are ignored.
   mutating func start(_ core: inout ServerCore, _ effects: inout Effects) {
     failingSince = nil
-    guard !core.configuration.acl.replicationToken.isEmpty else {
+    hasCurrentTokens = false
+    isRefused = core.configuration.acl.replicationToken.isEmpty
+    guard !isRefused else {
       failingSince = core.now.instant
       return effects.log.log(
         .error, "nomad.acl", "ACLs are not replicated: set acl.replication_token to a management token of the region",
@@ -99,7 +112,10 @@ struct ACLReplication {
         failed(position, RequestError(error).text, core, &effects)
       }
     case .refused(let text):
-      if followers[position].table == .tokens, Denial.isDenial(text) { deleteCopyOfOwnToken(&core, &effects) }
+      if followers[position].table == .tokens, Denial.isDenial(text) {
+        isRefused = true
+        deleteCopyOfOwnToken(&core, &effects)
+      }
       failed(position, text, core, &effects)
     case .none(let text): failed(position, text, core, &effects)
     }
@@ -135,8 +151,11 @@ struct ACLReplication {
     }
     follower.written = core.region.raft.lastLogIndex
     followers[position] = follower
-    guard Object.table == .tokens, !isManagement else { return }
+    guard Object.table == .tokens else { return }
+    if follower.index > 0 { hasCurrentTokens = true }
+    guard !isManagement else { return }
     failingSince = nil
+    isRefused = false
     isManagement = true
     for other in followers.indices where other != position {
       if case .resting = followers[other].step { followers[other].step = .resting(until: core.now.instant) }
@@ -202,6 +221,7 @@ struct ACLReplication {
     let table = followers[position].table
     if table == .tokens {
       isManagement = false
+      hasCurrentTokens = false
       failingSince = failingSince ?? core.now.instant
     }
     followers[position].pause = min(followers[position].pause * 2, Self.pauseMax)

@@ -20,6 +20,8 @@ extension ACLService {
     guard missing.isEmpty else {
       throw RequestError.invalid("invalid login request: \(RequestError.list(missing.map(\.1)))")
     }
+    // The auth method and its binding rules are copies too.
+    if let stop = core.replicationSuspension { throw RequestError.forbidden(stop.denial) }
     let access = core.replica.state.access
     guard let method = access.authMethods[login.method] else {
       throw RequestError.invalid("auth-method \(login.method.quoted) not found")

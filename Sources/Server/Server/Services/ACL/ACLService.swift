@@ -11,6 +11,8 @@ struct ACLService: Service {
   var lookups = Lookups()
   var replication = ACLReplication()
   private var collectAt: Instant?
+  /// When the record of a `ReplicationStop` is brought up to date; nil in a region that owns its ACLs.
+  private var recordStopAt: Instant?
   /// The authoritative region's replies to global writes, until this region has what they announce.
   private var heldReplies: [HeldReply] = []
   private var reviewAt: Instant?
@@ -28,17 +30,20 @@ struct ACLService: Service {
   private static let replyHoldMax = Interval.seconds(3), heldRepliesMax = 1024
   private static let reviewInterval = Interval.milliseconds(10)
   private static let collectionInterval = Interval.minutes(5)
+  private static let recordStopInterval = Interval.seconds(1)
   private static let oneTimeLife = Interval.minutes(10)
   /// As long as the join tokens that are printed with it.
   private static let firstSignInLife = Interval.hours(1)
 
   func deadline(_ core: borrowing ServerCore) -> Instant? {
-    core.region.isEstablished ? earliest(reviewAt, earliest(collectAt, replication.deadline)) : reviewAt
+    guard core.region.isEstablished else { return reviewAt }
+    return earliest(earliest(reviewAt, recordStopAt), earliest(collectAt, replication.deadline))
   }
 
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.configuration.acl.isEnabled else { return }
     collectAt = core.now.instant + Self.collectionInterval
+    recordStopAt = core.now.instant + Self.recordStopInterval
     guard ACLAuthority.isHere(core) else { return replication.start(&core, &effects) }
     guard let secret = core.configuration.initialManagementSecret, core.replica.state.bootstrapIndex == 0 else {
       return
@@ -72,9 +77,28 @@ struct ACLService: Service {
     releaseReplies(&core, &effects)
     guard core.region.isEstablished else { return }
     replication.handleTimeout(&core, &effects)
+    if core.isDue(recordStopAt) { recordReplicationStop(&core, &effects) }
     guard let due = collectAt, due <= core.now.instant else { return }
     collectAt = core.now.instant + Self.collectionInterval
     collect(olderThan: core.configuration.acl.tokenGCThreshold, &core, &effects)
+  }
+
+  /// A stop is cleared behind the deletions that it has delayed, so a deleted token never counts again.
+  private mutating func recordReplicationStop(_ core: inout ServerCore, _ effects: inout Effects) {
+    let hasLostRegion = Self.hasLostAuthoritativeRegion(core)
+    let ownsACLs = ACLAuthority.isHere(core) && !hasLostRegion
+    recordStopAt = ownsACLs ? nil : core.now.instant + Self.recordStopInterval
+    do {
+      if let stop = hasLostRegion ? .interrupted : replication.stop(at: core.now.instant) {
+        try stop.record(&core, &effects)
+      } else if ownsACLs || replication.hasCurrentTokens {
+        try ReplicationStop.clear(&core, &effects)
+      }
+    } catch {
+      effects.log.logSparingly(
+        .error, "nomad.acl", "cannot record whether ACLs are replicated, which decides whether global tokens count",
+        ["error": RequestError(error).text], at: core.now.instant)
+    }
   }
 
   /// Deletes the expired tokens that were made at least `age` ago, and that this region owns.
@@ -182,6 +206,9 @@ struct ACLService: Service {
     guard let found = access.oneTimeToken(secret: try OneTimeToken(decoding: request.body).secretID),
       found.expiresAt.wall >= now, access.tokens[found.accessorID]?.isExpired(at: now) == false
     else { throw RequestError.forbidden(Denial(reason: "the one-time token is unknown, used or expired")) }
+    if let denial = core.suspension(ofToken: access.tokens[found.accessorID]?.secretID ?? "") {
+      throw RequestError.forbidden(denial)
+    }
     if core.defers(request, until: [.token(found.accessorID)], &effects) { return }
     let entry = MessageType.oneTimeTokenDelete.entry(ACLDeletion<ACLToken>([found.accessorID]))
     core.propose(entry, .access(.exchange(found.accessorID)), request.caller, &effects)

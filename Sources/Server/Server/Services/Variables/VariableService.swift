@@ -14,7 +14,11 @@ struct VariableService {
 
   /// The variables of the request's namespace whose paths the caller may know.
   var listable: [VariableRecord] {
-    query.state.variables.filter { query.covers($0.key.namespace) && query.caller.may(.list, onVariable: $0.key) }
+    // A stranger may ask, and must not cost a pass over the table.
+    guard query.caller.rights.allowsSearchingVariables(in: "*") else { return [] }
+    return query.state.variables.filter {
+      query.covers($0.key.namespace) && query.caller.may(.list, onVariable: $0.key)
+    }
   }
 
   func list() throws -> EncodedFields {
@@ -79,6 +83,20 @@ struct VariableService {
     }
     core.propose(try Self.entry(operation, of: variable, keepingItems: keepsItems, core), finish, caller, &effects)
     core.noteChange(to: [.namespaceUse(key.namespace), .rootKeyUse(variable.keyID)])
+  }
+
+  /// Writes a variable on the leader's own account. Throws without an active root key.
+  static func setOwn(_ key: ScopedName, to items: NameMap<String>, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
+    let root = try RootKey(core.replica.state.activeRootKey)
+    var variable = VariableRecord(key)
+    variable.keyID = root.id
+    variable.data = try root.encrypt(encode(items))
+    variable.createTime = core.now.wall
+    variable.modifyTime = core.now.wall
+    core.proposeOwn(try entry(.set, of: variable, core), &effects)
+    core.noteChange(to: [.rootKeyUse(root.id)])
   }
 
   private static func encode(_ items: NameMap<String>) throws(RequestError) -> [UInt8] {

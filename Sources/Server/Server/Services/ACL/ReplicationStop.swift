@@ -1,0 +1,47 @@
+import ACL
+import Base
+import State
+import Wire
+import Workload
+
+/// Why a region does not learn which global tokens the authoritative one deletes (docs/guide/access.md).
+///
+/// The leader records a stop as a variable. So every server knows of it, and neither an election nor a restart makes
+/// the copied tokens valid again.
+enum ReplicationStop: String, CaseIterable {
+  /// The replication token is refused or missing. That does not pass by itself, so it suspends global tokens at once.
+  case refused
+  /// Any other failure, such as an outage. It suspends global tokens after `acl.replication_max_stale`.
+  case interrupted
+
+  /// The time of the variable's creation is that of the stop.
+  var variable: ScopedName { ScopedName("nomadd/replication/" + rawValue, in: "default") }
+
+  /// What the holder of a global token is told.
+  var denial: Denial {
+    let remedy =
+      switch self {
+      case .refused:
+        "acl.replication_token is refused or missing; run 'nomadd init --federate-with' on a server of this region, "
+          + "or set a valid token"
+      case .interrupted: "connect the regions again, or raise acl.replication_max_stale on the servers of this one"
+      }
+    return Denial(
+      reason: "global tokens and logins are suspended, because the ACLs of the authoritative region are not being "
+        + "replicated: " + remedy)
+  }
+
+  /// Does nothing if the stop is on record. A region without a root key orders one, and needs another call.
+  func record(_ core: inout ServerCore, _ effects: inout Effects) throws {
+    guard core.replica.state.variable(variable) == nil else { return }
+    guard !core.replica.state.lacksRootKey else { return core.keyOrders.wantKey(in: core.replica.state) }
+    try VariableService.setOwn(variable, to: ["replication": rawValue], &core, &effects)
+  }
+
+  /// Removes the record of every stop.
+  static func clear(_ core: inout ServerCore, _ effects: inout Effects) throws {
+    for stop in allCases where core.replica.state.variable(stop.variable) != nil {
+      core.proposeOwn(try VariableService.entry(.delete, of: VariableRecord(stop.variable), core), &effects)
+    }
+  }
+}
