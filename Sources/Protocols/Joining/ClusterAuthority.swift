@@ -45,9 +45,6 @@ public struct ClusterAuthority: Hashable, Sendable {
   /// web page before there is a leader.
   public func signInSecret() throws(CryptoError) -> String { try secret(for: "first sign-in") }
 
-  /// The secret of the management token with which this region copies the ACLs of the authoritative one.
-  public func replicationSecret() throws(CryptoError) -> String { try secret(for: "replication token") }
-
   private func secret(for purpose: String) throws(CryptoError) -> String {
     let bytes = try key(for: purpose)
     return RecordID<Self>(high: bytes.bytes.uint64(at: 0), low: bytes.bytes.uint64(at: 8)).description

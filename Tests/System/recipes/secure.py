@@ -1,5 +1,6 @@
 """docs/guide/secure.md"""
 import functools
+import json
 import re
 import shutil
 
@@ -151,6 +152,34 @@ def only_a_snapshot_is_left(restoring):
     cluster.check()
 
 
+def a_write_from_another_region_is_marked_as_forwarded(home, other):
+    def marks():
+        lines = (home.data / "audit/audit.log").read_text().split("\n")[:-1]
+        return {json.loads(line).get("forwarded") for line in lines if "from-afar" in line}
+
+    other.ask("nomad var put -force -region global from-afar a=b")
+    eventually(lambda: expect(marks(), {True}))
+
+
+def a_deleted_replication_token_stays_deleted(home, west):
+    accessor = next(token["AccessorID"] for token in home.api("/v1/acl/tokens") if "Replication" in token["Name"])
+    stolen = home.api(f"/v1/acl/token/{accessor}")["SecretID"]
+    later = home.run("nomad acl token create -type management -global -t '{{.AccessorID}} {{.SecretID}}'").split()
+    west[0].ask(f"NOMAD_TOKEN={later[1]} nomad acl token list")
+    home.run(f"nomad acl token delete {accessor} && nomad acl token delete {later[0]}")
+    for server in west:
+        eventually(lambda: is_refused(server, later[1]), 90)
+    eventually(lambda: expect_in(west[0].attempt("nomad status")[1], "are suspended", "--federate-with"))
+
+    west[0].run(f"nomadd init --federate-with {home.token('server')}")
+    for server in west[1:]:
+        server.run(f"nomadd join {west[0].token('server')}")
+    for server in [home, *west]:
+        eventually(lambda: server.run("nomad acl token list"), 120)
+        for token in (stolen, later[1]):
+            eventually(lambda: is_refused(server, token))
+
+
 @recipe(founding=block("server1# nomadd join-token server…west1#"))
 def a_second_region(founding):
     """A second region follows the tokens of the first, whichever of its servers leads"""
@@ -173,6 +202,8 @@ def a_second_region(founding):
     expect(sorted(token["Name"] for token in west[2].api("/v1/acl/tokens")),
            ["Bootstrap Token", "Replication to region west"])
     expect_in(west[1].run("nomad job status -region global"), "steady")
+    a_write_from_another_region_is_marked_as_forwarded(home, west[1])
+    a_deleted_replication_token_stays_deleted(home, west)
 
     # A client of the first region has the right CA, but must not lose its tasks to the second by mistake.
     expect_in(cluster.clients[0].run(f"nomadd join {west[0].token('client')}", 1), "--abandon-tasks")

@@ -82,7 +82,9 @@ struct Federation {
     } else if Self.isValid(given.acl.replicationToken, in: grant) {
       replicationToken = given.acl.replicationToken
     } else {
-      replicationToken = try authority.replicationSecret()
+      // A secret that followed from the CA's key would bring back a token that was deleted because it was stolen.
+      guard let secret = SecureRandom.uuid() else { throw StartFailure(sentence: "the system gives no random bytes") }
+      replicationToken = secret
       let request = NewRegion(name: region, replicationToken: replicationToken)
       let credential = try admission.authority(for: grant.region).ownCredential(uses: 1)
       _ = try inquiry.ask(credential, key: admission.key, for: .federation(request)).admission(for: admission.key)

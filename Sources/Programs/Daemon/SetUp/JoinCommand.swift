@@ -317,7 +317,10 @@ struct JoinCommand {
     let valid = grant.details?.managementTokens.map(\.secret) ?? []
     let own = setUp.directory.managementSecret
     if let first = valid.first { return valid.first { $0 == own } ?? first }
-    if let own, formerRegion == grant.region, setUp.directory.trusted.contains(authority.authority.certificate) {
+    // The file may hold a replication token that has been replaced since.
+    if let own, own != inquiry.given.acl.replicationToken, formerRegion == grant.region,
+      setUp.directory.trusted.contains(authority.authority.certificate)
+    {
       return own
     }
     if let replication = grant.details?.replicationToken, !replication.isEmpty { return replication }
