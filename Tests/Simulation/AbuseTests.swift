@@ -64,6 +64,16 @@ import Workload
     try story.wait("all answers") { requests.allSatisfy { server.responses[$0]?.status == 200 } }
   }
 
+  @Test func `a flood of scrapes shares few measurements`() throws {
+    let story = Story(servers: 1)
+    try story.form()
+    let server = story.servers[0]
+    // Each request has a connection of its own, and their number is a metric, so no two measurements are equal.
+    let requests = (0..<40).flatMap { _ in story.simulation.request(server, [("GET", "/v1/metrics", [])]) }
+    try story.wait("all answers") { requests.allSatisfy { server.responses[$0]?.status == 200 } }
+    #expect(Set(requests.map { server.responses[$0]?.body }).count == 2)
+  }
+
   @Test func `a huge registration is refused`() throws {
     let story = Story(servers: 1)
     try story.form()

@@ -67,8 +67,15 @@ extension AgentMachine {
   public mutating func outputSent(at now: @autoclosure () -> Instant) { server?.outputSent(at: now()) }
 
   mutating func askForMetrics(_ call: LocalCallID, isPrometheus: Bool) {
+    let json: ScrapeQueue.Format = waiting[call]?.context.isPretty == true ? .prettyJSON : .json
+    scrapes.add(call, isPrometheus ? .prometheus : json) { [waiting] in waiting[$0] != nil }
+    measureIfDue()
+  }
+
+  mutating func measureIfDue() {
+    guard let due = scrapes.beginMeasurement(at: now.instant) else { return }
     let query = MetricsQuery(
-      call: call, isPrometheus: isPrometheus, host: settings.metrics.publishesHost ? client?.metrics.nodeLabels : nil,
+      scrapes: due, host: settings.metrics.publishesHost ? client?.metrics.nodeLabels : nil,
       tasks: settings.metrics.publishesTasks ? client?.metrics.runningTasks ?? [] : [])
     events.append(.metricsWanted(query))
   }
@@ -76,26 +83,33 @@ extension AgentMachine {
   /// The answer to `.metricsWanted`: what the shell has measured.
   public mutating func answerMetrics(_ query: MetricsQuery, _ measured: Metrics? = nil, at now: Moment) {
     self.now = now
-    guard waiting[query.call] != nil else { return }
     let options = settings.metrics
     var metrics = Metrics(at: now.instant)
     metrics.entries = measured?.entries ?? []
     for gauge in gauges { metrics.gauge("nomad." + gauge.name, gauge.value) }
     let reportWork = server?.report(into: &metrics, withDispatchedJobs: options.publishesDispatchedJobs)
     client?.metrics.report(into: &metrics, withTaskResources: options.publishesTasks)
-    let (all, isPrometheus, isPretty) = (metrics, query.isPrometheus, waiting[query.call]?.context.isPretty ?? false)
-    let work = LongWork.metrics(query.call) { [wall = now.wall] in
+    let work = LongWork.metrics { [all = metrics, wall = now.wall] in
       var metrics = all
       reportWork?(&metrics)
       metrics.filter(by: options.prefixFilter, keepingOthers: options.filterDefault)
       for index in metrics.entries.indices where metrics.entries[index].name.hasPrefix("nomad.") {
         metrics.entries[index].labels += options.labels
       }
-      return isPrometheus
-        ? .text(Array(metrics.prometheusText().utf8), contentType: "text/plain; version=0.0.4; charset=utf-8")
-        : .text(Array(metrics.json(at: wall).text(pretty: isPretty).utf8), contentType: "application/json")
+      return ScrapeQueue.Format.allCases.flatMap { format -> [(LocalCallID, APIAnswer)] in
+        let calls = query.scrapes.filter { $0.format == format }.map(\.call)
+        guard !calls.isEmpty else { return [] }
+        let answer = Self.answer(with: metrics, as: format, at: wall)
+        return calls.map { ($0, answer) }
+      }
     }
     events.append(.work(work))
+  }
+
+  private static func answer(with metrics: Metrics, as format: ScrapeQueue.Format, at now: WallTime) -> APIAnswer {
+    format == .prometheus
+      ? .text(Array(metrics.prometheusText().utf8), contentType: "text/plain; version=0.0.4; charset=utf-8")
+      : .text(Array(metrics.json(at: now).text(pretty: format == .prettyJSON).utf8), contentType: "application/json")
   }
 
   /// Gossip health. Counters are cumulative since agent startup.

@@ -70,6 +70,7 @@ public struct AgentMachine: ~Copyable {
   var nextCall: UInt64 = 1
   var gossipLines: [String] = []
   var audit = AuditTrail()
+  var scrapes = ScrapeQueue()
   var isReady = false
   var isLeaving = false
   var hostShutdown = HostShutdown.none
@@ -199,6 +200,7 @@ public struct AgentMachine: ~Copyable {
       client?.handleTimeout(at: now.instant, effects: &effects)
     }
     if membership.deadline.map({ $0 <= now.instant }) ?? false { joiningTimedOut() }
+    measureIfDue()
     if dashboard.deadline.map({ $0 <= now.instant }) ?? false { dashboard.handleTimeout(at: now) }
     if http.deadline.map({ $0 <= now.instant }) ?? false { http.handleTimeout(at: now.instant, effects: &effects) }
   }
@@ -207,7 +209,7 @@ public struct AgentMachine: ~Copyable {
   public var deadline: Instant? {
     guard requests.isEmpty else { return now.instant }
     let machines = earliest(earliest(readServer { $0.deadline } ?? nil, client?.deadline), dashboard.deadline)
-    let own = earliest(followersDue, settings.audit.isEnabled ? audit.deadline : nil)
+    let own = earliest(earliest(followersDue, scrapes.deadline), settings.audit.isEnabled ? audit.deadline : nil)
     return earliest(earliest(machines, membership.deadline), earliest(http.deadline, own))
   }
 

@@ -22,7 +22,7 @@ public indirect enum LongWork: Sendable {
   case compress(HTTPResponse, HTTPRequestID)
   case events(EventWork)
   /// Writes out metrics, of which a server has several for each job.
-  case metrics(LocalCallID, @Sendable () -> APIAnswer)
+  case metrics(@Sendable () -> [(LocalCallID, APIAnswer)])
   /// Sends a test notification.
   case testAlert(LocalCallID, server: String, @Sendable () -> Result<String, RPCErrorMessage>)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
@@ -37,6 +37,7 @@ public indirect enum LongWork: Sendable {
     case rendered(HTTPRequestID, HTTPResponse, replyBytes: Int)
     case events(EventWork.Outcome)
     case answered(LocalCallID, APIAnswer)
+    case metrics([(LocalCallID, APIAnswer)])
     case library(LibraryFile, PageFile?)
     case dashboard(DashboardWork.Outcome)
   }
@@ -52,7 +53,7 @@ public indirect enum LongWork: Sendable {
       .rendered(id, api.response(to: .reply(reply), for: context), replyBytes: reply.count)
     case .compress(let response, let id): .rendered(id, response.compressed, replyBytes: response.body.count)
     case .events(let work): .events(work.carryOut(json: EventLine.json))
-    case .metrics(let call, let write): .answered(call, write())
+    case .metrics(let write): .metrics(write())
     case .testAlert(let call, let server, let send): .answered(call, Self.answer(toTest: send(), from: server))
     case .parse(let call, let file, let seed): .answered(call, Self.parse(file, seed: seed))
     case .library(let library, let reader): .library(library, library.read(with: reader))
@@ -101,6 +102,9 @@ extension AgentMachine {
       send(id, response)
     case .events(let outcome): server?.eventsEncoded(outcome, at: now, effects: &effects)
     case .answered(let call, let answer): self.answer(call, answer)
+    case .metrics(let answers):
+      scrapes.endMeasurement(at: now.instant)
+      for (call, answer) in answers { self.answer(call, answer) }
     case .dashboard(let outcome): dashboard.handleFinished(outcome, at: now)
     case .library(let library, let file): for (id, response) in pageFiles.loaded(library, file) { send(id, response) }
     }

@@ -3,10 +3,9 @@ import Metrics
 import Region
 import Server
 
-/// What the shell must measure for a request to `/v1/metrics`, besides its own process.
+/// What the shell must measure for requests to `/v1/metrics`, besides its own process.
 public struct MetricsQuery: Sendable {
-  let call: LocalCallID
-  let isPrometheus: Bool
+  let scrapes: [(call: LocalCallID, format: ScrapeQueue.Format)]
   /// The labels of the host's metrics; nil if they are not published.
   public let host: Metrics.Labels?
   /// The tasks whose usage is to be measured, each with the labels of its metrics.

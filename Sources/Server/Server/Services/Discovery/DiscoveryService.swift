@@ -14,8 +14,10 @@ struct DiscoveryService {
   /// The names of the services in each namespace, with the tags of all their instances.
   func list() throws -> EncodedFields {
     var tags: [String: [String: Set<String>]] = [:]
+    // A stranger may ask about all namespaces, and must not cost a pass over the table.
+    let seesSome = query.namespace != "*" || query.caller.rights.allows(.readJob, in: "*")
     // The identity of a task opens any one namespace, but not all at once.
-    let visible = query.state.services.filter {
+    let visible = (seesSome ? query.state.services : []).filter {
       query.namespace == "*" ? query.shows($0.key.namespace) : query.covers($0.key.namespace)
     }
     for one in try Listing.services.filter(visible, query.options) {

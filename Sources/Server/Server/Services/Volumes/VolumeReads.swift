@@ -13,7 +13,9 @@ enum VolumeReads {
   static func list(_ wanted: VolumeSelection, _ query: StateQuery) -> Reading {
     query.reading(nil, in: .hostVolumes) {
       let prefix = query.options.prefix
-      let all = query.state.hostVolumes.filter { one in
+      // A stranger may ask, and must not cost a pass over the table.
+      let seesSome = query.caller.rights.allows(.hostVolumeRead, in: "*")
+      let all = (seesSome ? query.state.hostVolumes : []).filter { one in
         let isAsked = ["", one.site.nodeID].contains(wanted.node) && ["", one.nodePool].contains(wanted.pool)
         let isNamed = one.site.id.hasPrefix(prefix) || one.site.name.hasPrefix(prefix)
         return isAsked && isNamed && query.shows(one.site.namespace, to: .hostVolumeRead)
