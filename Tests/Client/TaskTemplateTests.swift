@@ -91,6 +91,31 @@ import Testing
     #expect(player.status == "failed: Failed tasks")
   }
 
+  @Test(arguments: [
+    ("hunter2", "key `a`"), ("hunter2\n", "key `a` | trimSpace"), (#"{"x":"hunter2"}"#, "(key `a` | parseJSON).x"),
+  ])
+  func `a value of Consul is in no event`(value: String, pipeline: String) throws {
+    var player = try play("{{with \(pipeline)}}{{key .}}{{end}}")
+    let query = try #require(player.machine.templates["main"]?.queries.first)
+    let bytes = Array(value.utf8)
+    player.machine.handle(.success([["Value": .string(Base64.encode(bytes.bytes))]]), to: query, of: "main")
+    player.advance()
+    player.wait(.seconds(5))
+    #expect(
+      player.lastMessage("main")?.hasPrefix("Missing: kv.block([redacted])") == true, "\(player.messages("main"))")
+  }
+
+  @Test func `a short secret among hundreds of longer ones is in no event`() throws {
+    var player = try play("{{with nomadVar `a`}}{{nomadVar .x.Value}}{{end}}")
+    var items: JSONObject = ["x": "hunter2"]
+    for number in 0..<300 { items["other\(number)"] = .string("a longer one \(number)") }
+    let query = try #require(player.machine.templates["main"]?.queries.first)
+    player.machine.handle(.success(["Items": .object(items)]), to: query, of: "main")
+    player.advance()
+    player.wait(.seconds(5))
+    #expect(player.lastMessage("main")?.hasPrefix("Missing: nomad.var.block([redacted]@") == true)
+  }
+
   @Test func `the words of a driver are shown without identities`() {
     let text = "cannot run /no/eyJhbGciOiJub25lIn0.eyJhIjoxfQ.c2ln: eyJ.txt is missing"
     #expect(text.withoutWebTokens == "cannot run /no/[redacted]: eyJ.txt is missing")

@@ -96,16 +96,28 @@ extension AllocationMachine {
       case .variable: answer["Items"]?.strings ?? []
       case .vaultRead, .vaultWrite, .vaultCertificate:
         (answer["data"]?.strings ?? []) + [answer["auth"]?.clientToken ?? ""]
+      case .consul where query.isSecret: (answer.array ?? []).flatMap(\.consulValues)
+      case .file: answer.string.map { [$0] } ?? []
       default: []
       }
     }
     // What the job itself says is no secret, though a secret may well have such a value, like the name of a database.
     let sources = state.list.lazy.flatMap(\.block.data.utf8).prefix(TaskRun.searchedBytesMax)
-    return run.redacted(text, also: values, unlessIn: String(decoding: Array(sources), as: UTF8.self))
+    return run.redacted(
+      text, also: values.flatMap(\.secretForms), unlessIn: String(decoding: Array(sources), as: UTF8.self))
   }
 }
 
 extension String {
+  /// A secret, and what templates commonly make of one: `trimSpace`, a path, and the strings of `parseJSON`.
+  fileprivate var secretForms: [String] {
+    guard utf8.count <= TaskRun.searchedBytesMax else { return [] }
+    var trimmed = drop { $0.isWhitespace || $0 == "/" }
+    while trimmed.last?.isWhitespace == true { trimmed.removeLast() }
+    let fields = (try? JSONValue(parsing: Array(utf8)))?.strings ?? []
+    return (trimmed == self ? [self] : [self, String(trimmed)]) + fields
+  }
+
   /// Without anything in the form of a JWT, such as a task's identities, which need no template to be interpolated.
   var withoutWebTokens: String {
     // Every header begins with `{"`, which is this in Base64.
@@ -120,6 +132,12 @@ extension String {
 }
 
 extension JSONValue {
+  /// The value of a pair from Consul's key-value store; none for a folder.
+  fileprivate var consulValues: [String] {
+    guard let text = self["Value"]?.string, let bytes = try? Base64.decode(text) else { return [] }
+    return [String(decoding: bytes, as: UTF8.self)]
+  }
+
   /// At any depth.
   fileprivate var strings: [String] {
     string.map { [$0] } ?? (array ?? object?.members.map(\.value) ?? []).flatMap(\.strings)
@@ -130,6 +148,8 @@ extension TaskRun {
   /// Shorter values would match all over a sentence.
   private static let shortestSecretBytes = 4
   fileprivate static let searchedBytesMax = 16 << 10
+  /// A text is searched once for each secret, on the loop.
+  private static let comparedBytesMax = 256 * searchedBytesMax
 
   /// For the words of a driver or a download, which may quote what was interpolated.
   func redacted(_ text: String) -> String {
@@ -147,8 +167,11 @@ extension TaskRun {
     }
     var text = String(decoding: text.utf8.prefix(Self.searchedBytesMax), as: UTF8.self)
     values.removeAll { [size = text.utf8.count] in $0.utf8.count > size }
-    for value in values.sorted(by: { $0.utf8.count > $1.utf8.count }).prefix(256)
-    where value.utf8.count >= Self.shortestSecretBytes {
+    values.removeAll { $0.utf8.count < Self.shortestSecretBytes }
+    guard values.count * text.utf8.count <= Self.comparedBytesMax else {
+      return "[redacted, because the task has too many secrets to search this message for them]"
+    }
+    for value in values.sorted(by: { $0.utf8.count > $1.utf8.count }) {
       for form in [value, String(value.quoted.dropFirst().dropLast()), value.percentEncoded()]
       where text.contains(form) && !known.contains(value) {
         text = text.replacing(form, with: "[redacted]")
