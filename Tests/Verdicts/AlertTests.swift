@@ -184,6 +184,19 @@ private func problem(_ key: String, _ severity: Verdict.Severity = .error) -> Al
     #expect(try body([problem("@everyone")], as: .discord)["allowed_mentions"]?["parse"] == [])
   }
 
+  @Test func `no word of a job brings a control character into a notification`() throws {
+    let word = "a\n\0\u{1B}\u{85}\u{2028}\u{202E}b"
+    var verdict = Verdict(.noLeader, .error, word, word)
+    verdict.cause = word
+    verdict.remedy = word
+    let text = AlertMessage([Alert(verdict)], region: "eu", server: "s1").text
+    #expect(text.unicodeScalars.filter { !(32..<127).contains($0.value) }.map(\.value) == [10])
+  }
+
+  @Test func `a command that is offered for copying has no control character`() {
+    #expect("a\tb'c".forShell == #"'a'$'\x09''b'\''c'"#)
+  }
+
   @Test func `many long names fit into a message of Discord, and JSON has them all`() throws {
     let alerts = (0..<101).map { problem("\($0)" + String(repeating: "ü", count: 500)) }
     let content = try #require(body(alerts, as: .discord)["content"]?.string)

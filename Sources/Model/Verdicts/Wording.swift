@@ -17,6 +17,13 @@ func listed(_ names: [String], with word: String = "and") -> String {
 /// Joins those that are not empty.
 func sentences(_ all: String...) -> String { all.filter { !$0.isEmpty }.joined(separator: " ") }
 
+extension Unicode.Scalar {
+  /// Whether it steers a terminal, ends a line or turns the direction of the text.
+  var isControl: Bool {
+    [.control, .lineSeparator, .paragraphSeparator].contains(properties.generalCategory) || properties.isBidiControl
+  }
+}
+
 extension String {
   /// Another program's message as one line of bounded length, without Go's `2 errors occurred:` and its bullets.
   var asClause: String {
@@ -36,10 +43,15 @@ extension String {
       + (".!?…".contains(last) ? "" : ".")
   }
 
-  /// In quotes if a shell would otherwise change it.
+  /// In quotes if a shell would otherwise change it. A terminal acts on pasted control characters even between quotes,
+  /// so those are written as escapes.
   public var forShell: String {
     let isPlain = allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "@%+=:,./_-".contains($0)) }
-    let escaped = unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }
+    let escaped = unicodeScalars.map { scalar -> String in
+      guard scalar.isControl else { return scalar == "'" ? #"'\''"# : String(scalar) }
+      let bytes = String(scalar).utf8.map { #"\x"# + [$0].hexadecimal }
+      return "'$'\(bytes.joined())''"
+    }
     return isPlain && !isEmpty ? self : "'" + escaped.joined() + "'"
   }
 

@@ -20,20 +20,22 @@ public struct Alert: Hashable, Sendable {
 
   /// A job's ID can be very long, and what was announced is kept in the replicated state.
   private static let maximumSubjectBytes = 200
+  /// One job must not make a notification too large for its receiver.
+  private static let maximumSentenceBytes = 1000
 
   init(key: String, _ severity: Verdict.Severity, _ subject: String, _ summary: String) {
     self.key = key
     self.severity = severity
-    self.subject = subject.clipped(toBytes: Self.maximumSubjectBytes)
-    self.summary = summary.asClause
+    self.subject = subject.withoutControls.clipped(toBytes: Self.maximumSubjectBytes)
+    self.summary = summary.asClause.withoutControls.clipped(toBytes: Self.maximumSentenceBytes)
   }
 
   /// The alert for a verdict.
   public init(_ verdict: Verdict) {
     let scope = ["", "default"].contains(verdict.namespace) ? "" : "@" + verdict.namespace
     self.init(key: verdict.key, verdict.severity, verdict.subject + scope, verdict.summary)
-    cause = verdict.cause
-    remedy = verdict.remedy
+    cause = verdict.cause.withoutControls.clipped(toBytes: Self.maximumSentenceBytes)
+    remedy = verdict.remedy.withoutControls.clipped(toBytes: Self.maximumSentenceBytes)
   }
 
   /// The alert for servers without a leader; nil if they have one, or have never had one. It keeps its key and its
@@ -55,7 +57,8 @@ public struct Alert: Hashable, Sendable {
 
   var json: JSONValue {
     [
-      "Status": .string(status.rawValue), "Key": .string(key), "Kind": .string(String(key.prefix { $0 != "/" })),
+      "Status": .string(status.rawValue), "Key": .string(key.withoutControls),
+      "Kind": .string(String(key.prefix { $0 != "/" })),
       "Severity": .string(severity.rawValue), "Subject": .string(subject), "Summary": .string(summary),
       "Cause": .string(cause), "Remedy": .string(remedy),
     ]
@@ -80,6 +83,12 @@ public struct Alert: Hashable, Sendable {
 }
 
 extension String {
+  /// Jobs and nodes choose words of an alert. With a control character they could forge a line, steer the receiver's
+  /// terminal, or end the environment variable that a command gets.
+  fileprivate var withoutControls: String {
+    String(UnicodeScalarView(unicodeScalars.map { $0.isControl ? " " : $0 }))
+  }
+
   /// At most this many bytes of UTF-8, with an ellipsis if something is missing.
   func clipped(toBytes limit: Int) -> String {
     guard utf8.count > limit else { return self }

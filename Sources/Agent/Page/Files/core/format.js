@@ -82,7 +82,10 @@ export const clock = time => new Date(instant(time)).toTimeString().slice(0, 8);
 
 /** A command line that a shell reads as these words. Absent words are left out. */
 export function commandLine(...words) {
-  const quoted = word => /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+  // A terminal acts on pasted control characters even between quotes.
+  const escaped = word => word.replaceAll("'", "'\\''").replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu,
+    control => `'$'${encodeURIComponent(control).replaceAll('%', '\\x')}''`);
+  const quoted = word => /^[\w@%+=:,./-]+$/.test(word) ? word : `'${escaped(word)}'`;
   return words.flat().filter(word => word || word === 0).map(word => quoted(String(word))).join(' ');
 }
 
