@@ -83,10 +83,14 @@ import Workload
     task.memoryMB = 64
     task.config[driver == "exec" ? "command" : "image"] = .text("busybox")
     task.config[key] = driver == "podman" && key == "devices" ? podmanDevice(value) : value
+    return Self.refusal(of: task, with: options)
+  }
+
+  static func refusal(of task: TaskSpecification, with options: NameMap<String> = [:]) -> String? {
     do throws(TaskFailure) {
       var restrictions = TaskRestrictions()
       try restrictions.apply(options)
-      if driver == "exec" {
+      if task.driver == "exec" {
         _ = try ExecConfig(task.config).namespaces(within: restrictions)
         _ = try ExecConfig(task.config).capabilities(isRoot: false, within: restrictions)
         return nil
