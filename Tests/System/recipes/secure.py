@@ -172,6 +172,7 @@ def a_deleted_replication_token_stays_deleted(home, west):
     eventually(lambda: expect_in(west[0].attempt("nomad status")[1], "are suspended", "--federate-with"))
 
     west[0].run(f"nomadd init --federate-with {home.token('server')}")
+    eventually(lambda: is_refused(west[0], stolen))
     for server in west[1:]:
         server.run(f"nomadd join {west[0].token('server')}")
     for server in [home, *west]:
