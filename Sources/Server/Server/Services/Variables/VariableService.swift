@@ -15,8 +15,12 @@ struct VariableService {
   static func list(_ query: StateQuery) -> Reading {
     let service = Self(query: query)
     let prefix = query.options.prefix
-    let all = query.state.variables(in: query.namespace, narrowedTo: prefix)
     let index = query.state.index(ofCatalog: .variables)
+    // A stranger may ask, and must not cost a pass over the table.
+    guard query.caller.rights.allowsSearchingVariables(in: "*") else {
+      return Reading(.catalog(.variables), index: index) { EncodedFields("Data", Untyped()) }
+    }
+    let all = query.state.variables(in: query.namespace, narrowedTo: prefix)
     return .list(.catalog(.variables), index: index, isLong: all.count > LongList.length) {
       try Listing.variables(seenAs: { service.withoutLock($0) }).rows(
         "Data", pageOf: all, query.options,
@@ -82,6 +86,20 @@ struct VariableService {
     }
     core.propose(try Self.entry(operation, of: variable, keepingItems: keepsItems, core), finish, caller, &effects)
     core.noteChange(to: [.namespaceUse(key.namespace), .rootKeyUse(variable.keyID)])
+  }
+
+  /// Writes a variable on the leader's own account. Throws without an active root key.
+  static func setOwn(_ key: ScopedName, to items: NameMap<String>, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
+    let root = try RootKey(core.replica.state.activeRootKey)
+    var variable = VariableRecord(key)
+    variable.keyID = root.id
+    variable.data = try root.encrypt(encode(items))
+    variable.createTime = core.now.wall
+    variable.modifyTime = core.now.wall
+    core.proposeOwn(try entry(.set, of: variable, core), &effects)
+    core.noteChange(to: [.rootKeyUse(root.id)])
   }
 
   private static func encode(_ items: NameMap<String>) throws(RequestError) -> [UInt8] {
