@@ -88,20 +88,25 @@ private struct ConsulPlayer {
 
   var isHealthy: Bool? { player.machine.allocation.health?.isHealthy }
 
+  /// Passes on what the allocation wants and what Consul says, in no time.
+  mutating func exchange(calls: Int = 100) {
+    let now = player.now.instant
+    let services = player.machine.services
+    machine.announce(
+      ConsulAnnouncement(services: services.forConsul(isAwaited: true), paused: services.pausedIDs), at: now)
+    for _ in 0..<calls {
+      guard let call = machine.nextCall(at: now) else { break }
+      machine.handle(consul.answer(call), at: now)
+    }
+    for event in machine.takeEvents() {
+      if case .statuses(_, let statuses) = event { player.report("", .judged(statuses)) }
+      if case .attributes(let attributes) = event { version = attributes[0].value }
+    }
+  }
+
   mutating func run(seconds: Int) {
     for _ in 0..<seconds {
-      let now = player.now.instant
-      let services = player.machine.services
-      machine.announce(
-        ConsulAnnouncement(services: services.forConsul(isAwaited: true), paused: services.pausedIDs), at: now)
-      for _ in 0..<100 {
-        guard let call = machine.nextCall(at: now) else { break }
-        machine.handle(consul.answer(call), at: now)
-      }
-      for event in machine.takeEvents() {
-        if case .statuses(_, let statuses) = event { player.report("", .judged(statuses)) }
-        if case .attributes(let attributes) = event { version = attributes[0].value }
-      }
+      exchange()
       player.wait(.seconds(1))
     }
   }
@@ -239,6 +244,25 @@ private struct ConsulPlayer {
     #expect(world.consul.writes.dropFirst() == ["service register", "service deregister"])
     #expect(world.consul.checks.members.map { $0.value["Status"] } == [.string(status)])
     #expect(world.player.machine.services.problem != nil)
+  }
+
+  @Test(arguments: [1, 100])
+  func `a service that moves takes what others have set during or after the last round`(calls: Int) throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.exchange(calls: calls)
+    let prefix = ConsulStatus.Exclusion.maintenancePrefix
+    let former = try #require(world.consul.services.members.first?.name)
+    var listed = try #require(world.consul.services[former]?.object)
+    listed["Tags"] = ["primary"]
+    world.consul.services[former] = .object(listed)
+    world.consul.checks[prefix + former] = ["ServiceID": .string(former), "Status": "critical"]
+    try world.player.update(ConsulPlayer.allocation(port: "81"))
+    world.exchange()
+    #expect(world.consul.writes.dropFirst() == ["service register", "service deregister"])
+    let moved = try #require(world.consul.services.members.first)
+    #expect(moved.value["Tags"] == ["primary"])
+    #expect(world.consul.checks[prefix + moved.name]?["Status"] == "critical")
   }
 
   @Test func `a service whose task has ended hands nothing to another task's service of its name`() throws {

@@ -7,9 +7,11 @@ from harness.consul import Consul
 
 from .site import ENVIRONMENT, Site, check, page, play, template
 
+OVERRIDABLE = 'tags = ["replica"]\nenable_tag_override = true'
+
 
 def of_task(name, lines):
-    return f'service {{\nname = "{name}"\nport = "http"\n{lines}\n}}'
+    return f'service {{\nname = "{name}"\nport = "http"\n{lines}\n}}\n'
 
 
 def begin(site, name, service, count=1):
@@ -48,19 +50,50 @@ def a_move_that_consul_refuses_leaves_the_service_until_its_job_stops(site):
     eventually(lambda: expect(site.consul.instances("stuck"), []))
 
 
-def maintenance_and_overridden_tags_move_with_a_service(site):
-    lines = 'tags = ["replica"]\nenable_tag_override = true'
-    begin(site, "serviced", lines)
-    service = site.consul.instances("serviced")[0]["Service"]
-    site.consul.ask(f"agent/service/maintenance/{service['ID']}?enable=true&reason=new%20disk", "")
-    site.consul.ask("agent/service/register", {"Name": "serviced", "Tags": ["primary"]} | {
+def override_tags(site, service):
+    site.consul.ask("agent/service/register", {"Name": service["Service"], "Tags": ["primary"]} | {
         key: service[key] for key in ("ID", "Address", "Port", "Meta", "Weights", "EnableTagOverride")})
-    site.run("serviced", None, of_task("serviced", lines))
+
+
+def maintenance_and_overridden_tags_move_with_a_service(site):
+    def run(is_moved):
+        # The other service has the same name, and an ID that comes first.
+        both = of_task("serviced", OVERRIDABLE) + of_task("serviced", OVERRIDABLE).replace('"http"', '"1"')
+        site.run("serviced", None, **{"task" if is_moved else "group": both})
+
+    def view():
+        return sorted((each["Service"]["ID"].partition("-t-serviced-")[2], each["Service"]["Tags"],
+                       [one["Notes"] for one in each["Checks"] if one["ServiceID"]])
+                      for each in site.consul.instances("serviced"))
+
+    def serving():
+        return [each["Service"] for each in site.consul.healthy("serviced") if each["Service"]["Port"] != 1]
+
+    def has_moved():
+        served.extend(serving())
+        expect(view(), [("1", ["replica"], []), ("http", ["primary"], ["new disk"])])
+
+    run(is_moved=False)
     site.await_deployment("serviced")
-    [found] = wait("the move", lambda: (listed := site.consul.instances("serviced"))
-                   and all(each["Service"]["ID"] != service["ID"] for each in listed) and listed)
-    expect((found["Service"]["Tags"], [each["Notes"] for each in found["Checks"] if each["ServiceID"]]),
-           (["primary"], ["new disk"]))
+    [service] = wait("the service", serving)
+    override_tags(site, service)
+    site.consul.ask(f"agent/service/maintenance/{service['ID']}?enable=true&reason=new%20disk", "")
+    wait("the maintenance", lambda: not serving())
+    served = []
+    run(is_moved=True)
+    eventually(has_moved, pause=0.01)
+    expect(served, [])
+    site.await_deployment("serviced")
+    site.consul.ask(f"agent/service/maintenance/{service['ID'].replace('-group-g-', '-t-')}?enable=false", "")
+    wait("the end of the maintenance", serving)
+
+
+def tags_that_were_just_overridden_survive_an_update(site):
+    begin(site, "promoted", OVERRIDABLE)
+    override_tags(site, site.consul.instances("promoted")[0]["Service"])
+    site.run("promoted", OVERRIDABLE + '\nmeta { release = "2" }')
+    eventually(lambda: expect([(each["Service"]["Meta"]["release"], each["Service"]["Tags"])
+                               for each in site.consul.instances("promoted")], [("2", ["primary"])]))
 
 
 def a_tagged_address_goes_when_the_job_drops_it(site):
@@ -115,7 +148,7 @@ def a_consul_without_a_leader_empties_no_list_of_datacenters(site):
 
 def an_update_in_place_succeeds_without_the_output_of_checks(site):
     begin(site, "quiet", check())
-    site.run("quiet", check(interval="2s"), deadline="30s")
+    site.run("quiet", check(interval="2s"))
     expect(fewest_healthy(site, "quiet", "successful"), 1)
 
 
@@ -131,7 +164,7 @@ def run(wanted):
     return sum(play(cases, site) for cases in [
         [a_service_that_moves_to_its_task_keeps_its_instances, a_tagged_address_goes_when_the_job_drops_it,
          a_move_that_consul_refuses_leaves_the_service_until_its_job_stops,
-         maintenance_and_overridden_tags_move_with_a_service],
+         maintenance_and_overridden_tags_move_with_a_service, tags_that_were_just_overridden_survive_an_update],
         [a_restart_of_the_agent_proves_no_changed_check], [new_tags_arrive_after_both_sides_have_restarted]])
 
 

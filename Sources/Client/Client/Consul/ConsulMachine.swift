@@ -48,7 +48,6 @@ public struct ConsulMachine: Sendable {
     case registering(ConsulService)
     case addingCheck(ConsulService, id: String)
     case updatingCheck(id: String)
-    case enablingMaintenance(id: String)
     case removingService(id: String)
     case removingCheck(id: String)
   }
@@ -76,8 +75,9 @@ public struct ConsulMachine: Sendable {
   /// The results of script checks that were sent, and when they must be sent again.
   private var sentResults: [String: (result: JSONValue, expiresAt: Instant)] = [:]
   private var results = ConsulCheckResults()
-  /// The reasons for the maintenance that services take over from their predecessors, until Consul has been told.
-  private var inheritedMaintenance = NameMap<String>()
+  /// An update has come since the last round began. It takes over tags, maintenance and the states of checks from the
+  /// lists, which may be seconds old, so they are read again first.
+  private var needsFreshLists = false
   private var step: Step?
   /// The next step of the round that is under way.
   private var listing: Step?
@@ -129,6 +129,7 @@ public struct ConsulMachine: Sendable {
   /// Replaces what the client wants.
   public mutating func announce(_ wanted: ConsulAnnouncement, at now: Instant) {
     announcement = wanted
+    let changed = wanted.services.filter { entries[$0.id]?.service.revision != $0.revision }
     entries = NameMap(
       wanted.services.map { service in
         var entry = entries[service.id] ?? Entry(service: service)
@@ -139,13 +140,17 @@ public struct ConsulMachine: Sendable {
         entry.service = service
         return (name: service.id, value: entry)
       })
+    if changed.contains(where: { services[$0.id] != nil || predecessor(of: $0) != nil }) { needsFreshLists = true }
     roundAt = min(roundAt, now + interval)
   }
 
   /// Nil if there is nothing to do before `deadline`.
   public mutating func nextCall(at now: Instant) -> Call? {
     guard step == nil else { return nil }
-    if listing == nil, now >= roundAt { listing = isAvailable ? .listingServices : .describing }
+    if listing == nil, now >= roundAt || needsFreshLists {
+      listing = isAvailable ? .listingServices : .describing
+      needsFreshLists = false
+    }
     guard let (next, call) = listing.map({ ($0, Self.call(listing: $0)) }) ?? nextChange(at: now) else {
       reportStatuses()
       return nil
@@ -190,9 +195,6 @@ public struct ConsulMachine: Sendable {
       services[id] = .none
       if case .failure(_, let words) = reply { events.append(.warning("cannot deregister \(id): \(words)")) }
     case (.removingCheck(let id), _): checks[id] = .none
-    case (.enablingMaintenance(let id), _):
-      inheritedMaintenance[id] = nil
-      if case .failure(_, let words) = reply { events.append(.warning("cannot keep \(id) in maintenance: \(words)")) }
     case (.updatingCheck(let id), .success):
       // The status that the first result has caused is unknown until the next round.
       if results.acceptScriptResult(id) { checks[id] = ["ServiceID": checks[id]?["ServiceID"] ?? .null] }
@@ -264,10 +266,6 @@ public struct ConsulMachine: Sendable {
   /// successor stays until Consul has that, and so also if Consul refuses it.
   private mutating func nextChange(at now: Instant) -> (Step, Call)? {
     guard isAvailable, let announcement else { return nil }
-    if let id = inheritedMaintenance.names.first, let reason = inheritedMaintenance[id] {
-      let path = "service/maintenance/\(id.percentEncoded())?enable=true&reason=\(reason.percentEncoded())"
-      return (.enablingMaintenance(id: id), Call(path: path, body: .null))
-    }
     for (id, listed) in services where entries[id] == nil {
       guard announcement.owns(listed),
         !announcement.undecided.contains(where: { id.hasPrefix(OfferedService.idPrefix(of: $0)) }),
@@ -301,8 +299,25 @@ public struct ConsulMachine: Sendable {
       && announcement?.paused.contains(id) == false
   }
 
+  /// An allocation may offer one name on several ports, and then each service follows the one that had its port.
   private func predecessor(of service: ConsulService) -> String? {
-    services[service.id] == nil ? services.names.first { isPredecessor($0, of: service) } : nil
+    guard services[service.id] == nil else { return nil }
+    let candidates = services.names.filter { isPredecessor($0, of: service) }
+    return candidates.first { services[$0]?["Port"]?.integer == service.definition["Port"]?.integer }
+      ?? candidates.first
+  }
+
+  /// The check that keeps a service in the maintenance of its predecessor; nil if there is none to keep.
+  ///
+  /// Consul's call for maintenance needs a registered service, which would get traffic until then. Consul 1.7.3 knows
+  /// maintenance by the ID of the check alone, so `consul maint` lists and ends this one too. Nobody renews its TTL.
+  private func inheritedMaintenance(of service: ConsulService) -> JSONValue? {
+    let prefix = ConsulStatus.Exclusion.maintenancePrefix
+    guard let former = predecessor(of: service), let check = checks[prefix + former] else { return .none }
+    return [
+      "CheckID": .string(prefix + service.id), "Name": .string(check["Name"]?.string ?? ""),
+      "Notes": .string(check["Notes"]?.string ?? ""), "Status": "critical", "TTL": "87600h",
+    ]
   }
 
   /// Consul 1.7.3 keeps the states of a service's checks when the service is registered again, and also the checks that
@@ -319,7 +334,9 @@ public struct ConsulMachine: Sendable {
       {
         body["Tags"] = former["Tags"]
       }
-      body["Checks"] = .array(service.checks.names.map { .object(definition(ofCheck: $0, of: service, as: "CheckID")) })
+      var all = service.checks.names.map { JSONValue.object(definition(ofCheck: $0, of: service, as: "CheckID")) }
+      if let maintenance = inheritedMaintenance(of: service) { all.append(maintenance) }
+      body["Checks"] = .array(all)
       return (.registering(service), Call(path: "service/register", body: .object(body)))
     }
     guard listed != nil, let id = service.checks.names.first(where: { checks[$0] == nil }) else { return nil }
@@ -364,9 +381,6 @@ public struct ConsulMachine: Sendable {
       let status = definition(ofCheck: id, of: service, as: "ID")["Status"]?.string ?? "critical"
       let isResult = status != "critical" && checks[ConsulService.formerID(ofCheck: id)] != nil
       results.begin(id, status: status, isResult: isResult, at: now)
-    }
-    if let former = predecessor(of: service), let check = checks[ConsulStatus.Exclusion.maintenancePrefix + former] {
-      inheritedMaintenance[service.id] = check["Notes"]?.string ?? ""
     }
     if isWhole { services[service.id] = .object(service.definition) }
     // Their states are unknown until the next round.
