@@ -105,7 +105,7 @@ def a_tagged_address_goes_when_the_job_drops_it(site):
     for lines, wan in (('tagged_addresses { wan_ipv4 = "192.0.2.2" }', "192.0.2.2"), ("", "127.0.0.1")):
         site.run("readdressed", lines)
         site.await_deployment("readdressed")
-        eventually(lambda: expect(addresses(), {"lan_ipv4": "127.0.0.1", "wan_ipv4": wan}), 30)
+        eventually(lambda: expect(addresses(), {"lan_ipv4": "127.0.0.1", "wan_ipv4": wan}))
 
 
 def a_restart_of_the_agent_proves_no_changed_check(site):
@@ -129,7 +129,7 @@ def new_tags_arrive_after_both_sides_have_restarted(site):
     site.consul.kill()
     site.consul.start()
     site.agent.start(ENVIRONMENT)
-    eventually(lambda: expect(site.consul.instances("retagged")[0]["Service"]["Tags"], ["new"]), 30)
+    eventually(lambda: expect(site.consul.instances("retagged")[0]["Service"]["Tags"], ["new"]))
 
 
 def a_consul_without_a_leader_empties_no_list_of_datacenters(site):
@@ -156,7 +156,7 @@ def check_restart_works_without_the_output_of_checks(site):
     page("mute").touch()
     begin(site, "mute", check("/mute", more="check_restart {\nlimit = 2\n}"))
     page("mute").unlink()
-    wait("a restart", lambda: site.restarts("mute"), 30)
+    wait("a restart", lambda: site.restarts("mute"))
 
 
 def run(wanted):

@@ -17,7 +17,9 @@ PLAIN = {"CONSUL_HTTP_ADDR": "127.0.0.1:8510"}
 def start_client(site, number, block="", **variables):
     """Starts a client and a job of the same name that only it may run, and returns that name."""
     name = f"client-{number}"
-    settings = f"consul {{\n{block}\n}}\n" + CLIENT % f'servers = ["{site.agent.address}:4647"]'
+    # The tasks of all clients listen on one host.
+    ports = f"min_dynamic_port = 2{number}00\nmax_dynamic_port = 2{number}99"
+    settings = f"consul {{\n{block}\n}}\n" + CLIENT % f'servers = ["{site.agent.address}:4647"]\n{ports}'
     address = f"127.0.0.{number}"
     settings += f'advertise {{ http = "{address}"  rpc = "{address}"  serf = "{address}" }}'
     site.clients[name] = Agent(site.agent.program, name, address, settings).start(ENVIRONMENT | variables)
@@ -114,7 +116,7 @@ def a_token_that_may_only_read_fails_the_deployment(site):
     name = start_client(site, 17, f'token = "{token}"', **PLAIN)
     run_on(site, name, deadline="10s")
     site.await_deployment(name, "failed")
-    expect_in(site.events(name), "Consul has refused", "Permission denied")
+    site.await_events(name, "Consul has refused", "Permission denied")
 
 
 def run(wanted):

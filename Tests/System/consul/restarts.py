@@ -40,6 +40,8 @@ def what_others_have_set_survives_a_restart_of_the_agent(site):
     service = found["Service"]
     site.consul.ask(f"agent/service/maintenance/{service['ID']}?enable=true", "")
     site.consul.ask("agent/check/register", {"Name": "foreign", "ServiceID": service["ID"], "TTL": "1h"})
+    # Consul's agent sends its own tags to the catalogue with each new check.
+    eventually(lambda: expect(len(view()[1]), 3))
     site.consul.ask("catalog/register", {
         "Node": "one", "Address": "127.0.0.1", "SkipNodeUpdate": True, "Service": service | {"Tags": ["primary"]}})
     restart_and_settle(site)
@@ -51,7 +53,7 @@ def the_absence_of_consul_empties_no_template(site):
     site.agent.kill()
     site.agent.start(ENVIRONMENT)
     try:
-        eventually(lambda: expect_in(site.events("reader"), "Missing: "), 40)
+        eventually(lambda: expect_in(site.events("reader"), "Missing: "))
         eventually(lambda: expect([each["Kind"] for each in site.verdicts("kept")], ["service-unhealthy"]))
         site.ask("job/ended", method="DELETE")
         eventually(lambda: expect(site.allocations("ended")[0]["ClientStatus"], "complete"))
@@ -64,7 +66,7 @@ def the_absence_of_consul_empties_no_template(site):
 
 def services_return_to_a_consul_that_has_lost_its_data(site):
     site.consul.kill()
-    eventually(lambda: expect(site.attributes()["consul.version"], "0.0.0+unavailable"), 30)
+    eventually(lambda: expect(site.attributes()["consul.version"], "0.0.0+unavailable"))
     site.run("later")
     shutil.rmtree(site.consul.data)
     site.consul.start()

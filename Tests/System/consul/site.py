@@ -135,6 +135,9 @@ class Site:
     def events(self, name):
         return "\n".join(event["DisplayMessage"] for state in self.states(name) for event in state["Events"])
 
+    def await_events(self, name, *texts):
+        eventually(lambda: expect_in(self.events(name), *texts))
+
     def restarts(self, name):
         return sum(state["Restarts"] for state in self.states(name))
 

@@ -40,7 +40,7 @@ def a_version_that_consul_refuses_fails_and_replaces_no_other(site):
     # Consul keeps the keys that begin with "consul-" for itself.
     site.run("refused", 'meta { consul-version = "2" }', 'env { VERSION = "2" }', count=2)
     site.await_deployment("refused", "failed")
-    expect_in(site.events("refused"), 'Consul has refused the service "refused"', "consul-version", "reserved")
+    site.await_events("refused", 'Consul has refused the service "refused"', "consul-version", "reserved")
     expect([each["JobVersion"] for each in site.allocations("refused") if each["DesiredStatus"] == "run"], [0, 1])
     eventually(lambda: expect(len(site.consul.healthy("refused")), 1))
     eventually(lambda: expect_in(" ".join(each["Cause"] for each in site.verdicts("refused")), "Consul has refused"))
@@ -87,7 +87,7 @@ def a_deployment_waits_while_consul_counts_successes(site):
 def a_key_that_this_consul_lacks_is_refused_by_name(site):
     site.run("newer", check(more="failures_before_warning = 2"))
     site.await_deployment("newer", "failed")
-    expect_in(site.events("newer"), "FailuresBeforeWarning")
+    site.await_events("newer", "FailuresBeforeWarning")
 
 
 def a_partition_that_this_consul_lacks_keeps_a_job_from_the_node(site):
@@ -116,11 +116,11 @@ def the_overview_says_what_consul_says(site):
     page("watched").touch()
     site.run("watched", check("/watched"))
     site.await_deployment("watched")
-    expect(site.verdicts("watched"), [])
+    eventually(lambda: expect(site.verdicts("watched"), []))
     page("watched").unlink()
-    verdict = wait("a verdict", lambda: site.verdicts("watched"))[0]
-    expect((verdict["Kind"], verdict["Severity"]), ("service-unhealthy", "error"))
-    expect_in(verdict["Cause"] + site.events("watched"), 'the check "up" of the service "watched" critical')
+    eventually(lambda: expect([(each["Kind"], each["Severity"]) for each in site.verdicts("watched")],
+                              [("service-unhealthy", "error")]))
+    site.await_events("watched", 'the check "up" of the service "watched" critical')
     results = site.ask(f"client/allocation/{site.allocations('watched')[0]['ID']}/checks").values()
     expect([(each["Status"], "404" in each["Output"]) for each in results], [("failure", True)])
     page("watched").touch()

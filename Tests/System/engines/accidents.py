@@ -14,8 +14,8 @@ def a_container_that_somebody_restarts_has_not_succeeded(site):
         job = site.start(f"trap 'exit 9' TERM; {HOLD}").reach().await_start()
         # The agent may remove the container before the engine has answered.
         site.engine.request(f"/containers/{job.container}/restart?t=0", method="POST")
-        eventually(lambda: expect(job.allocation()["ClientStatus"], "failed"), 45)
-        eventually(lambda: expect(containers_of(site, job), []), 45)
+        eventually(lambda: expect(job.allocation()["ClientStatus"], "failed"))
+        eventually(lambda: expect(containers_of(site, job), []))
 
 
 def a_restart_that_no_wait_has_seen_is_noticed(site):
@@ -28,8 +28,8 @@ def a_restart_that_no_wait_has_seen_is_noticed(site):
         site.engine.ask(f"/containers/{job.container}/restart?t=0", method="POST")
     finally:
         job.agent.process.send_signal(signal.SIGCONT)
-    eventually(lambda: expect_in(job.events(), "the container was restarted through its engine"), 45)
-    eventually(lambda: expect(containers_of(site, job.end("failed")), []), 45)
+    eventually(lambda: expect_in(job.events(), "the container was restarted through its engine"))
+    eventually(lambda: expect(containers_of(site, job.end("failed")), []))
     site.await_driver(job.agent)
 
 
@@ -62,7 +62,7 @@ def work_that_ends_while_the_engine_is_away_runs_once(site):
         for job in jobs:
             job.signal("go")
         for job in jobs:
-            eventually(lambda: expect_in(job.events(), "Waiting for the engine to tell the exit code"), 45)
+            eventually(lambda: expect_in(job.events(), "Waiting for the engine to tell the exit code"))
     finally:
         site.engine.start()
     expect((jobs[0].end().directory / "alloc/data/runs").read_text(), "ran\n")

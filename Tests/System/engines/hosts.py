@@ -59,7 +59,7 @@ def an_abandoned_exec_is_killed_with_its_children(site):
         for has_terminal in (False, True):
             with hanging_exec(job, 7783, has_terminal):
                 pass
-            eventually(lambda: expect(traces(7783), []), 45)
+            eventually(lambda: expect(traces(7783), []))
         job.finish()
 
 
@@ -68,7 +68,7 @@ def an_exec_in_a_container_ends_with_its_agent(site):
     with hanging_exec(job, 7784, False):
         job.agent.kill()
     try:
-        eventually(lambda: expect(traces(7784), []), 45)
+        eventually(lambda: expect(traces(7784), []))
     finally:
         job.agent.start()
         site.await_driver(job.agent)
@@ -86,7 +86,7 @@ def a_change_script_that_hangs_is_killed_with_its_children(site):
         job = site.start(HOLD, task={"Templates": [template]}, **config).reach().await_start()
         agent.ask("var/hanging", {"Items": {"word": "second"}}, "PUT")
         wait("the script's child", lambda: hangers(7785))
-        eventually(lambda: expect(traces(7785), []), 45)
+        eventually(lambda: expect(traces(7785), []))
         job.finish()
 
 

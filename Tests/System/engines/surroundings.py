@@ -135,7 +135,7 @@ def an_http_check_names_its_sender_and_encodes_its_path(site):
         return {tuple(re.findall(r"(?i)user-agent: (\w+)", line)) for line in lines if f"GET {target} " in line}
 
     eventually(lambda: expect([senders("/caf%C3%A9%20au%2Flait/100%25?a=b%7Cc&d[]=1"), senders("/own")],
-                              [{("nomadd",)}, {("mine",)}]), 45)
+                              [{("nomadd",)}, {("mine",)}]))
     job.finish()
 
 
