@@ -265,6 +265,29 @@ private struct ConsulPlayer {
     #expect(world.consul.checks[prefix + moved.name]?["Status"] == "critical")
   }
 
+  @Test(arguments: [0, 1, 100])
+  func `a restart waits for a result of the new run, however slow Consul is`(calls: Int) throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.probe("passing")
+    world.run(seconds: 4)
+    world.exchange()
+    let now = world.player.now
+    let probation = RestartProbation(of: world.player.machine.services, stopping: .zero, at: now.instant)
+    var directives: [TaskDirective] = []
+    _ = world.player.machine.restart("main", reason: "", at: now, into: &directives)
+    world.player.exit("main", 0)
+    world.exchange(calls: calls)
+    world.player.wait(.milliseconds(900))
+    world.player.report("main", .started)
+    world.run(seconds: 5)
+    #expect(world.consul.writes.dropFirst() == ["service deregister", "service register"])
+    #expect(probation.awaitedChecks(in: world.player.machine.services).count == 1)
+    world.consul.probe("passing")
+    world.run(seconds: 2)
+    #expect(probation.awaitedChecks(in: world.player.machine.services).isEmpty)
+  }
+
   @Test func `a service whose task has ended hands nothing to another task's service of its name`() throws {
     let check: Tree = ["Name": "up", "Type": "tcp", "Interval": .seconds(10)]
     let service: Tree = ["Name": "web", "Provider": "consul", "PortLabel": "80", "Checks": [check]]

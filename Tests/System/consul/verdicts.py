@@ -34,6 +34,15 @@ def a_rolling_update_always_leaves_a_healthy_instance(site):
     expect_in([[2, 1, 2, 1, 2], [2, 1, 2], [2]], healthy_counts(site, "rolling", "10s"))
 
 
+def a_requested_restart_ends_when_consul_passes_the_new_run(site):
+    site.run("restarted", check(more="success_before_passing = 4"))
+    site.await_deployment("restarted")
+    for _ in range(2):
+        site.ask(f"client/allocation/{site.allocations('restarted')[0]['ID']}/restart", {}, timeout=150)
+        expect([each["Status"] for each in site.consul.local_checks("restarted")], ["passing"])
+    eventually(lambda: expect(site.restarts("restarted"), 2))
+
+
 def a_version_that_consul_refuses_fails_and_replaces_no_other(site):
     site.run("refused", count=2)
     site.await_deployment("refused")
@@ -241,7 +250,7 @@ def run(wanted):
         templates_have_the_aggregated_status_and_reachable_datacenters], site) + play([
             a_changed_or_added_check_takes_no_instance_out, a_name_is_split_from_its_port_and_a_missing_weight_is_one,
             a_partition_that_this_consul_lacks_keeps_a_job_from_the_node,
-            the_overview_says_what_others_have_set_in_consul,
+            the_overview_says_what_others_have_set_in_consul, a_requested_restart_ends_when_consul_passes_the_new_run,
             a_value_that_is_no_text_disturbs_only_the_templates_that_print_it], site)
 
 

@@ -111,7 +111,8 @@ extension AllocationMachine {
       for (id, check) in checks { verdicts[ConsulService.formerID(ofCheck: id)] = check }
     }
     for (index, run) in services.checks.enumerated() where run.isJudgedByConsul {
-      services.checks[index].take(verdicts[ConsulService.checkPrefix + run.check.id], at: now)
+      let isCurrent = run.number <= services.consul.statuses[run.check.serviceID]?.lastRunNumber ?? 0
+      services.checks[index].take(isCurrent ? verdicts[ConsulService.checkPrefix + run.check.id] : nil, at: now)
     }
     reportTrouble(at: now)
   }

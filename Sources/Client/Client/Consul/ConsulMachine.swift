@@ -78,6 +78,9 @@ public struct ConsulMachine: Sendable {
   /// An update has come since the last round began. It takes over tags, maintenance and the states of checks from the
   /// lists, which may be seconds old, so they are read again first.
   private var needsFreshLists = false
+  /// The IDs of listed services that the client has withdrawn. One that is back before Consul has heard of that is
+  /// still removed first, because the states of its checks are those of the task's former run.
+  private var withdrawn: Set<String> = []
   private var step: Step?
   /// The next step of the round that is under way.
   private var listing: Step?
@@ -129,6 +132,7 @@ public struct ConsulMachine: Sendable {
   /// Replaces what the client wants.
   public mutating func announce(_ wanted: ConsulAnnouncement, at now: Instant) {
     announcement = wanted
+    let formerIDs = entries.names
     let changed = wanted.services.filter { entries[$0.id]?.service.revision != $0.revision }
     entries = NameMap(
       wanted.services.map { service in
@@ -140,6 +144,9 @@ public struct ConsulMachine: Sendable {
         entry.service = service
         return (name: service.id, value: entry)
       })
+    if isAvailable { withdrawn.formUnion(formerIDs.filter { entries[$0] == nil && services[$0] != nil }) }
+    // A service that waits for its successor has not stopped, and goes on as it is if the job is reverted.
+    withdrawn = withdrawn.filter { id in !changed.contains { isPredecessor(id, of: $0) } }
     if changed.contains(where: { services[$0.id] != nil || predecessor(of: $0) != nil }) { needsFreshLists = true }
     roundAt = min(roundAt, now + interval)
   }
@@ -193,6 +200,8 @@ public struct ConsulMachine: Sendable {
     // After a failure, the next round shows what is left to do.
     case (.removingService(let id), _):
       services[id] = .none
+      withdrawn.remove(id)
+      for (check, listed) in checks where listed["ServiceID"]?.string == id { checks[check] = .none }
       if case .failure(_, let words) = reply { events.append(.warning("cannot deregister \(id): \(words)")) }
     case (.removingCheck(let id), _): checks[id] = .none
     case (.updatingCheck(let id), .success):
@@ -222,6 +231,7 @@ public struct ConsulMachine: Sendable {
     problem = nil
     listing = nil
     roundAt = now + interval
+    withdrawn = withdrawn.filter { services[$0] != nil }
     sentResults = sentResults.filter { checks[$0.key] != nil && $0.value.expiresAt > now }
     results.update(from: checks, of: entries.values.map(\.service), at: now)
     for entry in entries.values where entry.isRevised && isRegistered(entry) {
@@ -239,6 +249,7 @@ public struct ConsulMachine: Sendable {
     isAvailable = false
     results.forget()
     sentResults = [:]
+    withdrawn = []
     failures += 1
     problem = reason
     listing = nil
@@ -266,7 +277,7 @@ public struct ConsulMachine: Sendable {
   /// successor stays until Consul has that, and so also if Consul refuses it.
   private mutating func nextChange(at now: Instant) -> (Step, Call)? {
     guard isAvailable, let announcement else { return nil }
-    for (id, listed) in services where entries[id] == nil {
+    for (id, listed) in services where entries[id] == nil || withdrawn.contains(id) {
       guard announcement.owns(listed),
         !announcement.undecided.contains(where: { id.hasPrefix(OfferedService.idPrefix(of: $0)) }),
         !entries.values.contains(where: { isPredecessor(id, of: $0.service) })
@@ -408,7 +419,7 @@ public struct ConsulMachine: Sendable {
 
   private func state(of entry: Entry) -> ConsulStatus.State? {
     if let problem { return .unavailable(problem) }
-    guard isRegistered(entry) else { return entry.refusal }
+    guard isRegistered(entry), !withdrawn.contains(entry.service.id) else { return entry.refusal }
     var states: [String: ConsulCheck] = [:]
     for id in entry.service.checks.names {
       let initialStatus = entry.service.checks[id]?["Status"]?.string
@@ -434,7 +445,7 @@ public struct ConsulMachine: Sendable {
     for entry in entries.values {
       guard let state = state(of: entry) else { continue }
       let service = entry.service
-      var status = ConsulStatus(revision: service.revision, state: state)
+      var status = ConsulStatus(revision: service.revision, lastRunNumber: service.lastRunNumber, state: state)
       if status.isRegistered { status.exclusion = exclusions[service.id] ?? exclusions[""] }
       current[service.allocation, default: [:]][service.id] = status
     }

@@ -21,6 +21,8 @@ struct ConsulService: Hashable, Sendable {
   private(set) var results: NameMap<JSONValue> = [:]
   /// A deployment, a restart or `check_restart` depends on Consul's verdict, so it must not be late.
   var isWatched = false
+  /// The highest `CheckRun.number` of its allocation so far.
+  var lastRunNumber = 0
 
   /// The `Meta` key that distinguishes this client's services from others on the same Consul agent.
   static let ownerKey = "nomadd-node"

@@ -51,6 +51,8 @@ public struct ConsulStatus: Hashable, Sendable {
 
   /// The `ConsulService.revision` that this is about. It says nothing about another version of the service.
   let revision: Int
+  /// The `ConsulService.lastRunNumber` that this is about. It says nothing about a later run of a check.
+  let lastRunNumber: Int
   let state: State
   /// Why Consul sends the instance no traffic, whatever its own checks say; nil if nothing else keeps it out.
   var exclusion: Exclusion?

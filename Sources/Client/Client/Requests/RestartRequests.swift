@@ -97,7 +97,7 @@ struct RestartRequests: Sendable {
         }
         let isBack =
           runs.allSatisfy { machine.tasks[$0.index].phase == .running } && !machine.services.isStale
-          && !registering.contains(machine.id)
+          && !registering.contains(machine.id) && !machine.services.awaitsConsul
         guard let limit = restart.answerBy, isBack || core.now >= limit else {
           pending.append(restart)
           continue

@@ -54,7 +54,8 @@ struct AllocationServices: Sendable {
     for run in checks where run.check.request.kind == .script { outcomes[run.check.id] = run.outcome }
     return offered.compactMap { service in
       var result = service.consul
-      result?.isWatched = isAwaited || service.checks.contains { $0.restartLimit > 0 }
+      result?.isWatched = isAwaited || service.checks.contains { $0.restartLimit > 0 || isAwaitedAfterRestart($0.id) }
+      result?.lastRunNumber = nextNumber
       for check in outcomes.isEmpty ? [] : service.checks {
         if let outcome = outcomes[check.id] { result?.note(outcome, of: check) }
       }

@@ -11,23 +11,26 @@ struct RestartProbation: Sendable {
 
   /// How long the checks may take after the tasks have exited, unless the `grace` of a `check_restart` is longer.
   static let patience = Interval.minutes(2)
+  /// The most that is added to `patience` for the first results of Consul's checks.
+  private static let probingMax = Interval.minutes(10)
 
   /// Takes over from a probation that is under way. `stopping` is how long the tasks may take to exit.
   init(of services: AllocationServices, stopping: Interval, at now: Instant) {
     let earlier = services.restartProbation
-    let passing = services.checks.filter { run in
-      run.check.countsForHealth && !run.isJudgedByConsul && run.hasPassed && run.problem == nil
-    }
+    let passing = services.checks.filter { $0.check.countsForHealth && $0.hasPassed && $0.problem == nil }
     checks = Set(passing.map(\.check.id)).union(earlier?.awaitedChecks(in: services).map(\.id) ?? [])
     lastRunNumber = earlier?.lastRunNumber ?? services.nextNumber
-    endsAt = now + stopping + max(services.checks.map(\.check.grace).max() ?? .zero, Self.patience)
+    // The client can hurry its own checks, but not those of Consul.
+    let delays = services.offered.compactMap(\.consul).flatMap(\.resultDelays.values)
+    let probing = services.consul.isUsed ? min(delays.max() ?? .zero, Self.probingMax) : .zero
+    endsAt = now + stopping + probing + max(services.checks.map(\.check.grace).max() ?? .zero, Self.patience)
   }
 
   /// Whether this check has yet to pass for the first time since the restart.
   func awaits(_ id: String, in services: AllocationServices) -> Bool {
     guard checks.contains(id) else { return false }
     guard let run = services.checks.first(where: { $0.check.id == id }) else { return true }
-    return run.number > lastRunNumber && !run.hasPassed && !run.isJudgedByConsul
+    return run.number > lastRunNumber && !run.hasPassed
   }
 
   func awaitedChecks(in services: AllocationServices) -> [ServiceCheck] {
