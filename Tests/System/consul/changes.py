@@ -96,6 +96,16 @@ def tags_that_were_just_overridden_survive_an_update(site):
                                for each in site.consul.instances("promoted")], [("2", ["primary"])]))
 
 
+def services_go_whatever_their_group_is_called(site):
+    site.run("slashed", count=0)
+    job = site.ask("job/slashed")
+    job["TaskGroups"] = [job["TaskGroups"][0] | {"Name": name, "Count": 1} for name in ("a//b", "a/./b", "a/b ?%")]
+    site.ask("jobs", {"Job": job})
+    eventually(lambda: expect(len(site.consul.instances("slashed")), 3))
+    site.ask("job/slashed", method="DELETE")
+    eventually(lambda: expect([each["Service"]["ID"] for each in site.consul.instances("slashed")], []))
+
+
 def a_tagged_address_goes_when_the_job_drops_it(site):
     def addresses():
         found = site.consul.instances("readdressed")[0]["Service"]["TaggedAddresses"]
@@ -163,7 +173,7 @@ def run(wanted):
     site = Site([wanted.nomadd], Consul(wanted.consul)).await_consul()
     return sum(play(cases, site) for cases in [
         [a_service_that_moves_to_its_task_keeps_its_instances, a_tagged_address_goes_when_the_job_drops_it,
-         a_move_that_consul_refuses_leaves_the_service_until_its_job_stops,
+         a_move_that_consul_refuses_leaves_the_service_until_its_job_stops, services_go_whatever_their_group_is_called,
          maintenance_and_overridden_tags_move_with_a_service, tags_that_were_just_overridden_survive_an_update],
         [a_restart_of_the_agent_proves_no_changed_check], [new_tags_arrive_after_both_sides_have_restarted]])
 

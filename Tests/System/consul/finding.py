@@ -1,9 +1,10 @@
 """Clients that are told of one Consul in different ways. It has ACLs, a socket, and TLS with client certificates."""
 import base64
+import contextlib
 import pathlib
 import socket
 
-from harness import Agent, eventually, expect, expect_in, sandbox, wait
+from harness import Agent, Failure, eventually, expect, expect_in, sandbox, wait
 from harness.consul import Consul
 from harness.issuer import openssl
 from harness.proxy import Proxy
@@ -99,6 +100,16 @@ def a_client_whose_consul_is_silent_takes_no_services_from_the_start(site):
         expect_no_services(site, name, "deadline exceeded")
 
 
+def a_client_waits_for_consul_as_long_as_it_is_told(site):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        silent.settimeout(90)
+        start_client(site, 21, f'address = "127.0.0.1:{silent.getsockname()[1]}"\ntimeout = "1h"')
+        with silent.accept()[0] as call, contextlib.suppress(TimeoutError):
+            # By default the client hangs up after five seconds.
+            call.settimeout(7)
+            raise Failure(f"the client has given up on {call.makefile().read()!r}")
+
+
 def a_client_that_does_not_trust_its_consul_takes_no_services(site):
     name = start_client(site, 15, f"""address = "https://localhost:8501"
         cert_file = "{site.certificate}"
@@ -135,5 +146,5 @@ def run(wanted):
         by_a_host_name, by_a_socket_and_a_token_file, with_tls_from_the_configuration, with_tls_from_the_environment,
         a_client_that_does_not_trust_its_consul_takes_no_services, a_client_with_an_unknown_token_takes_no_services,
         a_token_that_may_only_read_fails_the_deployment, through_a_proxy,
-        through_the_tunnel_of_a_proxy_with_a_password,
+        through_the_tunnel_of_a_proxy_with_a_password, a_client_waits_for_consul_as_long_as_it_is_told,
         a_client_whose_consul_is_silent_takes_no_services_from_the_start], site)

@@ -55,7 +55,7 @@ extension AgentConfiguration {
            "ChecksUseAdvertise": null, "ClientAutoJoin": null, "ClientHTTPCheckName": "", "ClientServiceName": "",
            "GRPCAddr": "", "Name": "default", "Namespace": "", "ServerAutoJoin": null,
            "ServerHTTPCheckName": "", "ServerRPCCheckName": "", "ServerSerfCheckName": "", "ServerServiceName": "",
-           "ShareSSL": null, "Tags": null, "Timeout": 0},
+           "ShareSSL": null, "Tags": null},
          "Server": {"CSIPluginGCThreshold": "", "CSIVolumeClaimGCThreshold": "", "DeploymentQueryRateLimit": 0,
            "EnabledSchedulers": null, "LicenseEnv": "", "LicensePath": "", "NumSchedulers": null, "ProtocolVersion": 0,
            "RetryInterval": 0, "RetryJoin": [], "RetryMaxAttempts": 0, "Search": {"LimitQuery": 20}, "StartJoin": []},

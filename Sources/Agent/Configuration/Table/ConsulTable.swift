@@ -34,12 +34,14 @@ extension SettingBlock {
       Setting(
         "tls_server_name", .text, \.client.rules.consul.tls.serverName,
         "The name in Consul's certificate. Default: `CONSUL_TLS_SERVER_NAME`."),
+      Setting(
+        "timeout", .duration.positive, \.client.rules.consul.timeout,
+        "How long Consul may take to answer a call about services and checks."),
       Setting("name", refused: .except(["", "default"]), "has one Consul, and would merge this block into its own"),
       Setting("allow_unauthenticated", refused: .equals(false), "asks no Consul token of those who submit jobs"),
       Setting("service_identity", refused: .always, "registers every service with the agent's token"),
       Setting("task_identity", refused: .always, "reads Consul with the agent's token"),
     ],
-    silent: ["timeout"],
     ignored: [
       "auto_advertise", "checks_use_advertise", "client_auto_join", "client_failures_before_critical",
       "client_failures_before_warning", "client_http_check_name", "client_service_name", "grpc_address",

@@ -1,3 +1,5 @@
+import Base
+
 /// The agent's `consul` block, and the environment variables that stand for its keys.
 public struct ConsulSettings: Hashable, Sendable {
   /// `host:port`, or a URL that `EndpointAddress` accepts.
@@ -12,6 +14,8 @@ public struct ConsulSettings: Hashable, Sendable {
   public var token = "", tokenFile = ""
   /// `user:password` for HTTP's basic authentication; empty for none.
   public var credentials = ""
+  /// How long Consul may take to answer a call about services and checks.
+  public var timeout = Interval.seconds(5)
   /// The operator has said where Consul is or how to reach it. The client then never stands in for it.
   public var isNamed = false
   /// Whether the client calls Consul at all. Any task or local user can listen at the default address, so a client with

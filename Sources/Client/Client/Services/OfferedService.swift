@@ -40,9 +40,8 @@ struct OfferedService: Hashable, Sendable {
     let label = text(block.port)
     owner = TaskID(allocation: preparation.allocation.id, task: task)
     name = text(block.name)
-    id =
-      Self.idPrefix(of: owner.allocation)
-      + "\(task.isEmpty ? "group-" + preparation.group.name : task)-\(name)-\(label)"
+    let suffix = "\(task.isEmpty ? "group-" + preparation.group.name : task)-\(name)-\(label)"
+    id = Self.idPrefix(of: owner.allocation) + (block.provider == "nomad" ? suffix : Self.removableInConsul(suffix))
     namespace = preparation.job.specification.key.namespace
     jobID = preparation.job.specification.key.id
     let usesCanaryTags = preparation.allocation.health?.isCanary == true && !block.canaryTags.isEmpty
@@ -75,6 +74,14 @@ struct OfferedService: Hashable, Sendable {
 
   /// How the IDs of all services of an allocation begin.
   static func idPrefix(of allocation: AllocationID) -> String { "_nomad-task-\(allocation)-" }
+
+  /// Consul 1.7.3 registers any ID, but takes the one to remove from a path that it has cleaned of `//`, `/./` and
+  /// `/../`, however they were encoded. Other IDs stay as in Nomad.
+  private static func removableInConsul(_ id: String) -> String {
+    let parts = id.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
+      .map { String(decoding: $0, as: UTF8.self) }
+    return parts.contains { ["", ".", ".."].contains($0) } ? parts.joined(separator: "_") : id
+  }
 
   private static func find(
     _ label: String, mode: String, _ preparation: TaskPreparation, for service: String

@@ -18,8 +18,6 @@ public final class ConsulAgent {
   private var registeredChecks = Series()
   private var timer: DelayedCall?
 
-  private static let timeout = Interval.seconds(5)
-
   /// Makes the first call in the next turn. Throws a sentence if the address, or a file that the settings name, is
   /// unusable.
   public init(
@@ -92,7 +90,7 @@ public final class ConsulAgent {
     }
     guard let call else { return }
     let body = call.body.map { $0.isNull ? [] : $0.serialized }
-    endpoint.send(body == nil ? "GET" : "PUT", "/v1/agent/" + call.path, body: body ?? [], within: Self.timeout) {
+    endpoint.send(body == nil ? "GET" : "PUT", "/v1/agent/" + call.path, body: body ?? [], within: settings.timeout) {
       [self] result in
       machine.handle(Self.reply(result), at: loop.now)
       advance(after: .zero)
