@@ -35,6 +35,7 @@ suite engines "${options[@]}"
 replay
 # On Docker, other gates run these.
 if [[ $1 != dockerd ]]; then
+  PODMAN_FIREWALL=nftables suite engines --only reload_of_the_firewall
   suite workloads --daily
   suite confinement
 fi

@@ -1,3 +1,4 @@
+import Base
 import Testing
 import Workload
 
@@ -11,8 +12,33 @@ import Workload
     let jump = "-A PREROUTING -m addrtype --dst-type LOCAL -j \(backend)-HOSTPORT-DNAT\n"
     let own = "-A \(backend)-HOSTPORT-DNAT -p tcp -m comment --comment \"dnat name: \(comment)\" -j \(backend)-DN-1\n"
       .replacing("ID", with: ours)
-    let found = [jump + own, jump, own].map { PodmanPortWatch.mapped([ours, other], in: $0) }
+    let need = PodmanRules.Need(address: IPAddress("10.88.0.3"), hasPorts: true)
+    let found = [jump + own, jump, own].map { text in
+      [ours, other].filter { PodmanRules(saved: text).meet(need, of: $0) }
+    }
     #expect(found == [[ours], [], []])
+  }
+
+  @Test(arguments: [
+    ("10.88.0.3/32 -j CNI-1", true), ("10.88.0.2/32 -j CNI-1", false), ("10.88.0.0/16 -j NETAVARK-1", true),
+    ("10.0.0.0/8 -j OTHER", false),
+  ])
+  func `a Podman container without ports needs its way out`(rule: String, isMet: Bool) {
+    let need = PodmanRules.Need(address: IPAddress("10.88.0.3"), hasPorts: false)
+    #expect(PodmanRules(saved: "-A POSTROUTING -s \(rule)\n").meet(need, of: "ab") == isMet)
+  }
+
+  @Test(arguments: [
+    ("10.88.0.3", true, true), ("10.88.0.2", true, false), ("10.88.0.2", false, true), ("10.89.0.2", false, false),
+  ])
+  func `the rules of nft name a Podman container by its address`(address: String, hasPorts: Bool, isMet: Bool) {
+    let ruleset = """
+      \t\tip saddr 10.88.0.0/16 jump nv_1
+      \t\tfib daddr type local jump NETAVARK-HOSTPORT-DNAT
+      \t\tip daddr 127.0.0.1 tcp dport 8080 dnat ip to 10.88.0.3:80
+      """
+    let need = PodmanRules.Need(address: IPAddress(address), hasPorts: hasPorts)
+    #expect(PodmanRules(ruleset: ruleset).meet(need, of: "ab") == isMet)
   }
 
   private static let id = RunnerHost.allocation

@@ -1,4 +1,5 @@
 """Somebody ends or restarts a container, ends the engine or flushes the firewall behind the agent's back."""
+import re
 import signal
 
 from harness import eventually, expect, expect_in, fetch, shell, wait
@@ -83,20 +84,25 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
         eventually(lambda: expect(fetch(f"http://{agent.address}:{port}/", timeout=1), "hello\n"))
 
     service, batch = serving(8101, kind="service"), serving(8102)
+    worker = site.start(HOLD, kind="service").reach().await_start()
     answers(8101)
     if site.engine.is_podman:
-        for job in (service, batch):
+        for job in (service, batch, worker):
             [record] = agent.data.rglob(f"{job.id}.t.0")
             wait("the agent's first look at the rules", lambda: b"\nmapped\n" in record.read_bytes())
     # The next agent must know that there were rules.
     agent.kill()
     saved = shell("iptables-save")
-    shell("iptables -F; iptables -t nat -F; iptables -X; iptables -t nat -X")
+    shell("iptables -F; iptables -t nat -F; iptables -X; iptables -t nat -X; nft flush ruleset inet")
     agent.start()
     site.await_driver(agent)
     answers(8101)
     if site.engine.is_podman:
         eventually(lambda: expect_in(batch.events(), "has lost Podman's rules", "Restart the task"))
+        # Netavark's rule is for the subnet, so the worker may have it back without a restart of its own.
+        way_out = r"(-s|saddr) (%s/32|10.88.0.0/16) .*(-j CNI-[0-9a-f]|-j NETAVARK-[0-9A-F]{2}|jump nv_)"
+        wait("the worker's way out", lambda: re.search(way_out % worker.inspect()["NetworkSettings"]["IPAddress"],
+                                                       shell("iptables-save; nft list ruleset inet")), 120, 0.5)
     else:
         # Docker's proxy serves the ports, but Docker starts no container with a port while it lacks its chains.
         shell(f"iptables-restore <<'END'\n{saved}END")
@@ -105,6 +111,7 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
     eventually(lambda: expect([job.events().count("Task started") for job in (service, batch)], starts))
     batch.finish()
     service.collect()
+    worker.collect()
     eventually(lambda: expect(containers_of(site, service) + containers_of(site, batch), []))
 
 

@@ -1,6 +1,7 @@
 """The real container engines, each with directories of its own in the sandbox, and with the image busybox:1.
 
-Either listens at /run/docker.sock, where the agent and the `docker` command look first.
+Either listens at /run/docker.sock, where the agent and the `docker` command look first. With
+PODMAN_FIREWALL=nftables in the environment, Podman 5 writes its rules with `nft`.
 """
 import http.client
 import json
@@ -50,7 +51,7 @@ class Engine:
                 [network]
                 network_config_dir = "{self.home}/networks"
                 cni_plugin_dirs = ["/usr/lib/cni"]
-                firewall_driver = "iptables"
+                firewall_driver = "{os.environ.get("PODMAN_FIREWALL", "iptables")}"
                 [engine]
                 cgroup_manager = "cgroupfs"
                 events_logger = "file"

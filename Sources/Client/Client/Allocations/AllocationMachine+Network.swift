@@ -151,7 +151,7 @@ extension AllocationMachine {
     tasks[index].note("Network Changed", text, ["message": text], at: now)
   }
 
-  private static let lostPortsReason = "The firewall has lost Podman's rules for the ports of the container"
+  private static let lostPortsReason = "The firewall has lost Podman's rules for the container"
 
   /// A process cannot be moved into another namespace, and the one that was replaced has no device any more. Such a
   /// restart does not count as a failure.

@@ -70,6 +70,6 @@ public enum NetworkReport: Hashable, Sendable {
   case failed(TaskFailure)
   /// Sent before `.started` if the specification has `wantsAddress`.
   case container(ContainerAddress)
-  /// The firewall has lost the rules by which the engine maps the ports of the task's running container.
+  /// The firewall has lost the rules by which the engine connects the task's running container to other hosts.
   case portsLost
 }

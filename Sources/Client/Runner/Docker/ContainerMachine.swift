@@ -33,8 +33,8 @@ struct ContainerMachine {
     case checkLogs(driver: String, dropsWhenFull: Bool)
     /// The engine names this as the container's first process: `handleProcessEnd`.
     case watchProcess(Int32)
-    /// The running container has ports that the engine maps.
-    case watchPorts
+    /// The running container is in a network of the engine.
+    case watchFirewall(PodmanRules.Need)
     /// The names of the volumes that the container has.
     case noteVolumes([String])
     /// `handleLogsDrained`
@@ -386,8 +386,7 @@ struct ContainerMachine {
     if report == .started, let log = description["HostConfig"]?["LogConfig"], let driver = log["Type"]?.string {
       directives.append(.checkLogs(driver: driver, dropsWhenFull: log["Config"]?["mode"]?.string == "non-blocking"))
     }
-    let bindings = description["HostConfig"]?["PortBindings"]?.object?.members ?? []
-    if report != nil, !bindings.isEmpty { directives.append(.watchPorts) }
+    if report != nil, let need = PodmanRules.Need(description) { directives.append(.watchFirewall(need)) }
     let volumes = (description["Mounts"]?.array ?? []).filter { $0["Type"]?.string == "volume" }
     if !volumes.isEmpty { directives.append(.noteVolumes(volumes.compactMap { $0["Name"]?.string })) }
     enter(.running)

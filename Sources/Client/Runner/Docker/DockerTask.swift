@@ -19,7 +19,7 @@ final class DockerTask: DriverTask {
   private let engine: DockerEngine
   private let images: ImageStore
   private let standby: StandbyLogger
-  private let ports: PodmanPortWatch
+  private let ports: PodmanFirewallWatch
   private let report: (TaskReport) -> Void
   /// Called whenever the engine does not answer.
   var engineIsAway: () -> Void = {}
@@ -36,7 +36,7 @@ final class DockerTask: DriverTask {
 
   init(
     _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, standby: StandbyLogger,
-    ports: PodmanPortWatch, on loop: Loop, report: @escaping (TaskReport) -> Void
+    ports: PodmanFirewallWatch, on loop: Loop, report: @escaping (TaskReport) -> Void
   ) {
     self.specification = specification
     self.settings = settings.docker
@@ -130,7 +130,7 @@ final class DockerTask: DriverTask {
       guard let process = ContainerProcess(id, of: machine.container) else { return }
       record.note(process, of: machine.container)
       watch(process)
-    case .watchPorts: watchPorts()
+    case .watchFirewall(let need): watchFirewall(for: need)
     case .noteVolumes(let names): images.sweeper.adopt(volumes: names.filter(isAnonymous(volume:)))
     case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
     case .store(let exit): machine.handleExitStored(record.store(exit))
@@ -150,9 +150,9 @@ final class DockerTask: DriverTask {
     }
   }
 
-  private func watchPorts() {
+  private func watchFirewall(for need: PodmanRules.Need) {
     guard isPodman, getuid() == 0 else { return }
-    ports.add(machine.container, wasMapped: record.wasMapped) { [weak self] finding in
+    ports.add(machine.container, need: need, wasMapped: record.wasMapped) { [weak self] finding in
       guard let self, machine.isRunning else { return }
       switch finding {
       case .mapped: record.noteMapped()

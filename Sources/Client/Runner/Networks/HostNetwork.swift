@@ -31,6 +31,13 @@ enum HostNetwork {
     return String(decoding: run.output, as: UTF8.self)
   }
 
+  /// The tables of the family `inet`, which `iptables-save` does not show, without the elements of their sets.
+  static func inetRuleset() throws(TaskFailure) -> String {
+    let run = ProgramCall(["nft", "--terse", "list", "ruleset", "inet"], outputBytesMax: 64 << 20)
+    guard run.isSuccess else { throw TaskFailure(.setup, "nft: \(run.errors)") }
+    return String(decoding: run.output, as: UTF8.self)
+  }
+
   /// Applies a `script` of `FirewallRules`.
   static func changeFirewall(_ script: String) throws(TaskFailure) {
     let run = ProgramCall(["iptables-restore", "--wait", "--noflush"], input: Array(script.utf8))

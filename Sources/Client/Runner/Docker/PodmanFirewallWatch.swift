@@ -1,0 +1,104 @@
+import Base
+import Client
+import Reactor
+
+/// Notices when the firewall has lost the rules by which Podman connects a container to other hosts, as at a flush.
+///
+/// Docker's proxy keeps mapped ports open, and Podman has none. Nor can its API write the rules again: it lacks
+/// `podman network reload`, and once the chains are deleted, 5.8.2 can neither disconnect nor connect the container.
+final class PodmanFirewallWatch {
+  enum Finding {
+    /// The rules have been seen for the first time.
+    case mapped
+    /// The last finding.
+    case lost
+  }
+
+  private typealias Reading = (tool: PodmanRules.Tool, result: Result<PodmanRules, TaskFailure>)
+
+  private struct Entry {
+    let need: PodmanRules.Need
+    var wasMapped: Bool
+    var isMissing = false
+    let notify: (Finding) -> Void
+  }
+
+  var warn: (String) -> Void = { _ in }
+  private let loop: Loop
+  /// By the container's ID.
+  private var entries: [String: Entry] = [:]
+  private var timer: DelayedCall?
+  private var isComparing = false
+  private var toolsInUse: Set<PodmanRules.Tool> = []
+  private var hasWarned = false
+
+  /// A comparison starts one process for each tool.
+  private static let comparisonInterval = Interval.seconds(10)
+
+  init(on loop: Loop) { self.loop = loop }
+
+  /// Unless the running container `wasMapped`, it is dropped if it has no rules now: Podman needs none for a rootless
+  /// container, or in a network such as `macvlan`.
+  func add(_ container: String, need: PodmanRules.Need, wasMapped: Bool, notify: @escaping (Finding) -> Void) {
+    entries[container] = Entry(need: need, wasMapped: wasMapped, notify: notify)
+    if !isComparing { compare() }
+  }
+
+  func remove(_ container: String) {
+    entries[container] = nil
+    if entries.isEmpty { timer?.cancel() }
+  }
+
+  private func compare() {
+    timer?.cancel()
+    isComparing = true
+    // The rules of a container that is added meanwhile may be younger than what is read.
+    let containers = entries.keys.sorted()
+    loop.submitWork { () -> [Reading] in
+      PodmanRules.Tool.allCases.map { tool in (tool, Result { () throws(TaskFailure) in try tool.read() }) }
+    } completion: { [self] (readings: [Reading]) in
+      finishComparison(of: containers, readings)
+      isComparing = false
+      guard entries.values.allSatisfy(\.wasMapped) else { return compare() }
+      guard !entries.isEmpty else { return }
+      timer = DelayedCall(on: loop, after: Self.comparisonInterval) { [weak self] in self?.compare() }
+    }
+  }
+
+  /// Rules count as lost when they are missing twice in a row. They are also gone for a moment while somebody reloads
+  /// them, and when the container ends.
+  private func note(_ container: String, isMapped: Bool) {
+    guard let entry = entries[container] else { return }
+    if isMapped {
+      entries[container] = Entry(need: entry.need, wasMapped: true, notify: entry.notify)
+      if !entry.wasMapped { entry.notify(.mapped) }
+    } else if entry.wasMapped, !entry.isMissing {
+      entries[container]?.isMissing = true
+    } else {
+      entries[container] = nil
+      if entry.wasMapped { entry.notify(.lost) }
+    }
+  }
+
+  /// A host need not have both tools. But while one fails that has shown a container's rules, nothing counts as lost.
+  private func finishComparison(of containers: [String], _ readings: [Reading]) {
+    var served: Set<String> = []
+    var failures: [(tool: PodmanRules.Tool, text: String)] = []
+    for (tool, result) in readings {
+      switch result {
+      case .failure(let failure): failures.append((tool, failure.text))
+      case .success(let rules):
+        let found = containers.filter { id in entries[id].map { rules.meet($0.need, of: id) } == true }
+        if !found.isEmpty { toolsInUse.insert(tool) }
+        served.formUnion(found)
+      }
+    }
+    let failure = failures.first { toolsInUse.contains($0.tool) || failures.count == readings.count }
+    for container in containers where failure == nil || entries[container]?.wasMapped == false {
+      note(container, isMapped: served.contains(container))
+    }
+    guard let failure, !hasWarned, entries.values.contains(where: \.wasMapped) else { return }
+    hasWarned = true
+    warn("cannot check the firewall rules of Podman's containers: \(failure.text)")
+  }
+}

@@ -1,0 +1,82 @@
+import Base
+import Client
+import HTTP
+
+/// What the host's firewall does for the containers in Podman's own networks, for IPv4.
+struct PodmanRules: Sendable {
+  /// The programs with which Podman may have written its rules.
+  enum Tool: CaseIterable, Sendable {
+    case iptables, nft
+
+    /// Blocks.
+    func read() throws(TaskFailure) -> PodmanRules {
+      switch self {
+      case .iptables: PodmanRules(saved: try HostNetwork.savedFirewall())
+      case .nft: PodmanRules(ruleset: try HostNetwork.inetRuleset())
+      }
+    }
+  }
+
+  /// What a container needs the firewall for.
+  struct Need: Hashable, Sendable {
+    /// In a network of the engine; nil if it has none.
+    let address: IPAddress?
+    let hasPorts: Bool
+  }
+
+  /// Contains the IDs, or else the addresses, of the containers to which ports lead.
+  private let targets: Set<String>
+  /// Those that can reach other hosts.
+  private let masqueraded: [IPNetwork]
+
+  /// Reads the output of `iptables-save`.
+  ///
+  /// With the CNI plugins (Podman 4.3.1) and with Netavark (5.8.2), `PREROUTING` jumps to a chain `*-HOSTPORT-DNAT`,
+  /// where the comment of each rule has the ID of its container. `POSTROUTING` has a jump for each container or subnet.
+  init(saved text: String) {
+    let rules = Self.words(of: text) { $0.contains("-HOSTPORT-DNAT") || $0.hasPrefix("-A POSTROUTING -s ") }
+    let reached = Set(rules.filter { $0.starts(with: ["-A", "PREROUTING"]) }.compactMap(\.last))
+    let mappings = rules.filter { $0.count > 2 && $0[0] == "-A" && reached.contains($0[1]) }
+    targets = Set(mappings.joined().map { String($0.filter(\.isHexDigit)) })
+    masqueraded = rules.compactMap { rule in
+      guard rule.count > 3, rule[1] == "POSTROUTING", let chain = rule.last else { return nil }
+      return chain.hasPrefix("CNI-") || chain.hasPrefix("NETAVARK-") ? IPNetwork(String(rule[3])) : nil
+    }
+  }
+
+  /// Reads the output of `nft list ruleset`.
+  ///
+  /// For Podman 5.8.2, Netavark writes `dnat ip to ADDRESS:PORT` for each port, without the ID of its container, and
+  /// `ip saddr SUBNET jump nv_…` for each subnet.
+  init(ruleset text: String) {
+    let isReached = text.contains("jump NETAVARK-HOSTPORT-DNAT")
+    let mappings = Self.words(of: text) { isReached && $0.contains(" dnat ip to ") }
+    targets = Set(mappings.compactMap(\.last).map { String($0.prefix { $0 != ":" }) })
+    masqueraded = Self.words(of: text) { $0.contains(" jump nv_") }.compactMap { rule in
+      rule.count > 2 && rule[1] == "saddr" ? IPNetwork(String(rule[2])) : nil
+    }
+  }
+
+  /// A container with ports is judged by those, and any other by its way out.
+  func meet(_ need: Need, of container: String) -> Bool {
+    if need.hasPorts, targets.contains(container) { return true }
+    guard let address = need.address else { return false }
+    return need.hasPorts ? targets.contains("\(address)") : masqueraded.contains { $0.contains(address) }
+  }
+
+  private static func words(of text: String, inLines isWanted: (Substring) -> Bool) -> [[Substring]] {
+    text.split(separator: "\n").filter(isWanted).map { $0.split(whereSeparator: \.isWhitespace) }
+  }
+}
+
+extension PodmanRules.Need {
+  /// From the engine's description of a container. Nil if that is in no network of the engine, or in that of another
+  /// container: the client itself repairs the network of a group.
+  init?(_ description: JSONValue) {
+    guard description["HostConfig"]?["NetworkMode"]?.string?.contains(":") != true else { return nil }
+    let networks = description["NetworkSettings"]?["Networks"]?.object?.sorted.members ?? []
+    address = networks.compactMap { IPAddress($0.value["IPAddress"]?.string ?? "") }.first
+    hasPorts = description["HostConfig"]?["PortBindings"]?.object?.members.isEmpty == false
+    if address == nil, !hasPorts { return nil }
+  }
+}
