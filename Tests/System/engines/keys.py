@@ -256,7 +256,10 @@ def an_image_is_loaded_from_an_archive(site):
             artifact = {"Artifacts": [{"GetterSource": "http://127.0.0.1:8000/image.bin", "RelativeDest": "local/"}]}
             forms = [{"image": "packed:1", "load": "image.bin"}]
             forms += [{"driver": "podman", "image": "docker-archive:local/image.bin"}] * site.engine.is_podman
-            for config in forms:
+            site.engine.add_image("packed:1", "ENV PACKED=before")
+            job = site.start("echo $PACKED", task=artifact, **forms[0]).finish()
+            expect([job.output(), "Ignored in config: load" in job.events()], ["before\n", True])
+            for config in [forms[0] | {"force_pull": True}, *forms]:
                 expect(site.run("echo $PACKED", task=artifact, **config), "yes")
                 wait("the image's removal", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
         finally:

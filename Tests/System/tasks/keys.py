@@ -189,6 +189,11 @@ def exec_runs_as_it_is_told(desk):
     expect_in(failure(desk, task("true", driver="exec", config='cap_drop = ["net_bind"]')), "cap_drop", "net_bind")
 
 
+def the_variables_of_a_job_replace_those_of_its_account(desk):
+    more = 'env { HOME = "/local" }\n' + template("USER=own", "local/env", "env = true")
+    expect(output(desk, task("echo $HOME $USER $LOGNAME", driver="exec", more=more)), "/local own nobody\n")
+
+
 @shows("task.success_exit_codes", "logs.disabled")
 def exit_codes_and_logs_follow_the_job(desk):
     desk.run(NO_RETRY + "".join(
@@ -444,7 +449,7 @@ def run(site):
     return site.play([
         a_restart_waits_while_the_service_of_the_group_is_withdrawn, a_change_runs_a_script,
         the_delay_of_rescheduling_grows_up_to_its_maximum, checks_ask_as_they_are_told,
-        a_task_may_use_memory_up_to_its_maximum,
+        a_task_may_use_memory_up_to_its_maximum, the_variables_of_a_job_replace_those_of_its_account,
         names_and_variables_reach_the_task, scaling_has_bounds_and_a_policy_for_an_autoscaler,
         a_periodic_job_can_be_turned_off, raw_exec_runs_as_it_is_told, exec_runs_as_it_is_told,
         exit_codes_and_logs_follow_the_job, an_action_runs_in_its_task, artifacts_are_fetched_as_they_are_told,

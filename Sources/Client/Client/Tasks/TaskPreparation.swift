@@ -84,6 +84,10 @@ struct TaskPreparation {
     result.logFileMB = max(1, task.logs.fileMB)
     result.environment = NameMap(
       sorted: try variables(with: rendered).map { (name: $0.key, value: $0.value) }.sorted { $0.name < $1.name })
+    result.ownAccountVariables = ["HOME", "LOGNAME", "USER"].filter { name in
+      // What differs from the variables without templates is from a template.
+      task.environment[name] != nil || result.environment[name] != self.variables[name]
+    }
     try addIdentity(to: &result)
     if let file = task.dispatchPayload?.file, !file.isEmpty {
       var payload = TaskSpecification.File(path: "local/\(file)", bytes: job.payload)

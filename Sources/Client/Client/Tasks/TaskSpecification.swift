@@ -46,6 +46,8 @@ public struct TaskSpecification: Hashable, Sendable {
   public var user = ""
   /// The task's `config` block, which only the driver understands.
   public var config: NameMap<DriverValue> = [:]
+  /// Those of `HOME`, `LOGNAME` and `USER` that the job has set, and that the task's account must not replace.
+  public var ownAccountVariables: [String] = []
   /// The task's environment variables, by name.
   public var environment: NameMap<String> = [:]
   /// Written before the task starts.

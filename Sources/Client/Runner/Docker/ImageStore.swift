@@ -47,7 +47,10 @@ final class ImageStore {
         return completion(.failure(TaskFailure(.driver, failure.text, isFinal: !failure.isTransient)))
       }
       // A mutable tag is looked up at every start.
-      if let local, !image.isLatest, !config.flags.contains("force_pull") { return completion(.success(local)) }
+      if let local, !image.isLatest, !config.flags.contains("force_pull") {
+        if !archive.isEmpty { note("Ignored in config: load (the node has the image; force_pull loads it anyway)") }
+        return completion(.success(local))
+      }
       let finish = { [self] (error: String?) in
         identify(image) { [self] fresh, _ in
           guard let fresh, error == nil || !config.flags.contains("force_pull") else {

@@ -105,7 +105,8 @@ struct ExecRecipe: ProcessRecipe {
     in directory: TaskDirectory
   ) throws(TaskFailure) -> JSONValue {
     var environment = task.environment
-    for (name, value) in [("HOME", user.home), ("LOGNAME", user.name), ("USER", user.name)] {
+    for (name, value) in [("HOME", user.home), ("LOGNAME", user.name), ("USER", user.name)]
+    where !task.ownAccountVariables.contains(name) {
       environment[name] = value
     }
     let arguments = [try config.program(in: directory, mounts.tree, path: environment["PATH"])] + config.arguments
