@@ -1,6 +1,8 @@
 """Images from a registry: logins, fresh pulls and time limits."""
 import base64
 import json
+import os
+import subprocess
 
 from harness import expect, expect_in
 
@@ -25,14 +27,37 @@ def a_login_of_the_job_or_of_a_helper_is_used(site):
 
 @shows("docker.auth.config", "auth_soft_fail")
 def the_file_of_logins_is_read_by_dockers_rules(site):
-    def stored(password):
-        return {"auths": {PRIVATE: {"auth": base64.b64encode(f"{USER}:{password}".encode()).decode()}}}
+    def stored(password, key=PRIVATE, gap=""):
+        text = base64.b64encode(f"{USER}:{password}".encode()).decode()
+        return {"auths": {key: {"auth": text[:4] + gap + text[4:]}}}
+
+    def works_for_docker(name):
+        words = ["docker", "--config", site.home / "docker", "pull", f"{PRIVATE}/private/by-hand/{name}:1"]
+        environment = {"PATH": f"{site.home}/bin:{os.environ['PATH']}"}
+        return subprocess.run(words, env=environment, capture_output=True).returncode == 0
 
     file = site.home / "logins.json"
-    for name, logins in (("stored", stored(PASSWORD)), ("own", stored("old") | {"credHelpers": {PRIVATE: "ours"}}),
-                         ("store", stored("old") | {"credsStore": "ours"})):
+    (site.home / "docker").mkdir()
+    (site.home / "docker/config.json").symlink_to(file)
+    working = {
+        "stored": stored(PASSWORD), "own": stored("old") | {"credHelpers": {PRIVATE: "ours"}},
+        "store": stored("old") | {"credsStore": "ours"}, "failing-store": stored(PASSWORD) | {"credsStore": "broken"},
+        "line-break": stored(PASSWORD, gap="\n"), "url": stored(PASSWORD, f"https://{PRIVATE}/v1/")}
+    failing = {"old": stored("old"), "inexact-helper": {"credHelpers": {f"https://{PRIVATE}": "ours"}}}
+    for name, logins in (working | failing).items():
         file.write_text(json.dumps(logins))
-        expect(pull(site, f"private/{name}", "open"), f"private/{name} 1")
+        if not site.engine.is_podman:
+            expect((name, works_for_docker(name)), (name, name in working))
+        if name in working:
+            expect(pull(site, f"private/{name}", "open"), f"private/{name} 1")
+        else:
+            expect_in(site.refusal("open", image=f"{PRIVATE}/private/{name}:1"), "Failed to pull")
+    # Podman stores logins for parts of a registry.
+    parts = stored("old", f"{PRIVATE}/private")["auths"] | stored(PASSWORD, f"{PRIVATE}/private/team")["auths"]
+    file.write_text(json.dumps({"auths": parts}))
+    expect(pull(site, "private/team/app", "open"), "private/team/app 1")
+    file.write_text("")
+    expect(pull(site, "public", "open"), "public 1")
     file.write_text(json.dumps({"credHelpers": {ADDRESS: "broken"}}))
     expect_in(site.refusal("open", image=f"{ADDRESS}/soft:1"), "docker-credential-broken", "locked")
     expect(pull(site, "soft", "open", auth_soft_fail=True), "soft 1")

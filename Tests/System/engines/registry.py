@@ -60,7 +60,7 @@ class Registry:
             server.handle_error = lambda *_: None
             threading.Thread(target=server.serve_forever, daemon=True).start()
         answer = json.dumps({"Username": USER, "Secret": PASSWORD})
-        for name, script in (("ours", f"echo '{answer}'"), ("broken", "echo locked >&2; exit 1")):
+        for name, script in (("ours", f"echo '{answer}'"), ("broken", "echo locked; exit 1")):
             helper = home / f"bin/docker-credential-{name}"
             helper.write_text(f"#!/bin/sh\n{script}\n")
             helper.chmod(0o755)

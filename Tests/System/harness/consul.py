@@ -1,4 +1,5 @@
 """A real Consul: one agent that is its own server, and keeps its data across restarts."""
+import contextlib
 import http.server
 import json
 import pathlib
@@ -70,8 +71,10 @@ def start_proxy_for_nomad(consul):
             for name, value in headers.items():
                 if name.startswith("X-Consul"):
                     self.send_header(name, value)
-            self.end_headers()
-            self.wfile.write(data.replace(b'"1.7.3"', b'"1.8.3"'))
+            # Nomad abandons its blocking queries.
+            with contextlib.suppress(ConnectionError):
+                self.end_headers()
+                self.wfile.write(data.replace(b'"1.7.3"', b'"1.8.3"'))
 
         do_PUT = do_GET
 
