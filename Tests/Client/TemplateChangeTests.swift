@@ -44,6 +44,22 @@ import Workload
     return texts
   }
 
+  @Test(arguments: [(1, 20), (3, 10)])
+  func `a change is written after the least wait, and a stream of changes after the longest`(changes: Int, rest: Int64)
+    throws
+  {
+    let wait: Tree = ["Min": .seconds(20), "Max": .seconds(40)]
+    var player = try running([block("f", Self.variable, [("ChangeMode", "noop"), ("Wait", wait)])])
+    for change in 1...changes {
+      player.wait(.seconds(15))
+      set("v\(change)", &player)
+    }
+    player.wait(.seconds(rest - 1))
+    #expect(player.take() == ["start main"])
+    player.wait(.seconds(1))
+    #expect(player.take() == ["write f v\(changes)"])
+  }
+
   @Test func `all files of a change are written before one signal`() throws {
     var player = try running([block("cert", Self.variable, hangUp), block("key", Self.variable, hangUp)])
     set("2", &player)

@@ -39,50 +39,39 @@ enum JobKeyEvidence {
     "a_key_that_this_consul_lacks_is_refused_by_name": "check.failures_before_warning",
     "a_partition_that_this_consul_lacks_keeps_a_job_from_the_node": "consul.partition",
     // The scheduler.
-    "decisions match the recordings": """
-    job.type job.priority job.datacenters job.node_pool job.constraint job.affinity job.spread job.update
-    group.count group.constraint group.affinity group.spread group.reschedule group.disconnect group.ephemeral_disk
-    group.update group.migrate task.constraint task.affinity task.resources constraint.attribute constraint.value
-    constraint.operator affinity.attribute affinity.value affinity.operator affinity.weight spread.attribute
-    spread.weight spread.target target.percent update.max_parallel update.progress_deadline update.auto_promote
-    reschedule.interval reschedule.unlimited migrate.max_parallel
-    disconnect.lost_after disconnect.replace disconnect.reconcile ephemeral_disk.sticky ephemeral_disk.size
-    resources.cpu resources.cores resources.network port.host_network port.ignore_collision
-    """,
+    "attempts to reschedule count for their interval": "reschedule.interval",
     "a sticky group returns to its volumes, and only then claims more": "volume.sticky",
     "access_modes_decide_what_fits": "volume.access_mode volume.attachment_mode",
     "allocations whose own volume is missing fail together, and leave the others their place": "volume.per_alloc",
     "an overlap is seen after the parent was purged and run again": "periodic.prohibit_overlap",
     "cron expressions launch at the same times as in Nomad": "periodic.time_zone",
-    "only what our clients lack is refused": "service.connect resources.device",
     // Everyday scenarios.
-    "restarts_and_rescheduling": "group.restart restart.attempts reschedule.attempts reschedule.delay",
+    "restarts_and_rescheduling": "group.restart restart.attempts reschedule.attempts",
     "order_of_steps": "task.lifecycle lifecycle.hook lifecycle.sidecar",
     "leader_and_kill_timeout": "task.leader",
-    "templates_follow_a_variable": "task.template template.change_signal template.env",
+    "templates_follow_a_variable": "template.change_mode template.change_signal template.env",
     "memory_limit": "resources.memory",
     "log_rotation": "task.logs logs.max_files logs.max_file_size",
     "automatic_revert": "update.auto_revert",
     "canary": "update.canary",
-    "dispatch": """
-    job.parameterized parameterized.payload parameterized.meta_required parameterized.meta_optional
-    task.dispatch_payload dispatch_payload.file
-    """,
     "periodic": "job.periodic periodic.crons",
     "artifact": "task.artifact artifact.source",
     "drain_moves_the_disk": "ephemeral_disk.migrate",
     // The client.
-    "in delay mode a task waits until its interval ends": "restart.interval restart.delay restart.mode",
+    "in delay mode a task waits until its interval ends": "restart.interval restart.mode",
     "render_templates evaluates templates for each restart": "restart.render_templates",
     "a group can stop itself when no server is reachable": "disconnect.stop_on_client_after",
-    "health is reported after the minimum time, and a restart resets the timer":
+    "the update block decides when a new version is healthy":
       "update.health_check update.min_healthy_time update.healthy_deadline",
     "the migrate block decides when a replacement is healthy":
       "migrate.health_check migrate.min_healthy_time migrate.healthy_deadline",
-    "the operator sets and bounds the wait": "template.wait wait.min wait.max",
+    "a change is written after the least wait, and a stream of changes after the longest":
+      "template.wait wait.min wait.max",
     "a task waits for its named identity, keeps it across restarts, and is told of renewals":
       "identity.change_mode identity.change_signal",
-    "the host name of a group is interpolated for its network": "network.hostname",
+    // Containers.
+    "containers_of_a_group_have_a_name_server_and_one_host_name": "network.hostname",
+    "ports_are_published": "resources.network",
     // Vault.
     "a_task_gets_a_token_that_names_it": "task.vault",
     "a_token_can_be_hidden_from_its_task": "vault.env vault.disable_file",

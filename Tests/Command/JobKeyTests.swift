@@ -11,20 +11,10 @@ import Testing
 /// No key of a job is accepted and then dropped. The keys come from the tables that declare them, and each has:
 ///
 /// - a scenario of `Tests/System` that is marked `@shows("block.key")`;
+/// - a recorded decision of the scheduler that changes with its value, in `JobKeyEffectTests`;
 /// - another test of its effect, named in `JobKeyEvidence.tests`;
 /// - a job in `JobKeyEvidence.unused` that is refused, or warned about, with the name of the key.
 @Suite struct JobKeyTests {
-  private static let folder = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-
-  /// The text of every test, and of the recordings that tests play, by its path below `Tests`.
-  private static let files: [String: String] = {
-    let paths = FileManager.default.subpaths(atPath: folder.path) ?? []
-    let wanted = paths.filter {
-      $0.hasSuffix(".py") || ($0.hasSuffix(".swift") && !$0.contains("JobKey")) || $0.hasSuffix("/scheduling.jsonl")
-    }
-    return wanted.reduce(into: [:]) { $0[$1] = try? String(contentsOf: folder.appending(path: $1), encoding: .utf8) }
-  }()
-
   /// `block.key` for the keys of job files, and `driver.key` for those of drivers that need no engine, each with its
   /// name in the API. Of a block that nomadd does not use at all, the keys inside are left out.
   private static var declared: [String: String] {
@@ -47,15 +37,10 @@ import Testing
   }
 
   private static var marked: [String] {
-    // The suite `engines` marks the keys of the container drivers, which have a test of their own.
-    let marks = files.filter { $0.key.hasSuffix(".py") && !$0.key.hasPrefix("System/engines/") }.values.flatMap {
-      $0.components(separatedBy: "@shows(").dropFirst()
-    }
-    return marks.flatMap(keys(inMark:))
-  }
-
-  private static func keys(inMark text: String) -> [String] {
-    text.prefix { $0 != ")" }.matches(of: /"([a-z_.]+)"/).map { String($0.output.1) }
+    let calls = (TestSource.files["Scheduler/JobKeyEffectTests.swift"] ?? "").components(separatedBy: "try shows(")
+    // The suite `engines` marks the keys of the container drivers, whose list `DriverKeysTests` has.
+    return TestSource.marked.filter { !$0.test.path.hasPrefix("System/engines/") }.flatMap(\.keys)
+      + calls.dropFirst().flatMap { TestSource.quoted(in: $0.prefix { $0 != ":" }) }
   }
 
   @Test func `every declared key has a test of its effect, or is refused or warned about`() {
@@ -68,28 +53,30 @@ import Testing
     #expect(covered.subtracting(declared).sorted() == [], "no table declares these")
   }
 
-  @Test func `the named tests exist, and their files or recordings have the keys`() {
+  @Test func `the test of a key is run, and sets that key itself`() throws {
     let declared = Self.declared
-    var paths: [String: [String]] = [:]
-    for (path, text) in Self.files where !path.hasSuffix(".jsonl") {
-      let (opening, closing): (String, Character) = path.hasSuffix(".py") ? ("\ndef ", "(") : ("func `", "`")
-      for rest in text.components(separatedBy: opening).dropFirst() {
-        paths[String(rest.prefix { $0 != closing }), default: []].append(path)
-      }
+    let named = try JobKeyEvidence.tests.map { name, keys in
+      let found = TestSource.all.filter { $0.name == name }
+      try #require(found.count == 1, "\(found.count) tests are called \(name.quoted)")
+      return (test: found[0], keys: keys)
     }
-    for (test, keys) in JobKeyEvidence.tests {
-      let homes = Self.files.filter { paths[test]?.contains($0.key) == true }
-      #expect(!homes.isEmpty, "there is no test \(test.quoted)")
-      let recordings = Self.files.filter { file in
-        file.key.hasSuffix(".jsonl") && homes.keys.contains { $0.hasPrefix(file.key.prefix { $0 != "/" } + "/") }
+    // The agents of the suite `engines` are shared, and have the settings of their plugins in one place.
+    let settings = TestSource.keys(writtenIn: TestSource.files["System/engines/site.py"] ?? "")
+    for (test, keys) in named + TestSource.marked {
+      #expect(test.isRun, "no list has \(test.name)")
+      let written = test.writtenKeys
+      let missing = keys.filter { key in
+        let name = String(key.split(separator: ".").last { $0 != "*" } ?? "")
+        let isSetting = key.hasPrefix("docker.") || key.hasPrefix("nomad-driver-podman.")
+        return written.isDisjoint(with: [name, declared[key] ?? name]) && !(isSetting && settings.contains(name))
       }
-      let texts = Array(homes.values) + recordings.values
-      for key in keys {
-        let names = [String(key.drop { $0 != "." }.dropFirst()), declared[key] ?? key]
-        let isNamed = texts.contains { text in names.contains { text.contains($0) } }
-        #expect(isNamed, "\(test.quoted) lacks \(key)")
-      }
+      #expect(missing == [], "\(test.name) does not set these")
     }
+  }
+
+  @Test func `a name, a comment, a longer key and the next test set no key`() {
+    let test = TestSource("a.py", "delay(desk):\n    # delay = 1\n    run('max_delay = 1', delay)\n\n\ndelay = 1")
+    #expect(test.writtenKeys == ["max_delay"] && !test.isRun)
   }
 
   /// What `job validate` says: the errors and warnings of a server, and those of the command.

@@ -27,6 +27,8 @@ import Testing
     #expect(config["Client"]?["HostVolumes"] == [["Name": "a", "Path": "/a", "ReadOnly": false]])
     #expect(config["AdvertiseAddrs"]?["RPC"] == "10.0.0.5:4647")
     #expect(config["Consuls"]?.array?.first?["Name"] == "default")
+    // These two make a command print links to the web page.
+    #expect(config["UI"]?["Enabled"] == true && config["UI"]?["ShowCLIHints"] == true)
     #expect(config["Telemetry"]?.object?.members.count == 26)
     #expect(config.object?.members.map(\.name) == config.object?.sorted.members.map(\.name))
   }

@@ -40,7 +40,7 @@ def namespace(kind):
     return os.readlink(f"/proc/self/ns/{kind}")
 
 
-@shows("command", "args", "entrypoint", "hostname", "work_dir", "labels", "sysctl", "cap_drop", "group_add", "init",
+@shows("entrypoint", "hostname", "work_dir", "labels", "sysctl", "cap_drop", "group_add", "init",
        "interactive", "readonly_rootfs", "shm_size", "pids_limit", "ulimit", "oom_score_adj", "security_opt",
        "healthchecks", "healthchecks.disable")
 def keys_about_the_process(site):
@@ -68,6 +68,11 @@ def keys_about_the_process(site):
     ], image="localhost/checked:1", labels=[{"team": "blue"}], healthchecks=[{"disable": True}])
     expect(description["Config"]["Labels"]["team"], "blue")
     expect((description["State"].get("Health") or {}).get("Status") or "none", "none")
+
+
+@shows("command", "args")
+def a_command_gets_its_arguments(site):
+    expect(site.run("", command="/bin/printf", args=["<%s>", "a b", ""]), "<a b><>")
 
 
 @shows("tty")
@@ -312,4 +317,4 @@ ALL = [keys_about_the_process, a_terminal_is_given_on_request, keys_about_limits
        privileges_need_consent, an_image_is_loaded_from_an_archive, keys_of_the_podman_driver,
        settings_that_name_the_engine_count, keys_that_the_network_of_a_group_overrules_are_named,
        an_empty_entrypoint_clears_that_of_the_image, the_hosts_gateway_is_an_address_or_refused,
-       a_hardware_address_needs_consent]
+       a_hardware_address_needs_consent, a_command_gets_its_arguments]

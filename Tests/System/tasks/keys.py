@@ -59,7 +59,7 @@ def secret(name, path, *lines):
 # Jobs and their placement
 
 @shows("job.id", "job.name", "job.namespace", "job.region", "job.task", "job.group", "job.meta", "group.meta",
-       "group.task", "task.meta", "task.env", "task.driver", "task.config", "raw_exec.command", "raw_exec.args")
+       "group.task", "task.meta", "task.env")
 def names_and_variables_reach_the_task(desk):
     script = "echo $NOMAD_META_a $NOMAD_META_b $NOMAD_META_c $WORD $NOMAD_JOB_NAME"
     group = 'meta { b = "group" }\n' + task(script, more='meta { c = "task" }\nenv { WORD = "env" }')
@@ -116,22 +116,23 @@ def a_periodic_job_can_be_turned_off(desk):
     expect(desk.ask(f"jobs?prefix={off.job}/"), [])
 
 
-@shows("job.reschedule", "job.migrate", "job.vault", "group.vault")
+@shows("job.reschedule", "job.migrate", "job.update", "job.vault", "group.vault")
 def outer_blocks_are_inherited(desk):
-    outer = 'reschedule { delay = "7s" }\nmigrate { min_healthy_time = "8s" }\n'
+    outer = 'reschedule { delay = "7s" }\nmigrate { min_healthy_time = "8s" }\nupdate { max_parallel = 9 }\n'
     desk.run("count = 0\n" + task(FOREVER), more=outer, options=["-detach"])
     [group] = desk.ask(f"job/{desk.job}")["TaskGroups"]
     expect((group["ReschedulePolicy"]["Delay"], group["Migrate"]["MinHealthyTime"]), (7e9, 8e9))
+    expect(group["Update"]["MaxParallel"], 9)
     text = block('job "j"', 'vault { role = "job" }', block('group "a"', task("true")),
                  block('group "b"', 'vault { role = "group" }', task("true")))
     groups = desk.ask("jobs/parse", {"JobHCL": text})["TaskGroups"]
     expect([each["Tasks"][0]["Vault"]["Role"] for each in groups], ["job", "group"])
 
 
-@shows("reschedule.delay_function", "reschedule.max_delay")
+@shows("reschedule.delay", "reschedule.delay_function", "reschedule.max_delay")
 def the_delay_of_rescheduling_grows_up_to_its_maximum(desk):
     groups = [block(f'group "{name}"', NO_RESTART, task("exit 1"), block(
-        "reschedule", 'delay = "5s"', f'delay_function = "{name}"', 'max_delay = "7s"', "unlimited = true",
+        "reschedule", 'delay = "6s"', f'delay_function = "{name}"', 'max_delay = "7s"', "unlimited = true",
         "attempts = 0"))
         for name in ("constant", "exponential", "fibonacci")]
     desk.nomad("job", "run", "-detach", "-", text=block(f'job "{desk.job}"', 'type = "batch"', *groups))
@@ -140,7 +141,7 @@ def the_delay_of_rescheduling_grows_up_to_its_maximum(desk):
         return {one["TaskGroup"]: [event["Delay"] / 1e9 for event in one["RescheduleTracker"]["Events"]][:3]
                 for one in desk.allocations() if one["RescheduleTracker"]}
 
-    eventually(lambda: expect(delays(), {"constant": [5, 5, 5], "exponential": [5, 7, 7], "fibonacci": [5, 5, 7]}))
+    eventually(lambda: expect(delays(), {"constant": [6, 6, 6], "exponential": [6, 7, 7], "fibonacci": [6, 6, 7]}))
 
 
 @shows("resources.memory_max")
@@ -163,7 +164,41 @@ def batch_work_ends_when_its_time_is_up(desk):
     expect_in(desk.allocations()[0]["ClientDescription"], "max_run_duration")
 
 
+@shows("job.parameterized", "parameterized.payload", "parameterized.meta_required", "parameterized.meta_optional",
+       "task.dispatch_payload", "dispatch_payload.file")
+def a_dispatch_needs_what_its_job_asks_for(desk):
+    def dispatch(*keys, text="input", status=1):
+        meta = [f"-meta={key}={key}" for key in keys]
+        return desk.nomad("job", "dispatch", "-detach", *meta, desk.job, "-", text=text, status=status)
+
+    desk.run(task("echo $NOMAD_META_who $NOMAD_META_more; cat local/in", more='dispatch_payload { file = "in" }'),
+             "batch", block("parameterized", 'payload = "required"', 'meta_required = ["who"]',
+                            'meta_optional = ["more"]'))
+    expect_in(dispatch("more"), "required meta", "who")
+    expect_in(dispatch("who", "other"), "unpermitted", "other")
+    expect_in(dispatch("who", text=""), "Payload")
+    [done] = desk.find("complete", job=dispatch("who", "more", status=0).split()[4])
+    becomes(lambda: desk.logs(done), "who more\ninput")
+
+
+def a_datacenter_without_nodes_has_an_empty_count(desk):
+    """Airflow's provider 0.0.7 refuses null here."""
+    desk.run(task("true"), "batch", 'datacenters = ["none"]', status=2)
+    failed = [each for each in desk.ask(f"job/{desk.job}/evaluations") if each.get("FailedTGAllocs")]
+    expect(failed[0]["FailedTGAllocs"]["group"]["NodesAvailable"], {})
+
+
 # Processes
+
+@shows("task.driver", "task.config", "raw_exec.command", "raw_exec.args", "exec.command", "exec.args", "task.template",
+       "template.data")
+def each_driver_runs_its_command(desk):
+    config = block("config", 'command = "/bin/grep"', 'args = ["-H", "", "${NOMAD_TASK_DIR}/f"]')
+    file = block("template", 'data = "word"', 'destination = "local/f"')
+    for driver in ("raw_exec", "exec"):
+        directory, rest = output(desk, block('task "main"', f'driver = "{driver}"', config, file)).rsplit("/", 1)
+        expect((directory == "/local", rest), (driver == "exec", "f:word\n"))
+
 
 @shows("task.user", "raw_exec.work_dir", "raw_exec.denied_envvars", "raw_exec.oom_score_adj")
 def raw_exec_runs_as_it_is_told(desk):
@@ -173,8 +208,7 @@ def raw_exec_runs_as_it_is_told(desk):
     expect(output(desk, task(script, config=config, more=more)).split(), ["daemon", "/usr", "kept", "700"])
 
 
-@shows("exec.command", "exec.args", "exec.work_dir", "exec.cap_add", "exec.cap_drop", "exec.pid_mode", "exec.ipc_mode",
-       "resources.secrets")
+@shows("exec.work_dir", "exec.cap_add", "exec.cap_drop", "exec.pid_mode", "exec.ipc_mode", "resources.secrets")
 def exec_runs_as_it_is_told(desk):
     script = "pwd; grep CapEff /proc/self/status; readlink /proc/self/ns/pid /proc/self/ns/ipc; "
     script += "df --output=size /secrets"
@@ -204,17 +238,24 @@ def exit_codes_and_logs_follow_the_job(desk):
     expect([path.name for path in logs.iterdir() if path.is_file() and path.read_text()], [])
 
 
-@shows("task.restart")
+@shows("task.restart", "restart.delay")
 def a_task_overrides_the_restart_policy_of_its_group(desk):
     desk.run(NO_RETRY + task("exit 3", more=block("restart", "attempts = 1", 'delay = "1s"')), "batch",
              options=["-detach"])
-    expect(desk.exit_codes(*desk.find("failed")), [3, 3])
+    [one] = desk.find("failed")
+    expect(desk.exit_codes(one), [3, 3])
+    [restarting] = desk.events(one, "Restarting")
+    waited = desk.events(one, "Started")[1]["Time"] - restarting["Time"]
+    expect((int(restarting["Details"]["start_delay"]) // 10**9, waited > 0.9e9), (1, True))
 
 
-@shows("task.csi_plugin")
-def a_storage_plugin_is_refused(desk):
+@shows("task.csi_plugin", "resources.device", "service.connect")
+def what_no_node_has_is_refused(desk):
     plugin = block("csi_plugin", 'id = "a"', 'type = "node"', 'mount_dir = "/csi"')
     expect_in(desk.run(task(FOREVER, more=plugin), status=1), "CSI plugins")
+    expect_in(desk.run(task(FOREVER).replace("cpu = 20", 'device "gpu" {}'), status=1), 'the device "gpu"')
+    meshed = block("service", 'name = "meshed"', 'port = "80"', block("connect", "native = true"), 'task = "main"')
+    expect_in(desk.run(BRIDGE_PORT + meshed + task(FOREVER), status=1), "needs Consul Connect")
 
 
 @shows("task.action", "action.command", "action.args")
@@ -256,9 +297,8 @@ def artifacts_are_fetched_as_they_are_told(desk):
     expect((printed, requests[-1]), ("content\ndaemon\n", ("GET", "/file?version=2", "sent", "")))
 
 
-@shows("template.data", "template.destination",
-       "template.source", "template.perms", "template.uid", "template.gid", "template.left_delimiter",
-       "template.right_delimiter", "template.error_on_missing_key")
+@shows("template.destination", "template.source", "template.perms", "template.uid", "template.gid",
+       "template.left_delimiter", "template.right_delimiter", "template.error_on_missing_key")
 def templates_are_written_as_they_are_told(desk):
     first = template('[[ "{" ]]{ print "rendered" }}', "local/source", 'left_delimiter = "[["\nright_delimiter = "]]"')
     writer = task("cp local/source $NOMAD_ALLOC_DIR", "first", more=first + 'lifecycle { hook = "prestart" }')
@@ -289,7 +329,7 @@ def a_change_runs_a_script(desk):
     expect(desk.nomad("alloc", "fs", one, "main/local/seen"), "oneoneslowone")
 
 
-@shows("template.splay", "template.change_mode")
+@shows("template.splay")
 def a_splay_puts_off_a_restart(desk):
     text = '{{ with nomadVar "nomad/jobs/%s" }}{{ .word }}{{ end }}' % desk.job
     desk.nomad("var", "put", f"nomad/jobs/{desk.job}", "word=one")
@@ -455,6 +495,7 @@ def run(site):
         exit_codes_and_logs_follow_the_job, an_action_runs_in_its_task, artifacts_are_fetched_as_they_are_told,
         templates_are_written_as_they_are_told, identities_are_made_as_they_are_told, secrets_come_from_every_level,
         services_are_listed_as_they_are_told, a_splay_puts_off_a_restart, outer_blocks_are_inherited,
-        batch_work_ends_when_its_time_is_up, a_storage_plugin_is_refused,
+        batch_work_ends_when_its_time_is_up, what_no_node_has_is_refused, each_driver_runs_its_command,
+        a_dispatch_needs_what_its_job_asks_for, a_datacenter_without_nodes_has_an_empty_count,
         a_task_overrides_the_restart_policy_of_its_group, the_api_names_keys_that_have_no_effect,
         script_checks_run_in_their_task_and_restart_it, grpc_checks_ask_as_they_are_told], workers=5)
