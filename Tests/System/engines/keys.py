@@ -116,6 +116,12 @@ def keys_that_the_network_of_a_group_overrules_are_named(site):
               "ports (its labels that no network block defines)")
 
 
+def name_servers_without_a_network_are_written_or_named(site):
+    job = site.start("cat /etc/resolv.conf; true", network_mode="none", dns_servers=["192.0.2.1"]).finish()
+    expect(["192.0.2.1" in job.output(), "Ignored in config: dns_servers" in job.events()],
+           [not site.engine.is_podman, site.engine.is_podman])
+
+
 def an_empty_entrypoint_clears_that_of_the_image(site):
     site.engine.add_image("entered:1", 'ENTRYPOINT ["/bin/echo", "entered"]')
     expect(site.run("echo plain", image="entered:1", entrypoint=[]), "plain")
@@ -317,4 +323,5 @@ ALL = [keys_about_the_process, a_terminal_is_given_on_request, keys_about_limits
        privileges_need_consent, an_image_is_loaded_from_an_archive, keys_of_the_podman_driver,
        settings_that_name_the_engine_count, keys_that_the_network_of_a_group_overrules_are_named,
        an_empty_entrypoint_clears_that_of_the_image, the_hosts_gateway_is_an_address_or_refused,
-       a_hardware_address_needs_consent, a_command_gets_its_arguments]
+       a_hardware_address_needs_consent, a_command_gets_its_arguments,
+       name_servers_without_a_network_are_written_or_named]

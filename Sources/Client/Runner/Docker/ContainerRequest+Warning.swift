@@ -30,6 +30,8 @@ extension ContainerRequest {
       (hasOwnPeriod ? ["cpu_cfs_period"] : [], "it needs cpu_hard_limit"),
       (optionsOfOtherMounts, "it is for another type of mount"),
       (hasUnusedTag ? ["logging.tag"] : [], "Podman takes it for journald only"),
+      // Seen with 4.3.1 and 5.8.2.
+      (isPodman && mode == "none" ? resolver : [], "Podman writes no resolv.conf without a network"),
       (keysThatPodmanDrops, "this Podman drops it"),
     ]
   }
