@@ -34,13 +34,22 @@ def a_rolling_update_always_leaves_a_healthy_instance(site):
     expect_in([[2, 1, 2, 1, 2], [2, 1, 2], [2]], healthy_counts(site, "rolling", "10s"))
 
 
+def a_requested_restart_ends_when_consul_passes_the_new_run(site):
+    site.run("restarted", check(more="success_before_passing = 4"))
+    site.await_deployment("restarted")
+    for _ in range(2):
+        site.ask(f"client/allocation/{site.allocations('restarted')[0]['ID']}/restart", {}, timeout=150)
+        expect([each["Status"] for each in site.consul.local_checks("restarted")], ["passing"])
+    eventually(lambda: expect(site.restarts("restarted"), 2))
+
+
 def a_version_that_consul_refuses_fails_and_replaces_no_other(site):
     site.run("refused", count=2)
     site.await_deployment("refused")
     # Consul keeps the keys that begin with "consul-" for itself.
     site.run("refused", 'meta { consul-version = "2" }', 'env { VERSION = "2" }', count=2)
     site.await_deployment("refused", "failed")
-    expect_in(site.events("refused"), 'Consul has refused the service "refused"', "consul-version", "reserved")
+    site.await_events("refused", 'Consul has refused the service "refused"', "consul-version", "reserved")
     expect([each["JobVersion"] for each in site.allocations("refused") if each["DesiredStatus"] == "run"], [0, 1])
     eventually(lambda: expect(len(site.consul.healthy("refused")), 1))
     eventually(lambda: expect_in(" ".join(each["Cause"] for each in site.verdicts("refused")), "Consul has refused"))
@@ -87,7 +96,7 @@ def a_deployment_waits_while_consul_counts_successes(site):
 def a_key_that_this_consul_lacks_is_refused_by_name(site):
     site.run("newer", check(more="failures_before_warning = 2"))
     site.await_deployment("newer", "failed")
-    expect_in(site.events("newer"), "FailuresBeforeWarning")
+    site.await_events("newer", "FailuresBeforeWarning")
 
 
 def a_partition_that_this_consul_lacks_keeps_a_job_from_the_node(site):
@@ -116,11 +125,11 @@ def the_overview_says_what_consul_says(site):
     page("watched").touch()
     site.run("watched", check("/watched"))
     site.await_deployment("watched")
-    expect(site.verdicts("watched"), [])
+    eventually(lambda: expect(site.verdicts("watched"), []))
     page("watched").unlink()
-    verdict = wait("a verdict", lambda: site.verdicts("watched"))[0]
-    expect((verdict["Kind"], verdict["Severity"]), ("service-unhealthy", "error"))
-    expect_in(verdict["Cause"] + site.events("watched"), 'the check "up" of the service "watched" critical')
+    eventually(lambda: expect([(each["Kind"], each["Severity"]) for each in site.verdicts("watched")],
+                              [("service-unhealthy", "error")]))
+    site.await_events("watched", 'the check "up" of the service "watched" critical')
     results = site.ask(f"client/allocation/{site.allocations('watched')[0]['ID']}/checks").values()
     expect([(each["Status"], "404" in each["Output"]) for each in results], [("failure", True)])
     page("watched").touch()
@@ -241,7 +250,7 @@ def run(wanted):
         templates_have_the_aggregated_status_and_reachable_datacenters], site) + play([
             a_changed_or_added_check_takes_no_instance_out, a_name_is_split_from_its_port_and_a_missing_weight_is_one,
             a_partition_that_this_consul_lacks_keeps_a_job_from_the_node,
-            the_overview_says_what_others_have_set_in_consul,
+            the_overview_says_what_others_have_set_in_consul, a_requested_restart_ends_when_consul_passes_the_new_run,
             a_value_that_is_no_text_disturbs_only_the_templates_that_print_it], site)
 
 

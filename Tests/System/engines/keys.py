@@ -40,7 +40,7 @@ def namespace(kind):
     return os.readlink(f"/proc/self/ns/{kind}")
 
 
-@shows("command", "args", "entrypoint", "hostname", "work_dir", "labels", "sysctl", "cap_drop", "group_add", "init",
+@shows("entrypoint", "hostname", "work_dir", "labels", "sysctl", "cap_drop", "group_add", "init",
        "interactive", "readonly_rootfs", "shm_size", "pids_limit", "ulimit", "oom_score_adj", "security_opt",
        "healthchecks", "healthchecks.disable")
 def keys_about_the_process(site):
@@ -68,6 +68,11 @@ def keys_about_the_process(site):
     ], image="localhost/checked:1", labels=[{"team": "blue"}], healthchecks=[{"disable": True}])
     expect(description["Config"]["Labels"]["team"], "blue")
     expect((description["State"].get("Health") or {}).get("Status") or "none", "none")
+
+
+@shows("command", "args")
+def a_command_gets_its_arguments(site):
+    expect(site.run("", command="/bin/printf", args=["<%s>", "a b", ""]), "<a b><>")
 
 
 @shows("tty")
@@ -109,6 +114,12 @@ def keys_that_the_network_of_a_group_overrules_are_named(site):
     job = site.start("true", group=BRIDGE, ipv4_address="172.26.1.99", network_aliases=["a"], ports=["absent"])
     expect_in(job.finish().events(), "ipv4_address, network_aliases (the container is in the network of its group)",
               "ports (its labels that no network block defines)")
+
+
+def name_servers_without_a_network_are_written_or_named(site):
+    job = site.start("cat /etc/resolv.conf; true", network_mode="none", dns_servers=["192.0.2.1"]).finish()
+    expect(["192.0.2.1" in job.output(), "Ignored in config: dns_servers" in job.events()],
+           [not site.engine.is_podman, site.engine.is_podman])
 
 
 def an_empty_entrypoint_clears_that_of_the_image(site):
@@ -256,7 +267,10 @@ def an_image_is_loaded_from_an_archive(site):
             artifact = {"Artifacts": [{"GetterSource": "http://127.0.0.1:8000/image.bin", "RelativeDest": "local/"}]}
             forms = [{"image": "packed:1", "load": "image.bin"}]
             forms += [{"driver": "podman", "image": "docker-archive:local/image.bin"}] * site.engine.is_podman
-            for config in forms:
+            site.engine.add_image("packed:1", "ENV PACKED=before")
+            job = site.start("echo $PACKED", task=artifact, **forms[0]).finish()
+            expect([job.output(), "Ignored in config: load" in job.events()], ["before\n", True])
+            for config in [forms[0] | {"force_pull": True}, *forms]:
                 expect(site.run("echo $PACKED", task=artifact, **config), "yes")
                 wait("the image's removal", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
         finally:
@@ -309,4 +323,5 @@ ALL = [keys_about_the_process, a_terminal_is_given_on_request, keys_about_limits
        privileges_need_consent, an_image_is_loaded_from_an_archive, keys_of_the_podman_driver,
        settings_that_name_the_engine_count, keys_that_the_network_of_a_group_overrules_are_named,
        an_empty_entrypoint_clears_that_of_the_image, the_hosts_gateway_is_an_address_or_refused,
-       a_hardware_address_needs_consent]
+       a_hardware_address_needs_consent, a_command_gets_its_arguments,
+       name_servers_without_a_network_are_written_or_named]

@@ -48,7 +48,6 @@ public struct ConsulMachine: Sendable {
     case registering(ConsulService)
     case addingCheck(ConsulService, id: String)
     case updatingCheck(id: String)
-    case enablingMaintenance(id: String)
     case removingService(id: String)
     case removingCheck(id: String)
   }
@@ -76,8 +75,12 @@ public struct ConsulMachine: Sendable {
   /// The results of script checks that were sent, and when they must be sent again.
   private var sentResults: [String: (result: JSONValue, expiresAt: Instant)] = [:]
   private var results = ConsulCheckResults()
-  /// The reasons for the maintenance that services take over from their predecessors, until Consul has been told.
-  private var inheritedMaintenance = NameMap<String>()
+  /// An update has come since the last round began. It takes over tags, maintenance and the states of checks from the
+  /// lists, which may be seconds old, so they are read again first.
+  private var needsFreshLists = false
+  /// The IDs of listed services that the client has withdrawn. One that is back before Consul has heard of that is
+  /// still removed first, because the states of its checks are those of the task's former run.
+  private var withdrawn: Set<String> = []
   private var step: Step?
   /// The next step of the round that is under way.
   private var listing: Step?
@@ -129,6 +132,8 @@ public struct ConsulMachine: Sendable {
   /// Replaces what the client wants.
   public mutating func announce(_ wanted: ConsulAnnouncement, at now: Instant) {
     announcement = wanted
+    let formerIDs = entries.names
+    let changed = wanted.services.filter { entries[$0.id]?.service.revision != $0.revision }
     entries = NameMap(
       wanted.services.map { service in
         var entry = entries[service.id] ?? Entry(service: service)
@@ -139,13 +144,20 @@ public struct ConsulMachine: Sendable {
         entry.service = service
         return (name: service.id, value: entry)
       })
+    if isAvailable { withdrawn.formUnion(formerIDs.filter { entries[$0] == nil && services[$0] != nil }) }
+    // A service that waits for its successor has not stopped, and goes on as it is if the job is reverted.
+    withdrawn = withdrawn.filter { id in !changed.contains { isPredecessor(id, of: $0) } }
+    if changed.contains(where: { services[$0.id] != nil || predecessor(of: $0) != nil }) { needsFreshLists = true }
     roundAt = min(roundAt, now + interval)
   }
 
   /// Nil if there is nothing to do before `deadline`.
   public mutating func nextCall(at now: Instant) -> Call? {
     guard step == nil else { return nil }
-    if listing == nil, now >= roundAt { listing = isAvailable ? .listingServices : .describing }
+    if listing == nil, now >= roundAt || needsFreshLists {
+      listing = isAvailable ? .listingServices : .describing
+      needsFreshLists = false
+    }
     guard let (next, call) = listing.map({ ($0, Self.call(listing: $0)) }) ?? nextChange(at: now) else {
       reportStatuses()
       return nil
@@ -188,11 +200,10 @@ public struct ConsulMachine: Sendable {
     // After a failure, the next round shows what is left to do.
     case (.removingService(let id), _):
       services[id] = .none
+      withdrawn.remove(id)
+      for (check, listed) in checks where listed["ServiceID"]?.string == id { checks[check] = .none }
       if case .failure(_, let words) = reply { events.append(.warning("cannot deregister \(id): \(words)")) }
     case (.removingCheck(let id), _): checks[id] = .none
-    case (.enablingMaintenance(let id), _):
-      inheritedMaintenance[id] = nil
-      if case .failure(_, let words) = reply { events.append(.warning("cannot keep \(id) in maintenance: \(words)")) }
     case (.updatingCheck(let id), .success):
       // The status that the first result has caused is unknown until the next round.
       if results.acceptScriptResult(id) { checks[id] = ["ServiceID": checks[id]?["ServiceID"] ?? .null] }
@@ -220,6 +231,7 @@ public struct ConsulMachine: Sendable {
     problem = nil
     listing = nil
     roundAt = now + interval
+    withdrawn = withdrawn.filter { services[$0] != nil }
     sentResults = sentResults.filter { checks[$0.key] != nil && $0.value.expiresAt > now }
     results.update(from: checks, of: entries.values.map(\.service), at: now)
     for entry in entries.values where entry.isRevised && isRegistered(entry) {
@@ -237,6 +249,7 @@ public struct ConsulMachine: Sendable {
     isAvailable = false
     results.forget()
     sentResults = [:]
+    withdrawn = []
     failures += 1
     problem = reason
     listing = nil
@@ -264,11 +277,7 @@ public struct ConsulMachine: Sendable {
   /// successor stays until Consul has that, and so also if Consul refuses it.
   private mutating func nextChange(at now: Instant) -> (Step, Call)? {
     guard isAvailable, let announcement else { return nil }
-    if let id = inheritedMaintenance.names.first, let reason = inheritedMaintenance[id] {
-      let path = "service/maintenance/\(id.percentEncoded())?enable=true&reason=\(reason.percentEncoded())"
-      return (.enablingMaintenance(id: id), Call(path: path, body: .null))
-    }
-    for (id, listed) in services where entries[id] == nil {
+    for (id, listed) in services where entries[id] == nil || withdrawn.contains(id) {
       guard announcement.owns(listed),
         !announcement.undecided.contains(where: { id.hasPrefix(OfferedService.idPrefix(of: $0)) }),
         !entries.values.contains(where: { isPredecessor(id, of: $0.service) })
@@ -301,8 +310,25 @@ public struct ConsulMachine: Sendable {
       && announcement?.paused.contains(id) == false
   }
 
+  /// An allocation may offer one name on several ports, and then each service follows the one that had its port.
   private func predecessor(of service: ConsulService) -> String? {
-    services[service.id] == nil ? services.names.first { isPredecessor($0, of: service) } : nil
+    guard services[service.id] == nil else { return nil }
+    let candidates = services.names.filter { isPredecessor($0, of: service) }
+    return candidates.first { services[$0]?["Port"]?.integer == service.definition["Port"]?.integer }
+      ?? candidates.first
+  }
+
+  /// The check that keeps a service in the maintenance of its predecessor; nil if there is none to keep.
+  ///
+  /// Consul's call for maintenance needs a registered service, which would get traffic until then. Consul 1.7.3 knows
+  /// maintenance by the ID of the check alone, so `consul maint` lists and ends this one too. Nobody renews its TTL.
+  private func inheritedMaintenance(of service: ConsulService) -> JSONValue? {
+    let prefix = ConsulStatus.Exclusion.maintenancePrefix
+    guard let former = predecessor(of: service), let check = checks[prefix + former] else { return .none }
+    return [
+      "CheckID": .string(prefix + service.id), "Name": .string(check["Name"]?.string ?? ""),
+      "Notes": .string(check["Notes"]?.string ?? ""), "Status": "critical", "TTL": "87600h",
+    ]
   }
 
   /// Consul 1.7.3 keeps the states of a service's checks when the service is registered again, and also the checks that
@@ -319,7 +345,9 @@ public struct ConsulMachine: Sendable {
       {
         body["Tags"] = former["Tags"]
       }
-      body["Checks"] = .array(service.checks.names.map { .object(definition(ofCheck: $0, of: service, as: "CheckID")) })
+      var all = service.checks.names.map { JSONValue.object(definition(ofCheck: $0, of: service, as: "CheckID")) }
+      if let maintenance = inheritedMaintenance(of: service) { all.append(maintenance) }
+      body["Checks"] = .array(all)
       return (.registering(service), Call(path: "service/register", body: .object(body)))
     }
     guard listed != nil, let id = service.checks.names.first(where: { checks[$0] == nil }) else { return nil }
@@ -365,9 +393,6 @@ public struct ConsulMachine: Sendable {
       let isResult = status != "critical" && checks[ConsulService.formerID(ofCheck: id)] != nil
       results.begin(id, status: status, isResult: isResult, at: now)
     }
-    if let former = predecessor(of: service), let check = checks[ConsulStatus.Exclusion.maintenancePrefix + former] {
-      inheritedMaintenance[service.id] = check["Notes"]?.string ?? ""
-    }
     if isWhole { services[service.id] = .object(service.definition) }
     // Their states are unknown until the next round.
     for id in ids where checks[id] == nil {
@@ -394,7 +419,7 @@ public struct ConsulMachine: Sendable {
 
   private func state(of entry: Entry) -> ConsulStatus.State? {
     if let problem { return .unavailable(problem) }
-    guard isRegistered(entry) else { return entry.refusal }
+    guard isRegistered(entry), !withdrawn.contains(entry.service.id) else { return entry.refusal }
     var states: [String: ConsulCheck] = [:]
     for id in entry.service.checks.names {
       let initialStatus = entry.service.checks[id]?["Status"]?.string
@@ -420,7 +445,7 @@ public struct ConsulMachine: Sendable {
     for entry in entries.values {
       guard let state = state(of: entry) else { continue }
       let service = entry.service
-      var status = ConsulStatus(revision: service.revision, state: state)
+      var status = ConsulStatus(revision: service.revision, lastRunNumber: service.lastRunNumber, state: state)
       if status.isRegistered { status.exclusion = exclusions[service.id] ?? exclusions[""] }
       current[service.allocation, default: [:]][service.id] = status
     }
