@@ -200,7 +200,8 @@ import Testing
     story.run(.minutes(10))
     #expect(story.servers[0].busyThreads <= 3)
     #expect(try overview(story).contains("backup directory has not answered"))
-    story.run(.minutes(4))
+    // The backup that was held up is followed by a pause of its own length.
+    story.run(.minutes(13))
     #expect(try !overview(story).contains("\"backup-"))
   }
 

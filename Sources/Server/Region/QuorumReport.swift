@@ -78,8 +78,8 @@ extension RegionMachine {
       report.remedy = "Start enough of the missing servers that \(configuration.quorum) voters are reachable."
       if configuration.servers.contains(where: isReplaced) {
         report.remedy +=
-          " A server that lost its data cannot vote; if a majority did, use 'nomadd operator raft recover'. Compare its "
-          + "-dry-run on all servers first, because a damaged one may have later entries than this one."
+          " A server that lost its data cannot vote; if a majority did, use 'nomadd operator raft recover'. Compare "
+          + "its -dry-run on all servers first, because a damaged one may have later entries than this one."
       } else {
         report.remedy +=
           " If they have new addresses, give those to 'nomad server join'. If they are gone for good, use "

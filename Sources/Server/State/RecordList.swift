@@ -21,6 +21,8 @@ public struct RecordList<Record: Hashable & Sendable>: RandomAccessCollection, S
   }
 
   public var startIndex: Int { 0 }
+
+  /// A copy of the record. Precondition: `position` is inside `indices`.
   public subscript(position: Int) -> Record { box(position).record }
 
   /// Lends a record, which saves counting the references that it holds.

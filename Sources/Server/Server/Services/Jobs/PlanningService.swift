@@ -118,7 +118,7 @@ struct PlanningService: Service {
       }
     }
     queue.followClock(at: core.now.wall)
-    rollouts = Rollouts(state, at: core.now.wall, awaitingClientsFor: core.waitForRestoredClients)
+    rollouts = Rollouts(state, at: core.now.wall, awaitingClientsFor: NodeService.waitForRestoredClients(core))
     state.forEachJob { job in
       scheduleLaunch(of: job, core)
       if job.type == .system, !job.isStopped { systemJobs.insert(job.key) }

@@ -23,7 +23,7 @@ extension NodeService {
     let nodes = core.replica.state.nodeCount
     let configuration = core.configuration
     let longest = Self.baseTTL(nodes: nodes, configuration) * 2 + configuration.heartbeatGrace + Self.retryMargin
-    let wait = max(configuration.heartbeatFailoverTTL ?? longest, core.waitForRestoredClients)
+    let wait = max(configuration.heartbeatFailoverTTL ?? longest, Self.waitForRestoredClients(core))
     watch.timers.reserve(nodes)
     watch.arming = NodeWatch.Arming(next: NodeID(high: 0, low: 0), until: core.now.instant + wait, at: core.now.instant)
     armSomeAfterFailover(core)
@@ -150,16 +150,14 @@ extension Allocation {
     guard clientStatus == .unknown, let since = statusChanges.last?.time.wall else { return clientStatus == .running }
     return now < since + limit
   }
-}
 
-extension ServerCore {
   /// How much longer the clients of a cluster that was rebuilt from a backup have to join it; zero in any other. The
   /// stored end may come from a wrong clock, so the wait begins anew if that is over while nodes are still awaited.
-  var waitForRestoredClients: Interval {
-    guard let end = configuration.clientsAwaitedUntil else { return .zero }
-    let left = Interval.seconds(end.unixSeconds - now.wall.unixSeconds)
+  static func waitForRestoredClients(_ core: borrowing ServerCore) -> Interval {
+    guard let end = core.configuration.clientsAwaitedUntil else { return .zero }
+    let left = Interval.seconds(end.unixSeconds - core.now.wall.unixSeconds)
     if left > .zero, left <= ServerConfiguration.clientsAwaitedFor { return left }
-    let isAwaiting = replica.state.nodes(matching: .all).contains { node in
+    let isAwaiting = core.replica.state.nodes(matching: .all).contains { node in
       // Events that cannot be read are not ours.
       node.status == Node.initializing && (try? node.events.decoded())?.last?.message == NodeEvent.awaitedAfterRestore
     }
