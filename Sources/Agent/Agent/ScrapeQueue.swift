@@ -3,8 +3,8 @@ import Region
 import Server
 
 /// The requests to `/v1/metrics`. They need no token, and a leader reads its whole state for them. So one measurement
-/// runs at a time, answers all requests that have waited for it, and is followed by a pause. Nothing is cached: an
-/// answer was always measured after its request.
+/// runs at a time, answers all requests that have waited for it, and in a flood is followed by a pause. Nothing is
+/// cached: an answer was always measured after its request.
 struct ScrapeQueue {
   enum Format: CaseIterable {
     case prometheus, json, prettyJSON
@@ -18,8 +18,13 @@ struct ScrapeQueue {
   private var state = State.resting(until: .start)
   private var scrapes: [(call: LocalCallID, format: Format)] = []
 
-  /// A pause is this many times as long as its measurement, which leaves scrapes a tenth of one thread.
-  private static let pauseFactor = 9
+  /// When the measurements so far will have been paid for, as in a leaky bucket.
+  private var paidAt = Instant.start
+
+  /// A measurement costs this many times its duration, which leaves a flood a tenth of one thread.
+  private static let costFactor = 10
+  /// So much may be unpaid without a pause, so that several scrapers in a row do not wait for each other.
+  private static let credit = Interval.seconds(30)
   /// Prometheus gives up after ten seconds.
   private static let maximumPause = Interval.seconds(5)
   /// Callers that hang up make room for more connections, so the limit on those does not bound the queue.
@@ -46,6 +51,7 @@ struct ScrapeQueue {
 
   mutating func endMeasurement(at now: Instant) {
     guard case .measuring(let since) = state else { return }
-    state = .resting(until: now + min((now - since) * Self.pauseFactor, Self.maximumPause))
+    paidAt = min(max(paidAt, since) + (now - since) * Self.costFactor, now + Self.credit + Self.maximumPause)
+    state = .resting(until: now + max(.zero, paidAt - now - Self.credit))
   }
 }
