@@ -8,19 +8,20 @@ import Workload
 
 /// A container's directory in an engine's store, and the allocation whose log is copied from there.
 private final class LogWorld {
-  enum Engine: CaseIterable { case docker, podman }
+  enum Engine: CaseIterable { case docker, podman, dockerLocal }
 
   let root = NSTemporaryDirectory() + "/engine-log-\(UUID())"
   let engine: Engine
   var task = TaskSpecification(id: TaskID(allocation: AllocationID(high: 1, low: 2), task: "t"))
-  var path: String { root + "/container/log" }
+  var path: String { engine == .dockerLocal ? root + "/container" + LocalLogRecord.pathSuffix : directory + "/log" }
+  var directory: String { root + (engine == .dockerLocal ? "/container/local-logs" : "/container") }
   var checkpoint: String { root + "/checkpoint" }
   var logs: String { TaskDirectory(root, task.id).allocation + "/alloc/logs" }
 
   init(_ engine: Engine) throws {
     self.engine = engine
     task.logFileMB = 1
-    try FileManager.default.createDirectory(atPath: root + "/container", withIntermediateDirectories: true)
+    try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
     try TaskDirectory(root, task.id).build([])
     #expect(EngineLogFiles.isReachable(path, of: "container"))
   }
@@ -29,6 +30,7 @@ private final class LogWorld {
 
   /// All lines have the same time, unless one is given.
   func write(_ lines: [String], stream: String = "stdout", at time: String = "2020-01-01T05:30:00+05:30") {
+    if engine == .dockerLocal { return append(lines.flatMap { Self.localRecord($0, stream: stream, at: time) }) }
     let text = lines.map {
       engine == .podman
         ? "\(time) \(stream) F \($0)\n" : #"{"log":"\#($0)\n","stream":"\#(stream)","time":"\#(time)"}"# + "\n"
@@ -36,14 +38,27 @@ private final class LogWorld {
     append(text.joined())
   }
 
-  func append(_ text: String) {
+  /// For a line of less than 100 bytes.
+  static func localRecord(_ line: String, stream: String = "stdout", at time: String = "") -> [UInt8] {
+    let nanos = EngineLogRecord.time(ArraySlice(time.utf8)) ?? 0
+    var body = Array("\n\u{6}\(stream)\u{10}".utf8)
+    for place in 0..<8 { body.append(UInt8(truncatingIfNeeded: nanos >> (7 * place)) | 0x80) }
+    body += [UInt8(nanos >> 56), 0x1A, UInt8(line.utf8.count)]
+    body += line.utf8
+    let length: [UInt8] = [0, 0, 0, UInt8(body.count)]
+    return length + body + length
+  }
+
+  func append(_ text: String) { append(Array(text.utf8)) }
+
+  func append(_ bytes: [UInt8]) {
     let file = unsafe open(path, O_WRONLY | O_APPEND | O_CREAT, 0o600)
-    #expect(FileBytes.write(Array(text.utf8), to: file))
+    #expect(FileBytes.write(bytes, to: file))
     close(file)
   }
 
   func rotate() {
-    if engine == .docker { unsafe rename(path, path + ".1") } else { unsafe unlink(path) }
+    if engine != .podman { unsafe rename(path, path + ".1") } else { unsafe unlink(path) }
     append("")
   }
 
@@ -65,7 +80,7 @@ private final class LogWorld {
     .joined()
   }
 
-  var keptCount: Int { FileTree.names(in: root + "/container", startingWith: ".nomadd").count }
+  var keptCount: Int { FileTree.names(in: directory, startingWith: ".nomadd").count }
 }
 
 @Suite struct EngineLogTests {
@@ -74,8 +89,8 @@ private final class LogWorld {
   /// The engine writes and rotates, and readers copy a batch or are replaced, all at seeded moments. Some reader sees
   /// each file, but may not read it before the engine has deleted it.
   @Test func `every line is copied once through rotations and new readers`() throws {
-    for seed in 1...40 as ClosedRange<UInt64> {
-      let world = try LogWorld(seed % 2 == 0 ? .docker : .podman)
+    for seed in 1...60 as ClosedRange<UInt64> {
+      let world = try LogWorld(LogWorld.Engine.allCases[Int(seed % 3)])
       var random = RandomSource(seed: seed)
       var reader = world.reader()
       var wanted = ["stdout": "", "stderr": ""]
@@ -99,6 +114,22 @@ private final class LogWorld {
       #expect(world.text() == wanted["stdout"] && world.text("stderr") == wanted["stderr"], "seed \(seed)")
       #expect(world.keptCount == 1, "seed \(seed)")
     }
+  }
+
+  @Test func `a record of the driver local is awaited until it is whole, and found after damage`() throws {
+    let world = try LogWorld(.dockerLocal)
+    for byte in LogWorld.localRecord("slow") {
+      #expect(world.text() == "")
+      world.append([byte])
+      world.copyAll()
+    }
+    world.append(Array(LogWorld.localRecord("torn").dropLast(6)))
+    world.write(["next"])
+    // The record after this hole lies across the end of a batch.
+    world.append([UInt8](repeating: 0, count: (256 << 10) - 70))
+    world.write(["last"])
+    world.copyAll()
+    #expect(world.text() == "slow\nnext\nlast\n")
   }
 
   @Test(arguments: [0, 1, 4, 5, 8]) func `a write that was cut short is completed, not repeated`(count: Int) throws {

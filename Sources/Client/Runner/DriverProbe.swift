@@ -18,6 +18,7 @@ final class DriverProbe {
   /// From the last ping.
   private var podmanVersion: String?
   private let settings: DockerSettings
+  private let store: DockerStore
   private var timer: DelayedCall?
   private var request: EngineRequest?
   private var isRechecking = false
@@ -31,6 +32,7 @@ final class DriverProbe {
     self.report = { [restrictions = settings.restrictions] in report($0.filter { restrictions.allows(driver: $0.name) })
     }
     self.settings = settings.docker
+    store = DockerStore(settings)
     engine = settings.docker.socket.isEmpty ? nil : DockerEngine(on: loop, socket: settings.docker.socket)
     let names = (settings.runtime == nil ? [] : ["exec"]) + (settings.runsProcesses ? ["raw_exec"] : [])
     processes = names.map {
@@ -78,6 +80,7 @@ final class DriverProbe {
       // The other answers only change when the engine restarts.
       guard version.failure == nil, docker?.isHealthy != true else { return found(version) }
       request = engine.ask("GET", "/info", within: limit) { [self] info in
+        if let answer = info.json { self.store.note(answer) }
         self.request = engine.ask("GET", "/networks/bridge", within: .seconds(10)) { [self] bridge in
           self.request = nil
           self.describe(info.json ?? JSONValue.null, bridge: bridge.json ?? JSONValue.null)

@@ -60,10 +60,20 @@ def output_arrives_byte_for_byte(site):
     script = r"""seq 1 2000; yes same | head -n 500; printf '\n\n"\\<\t\001\r\né€😀\n'; seq 1 300 >&2
         head -c 40000 /dev/zero | tr '\0' x; echo; printf half; sleep 0.2; printf 'way\nno end'; printf nor >&2"""
     numbers = "".join(f"{number}\n" for number in range(1, 2001))
-    job = site.start(script).finish()
-    expect(job.output(), numbers + "same\n" * 500 + '\n\n"\\<\t\001\r\né€😀\n' + "x" * 40000 + "\nhalfway\nno end")
-    expect(job.output("stderr"), numbers[:numbers.index("301\n")] + "nor")
-    expect(WARNING in job.events(), False)
+    for logging in (None, [{"type": "json-file"}]):
+        job = site.start(script, logging=logging).finish()
+        expect(job.output(), numbers + "same\n" * 500 + '\n\n"\\<\t\001\r\né€😀\n' + "x" * 40000 + "\nhalfway\nno end")
+        expect(job.output("stderr"), numbers[:numbers.index("301\n")] + "nor")
+        expect(WARNING in job.events(), False)
+
+
+def output_need_not_be_text(site):
+    # Docker splits lines at 16,384 bytes: here just before a line break, and inside a character.
+    every_byte = "".join(f"\\{byte:03o}" for byte in range(256))
+    job = site.start(rf"""head -c 16384 /dev/zero; echo; yes € | head -n 12000 | tr -d '\n'; echo
+        printf '{every_byte}'; printf 'caf\351\n' >&2""").finish()
+    expect(job.bytes("stderr"), b"caf\xe9\n")
+    expect(job.bytes(), bytes(16384) + f"\n{'€' * 12000}\n".encode() + bytes(range(256)))
 
 
 def a_log_that_may_drop_lines_is_named_in_an_event(site):
@@ -99,7 +109,7 @@ def output_is_not_collected_where_the_operator_says_so(site):
 
 
 def a_log_out_of_reach_is_followed_through_the_api(site):
-    # Neither Docker's driver `local` nor a file of the job's own choice is read directly.
+    # Neither a compressed log of Docker's driver `local` nor a file of the job's own choice is read directly.
     logging = ({"type": "k8s-file", "config": [{"path": f"{site.home}/own.log"}]} if site.engine.is_podman
                else {"type": "local"})
     script = f"yes a | head -n 3; echo e >&2; {after('second')}; yes a | head -n 2; {after('third')}; seq 1 3"
@@ -125,6 +135,9 @@ def numbered_lines_survive_the_death_of_agent_and_engine(site):
     steps = [f"{after(f'go{n}')}; seq {n * part + 1} {(n + 1) * part}" for n in range(5)]
     # The engine's log rotates twice or three times, whatever the number of lines.
     logging = [{"type": "json-file", "config": [{"max-size": f"{count * 25 // 1000}k"}]}]
+    if not site.engine.is_podman:
+        options = {"max-size": f"{count * 11 // 1000}k", "max-file": "2", "compress": "false"}
+        logging = [{"type": "local", "config": [options]}]
     job = site.start("; ".join(["touch /alloc/data/held", *steps, ending(site)]), task=LARGE_LOGS, logging=logging)
     job.reach()
     terminal = site.start(f"echo before; {after('second')}; echo after; {ending(site)}", tty=True)
@@ -231,7 +244,7 @@ def rates(site):
             expect_numbers(job.bytes(), count)
 
 
-SIDE_BY_SIDE = [output_arrives_byte_for_byte, each_run_of_a_task_adds_its_output,
+SIDE_BY_SIDE = [output_arrives_byte_for_byte, output_need_not_be_text, each_run_of_a_task_adds_its_output,
                 a_small_log_of_the_engine_rotates_without_loss, output_is_not_collected_where_the_operator_says_so,
                 a_log_that_may_drop_lines_is_named_in_an_event]
 ALONE = [output_that_the_engine_has_dropped_is_marked, numbered_lines_survive_the_death_of_agent_and_engine,

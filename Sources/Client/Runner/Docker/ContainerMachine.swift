@@ -29,6 +29,8 @@ struct ContainerMachine {
     case ask(Call)
     /// Copy its output from now on; a second one changes nothing. `path` is the engine's log file, or empty.
     case followLogs(path: String)
+    /// The same for the files of Docker's log driver `local`, whose path the description lacks.
+    case followLocalLogs
     /// Tell the job if the output of the container that has just started cannot be copied exactly.
     case checkLogs(driver: String, dropsWhenFull: Bool)
     /// The engine names this as the container's first process: `handleProcessEnd`.
@@ -382,7 +384,8 @@ struct ContainerMachine {
       directives.append(.report(.network(.container(address))))
     }
     if let report { directives.append(.report(report)) }
-    directives.append(.followLogs(path: Self.logPath(description)))
+    directives.append(
+      Self.hasPlainLocalLog(description) ? .followLocalLogs : .followLogs(path: Self.logPath(description)))
     if report == .started, let log = description["HostConfig"]?["LogConfig"], let driver = log["Type"]?.string {
       directives.append(.checkLogs(driver: driver, dropsWhenFull: log["Config"]?["mode"]?.string == "non-blocking"))
     }
@@ -419,6 +422,12 @@ struct ContainerMachine {
   private static func logPath(_ description: JSONValue) -> String {
     let driver = description["HostConfig"]?["LogConfig"]?["Type"]?.string ?? ""
     return fileLogDrivers.contains(driver) ? description["LogPath"]?.string ?? "" : ""
+  }
+
+  /// By default the driver `local` compresses the files that it rotates, and only the engine's API reads those.
+  private static func hasPlainLocalLog(_ description: JSONValue) -> Bool {
+    let log = description["HostConfig"]?["LogConfig"]
+    return log?["Type"]?.string == "local" && log?["Config"]?["compress"]?.string == "false"
   }
 
   private func isLaterRun(_ description: JSONValue) -> Bool {

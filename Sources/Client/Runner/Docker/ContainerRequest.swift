@@ -17,6 +17,8 @@ struct ContainerRequest {
   var isMissing: (String) -> Bool = { _ in false }
   /// The major version; nil for Docker.
   var podmanVersion: Int?
+  /// Whether the agent can keep and read the log files in the `DockerStore`.
+  var reachesStore = false
   /// The image's `USER`; empty if it has none.
   var imageUser = ""
 
@@ -258,11 +260,17 @@ struct ContainerRequest {
   /// container. So by default it keeps about as much as the task's `logs` block, and no more than 100 MB.
   private var logConfig: JSONValue {
     let isDefault = config.logType == nil && config.logOptions.isEmpty
-    let type = isDefault ? settings.logType : config.logType ?? ""
+    var type = isDefault ? settings.logType : config.logType ?? ""
     let isCollected = settings.collectsLogs(of: specification)
     let megabytes = isCollected ? max(10, min(specification.logFiles, 100) * min(specification.logFileMB, 100) / 2) : 2
     var options = config.logOptions
     if isDefault { options = settings.logOptions ?? ["max-file": "2", "max-size": "\(min(megabytes, 50))m"] }
+    // Docker's `json-file` replaces what is not UTF-8. It is still the better one to read through the API, where
+    // 20.10.24 drops the break after a line of 16 KB or more from a `local` log.
+    if isDefault, settings.logOptions == nil, isCollected, reachesStore, !isPodman {
+      type = "local"
+      options["compress"] = "false"
+    }
     // Without a second file, Docker truncates the first, whatever has been read of it.
     if isCollected, type == "json-file", options["max-size"] != nil, options["max-file"] == nil {
       options["max-file"] = "2"

@@ -15,6 +15,7 @@ final class DockerTask: DriverTask {
   private let pins: PinnedMounts
   private let trustedPorts: [PortHolder]
   private let record: ContainerRecord
+  private let store: DockerStore
   private let loop: Loop
   private let engine: DockerEngine
   private let images: ImageStore
@@ -42,6 +43,7 @@ final class DockerTask: DriverTask {
     self.settings = settings.docker
     let records = TaskRecords(settings, specification.id)
     record = ContainerRecord(path: records.path(specification.run))
+    store = DockerStore(settings)
     self.images = images
     self.standby = standby
     self.ports = ports
@@ -124,6 +126,7 @@ final class DockerTask: DriverTask {
     case .prepare: do throws(TaskFailure) { try prepare() } catch { machine.handleFailure(error) }
     case .ask(let call): ask(call)
     case .followLogs(let path): followLogs(at: path)
+    case .followLocalLogs: followLogs(at: store.localLog(of: machine.container) ?? "")
     case .checkLogs(let driver, let dropsWhenFull): checkLogs(driver: driver, dropsWhenFull: dropsWhenFull)
     case .watchProcess(let id):
       processWatch?.close()
@@ -281,6 +284,7 @@ final class DockerTask: DriverTask {
           specification: specification, config: config, settings: settings, directory: directory,
           readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },
           isMissing: { FoundFile(onHost: $0) == nil && errno == ENOENT }, podmanVersion: images.podmanVersion,
+          reachesStore: store.directory != nil,
           imageUser: image.user)
         prepared = (request, image.id)
         if machine.isPreparing { images.sweeper.heldImages[specification.id] = image.id }
@@ -324,8 +328,8 @@ final class DockerTask: DriverTask {
     guard settings.collectsLogs(of: specification), driver != "none" else { return }
     let viaAPI = "through the engine's API, which skips what the log has dropped"
     let reason: String
-    if !ContainerMachine.fileLogDrivers.contains(driver) {
-      reason = "the log driver \(driver.quoted) is read \(viaAPI); the driver \"json-file\" is copied exactly"
+    if standby.followsThroughAPI(specification.id), !ContainerMachine.fileLogDrivers.contains(driver) {
+      reason = "the log driver \(driver.quoted) is read \(viaAPI); the default one is read from its files"
     } else if standby.followsThroughAPI(specification.id) {
       reason = "the agent cannot keep the engine's log file, and reads it \(viaAPI)"
     } else if dropsWhenFull {

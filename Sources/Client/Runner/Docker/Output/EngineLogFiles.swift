@@ -10,6 +10,8 @@ import Glibc
 /// - conmon 2.1.6 and 2.2.1, which write Podman's logs, rename an empty file over `LOG`, and ignore `max-file`.
 final class EngineLogFiles {
   private let path: String
+  /// Whether the files hold `LocalLogRecord`s in place of lines.
+  private let isLocal: Bool
   /// The container's directory in the engine's store.
   let directory: String
   private let output: ContainerOutput
@@ -59,6 +61,7 @@ final class EngineLogFiles {
   /// `copiedUntil` is the time of the last line that an earlier version has copied, in nanoseconds since 1970.
   init(_ path: String, to output: ContainerOutput, copiedUntil: Int64?) {
     self.path = path
+    isLocal = path.hasSuffix(LocalLogRecord.pathSuffix)
     self.output = output
     directory = Self.directory(of: path)
     kept = FileTree.numbers(in: directory, after: Self.prefix)
@@ -97,9 +100,8 @@ final class EngineLogFiles {
     }
     var batch = ContainerOutput.Batch()
     var end = overlap
-    while let lineEnd = bytes[end...].firstIndex(of: 0x0A) {
-      let line = bytes[end..<lineEnd]
-      end = lineEnd + 1
+    while let (line, next) = firstRecord(in: bytes[end...]) {
+      end = next
       if position.copiedUntil > 0, (EngineLogRecord.time(of: line) ?? 0) <= position.copiedUntil { continue }
       position.copiedUntil = 0
       EngineLogRecord.decode(line, into: &batch)
@@ -111,6 +113,11 @@ final class EngineLogFiles {
     position.seal = Self.seal(bytes[..<end].suffix(Int(Self.sealBytes)))
     output.write(batch, upTo: position.numbers)
     return true
+  }
+
+  /// The first complete record, and the index after it.
+  private func firstRecord(in bytes: ArraySlice<UInt8>) -> (record: ArraySlice<UInt8>, end: Int)? {
+    isLocal ? LocalLogRecord.first(in: bytes) : bytes.firstIndex(of: 0x0A).map { (bytes[..<$0], $0 + 1) }
   }
 
   private func begin(at number: Int64, afterGap: Bool) {
@@ -145,7 +152,7 @@ final class EngineLogFiles {
     }
     guard let oldest = found.last else { return }
     var number = kept.last.map { $0 + 1 } ?? Int(clamping: position.number)
-    if let last, !hasMetLast, found.count > 1 || Self.wasBegun(oldest, afterRemovalOf: last) { number += 1 }
+    if let last, !hasMetLast, found.count > 1 || wasBegun(oldest, afterRemovalOf: last) { number += 1 }
     for file in found.reversed() {
       // A failure, as on a full disk, is tried again with the next batch.
       guard file.withLink({ unsafe linkat(AT_FDCWD, $0, AT_FDCWD, name(number), AT_SYMLINK_FOLLOW) }) == 0 else {
@@ -159,11 +166,11 @@ final class EngineLogFiles {
 
   /// The first line of a file's successor is the one that made the engine remove that file, so it is not younger than
   /// the removal, which is the file's last change of status.
-  private static func wasBegun(_ new: FoundFile, afterRemovalOf old: FoundFile) -> Bool {
-    guard let removal = old.status?.st_ctim, let head = new.readable()?.read(at: 0, batchBytes),
-      let end = head.firstIndex(of: 0x0A), let first = EngineLogRecord.time(of: head[..<end])
+  private func wasBegun(_ new: FoundFile, afterRemovalOf old: FoundFile) -> Bool {
+    guard let removal = old.status?.st_ctim, let head = new.readable()?.read(at: 0, Self.batchBytes),
+      let line = firstRecord(in: head[...])?.record, let first = EngineLogRecord.time(of: line)
     else { return false }
-    return first > Int64(removal.tv_sec) &* 1_000_000_000 &+ Int64(removal.tv_nsec) &+ tickNanos
+    return first > Int64(removal.tv_sec) &* 1_000_000_000 &+ Int64(removal.tv_nsec) &+ Self.tickNanos
   }
 
   private func releaseOldest() { unsafe unlink(name(kept.removeFirst())) }

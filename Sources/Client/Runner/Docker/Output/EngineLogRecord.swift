@@ -17,6 +17,7 @@ enum EngineLogRecord {
   /// Adds the output in `line`, which is without its line break. What is no record, as after a power cut, has none.
   static func decode(_ line: ArraySlice<UInt8>, into batch: inout ContainerOutput.Batch) {
     if line.starts(with: jsonStart) { return decodeJSON(line.dropFirst(jsonStart.count), into: &batch) }
+    if let record = LocalLogRecord(line) { return record.add(to: &batch) }
     let rest = line.drop { $0 != space }
     let isError = rest.starts(with: plainErrors)
     guard isError || rest.starts(with: plainOutput) else { return }
@@ -33,6 +34,7 @@ enum EngineLogRecord {
 
   /// When the engine got the line, in nanoseconds since 1970.
   static func time(of line: ArraySlice<UInt8>) -> Int64? {
+    if let record = LocalLogRecord(line) { return record.time }
     guard line.starts(with: jsonStart) else { return time(line.prefix { $0 != space }) }
     let rest = line.dropLast(2)
     return rest.lastIndex(of: quote).flatMap { time(rest[($0 + 1)...]) }
