@@ -12,11 +12,23 @@ import Workload
     let jump = "-A PREROUTING -m addrtype --dst-type LOCAL -j \(backend)-HOSTPORT-DNAT\n"
     let own = "-A \(backend)-HOSTPORT-DNAT -p tcp -m comment --comment \"dnat name: \(comment)\" -j \(backend)-DN-1\n"
       .replacing("ID", with: ours)
-    let need = PodmanRules.Need(address: IPAddress("10.88.0.3"), hasPorts: true)
+    let need = EngineRules.Need(address: IPAddress("10.88.0.3"), hasPorts: true)
     let found = [jump + own, jump, own].map { text in
-      [ours, other].filter { PodmanRules(saved: text).meet(need, of: $0) }
+      [ours, other].filter { EngineRules(saved: text).meet(need, of: $0) }
     }
     #expect(found == [[ours], [], []])
+  }
+
+  @Test func `a Docker container needs both rules of its own network`() {
+    let forward = "-A FORWARD -i docker0 ! -o docker0 -j ACCEPT\n"
+    let masquerade = "-A POSTROUTING -s 172.17.0.0/16 ! -o docker0 -j MASQUERADE\n"
+    func isMet(_ text: String, at address: String = "172.17.0.2") -> Bool {
+      EngineRules(saved: text).meet(.init(address: IPAddress(address), hasPorts: true, isDocker: true), of: "ab")
+    }
+    #expect(isMet(forward + masquerade))
+    #expect(!isMet(forward))
+    #expect(!isMet(masquerade))
+    #expect(!isMet(forward + masquerade, at: "172.18.0.2"))
   }
 
   @Test(arguments: [
@@ -24,8 +36,8 @@ import Workload
     ("10.0.0.0/8 -j OTHER", false),
   ])
   func `a Podman container without ports needs its way out`(rule: String, isMet: Bool) {
-    let need = PodmanRules.Need(address: IPAddress("10.88.0.3"), hasPorts: false)
-    #expect(PodmanRules(saved: "-A POSTROUTING -s \(rule)\n").meet(need, of: "ab") == isMet)
+    let need = EngineRules.Need(address: IPAddress("10.88.0.3"), hasPorts: false)
+    #expect(EngineRules(saved: "-A POSTROUTING -s \(rule)\n").meet(need, of: "ab") == isMet)
   }
 
   @Test(arguments: [
@@ -37,8 +49,8 @@ import Workload
       \t\tfib daddr type local jump NETAVARK-HOSTPORT-DNAT
       \t\tip daddr 127.0.0.1 tcp dport 8080 dnat ip to 10.88.0.3:80
       """
-    let need = PodmanRules.Need(address: IPAddress(address), hasPorts: hasPorts)
-    #expect(PodmanRules(ruleset: ruleset).meet(need, of: "ab") == isMet)
+    let need = EngineRules.Need(address: IPAddress(address), hasPorts: hasPorts)
+    #expect(EngineRules(ruleset: ruleset).meet(need, of: "ab") == isMet)
   }
 
   private static let id = RunnerHost.allocation

@@ -111,7 +111,7 @@ public final class TaskRunner {
   private let networks: GroupNetworks
   private let images: ImageStore
   private let standby: StandbyLogger
-  private let ports: PodmanFirewallWatch
+  private let ports: EngineFirewallWatch
   /// Where services are announced; with nil, announcements are dropped.
   public var consul: ConsulAgent?
   /// Nil unless the agent's `vault` block is enabled.
@@ -140,7 +140,7 @@ public final class TaskRunner {
       }
     }
     standby = StandbyLogger(settings, on: loop)
-    ports = PodmanFirewallWatch(on: loop)
+    ports = EngineFirewallWatch(on: loop)
     networks = GroupNetworks(settings, on: loop) { report(TaskID(allocation: $0, task: ""), .network($1)) }
     images = ImageStore(settings, on: loop)
     images.sweeper.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }

@@ -86,13 +86,11 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
     service, batch = serving(8101, kind="service"), serving(8102)
     worker = site.start(HOLD, kind="service").reach().await_start()
     answers(8101)
-    if site.engine.is_podman:
-        for job in (service, batch, worker):
-            [record] = agent.data.rglob(f"{job.id}.t.0")
-            wait("the agent's first look at the rules", lambda: b"\nmapped\n" in record.read_bytes())
+    for job in (service, batch, worker):
+        [record] = agent.data.rglob(f"{job.id}.t.0")
+        wait("the agent's first look at the rules", lambda: b"\nmapped\n" in record.read_bytes())
     # The next agent must know that there were rules.
     agent.kill()
-    saved = shell("iptables-save")
     shell("iptables -F; iptables -t nat -F; iptables -X; iptables -t nat -X; nft flush ruleset inet")
     agent.start()
     site.await_driver(agent)
@@ -105,7 +103,13 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
                                                        shell("iptables-save; nft list ruleset inet")), 120, 0.5)
     else:
         # Docker's proxy serves the ports, but Docker starts no container with a port while it lacks its chains.
-        shell(f"iptables-restore <<'END'\n{saved}END")
+        for job in (service, batch, worker):
+            wait("the event", lambda: "has lost Docker's iptables rules" in job.events(), 120, 0.5)
+        expect(worker.events().count("Restart Docker"), 1)
+        site.engine.kill()
+        site.engine.start()
+        expect_in(shell("iptables-save"), "! -o docker0 -j MASQUERADE", "-i docker0 ! -o docker0 -j ACCEPT")
+        answers(8101)
     # A port answers before the servers have the event.
     starts = [1 + site.engine.is_podman, 1]
     eventually(lambda: expect([job.events().count("Task started") for job in (service, batch)], starts))

@@ -20,7 +20,7 @@ final class DockerTask: DriverTask {
   private let engine: DockerEngine
   private let images: ImageStore
   private let standby: StandbyLogger
-  private let ports: PodmanFirewallWatch
+  private let ports: EngineFirewallWatch
   private let report: (TaskReport) -> Void
   /// Called whenever the engine does not answer.
   var engineIsAway: () -> Void = {}
@@ -37,7 +37,7 @@ final class DockerTask: DriverTask {
 
   init(
     _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, standby: StandbyLogger,
-    ports: PodmanFirewallWatch, on loop: Loop, report: @escaping (TaskReport) -> Void
+    ports: EngineFirewallWatch, on loop: Loop, report: @escaping (TaskReport) -> Void
   ) {
     self.specification = specification
     self.settings = settings.docker
@@ -153,13 +153,15 @@ final class DockerTask: DriverTask {
     }
   }
 
-  private func watchFirewall(for need: PodmanRules.Need) {
-    guard isPodman, getuid() == 0 else { return }
+  private func watchFirewall(for need: EngineRules.Need) {
+    guard getuid() == 0 else { return }
+    var need = need
+    need.isDocker = !isPodman
     ports.add(machine.container, need: need, wasMapped: record.wasMapped) { [weak self] finding in
       guard let self, machine.isRunning else { return }
       switch finding {
       case .mapped: record.noteMapped()
-      case .lost: report(.network(.portsLost))
+      case .lost: report(isPodman ? .network(.portsLost) : .message(EngineFirewallWatch.dockerLoss, details: [:]))
       }
     }
   }

@@ -2,17 +2,17 @@ import Base
 import Client
 import HTTP
 
-/// What the host's firewall does for the containers in Podman's own networks, for IPv4.
-struct PodmanRules: Sendable {
-  /// The programs with which Podman may have written its rules.
+/// What the host's firewall does for the containers in an engine's own networks, for IPv4.
+struct EngineRules: Sendable {
+  /// The programs with which an engine may have written its rules.
   enum Tool: CaseIterable, Sendable {
     case iptables, nft
 
     /// Blocks.
-    func read() throws(TaskFailure) -> PodmanRules {
+    func read() throws(TaskFailure) -> EngineRules {
       switch self {
-      case .iptables: PodmanRules(saved: try HostNetwork.savedFirewall())
-      case .nft: PodmanRules(ruleset: try HostNetwork.inetRuleset())
+      case .iptables: EngineRules(saved: try HostNetwork.savedFirewall())
+      case .nft: EngineRules(ruleset: try HostNetwork.inetRuleset())
       }
     }
   }
@@ -22,12 +22,15 @@ struct PodmanRules: Sendable {
     /// In a network of the engine; nil if it has none.
     let address: IPAddress?
     let hasPorts: Bool
+    var isDocker = false
   }
 
   /// Contains the IDs, or else the addresses, of the containers to which ports lead.
   private let targets: Set<String>
   /// Those that can reach other hosts.
   private let masqueraded: [IPNetwork]
+  /// The same for Docker.
+  private var dockerSubnets: [IPNetwork] = []
 
   /// Reads the output of `iptables-save`.
   ///
@@ -41,6 +44,13 @@ struct PodmanRules: Sendable {
     masqueraded = rules.compactMap { rule in
       guard rule.count > 3, rule[1] == "POSTROUTING", let chain = rule.last else { return nil }
       return chain.hasPrefix("CNI-") || chain.hasPrefix("NETAVARK-") ? IPNetwork(String(rule[3])) : nil
+    }
+    // For each network, Docker 20.10.24 writes `-s SUBNET ! -o BRIDGE -j MASQUERADE` and accepts what comes from that
+    // bridge. A plain `iptables -F` removes only the latter, and leaves the policy `DROP`.
+    let accepting = Self.words(of: text) { $0.contains("FORWARD -i ") && $0.hasSuffix(" -j ACCEPT") }
+    let bridges = Set(accepting.compactMap { $0.dropFirst(3).first })
+    dockerSubnets = rules.compactMap { rule in
+      rule.count == 9 && rule[8] == "MASQUERADE" && bridges.contains(rule[6]) ? IPNetwork(String(rule[3])) : nil
     }
   }
 
@@ -57,10 +67,11 @@ struct PodmanRules: Sendable {
     }
   }
 
-  /// A container with ports is judged by those, and any other by its way out.
+  /// A container of Podman with ports is judged by those, and any other by its way out.
   func meet(_ need: Need, of container: String) -> Bool {
     if need.hasPorts, targets.contains(container) { return true }
     guard let address = need.address else { return false }
+    if need.isDocker { return dockerSubnets.contains { $0.contains(address) } }
     return need.hasPorts ? targets.contains("\(address)") : masqueraded.contains { $0.contains(address) }
   }
 
@@ -69,7 +80,7 @@ struct PodmanRules: Sendable {
   }
 }
 
-extension PodmanRules.Need {
+extension EngineRules.Need {
   /// From the engine's description of a container. Nil if that is in no network of the engine, or in that of another
   /// container: the client itself repairs the network of a group.
   init?(_ description: JSONValue) {

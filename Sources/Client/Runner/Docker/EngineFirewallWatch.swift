@@ -2,24 +2,28 @@ import Base
 import Client
 import Reactor
 
-/// Notices when the firewall has lost the rules by which Podman connects a container to other hosts, as at a flush.
+/// Notices when the firewall has lost the rules by which an engine connects a container to other hosts, as at a flush.
 ///
 /// Docker's proxy keeps mapped ports open, and Podman has none. Nor can its API write the rules again: it lacks
 /// `podman network reload`, and once the chains are deleted, 5.8.2 can neither disconnect nor connect the container.
-final class PodmanFirewallWatch {
+///
+/// Docker 20.10.24 writes the rules of its networks again when it starts. A copy of them is not put back here, since it
+/// would open containers to other hosts without the restrictions that the operator had in the chain `DOCKER-USER`.
+final class EngineFirewallWatch {
   enum Finding {
     /// The rules have been seen for the first time.
     case mapped
-    /// The last finding.
+    /// On Podman this is the last finding. On Docker it comes once for each loss.
     case lost
   }
 
-  private typealias Reading = (tool: PodmanRules.Tool, result: Result<PodmanRules, TaskFailure>)
+  private typealias Reading = (tool: EngineRules.Tool, result: Result<EngineRules, TaskFailure>)
 
   private struct Entry {
-    let need: PodmanRules.Need
+    let need: EngineRules.Need
     var wasMapped: Bool
     var isMissing = false
+    var isReported = false
     let notify: (Finding) -> Void
   }
 
@@ -29,17 +33,23 @@ final class PodmanFirewallWatch {
   private var entries: [String: Entry] = [:]
   private var timer: DelayedCall?
   private var isComparing = false
-  private var toolsInUse: Set<PodmanRules.Tool> = []
+  private var toolsInUse: Set<EngineRules.Tool> = []
   private var hasWarned = false
 
   /// A comparison starts one process for each tool.
   private static let comparisonInterval = Interval.seconds(10)
 
+  static let dockerLoss = """
+    The host's firewall has lost Docker's iptables rules, as after a flush or reload. Containers in Docker's networks \
+    may not reach other hosts, and new ones with ports may not start. Restart Docker (systemctl restart docker), \
+    which writes the rules again
+    """
+
   init(on loop: Loop) { self.loop = loop }
 
-  /// Unless the running container `wasMapped`, it is dropped if it has no rules now: Podman needs none for a rootless
-  /// container, or in a network such as `macvlan`.
-  func add(_ container: String, need: PodmanRules.Need, wasMapped: Bool, notify: @escaping (Finding) -> Void) {
+  /// Unless the running container `wasMapped`, it is dropped if it has no rules now: an engine needs none for a
+  /// rootless container, or in a network such as `macvlan`.
+  func add(_ container: String, need: EngineRules.Need, wasMapped: Bool, notify: @escaping (Finding) -> Void) {
     entries[container] = Entry(need: need, wasMapped: wasMapped, notify: notify)
     if !isComparing { compare() }
   }
@@ -54,8 +64,9 @@ final class PodmanFirewallWatch {
     isComparing = true
     // The rules of a container that is added meanwhile may be younger than what is read.
     let containers = entries.keys.sorted()
+    let tools = entries.values.allSatisfy(\.need.isDocker) ? [.iptables] : EngineRules.Tool.allCases
     loop.submitWork { () -> [Reading] in
-      PodmanRules.Tool.allCases.map { tool in (tool, Result { () throws(TaskFailure) in try tool.read() }) }
+      tools.map { tool in (tool, Result { () throws(TaskFailure) in try tool.read() }) }
     } completion: { [self] (readings: [Reading]) in
       finishComparison(of: containers, readings)
       isComparing = false
@@ -74,6 +85,11 @@ final class PodmanFirewallWatch {
       if !entry.wasMapped { entry.notify(.mapped) }
     } else if entry.wasMapped, !entry.isMissing {
       entries[container]?.isMissing = true
+    } else if entry.wasMapped, entry.need.isDocker {
+      guard !entry.isReported else { return }
+      if !entries.values.contains(where: \.isReported) { warn(Self.dockerLoss) }
+      entries[container]?.isReported = true
+      entry.notify(.lost)
     } else {
       entries[container] = nil
       if entry.wasMapped { entry.notify(.lost) }
@@ -83,7 +99,7 @@ final class PodmanFirewallWatch {
   /// A host need not have both tools. But while one fails that has shown a container's rules, nothing counts as lost.
   private func finishComparison(of containers: [String], _ readings: [Reading]) {
     var served: Set<String> = []
-    var failures: [(tool: PodmanRules.Tool, text: String)] = []
+    var failures: [(tool: EngineRules.Tool, text: String)] = []
     for (tool, result) in readings {
       switch result {
       case .failure(let failure): failures.append((tool, failure.text))
@@ -99,6 +115,6 @@ final class PodmanFirewallWatch {
     }
     guard let failure, !hasWarned, entries.values.contains(where: \.wasMapped) else { return }
     hasWarned = true
-    warn("cannot check the firewall rules of Podman's containers: \(failure.text)")
+    warn("cannot check the firewall rules of containers: \(failure.text)")
   }
 }
