@@ -29,12 +29,14 @@ struct ContainerMachine {
     case ask(Call)
     /// Copy its output from now on; a second one changes nothing. `path` is the engine's log file, or empty.
     case followLogs(path: String)
+    /// The same for the files of Docker's log driver `local`, whose path the description lacks.
+    case followLocalLogs
     /// Tell the job if the output of the container that has just started cannot be copied exactly.
     case checkLogs(driver: String, dropsWhenFull: Bool)
     /// The engine names this as the container's first process: `handleProcessEnd`.
     case watchProcess(Int32)
     /// The running container is in a network of the engine.
-    case watchFirewall(PodmanRules.Need)
+    case watchFirewall(EngineRules.Need)
     /// The names of the volumes that the container has.
     case noteVolumes([String])
     /// `handleLogsDrained`
@@ -382,11 +384,12 @@ struct ContainerMachine {
       directives.append(.report(.network(.container(address))))
     }
     if let report { directives.append(.report(report)) }
-    directives.append(.followLogs(path: Self.logPath(description)))
+    directives.append(
+      Self.hasPlainLocalLog(description) ? .followLocalLogs : .followLogs(path: Self.logPath(description)))
     if report == .started, let log = description["HostConfig"]?["LogConfig"], let driver = log["Type"]?.string {
       directives.append(.checkLogs(driver: driver, dropsWhenFull: log["Config"]?["mode"]?.string == "non-blocking"))
     }
-    if report != nil, let need = PodmanRules.Need(description) { directives.append(.watchFirewall(need)) }
+    if report != nil, let need = EngineRules.Need(description) { directives.append(.watchFirewall(need)) }
     let volumes = (description["Mounts"]?.array ?? []).filter { $0["Type"]?.string == "volume" }
     if !volumes.isEmpty { directives.append(.noteVolumes(volumes.compactMap { $0["Name"]?.string })) }
     enter(.running)
@@ -419,6 +422,12 @@ struct ContainerMachine {
   private static func logPath(_ description: JSONValue) -> String {
     let driver = description["HostConfig"]?["LogConfig"]?["Type"]?.string ?? ""
     return fileLogDrivers.contains(driver) ? description["LogPath"]?.string ?? "" : ""
+  }
+
+  /// By default the driver `local` compresses the files that it rotates, and only the engine's API reads those.
+  private static func hasPlainLocalLog(_ description: JSONValue) -> Bool {
+    let log = description["HostConfig"]?["LogConfig"]
+    return log?["Type"]?.string == "local" && log?["Config"]?["compress"]?.string == "false"
   }
 
   private func isLaterRun(_ description: JSONValue) -> Bool {

@@ -15,11 +15,12 @@ final class DockerTask: DriverTask {
   private let pins: PinnedMounts
   private let trustedPorts: [PortHolder]
   private let record: ContainerRecord
+  private let store: DockerStore
   private let loop: Loop
   private let engine: DockerEngine
   private let images: ImageStore
   private let standby: StandbyLogger
-  private let ports: PodmanFirewallWatch
+  private let ports: EngineFirewallWatch
   private let report: (TaskReport) -> Void
   /// Called whenever the engine does not answer.
   var engineIsAway: () -> Void = {}
@@ -36,12 +37,13 @@ final class DockerTask: DriverTask {
 
   init(
     _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, standby: StandbyLogger,
-    ports: PodmanFirewallWatch, on loop: Loop, report: @escaping (TaskReport) -> Void
+    ports: EngineFirewallWatch, on loop: Loop, report: @escaping (TaskReport) -> Void
   ) {
     self.specification = specification
     self.settings = settings.docker
     let records = TaskRecords(settings, specification.id)
     record = ContainerRecord(path: records.path(specification.run))
+    store = DockerStore(settings)
     self.images = images
     self.standby = standby
     self.ports = ports
@@ -124,6 +126,7 @@ final class DockerTask: DriverTask {
     case .prepare: do throws(TaskFailure) { try prepare() } catch { machine.handleFailure(error) }
     case .ask(let call): ask(call)
     case .followLogs(let path): followLogs(at: path)
+    case .followLocalLogs: followLogs(at: store.localLog(of: machine.container) ?? "")
     case .checkLogs(let driver, let dropsWhenFull): checkLogs(driver: driver, dropsWhenFull: dropsWhenFull)
     case .watchProcess(let id):
       processWatch?.close()
@@ -150,13 +153,15 @@ final class DockerTask: DriverTask {
     }
   }
 
-  private func watchFirewall(for need: PodmanRules.Need) {
-    guard isPodman, getuid() == 0 else { return }
+  private func watchFirewall(for need: EngineRules.Need) {
+    guard getuid() == 0 else { return }
+    var need = need
+    need.isDocker = !isPodman
     ports.add(machine.container, need: need, wasMapped: record.wasMapped) { [weak self] finding in
       guard let self, machine.isRunning else { return }
       switch finding {
       case .mapped: record.noteMapped()
-      case .lost: report(.network(.portsLost))
+      case .lost: report(isPodman ? .network(.portsLost) : .message(EngineFirewallWatch.dockerLoss, details: [:]))
       }
     }
   }
@@ -281,6 +286,7 @@ final class DockerTask: DriverTask {
           specification: specification, config: config, settings: settings, directory: directory,
           readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },
           isMissing: { FoundFile(onHost: $0) == nil && errno == ENOENT }, podmanVersion: images.podmanVersion,
+          reachesStore: store.directory != nil,
           imageUser: image.user)
         prepared = (request, image.id)
         if machine.isPreparing { images.sweeper.heldImages[specification.id] = image.id }
@@ -324,8 +330,8 @@ final class DockerTask: DriverTask {
     guard settings.collectsLogs(of: specification), driver != "none" else { return }
     let viaAPI = "through the engine's API, which skips what the log has dropped"
     let reason: String
-    if !ContainerMachine.fileLogDrivers.contains(driver) {
-      reason = "the log driver \(driver.quoted) is read \(viaAPI); the driver \"json-file\" is copied exactly"
+    if standby.followsThroughAPI(specification.id), !ContainerMachine.fileLogDrivers.contains(driver) {
+      reason = "the log driver \(driver.quoted) is read \(viaAPI); the default one is read from its files"
     } else if standby.followsThroughAPI(specification.id) {
       reason = "the agent cannot keep the engine's log file, and reads it \(viaAPI)"
     } else if dropsWhenFull {
