@@ -78,6 +78,9 @@ extension RPCMethod {
     case .jobDispatch: .namespace([.dispatchJob])
     case .periodicForce: .namespace([.submitJob, .dispatchJob, .forcePeriodicJob])
     case .jobScale: .namespace([.submitJob, .scaleJob])
+    case .nomaddPlanRestart: .namespace([.readJob])
+    // With these rights, `job restart -reschedule` replaces the same allocations one by one.
+    case .nomaddRestartJob: .allOf([.namespace([.allocLifecycle]), .namespace([.readJob])])
     case .jobScaleStatus: .namespace([.readJob, .readJobScaling])
     case .scalingListPolicies:
       .anyOf([.namespace([.listScalingPolicies]), .allOf([.namespace([.listJobs]), .namespace([.readJob])])])

@@ -34,7 +34,7 @@ extension RPCMethod {
     case .jobRevert, .jobStable: ["namespace": "Namespace", "job": "JobID", "version": "JobVersion"]
     case .jobTagVersion: ["namespace": "Namespace", "job": "JobID", "tag": "Name"]
     case .jobScale: ["namespace": "Namespace", "job": "JobID", "group": "Target.Group", "count": "Count"]
-    case .jobEvaluate, .jobDispatch, .periodicForce: ["namespace": "Namespace", "job": "JobID"]
+    case .jobEvaluate, .jobDispatch, .periodicForce, .nomaddRestartJob: ["namespace": "Namespace", "job": "JobID"]
     case .evalDelete: ["evaluation": "EvalIDs"]
     case .deploymentPause: ["deployment": "DeploymentID", "pause": "Pause"]
     case .deploymentPromote, .deploymentUnblock, .deploymentFail, .deploymentSetAllocationHealth:

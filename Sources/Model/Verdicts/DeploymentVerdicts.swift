@@ -10,6 +10,8 @@ struct DeploymentVerdicts {
   /// How much longer than `min_healthy_time` an instance may take to become healthy without a word.
   private static let patience = Interval.seconds(30)
 
+  private var isRestart: Bool { tally.job.details?.job.isRestart == true }
+
   /// A failed deployment. With other `causes` it is worth a verdict only if there is a version to go back to.
   func failure(besides causes: [Verdict]) -> Verdict? {
     if let failed = tally.rolledBack, let target = failed.rollbackVersion, tally.deployment?.status != .failed {
@@ -20,6 +22,12 @@ struct DeploymentVerdicts {
       return verdict
     }
     guard let failed = tally.deployment, failed.status == .failed, !tally.hasRecovered else { return nil }
+    if isRestart {
+      var verdict = explained(failed, .error, "The rolling restart has stopped.")
+      let again = verdict.command("job restart -rolling", verdict.jobID)
+      verdict.remedy = "The instances that it has not reached keep running. Remove the cause, and run: \(again)"
+      return verdict
+    }
     let stable = tally.job.details?.stableVersion
     guard stable != nil || causes.isEmpty else { return nil }
     var verdict = explained(failed, .error, "The deployment of version \(failed.jobVersion) failed.")
@@ -86,7 +94,8 @@ struct DeploymentVerdicts {
     }
     if !tally.hasTroubledCanary, let verdict = canary(deployment) { return verdict }
     guard !isExplained, let culprit = tally.culprit, isOverdue(culprit) else { return nil }
-    var verdict = about(deployment, .deploymentStuck, .warning, "The deployment of version \(version) is stuck.")
+    let subject = isRestart ? "The rolling restart" : "The deployment of version \(version)"
+    var verdict = about(deployment, .deploymentStuck, .warning, "\(subject) is stuck.")
     blame(culprit, in: &verdict)
     (verdict.cause, verdict.since) = (sentences(verdict.cause, progress), culprit.createTime.unixMilliseconds)
     verdict.remedy = "Look at that instance. Correct the job and run it again, or fail the deployment."

@@ -40,7 +40,8 @@ public struct JobOutline: Record, Sendable {
       next = launch.time
       if periodic.prohibitsOverlap { exclusive = schedule }
     }
-    let stable = versions.first { $0.isStable && !$0.isStopped && $0.version < job.version }
+    // The version before a rolling restart runs the same, so going back to it would mend nothing.
+    let stable = job.isRestart ? nil : versions.first { $0.isStable && !$0.isStopped && $0.version < job.version }
     details = Details(job: job, nextLaunch: next, exclusiveSchedule: exclusive, stableVersion: stable?.version)
   }
 

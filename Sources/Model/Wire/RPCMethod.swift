@@ -223,6 +223,9 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   /// A nomadd extension: an operator has a server take a backup, and servers tell each other how theirs are doing.
   case nomaddBackup = "Nomadd.Backup"
   case nomaddBackupStatus = "Nomadd.BackupStatus"
+  /// A nomadd extension: what a rolling restart of a job would do, and the restart.
+  case nomaddPlanRestart = "Nomadd.PlanRestart"
+  case nomaddRestartJob = "Nomadd.RestartJob"
 
   /// The `Service.Method` text.
   public var name: String { rawValue }

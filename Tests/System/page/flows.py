@@ -192,7 +192,20 @@ def job_actions(browser, cluster, folder):
     browser.fill("Instances", "2")
     browser.confirm("nomad job scale web app 2")
     browser.sees("2 of 2 running")
-    browser.act("Restart", "nomad job restart web")
+
+    def is_deployed():
+        deployment = first.ask("job/web/deployment")
+        return (deployment["JobVersion"], deployment["Status"]) == (first.ask("job/web")["Version"], "successful")
+
+    wait("the scaling", is_deployed)
+    before = {each["ID"] for each in running(first, "web")}
+    browser.click("Restart")
+    browser.sees("Group app waits for no check", scope="dialog")
+    browser.confirm("nomad job restart -rolling web")
+    wait("the restart", lambda: len({each["ID"] for each in running(first, "web")} - before) == 2 and is_deployed())
+    browser.click("Restart")
+    browser.click("Restart in place, with the same files", "dialog")
+    browser.confirm("nomad job restart web")
     browser.sees("All instances of web have restarted")
     tasks = [each["TaskStates"]["main"] for each in sorted(running(first, "web"), key=lambda each: each["Name"])]
     expect([task["Restarts"] for task in tasks], [1, 1])

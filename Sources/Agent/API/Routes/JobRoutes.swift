@@ -28,6 +28,12 @@ extension APIRequest {
       "The same, with the body as its payload."),
     Route(.write, "/v1/job/*id/periodic/force", .rpc(.periodicForce, launch), "Starts a child of a periodic job now."),
     Route(.write, "/v1/job/*id/revert", .rpc(.jobRevert, revert), "Goes back to an earlier version."),
+    Route(
+      .get, "/v1/job/*id/rolling-restart", .rpc(.nomaddPlanRestart, planRestart),
+      "Says what a rolling restart would break (nomadd only)."),
+    Route(
+      .write, "/v1/job/*id/rolling-restart", .rpc(.nomaddRestartJob, restart),
+      "Replaces its allocations in a deployment (nomadd only)."),
     Route(.write, "/v1/job/*id/stable", .rpc(.jobStable, markStable), "Marks a version as stable, or not."),
     Route(
       [.write, .delete], "/v1/job/*id/versions/:name/tag", .rpc(.jobTagVersion, tag),
@@ -53,6 +59,7 @@ extension APIRequest {
   private func summary() throws(APIFailure) -> RouteAction { try one("JobSummary") }
   private func jobServices() throws(APIFailure) -> RouteAction { try one("Services") }
   private func scaleStatus() throws(APIFailure) -> RouteAction { try one("JobScaleStatus") }
+  private func planRestart() throws(APIFailure) -> RouteAction { try one("Plan") }
   private func actions() throws(APIFailure) -> RouteAction { try list("Actions", ofJob) }
 
   private func jobAllocations() throws(APIFailure) -> RouteAction {
@@ -100,6 +107,9 @@ extension APIRequest {
   private func launch() throws(APIFailure) -> RouteAction { try write(.whole(EvaluationReply.shape, .index), ofJob) }
   private func revert() throws(APIFailure) -> RouteAction {
     try changeVersion(.whole(JobRegistrationReply.shape, .all))
+  }
+  private func restart() throws(APIFailure) -> RouteAction {
+    try write(.whole(JobRegistrationReply.shape, .index), ofJob)
   }
   private func markStable() throws(APIFailure) -> RouteAction { try changeVersion(.whole(Shapes.index, .index)) }
 

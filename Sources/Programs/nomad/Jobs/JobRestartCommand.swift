@@ -7,7 +7,12 @@ enum JobRestartCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["job", "restart"], synopsis: "Restart or reschedule allocations for a job", usage: "[options] <job>",
-      help: "Restarts the tasks of a job, a few allocations at a time.",
+      help: """
+        Restarts the tasks of a job, a few allocations at a time.
+
+        With -rolling, the servers replace the allocations as the job's update block says, and
+        go on when this command ends. That option is not in HashiCorp's nomad command.
+        """,
       options: [
         .init("all-tasks", help: "Restart all tasks, including finished ones."),
         .init("batch-size", .string, "<number>", default: "1", "Allocations per batch, as a number or percentage."),
@@ -17,12 +22,16 @@ enum JobRestartCommand {
         .init("no-shutdown-delay", help: "Ignore group and task shutdown_delay."),
         .init("on-error", .string, "<action>", default: "ask", "What to do after an error: ask or fail."),
         .init("reschedule", help: "Replace the allocations instead of restarting them in place."),
+        .init("rolling", help: "Let the servers replace the allocations, each when the one before is healthy."),
+        .init("detach", help: "With -rolling: do not wait for the outcome."),
         .init("yes", help: "Do not ask for confirmation."), JobCommands.verbose,
       ], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    if call.flags.bool("rolling") { return RollingRestart.run(call) }
+    if call.flags.bool("detach") { return call.misuse("The -detach option needs -rolling") }
     if let error = usageError(call) { return call.misuse(error) }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     do throws(ClientError) {

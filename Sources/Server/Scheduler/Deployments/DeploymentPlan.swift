@@ -48,6 +48,11 @@ struct DeploymentPlan {
       var group = DeploymentGroup(update)
       group.desiredTotal = target.total
       group.desiredCanaries = target.canaries
+      if job.isRestart {
+        // There is no new version to judge, and going back would only stop the instances that are healthy again.
+        group.autoPromote = target.canaries > 0
+        group.autoRevert = false
+      }
       groups[target.group.name] = group
     }
     guard groups.values.contains(where: { $0.desiredTotal > 0 }) else { return nil }

@@ -187,7 +187,9 @@ extension AllocationClassifier {
   /// How many allocations of a group may be replaced now. `present` are the live ones and the failed ones without a
   /// replacement, `placing` those that this pass adds.
   func updateLimit(of group: JobGroup, _ present: [Allocation], placing: Int) -> Int {
-    guard !job.type.ends, let limit = group.update?.maxParallel, limit > 0 else { return .max }
+    guard !job.type.ends, var limit = group.update?.maxParallel, limit > 0 else { return .max }
+    // A rolling restart leaves one instance to serve.
+    if job.type == .service, job.isRestart { limit = min(limit, max(1, group.count - 1)) }
     guard let deployment, deployment.status != .successful else { return max(0, limit - placing) }
     guard deployment.status == .running else { return 0 }
     // Otherwise a version that crashes would replace the healthy allocations one after the other.
@@ -195,6 +197,16 @@ extension AllocationClassifier {
     let part = present.filter { $0.deploymentID == deployment.id && !$0.isTerminal }
     if part.contains(where: { $0.health?.isHealthy == false }) { return 0 }
     return max(0, limit - placing - part.count { $0.health?.isHealthy != true })
+  }
+}
+
+extension [Allocation] {
+  /// The order of a rolling restart, which must not stop the last instance that works while others are broken.
+  var brokenFirst: [Allocation] {
+    func works(_ allocation: Allocation) -> Bool {
+      allocation.clientStatus == .running && allocation.health?.isHealthy != false && allocation.failingChecks.isEmpty
+    }
+    return filter { !works($0) } + filter(works)
   }
 }
 

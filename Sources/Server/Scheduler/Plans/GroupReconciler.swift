@@ -85,7 +85,7 @@ struct GroupReconciler {
     }
     wantedTotal = group.count - holders.count { classifier.runsCurrentVersion($0.allocation) || isOutOfReach($0) }
     let changed = reconcileHolders(mayStay)
-    replace(changed, missing: max(0, group.count - holders.count))
+    replace(job.isRestart ? changed.brokenFirst : changed, missing: max(0, group.count - holders.count))
     deduplicateNames()
   }
 

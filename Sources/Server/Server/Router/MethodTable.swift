@@ -92,6 +92,8 @@ extension RPCMethod {
     case .jobRevert: .leader { try $0.jobs.revert($1, &$0.core, &$2) }
     case .jobScale: .leader { try $0.jobs.scale($1, &$0.core, &$2) }
     case .jobDispatch: .leader { try $0.jobs.dispatch($1, &$0.core, &$2) }
+    case .nomaddPlanRestart: .read(of: .allocations, RestartPlan.read)
+    case .nomaddRestartJob: .leader { try $0.jobs.restart($1, &$0.core, &$2) }
     case .jobStable: .leader(JobService.markStable)
     case .jobTagVersion: .write(VersionService.tag)
     case .periodicForce: .leader { try $0.jobs.forceLaunch($1, &$0.core, &$2) }

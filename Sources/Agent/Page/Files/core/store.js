@@ -12,7 +12,7 @@ export const state = {
   epoch: 0,
   dialog: null,
   toast: null,
-  /** A rolling restart that this tab is carrying out. */
+  /** A restart in place that this tab is carrying out. */
   restart: null,
 };
 

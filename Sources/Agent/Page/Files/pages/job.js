@@ -21,6 +21,7 @@ import {anchor, button, code, command, download, empty, facts, filterChoice, gua
 const read = (job, rest, parameters, stamp = jobStamp(job)) =>
   load(within(job, path`job/${job.ID}` + rest, parameters), stamp);
 const isParent = job => Boolean(job.Periodic || job.ParameterizedJob) && !job.Dispatched;
+const isRestart = job => job.Meta?.nomadd_restart === String(job.Version);
 const runsOf = job => (jobRow(job)?.Runs ?? []).map(run => ({...run, ID: run.JobID, Namespace: job.Namespace}));
 
 const STATUS_TONES = {
@@ -30,7 +31,7 @@ const STATUS_TONES = {
 const plainStatus = word => status(STATUS_TONES[word] ?? 'idle', capital(word));
 
 /** `offered` are the kinds of action that a verdict above it has a button for. */
-function deploymentView(deployment, offered) {
+function deploymentView(job, deployment, offered) {
   const groups = Object.entries(deployment.TaskGroups ?? {});
   const hasCanaries = groups.some(([, group]) => group.DesiredCanaries > 0 && !group.Promoted);
   const isPaused = deployment.Status === 'paused';
@@ -39,7 +40,8 @@ function deploymentView(deployment, offered) {
     actions.failDeployment,
   ].filter(Boolean).map(make => make(deployment)).filter(action => !offered.includes(action.kind))
     .map(action => actionButton(action));
-  return section(`Deployment of v${deployment.JobVersion}`, controls, h('.card.deployment',
+  const title = isRestart(job) ? 'Rolling restart' : `Deployment of v${deployment.JobVersion}`;
+  return section(title, controls, h('.card.deployment',
     h('p', plainStatus(deployment.Status),
       isTelling(deployment.StatusDescription) &&
         quiet(deployment.StatusDescription.replace(/^Deployment is running (but )?/, ''))),
@@ -122,7 +124,7 @@ function summary(job) {
   return [
     verdictList(verdicts),
     deployment && !['successful', 'failed', 'cancelled'].includes(deployment.Status) &&
-      deploymentView(deployment, verdicts.flatMap(each => each.Actions.map(action => action.Kind))),
+      deploymentView(job, deployment, verdicts.flatMap(each => each.Actions.map(action => action.Kind))),
     relations(job),
     section('Groups', null, groupTable(job)),
     isParent(job) ? section('Latest runs', null, runTable(job)) : instances(job),
@@ -171,6 +173,7 @@ function release(job, version, deployment, earlier, diff) {
     h('header', h('h2', `v${Version}`), Version === job.Version && tag('current', 'busy'),
       deployment ? status(STATUS_TONES[deployment.Status] ?? 'idle',
         OUTCOMES[deployment.Status] ?? capital(deployment.Status)) : Stable && tag('stable', 'good'),
+      isRestart(version) && tag('restart'),
       Stop && tag('stopped'), same && tag(`back to v${same.Version}`), VersionTag && tag(VersionTag.Name),
       quiet(when(version.SubmitTime)), author(version) !== '' && quiet(`by ${author(version)}`),
       h('.actions', Version !== job.Version && actionButton(actions.revertJob(job, Version)))),

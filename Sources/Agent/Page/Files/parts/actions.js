@@ -5,7 +5,7 @@ import {h} from '../core/dom.js';
 import {capital, commandLine, instanceName, plural, short, toBase64} from '../core/format.js';
 import {go, jobLink, link, path} from '../core/router.js';
 import {NODE_WRITE, capability, has} from '../core/session.js';
-import {hasCanaries, ofDraining, ofReverting, versionsOf} from './consequences.js';
+import {hasCanaries, ofDraining, ofRestarting, ofRestartingInPlace, ofReverting, versionsOf} from './consequences.js';
 import {restartInTurn} from './restart.js';
 import {checkbox, field} from './widgets.js';
 
@@ -54,12 +54,19 @@ export const startJob = job => ({
 });
 
 export const restartJob = job => ({
-  label: 'Restart', title: `Restart ${job.ID}`, done: `${job.ID} is restarting.`, values: {batch: 1},
-  needs: capability(job, 'alloc-lifecycle'),
-  effect: () => 'Its instances restart in place and in turn, each when the one before is healthy. Keep this tab open.',
-  fields: values => field('Instances at a time', values, 'batch', {type: 'number', min: 1, max: 100, required: true}),
-  command: ({batch}) => nomad(job, 'job restart', batch > 1 && `-batch-size=${batch}`, operand(job.ID)),
-  run: ({batch}) => restartInTurn(job, Number(batch)),
+  label: 'Restart', title: `Restart ${job.ID}`, done: `${job.ID} is restarting.`,
+  values: {batch: 1, isInPlace: job.Type.endsWith('batch')}, needs: capability(job, 'alloc-lifecycle'),
+  effect: ({isInPlace}) => isInPlace
+    ? 'Its instances restart in place and in turn, each when the one before is healthy. Keep this tab open.'
+    : 'The servers replace its instances in turn, and stop if one does not become healthy. As in an update, files ' +
+      'outside volumes and sticky disks are not kept. You can close this tab.',
+  warnings: ({isInPlace}) => isInPlace ? ofRestartingInPlace(job) : ofRestarting(job),
+  fields: values => h('.stack', checkbox('Restart in place, with the same files', values, 'isInPlace'),
+    values.isInPlace &&
+      field('Instances at a time', values, 'batch', {type: 'number', min: 1, max: 100, required: true})),
+  command: ({batch, isInPlace}) =>
+    nomad(job, 'job restart', isInPlace ? batch > 1 && `-batch-size=${batch}` : '-rolling', operand(job.ID)),
+  run: ({batch, isInPlace}) => isInPlace ? restartInTurn(job, Number(batch)) : post(jobPath(job, '/rolling-restart')),
 });
 
 export const scaleGroup = (job, group) => ({

@@ -93,6 +93,15 @@ export const ofSaving = variable => foresee([jobsOfVariable(variable, '', 'resta
 export const ofPurging = variable => foresee([jobsOfVariable(variable)], jobs => !jobs.length ? []
   : [`Templates of ${ids(jobs)} read it. Their tasks cannot start without it.`]);
 
+export function ofRestarting(job) {
+  const plan = load(within(job, path`job/${job.ID}/rolling-restart`));
+  if (plan.error?.status === 501) return ['These servers have no rolling restart. Restart the job in place.'];
+  return foresee([plan], ({Refusal, Warnings}) => Refusal ? [Refusal] : Warnings);
+}
+
+export const ofRestartingInPlace = job => job.TaskGroups.filter(group => job.Type === 'service' && group.Count === 1)
+  .map(group => `Group ${group.Name} has one instance, so it is down until that is ready again.`);
+
 export const versionsOf = job => load(within(job, path`job/${job.ID}/versions`));
 export const hasCanaries = version => Boolean(version?.TaskGroups.some(group => group.Update?.Canary > 0));
 

@@ -1,4 +1,4 @@
-// The rolling restart. The servers have none: like `nomad job restart`, the page restarts one batch after the other.
+// The restart in place. Like `nomad job restart`, the page restarts one batch after the other.
 import {call, post, within} from '../core/api.js';
 import {byName} from '../core/format.js';
 import {path} from '../core/router.js';

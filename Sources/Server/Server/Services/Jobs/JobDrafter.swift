@@ -139,6 +139,13 @@ struct JobDrafter: Sendable {
     return .draft(try draft(scaled, isCopy: true))
   }
 
+  mutating func restart(_ request: JobRequest<JobQuery>) throws(JobRejection) -> Result {
+    guard let job = state.job(request.key) else { throw JobRejection("job not found", status: 404) }
+    var restarted = job.definition
+    restarted.lastRestart = String(job.version &+ 1)
+    return .draft(try draft(restarted, isCopy: true))
+  }
+
   mutating func dispatch(_ request: JobRequest<DispatchRequest>) throws(JobRejection) -> Result {
     let parent = try stored(request.key, orElse: "parameterized job not found")
     let limit = admission.settings.priorityMax
@@ -200,6 +207,8 @@ struct JobDrafter: Sendable {
     if request.overridesPolicies { try submitter?.requireOverride(in: job.namespace) }
     let stored = state.job(job.key)?.definition
     StoredJob.setServerFields(of: &job, like: stored)
+    // Otherwise running an unchanged file after a rolling restart would replace every allocation once more.
+    job.lastRestart = stored?.lastRestart
     return (job, stored, warnings)
   }
 

@@ -10,7 +10,7 @@ import State
 import Wire
 import Workload
 
-/// Job operations: register, stop, scale, revert, dispatch. Each change is one entry holding the job and its
+/// Job operations: register, stop, scale, restart, revert, dispatch. Each change is one entry holding the job and its
 /// evaluation.
 struct JobService {
   /// Twenty are kept for each group.
@@ -155,6 +155,16 @@ struct JobService {
     }
     let evaluation = Self.store(draft, Trigger.jobScaling, for: request.caller, &core, &effects)
     try Self.record(wanted, of: job, evaluation: evaluation, for: nil, &core, &effects)
+  }
+
+  /// A rolling restart is a new version, whose deployment is watched like any other, by whichever server leads.
+  mutating func restart(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    try request.from.requireOpenScheduler(core.replica.state)
+    guard case .draft(let draft) = try drafts.draft(request, &core, &effects, { try $0.restart($1) }) else { return }
+    if let refusal = RestartPlan.refusal(of: draft.job.key, in: core.replica.state) {
+      throw JobRejection(refusal, status: 400)
+    }
+    Self.store(draft, Trigger.jobRegister, for: request.caller, &core, &effects)
   }
 
   mutating func dispatch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {

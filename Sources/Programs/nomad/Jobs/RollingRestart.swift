@@ -1,0 +1,64 @@
+import Flags
+import HTTP
+
+/// `nomad job restart -rolling`.
+enum RollingRestart {
+  /// The options of a restart that the command carries out itself.
+  private static let excluded = [
+    "all-tasks", "batch-size", "batch-wait", "group", "task", "no-shutdown-delay", "on-error", "reschedule",
+  ]
+
+  static func run(_ call: Invocation) -> Int32 {
+    if let option = excluded.first(where: { call.flags.isGiven($0) }) {
+      return call.misuse("The -\(option) option cannot be used with -rolling, which follows the job's update block")
+    }
+    guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
+    let path = match.path + "/rolling-restart"
+    do throws(ClientError) {
+      let warnings = try match.client.get(path).rows("Warnings").compactMap { $0.string?.withoutControls() }
+      guard Consequences(match.client, call).confirm({ _ in warnings }) else { return 1 }
+      let reply = try match.client.json(match.client.put(path))
+      call.console.print("The servers are restarting the job, and go on if this command ends.")
+      guard call.flags.bool("detach") else { return follow(reply, match, call) }
+      call.console.print("Evaluation ID: \(reply.text("EvalID"))")
+      return 0
+    } catch {
+      call.console.error("Error restarting job: \(error.text)")
+      // An agent without the route takes it for a part of the job's ID, and a server without the method gives 501.
+      if error.status == 404 || error.status == 501 {
+        call.console.advise("Nomad's agents and older ones of nomadd have no rolling restart. Leave out -rolling.")
+      }
+      return 1
+    }
+  }
+
+  /// The outcome is that of the deployment, since an evaluation also completes when it has replaced nothing.
+  private static func follow(_ reply: JSONValue, _ match: JobLookup.Match, _ call: Invocation) -> Int32 {
+    _ = EvaluationMonitor(match.client, call).follow(reply.text("EvalID"))
+    let own: JSONValue?
+    do throws(ClientError) { own = try endedDeployment(of: reply, match, call) } catch {
+      return call.fail("Error reading the outcome of the restart: \(error.text)")
+    }
+    guard own?.text("Status") == "successful" else {
+      call.console.error("The restart has not finished: \(own?.text("StatusDescription") ?? "it has no deployment")")
+      call.console.advise("'nomad status' says why. Instances that it has not reached keep running.")
+      return 1
+    }
+    call.console.print("\nJob restarted successfully!")
+    return 0
+  }
+
+  /// The monitor gives up at its first error, such as from a follower that does not have the deployment yet.
+  private static func endedDeployment(
+    of reply: JSONValue, _ match: JobLookup.Match, _ call: Invocation
+  ) throws(ClientError) -> JSONValue? {
+    while true {
+      let deployments = try match.client.get(match.path + "/deployments").array ?? []
+      let own = deployments.first { $0.integer("JobSpecModifyIndex") == reply.integer("JobModifyIndex") }
+      guard let status = own?.text("Status"), !["successful", "failed", "cancelled"].contains(status) else {
+        return own
+      }
+      call.system.pause(1000)
+    }
+  }
+}

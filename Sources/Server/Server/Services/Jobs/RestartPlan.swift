@@ -1,0 +1,96 @@
+import Base
+import State
+import Wire
+import Workload
+
+/// What a rolling restart of a job would do. The command and the web page show this before they ask for one.
+struct RestartPlan: Record, Sendable {
+  /// Why it would be refused; empty if it would not.
+  var refusal = ""
+  /// Sentences about the requests and the data that it may lose.
+  var warnings: [String] = []
+
+  private static let maximumWarnings = 20
+
+  mutating func declare(_ field: inout Fields) {
+    field("Refusal", &refusal)
+    field("Warnings", &warnings, .neverNil)
+  }
+
+  /// `Nomadd.PlanRestart`.
+  static func read(_ request: JobQuery, _ query: StateQuery) -> Reading {
+    let key = request.key(query)
+    let state = query.state
+    let isLong = query.isLong(listing: state.workCounts.allocations)
+    return Reading(.job(key), index: max(1, state.index(ofJob: key)), isLong: isLong) {
+      EncodedFields("Plan", state.job(key).map { plan(for: $0, in: state) })
+    }
+  }
+
+  /// Nil if the job can be restarted now.
+  static func refusal(of key: JobKey, in state: StateStore) -> String? {
+    guard let job = state.job(key), !job.isStopped else { return "The job is stopped." }
+    if job.type.ends { return "Only service and system jobs have a rolling restart. Restart this one in place." }
+    let groups = job.groups.filter { $0.count > 0 }
+    if groups.isEmpty { return "The job has no instances." }
+    if let group = groups.first(where: { ($0.update?.maxParallel ?? 0) <= 0 }) {
+      return "Group \(group.name) has max_parallel = 0, so all its instances would stop at once. Restart it in place."
+    }
+    if state.latestDeployment(of: key)?.status.isFinal == false {
+      return "A deployment of the job is under way. Wait for its end, or fail it."
+    }
+    // A restart promotes its canaries, and must not thereby spread a version that has failed or awaits its turn.
+    guard !job.isStable, !job.isRestart,
+      let older = state.allocations(of: key).first(where: { $0.isRunning && $0.job?.version != job.version })?.job
+    else { return nil }
+    return "Version \(job.version) is not fully deployed, and a restart would put it in place of version "
+      + "\(older.version). Revert the job, or run a corrected one."
+  }
+
+  private static func plan(for job: Job, in state: StateStore) -> RestartPlan {
+    if let refusal = refusal(of: job.key, in: state) { return RestartPlan(refusal: refusal) }
+    let running = Dictionary(grouping: state.allocations(of: job.key).filter(\.isRunning), by: \.groupName)
+    var nodeCounts: [String: Int] = [:]
+    for volume in state.hostVolumes where volume.site.namespace == job.key.namespace {
+      nodeCounts[volume.site.name, default: 0] += 1
+    }
+    var warnings: [String] = []
+    for group in job.groups {
+      guard let allocations = running[group.name] else { continue }
+      if let outage = outage(of: group, job.type, running: allocations) { warnings.append(outage) }
+      for (_, volume) in group.volumes
+      where job.type == .service && !volume.isSticky && nodeCounts[volume.source, default: 0] > 1 {
+        warnings.append(
+          "Group \(group.name) may get another volume named \(volume.source), with other data, because its volume "
+            + "block lacks sticky = true.")
+      }
+    }
+    return RestartPlan(warnings: Array(warnings.prefix(maximumWarnings)))
+  }
+
+  /// The gravest reason for which the group would lose requests.
+  private static func outage(of group: JobGroup, _ type: JobType, running: [Allocation]) -> String? {
+    let subject = "Group \(group.name)"
+    // The canary of a system job takes the place of an instance, and does not run beside it.
+    let hasCanary = type == .service && (group.update?.canary ?? 0) > 0
+    if running.count == 1, group.count == 1, !hasCanary {
+      return "\(subject) has one instance, so it is down until the new one is ready."
+    }
+    if type == .system, running.count <= group.update?.maxParallel ?? 0 {
+      return "\(subject) has a max_parallel that covers all its instances, so it is down until the new ones are ready."
+    }
+    let services = group.services + group.tasks.flatMap(\.services)
+    if services.isEmpty { return nil }
+    if services.allSatisfy(\.checks.isEmpty) || group.update?.healthCheck == "task_states" {
+      return "\(subject) waits for no check, so the restart goes on whether or not a new instance answers."
+    }
+    guard (group.shutdownDelay ?? .zero) == .zero, group.tasks.allSatisfy({ $0.shutdownDelay == .zero }) else {
+      return nil
+    }
+    return "\(subject) has no shutdown_delay, so a proxy may send requests to an instance that has just stopped."
+  }
+}
+
+extension Allocation {
+  fileprivate var isRunning: Bool { clientStatus == .running && desiredStatus == .run }
+}
