@@ -9,6 +9,8 @@ final class ScriptedAgent {
   var answers: [String: JSONValue]
   /// Paths that the token may not read.
   var refused: Set<String> = []
+  /// What a WebSocket sends before it is closed.
+  var messages: [String] = []
   /// The requests that change something, with their bodies.
   private(set) var writes: [(target: String, body: JSONValue)] = []
   private(set) var output = ""
@@ -23,6 +25,10 @@ final class ScriptedAgent {
     var system = LocalSystem.real
     system.standardInput = { Array(input.utf8) }
     system.terminalSize = { typed == nil ? nil : TerminalSize(rows: 40, columns: 200) }
+    system.runWebSocket = { [messages] _, _, handle in
+      for message in messages where handle(.message(Array(message.utf8))) == nil { return }
+      _ = handle(.closed(reason: ""))
+    }
     let variables = ["NOMAD_CLI_SHOW_HINTS": "0"]
     writes = []
     let code = Dispatcher(

@@ -5,6 +5,7 @@ import JSON
 import Testing
 import Verdicts
 import Wire
+import Workload
 
 @testable import Dashboard
 
@@ -190,9 +191,26 @@ private struct Stage {
     let bytes = ["ut\none\r\nt", "wo\n" + long + "y"].flatMap { StreamPiece(payload: Array($0.utf8)).packed }
     let lines =
       stream.take(.bytes(Array(bytes[..<5]))) + stream.take(.bytes(Array(bytes[5...]))) + stream.take(.end(nil))
-    #expect(lines == ["one", "two", long, "y"])
+    #expect(lines.map(\.text) == ["one", "two", long, "y"])
     #expect(LastLines.plain("\u{1B}[1;31mfatal\u{1B}[0m:\tno\u{7}") == "fatal: no")
     #expect(LastLines.plain("\u{1B}]0;title\u{7}see \u{1B}]8;;http://x\u{1B}\\this\u{202E}") == "see this")
+  }
+
+  @Test func `a line has the time of its first byte, and a stream that is opened again repeats nothing`() {
+    var port = DashboardPort(APISettings(region: "global", isServer: true, isClient: false))
+    let owner = SessionOwner(number: 1, host: .loopback)
+    var output = TimedOutput()
+    output.text = Array("ut\none\ntwo\n".utf8)
+    output.times = [OutputTime(offset: 0, time: 10), OutputTime(offset: 5, time: 20)]
+    output.offset = 100
+    output.isCut = true
+    for (known, wanted): (Int64, [String]) in [(0, ["10 one", "20 two"]), (107, ["20 two"]), (111, [])] {
+      var stream = LogStream(TailRequest(tail: 11), QueryOptions(), for: owner, &port)
+      stream.position = (0, known)
+      let lines = stream.take(.bytes(StreamPiece(payload: output.payload).packed))
+      #expect(lines.map { "\($0.time) \($0.text)" } == wanted)
+      #expect(stream.isCut == (known == 0))
+    }
   }
 
   @Test(arguments: [(65_536, 8192), (80_000, 10_000), (100_000, 12_499)])

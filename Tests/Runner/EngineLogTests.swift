@@ -195,6 +195,7 @@ private final class LogWorld {
     var second = EngineLogFrames(position: first.position, isDocker: false)
     #expect(second.beginResponse() == 1_798_310_259)
     let batch = second.take(frames(lines) + frames(["\(time) e\n"], stream: 2))
-    #expect(batch == ContainerOutput.Batch(output: Array("a\n".utf8), errors: Array("e\n".utf8)))
+    #expect(batch.output == Array("a\n".utf8) && batch.errors == Array("e\n".utf8))
+    #expect(batch.outputTimes.map { $0.time / 1_000_000_000 } == [1_798_310_263, 1_798_310_264])
   }
 }

@@ -1,6 +1,7 @@
 """Troubles that the overview must name, and must forget once they are over, on one real agent."""
 import argparse
 import concurrent.futures
+import datetime
 import os
 import pathlib
 import re
@@ -109,6 +110,49 @@ def restart(server):
     server.ask("job/shop", method="DELETE")
 
 
+# Prints each number that appears as a file: odd ones to standard output, and even ones to standard error.
+ECHOES = """trap exit INT TERM; cd $NOMAD_TASK_DIR; while sleep 0.1; do for n in 1 2 3 4 5 6; do
+if [ -e $n ]; then rm $n; echo word$n >&$((2 - n % 2)); fi; done; done"""
+
+
+def logs(server, name="chat", change=str):
+    """The lines of all instances and both streams are printed in the order in which they were written"""
+    command = os.path.dirname(server.program[0]) + "/nomad"
+    run(server, change(job_file(name, ECHOES, count=2)))
+    wait("the instances", lambda: len(running(server, name)) == 2, 120)
+    folders = [server.data / "alloc" / each["ID"] for each in running(server, name)]
+
+    def say(number):
+        folder = folders[number // 2 % 2]
+        (folder / f"main/local/{number}").touch()
+        file = folder / f"alloc/logs/main.{'stdout' if number % 2 else 'stderr'}.0"
+        wait("the line", lambda: f"word{number}" in file.read_text())
+
+    def words(*options):
+        return [line.split()[-1] for line in server.run(command, ["job", "logs", *options, name]).splitlines()]
+
+    for number in (1, 2, 3):
+        say(number)
+    middle = datetime.datetime.now(datetime.timezone.utc).isoformat()
+    for number in (4, 5):
+        say(number)
+    expect(words(), [f"word{number}" for number in range(1, 6)])
+    expect(words(f"-since={middle}"), ["word4", "word5"])
+    expect(words("-since=1h", "-stderr"), ["word2", "word4"])
+    expect_in(server.run(command, ["job", "logs", "-task=none", name], status=1), "no such task")
+    follower = server.begin(command, ["job", "logs", "-f", "-stderr", f"-since={middle}", name])
+    expect_in(follower.stdout.readline(), "Z app[", "main stderr | word4")
+    say(6)
+    expect_in(follower.stdout.readline(), "word6")
+    follower.terminate()
+    server.ask(f"job/{name}", method="DELETE")
+
+
+def in_container(text):
+    config = 'network_mode = "none"\nimage = "busybox:1"\ncommand ='
+    return text.replace('"raw_exec"', '"docker"').replace("command =", config)
+
+
 def hung_run(server):
     """A run that blocks the next is named, until it is stopped"""
     top = 'type = "batch"\nperiodic {\n crons = ["*/3 * * * * * *"]\n prohibit_overlap = true\n}'
@@ -141,9 +185,11 @@ def full_disk(server):
 
 def stopped_engine(server):
     """A container that ends while its engine is away does not stay running, and the driver is named"""
+    # The output of containers is tried here, because it needs the engine before that is stopped.
+    logs(server, "boxes", in_container)
+    wait("their removal", lambda: not server.engine.containers(), 120)
     text = job_file("cache", "exec sleep 987", group='restart {\n attempts = 100\n delay = "2s"\n mode = "delay"\n}')
-    config = 'network_mode = "none"\nimage = "busybox:1"\ncommand ='
-    run(server, text.replace('"raw_exec"', '"docker"').replace("command =", config))
+    run(server, in_container(text))
     wait("the container", lambda: running(server, "cache"), 120)
     name = server.engine.containers()[0]
     process = server.engine.ask(f"/containers/{name}/json")["State"]["Pid"]
@@ -160,7 +206,8 @@ def stopped_engine(server):
     wait("its removal", lambda: not server.engine.containers(), 60)
 
 
-PARTS = {part.__name__: part for part in (native, usual, restart, hung_run, variable, full_disk, stopped_engine)}
+PARTS = {part.__name__: part
+         for part in (native, usual, restart, logs, hung_run, variable, full_disk, stopped_engine)}
 
 
 def main():

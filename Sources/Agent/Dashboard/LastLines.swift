@@ -73,7 +73,8 @@ struct LastLines {
       return false
     }
     defer { fetches[key] = fetch }
-    for line in (fetch.stream?.take(news) ?? []).suffix(100).map(Self.plain) where line.contains(where: { $0 != " " }) {
+    let lines = (fetch.stream?.take(news) ?? []).suffix(100).map { Self.plain($0.text) }
+    for line in lines where line.contains(where: { $0 != " " }) {
       // A task that is restarted says the same each time.
       fetch.lines = (fetch.lines.filter { $0 != line } + [line]).suffix(Self.maximumLines)
     }

@@ -81,7 +81,8 @@ final class LogSession: DashboardSession {
     var openAt: Instant?
     /// When to give up waiting for the end of a line.
     var flushAt: Instant?
-    var hasShownLines = false
+    /// Where its last stream has ended.
+    var position: LogStream.Position?
     /// The last that was sent, so that it is not repeated with each try.
     var problem = ""
   }
@@ -101,6 +102,7 @@ final class LogSession: DashboardSession {
   private var problem = ""
   private(set) var isPaused = false
   private var sentAt: Instant
+  private var hasSentEnd = false
 
   static let maximumTasks = 32
   private static let retry = Interval.seconds(2)
@@ -132,6 +134,10 @@ final class LogSession: DashboardSession {
       sources[position].flushAt = nil
       if !isPaused { send(sources[position].stream?.flush() ?? [], of: position, &port) }
     }
+    if !request.follows, announced != nil, !hasSentEnd, sources.allSatisfy({ $0.stream == nil && $0.openAt == nil }) {
+      port.directives.append(.send(viewer, Array(#"{"Type":"end"}"#.utf8)))
+      hasSentEnd = true
+    }
     if port.isDue(sentAt + DashboardPort.keepAlive) {
       if !isPaused { port.directives.append(.send(viewer, DashboardPort.alive)) }
       sentAt = port.now.instant
@@ -142,10 +148,12 @@ final class LogSession: DashboardSession {
   private func open(_ source: inout Source, _ port: inout DashboardPort) {
     let wanted = TailRequest(
       allocation: source.task.allocation, task: source.task.task, stream: source.streamName,
-      tail: source.hasShownLines ? 0 : request.tail, follows: !source.task.hasEnded)
+      tail: request.tail, follows: request.follows && !source.task.hasEnded, wantsTimes: true)
     var plain = options
     plain.minimumQueryIndex = 0
     (source.stream, source.openAt) = (LogStream(wanted, plain, for: owner, &port), nil)
+    let position = source.position
+    source.stream?.position = position
   }
 
   func remove(_ viewer: HTTPRequestID, _ port: inout DashboardPort) {
@@ -184,6 +192,7 @@ final class LogSession: DashboardSession {
 
   private func fail(_ failure: APIFailure, _ port: inout DashboardPort) {
     if failure.isDenial { return end(failure.asDenial, &port) }
+    guard request.follows else { return end(failure, &port) }
     (askAt, options.minimumQueryIndex) = (port.now.instant + Self.retry, 0)
     if failure.text != problem { port.send(ProblemMessage(source: 0, text: failure.text), to: viewer) }
     problem = failure.text
@@ -195,6 +204,7 @@ final class LogSession: DashboardSession {
     case .failure(let error): fail(APIFailure("cannot read the job's allocations: \(error)"), &port)
     case .success(let listing):
       (askAt, options.minimumQueryIndex, problem) = (port.now.instant + rest, listing.index, "")
+      if !request.follows { askAt = nil }
       follow(listing, &port)
     }
   }
@@ -229,12 +239,14 @@ final class LogSession: DashboardSession {
     guard let position = sources.firstIndex(where: { $0.stream?.ticket == ticket }) else { return }
     send(sources[position].stream?.take(news) ?? [], of: position, &port)
     let now = port.now.instant
-    sources[position].flushAt = sources[position].stream?.hasPartialLine == true ? now + Self.linePatience : nil
+    let awaitsLineEnd = request.follows && sources[position].stream?.hasPartialLine == true
+    sources[position].flushAt = awaitsLineEnd ? now + Self.linePatience : nil
     guard let ending = sources[position].stream?.ending else { return }
     port.cancel(ticket)
+    sources[position].position = sources[position].stream?.position
     sources[position].stream = nil
     // Its client may have been restarted, or a server between us.
-    if !sources[position].task.hasEnded { sources[position].openAt = now + Self.retry }
+    if request.follows, !sources[position].task.hasEnded { sources[position].openAt = now + Self.retry }
     guard case .failure(let failure) = ending else { return }
     if failure.isDenial { return end(failure.asDenial, &port) }
     guard failure.text != sources[position].problem else { return }
@@ -242,10 +254,14 @@ final class LogSession: DashboardSession {
     port.send(ProblemMessage(source: sources[position].number, text: failure.text), to: viewer)
   }
 
-  private func send(_ lines: [String], of position: Int, _ port: inout DashboardPort) {
+  private func send(_ lines: [LogStream.Line], of position: Int, _ port: inout DashboardPort) {
     guard !lines.isEmpty else { return }
-    (sources[position].hasShownLines, sources[position].problem, sentAt) = (true, "", port.now.instant)
-    port.send(LinesMessage(source: sources[position].number, lines: lines), to: viewer)
+    sources[position].problem = ""
+    sentAt = port.now.instant
+    let message = LinesMessage(
+      source: sources[position].number, lines: lines.map(\.text), times: lines.map { $0.time / 1000 },
+      isCut: sources[position].stream?.isCut ?? false)
+    port.send(message, to: viewer)
   }
 }
 
@@ -292,11 +308,16 @@ extension LogSession {
   private struct LinesMessage: Record {
     var source: UInt64 = 0
     var lines: [String] = []
+    /// In microseconds, since the numbers of JavaScript cannot hold nanoseconds.
+    var times: [Int64] = []
+    var isCut = false
 
     mutating func declare(_ field: inout Fields) {
       field.derived("Type", "lines")
       field("Source", &source)
       field("Lines", &lines)
+      field("Times", &times)
+      field("Cut", &isCut)
     }
   }
 

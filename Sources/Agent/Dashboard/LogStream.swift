@@ -1,6 +1,7 @@
 import API
 import Base
 import Wire
+import Workload
 
 /// The request of `FileSystem.Logs`, for plain text that begins `tail` bytes before the end.
 struct TailRequest: Record {
@@ -9,11 +10,13 @@ struct TailRequest: Record {
   var stream = ""
   var tail: Int64 = 0
   var follows = false
+  var wantsTimes = false
 
   mutating func declare(_ field: inout Fields) {
     field("AllocID", &allocation)
     field("Follow", &follows)
     field("LogType", &stream)
+    field("NomaddTimes", &wantsTimes, .sparse)
     field("Offset", &tail)
     field.derived("Origin", "end")
     field.derived("PlainText", true)
@@ -23,12 +26,27 @@ struct TailRequest: Record {
 
 /// Turns the stream of a `TailRequest` into lines.
 struct LogStream {
+  struct Line {
+    let text: String
+    /// Of its first byte, in nanoseconds since 1970; 0 if it is not known.
+    let time: Int64
+  }
+
+  /// A place in the numbered files of a log.
+  typealias Position = (file: Int, offset: Int64)
+
   let ticket: DashboardTicket
   /// Nil while it lasts.
   private(set) var ending: Result<Void, APIFailure>?
+  /// The end of what has been read; nil if the client sends no times. What a stream repeats of that is left out.
+  var position: Position?
+  /// Output before the first line was left out, because the tail did not reach it.
+  private(set) var isCut = false
+  private var hasBegun = false
   private var unread: [UInt8] = []
   /// The beginning of the next line.
   private var partial: [UInt8] = []
+  private var partialTime: Int64 = 0
   /// Until it is known whether the log is longer than what was asked for: that length, and the text so far.
   private var beginning: (tail: Int, text: [UInt8])?
 
@@ -45,26 +63,30 @@ struct LogStream {
   var hasPartialLine: Bool { !partial.isEmpty || beginning?.text.isEmpty == false }
 
   /// The lines that are now complete. After an error in the stream, its ticket is still to be cancelled.
-  mutating func take(_ news: StreamNews) -> [String] {
-    var lines: [String] = []
+  mutating func take(_ news: StreamNews) -> [Line] {
+    var lines: [Line] = []
     switch news {
     case .end(let error): ending = ending ?? error.map { .failure(APIFailure(rpcError: $0)) } ?? .success(())
     case .bytes(let bytes):
       unread += bytes
       while ending == nil, let piece = nextPiece() {
         if let error = piece.error { ending = .failure(APIFailure(rpcError: error.text)) }
-        split(piece.payload, into: &lines)
+        if let output = TimedOutput(payload: piece.payload) {
+          split(output, into: &lines)
+        } else {
+          split(piece.payload, into: &lines)
+        }
       }
     }
     return ending == nil ? lines : lines + flush()
   }
 
   /// What there is of the next line, as a line.
-  mutating func flush() -> [String] {
-    var lines: [String] = []
+  mutating func flush() -> [Line] {
+    var lines: [Line] = []
     if beginning?.text.isEmpty == false, let text = beginning.take()?.text { split(text, into: &lines) }
     defer { partial = [] }
-    return partial.isEmpty ? lines : lines + [String(decoding: partial, as: UTF8.self)]
+    return partial.isEmpty ? lines : lines + [Line(text: String(decoding: partial, as: UTF8.self), time: partialTime)]
   }
 
   private mutating func nextPiece() -> StreamPiece? {
@@ -86,23 +108,55 @@ struct LogStream {
     return (try StreamPiece(&reader), reader.offset)
   }
 
-  private mutating func split(_ payload: [UInt8], into lines: inout [String]) {
+  private mutating func split(_ output: TimedOutput, into lines: inout [Line]) {
+    let start: Position = (output.file, output.offset)
+    let end: Position = (output.file, output.offset + Int64(output.text.count))
+    var rest = output.text[...]
+    beginning = nil
+    defer { hasBegun = true }
+    if let position, start <= position {
+      if end <= position { return }
+      rest = rest.dropFirst(Int(position.offset - start.offset))
+    } else if !hasBegun, output.isCut {
+      dropCutLine(of: &rest)
+    }
+    position = end
+    append(rest, times: output.times[...], to: &lines)
+  }
+
+  private mutating func split(_ payload: [UInt8], into lines: inout [Line]) {
     guard !payload.isEmpty else { return }
     var rest = payload[...]
     if let (tail, text) = beginning.take() {
       rest = (text + payload)[...]
       // After a full piece there may be more.
       if rest.count < tail, payload.count >= Self.pieceBytes { return beginning = (tail, Array(rest)) }
-      // A tail begins in the middle of a line.
-      if rest.count >= tail, let end = rest.dropLast().firstIndex(of: 0x0A) { rest = rest[(end + 1)...] }
+      if rest.count >= tail { dropCutLine(of: &rest) }
     }
+    append(rest, times: [], to: &lines)
+  }
+
+  /// A tail begins in the middle of a line.
+  private mutating func dropCutLine(of text: inout ArraySlice<UInt8>) {
+    isCut = true
+    if let end = text.dropLast().firstIndex(of: 0x0A) { text = text[(end + 1)...] }
+  }
+
+  /// The offsets of `times` are indices of `text`.
+  private mutating func append(_ text: ArraySlice<UInt8>, times: ArraySlice<OutputTime>, to lines: inout [Line]) {
+    var rest = text
+    var times = times
+    var time: Int64 = 0
     while !rest.isEmpty {
+      while let next = times.first, next.offset <= rest.startIndex { time = times.removeFirst().time }
+      if partial.isEmpty { partialTime = time }
       let room = rest.prefix(Self.maximumLineBytes - partial.count)
       let end = room.firstIndex(of: 0x0A)
       partial += room[..<(end ?? room.endIndex)]
       rest = rest[(end.map { $0 + 1 } ?? room.endIndex)...]
       guard end != nil || partial.count == Self.maximumLineBytes else { continue }
-      lines.append(String(decoding: partial.last == 0x0D ? partial.dropLast() : partial[...], as: UTF8.self))
+      let line = partial.last == 0x0D ? partial.dropLast() : partial[...]
+      lines.append(Line(text: String(decoding: line, as: UTF8.self), time: partialTime))
       partial = []
     }
   }

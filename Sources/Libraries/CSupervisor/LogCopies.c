@@ -71,7 +71,7 @@ static void finish(struct copy *copy) {
 static ssize_t copy_once(struct copy *copy) {
   static char buffer[64 << 10];
   ssize_t count = copy->log == NULL ? -1 : read(copy->pipe, buffer, sizeof buffer);
-  if (count > 0) csystem_log_append(copy->log, buffer, (size_t)count);
+  if (count > 0) csystem_log_append(copy->log, buffer, (size_t)count, 0);
   return count;
 }
 

@@ -9,9 +9,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "CSystemTasks.h"
+#include "LogTimes.h"
 
 enum {
   /// Longer lines are split.
@@ -28,6 +30,7 @@ struct csystem_log {
   /// How much could not be written since the last write that succeeded, and why.
   uint64_t dropped;
   int error;
+  struct log_times times;
   char name[];
 };
 
@@ -63,8 +66,11 @@ static void next_number(struct csystem_log *log) {
   if (log->file >= 0) close(log->file);
   log->file = -1;
   log->size = 0;
+  log_times_close(&log->times);
+  if (++log->number < log->files_max) return;
   file_name name;
-  if (++log->number >= log->files_max) unlinkat(log->directory, name_of(log, log->number - log->files_max, name), 0);
+  unlinkat(log->directory, name_of(log, log->number - log->files_max, name), 0);
+  log_times_remove(log->directory, name);
 }
 
 /// A task can put anything under the name, so it is opened for writing only once it is known to be a regular file.
@@ -115,8 +121,13 @@ static bool note_dropped(struct csystem_log *log) {
   return true;
 }
 
-static void put(struct csystem_log *log, const char *bytes, size_t count) {
-  if (open_file(log) && note_dropped(log)) count = write_all(log, bytes, count);
+static void put(struct csystem_log *log, const char *bytes, size_t count, int64_t time) {
+  if (open_file(log)) {
+    // The time comes first, so that a reader who finds the output finds its time too.
+    file_name name;
+    log_times_record(&log->times, log->directory, name_of(log, log->number, name), log->file, log->bytes_max, time);
+    if (note_dropped(log)) count = write_all(log, bytes, count);
+  }
   if (count > 0) log->error = errno;
   log->dropped += count;
 }
@@ -126,6 +137,7 @@ struct csystem_log *csystem_log_open(int directory, const char *name, uint64_t f
   if (log == NULL) return NULL;
   *log = (struct csystem_log){
       .directory = fcntl(directory, F_DUPFD_CLOEXEC, 0), .file = -1, .files_max = files_max, .bytes_max = bytes_max};
+  log->times.file = -1;
   strcpy(log->name, name);
   log->number = newest_number(log);
   open_file(log);
@@ -137,7 +149,12 @@ static void rotate(struct csystem_log *log) {
   open_file(log);
 }
 
-void csystem_log_append(struct csystem_log *log, const void *output, size_t count) {
+void csystem_log_append(struct csystem_log *log, const void *output, size_t count, int64_t time) {
+  if (time <= 0) {
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    time = (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+  }
   for (const char *bytes = output; count > 0; rotate(log)) {
     uint64_t room = log->size < log->bytes_max ? log->bytes_max - log->size : 0;
     // Rotate after the last line that fits, or else at the end of the current line.
@@ -145,7 +162,7 @@ void csystem_log_append(struct csystem_log *log, const void *output, size_t coun
     if (count > room && end == NULL) end = memchr(bytes, '\n', count);
     if (end == NULL && log->size >= log->bytes_max + line_max) continue;
     size_t length = end == NULL ? count : (size_t)(end + 1 - bytes);
-    put(log, bytes, length);
+    put(log, bytes, length, time);
     if (end == NULL) return;
     bytes += length;
     count -= length;
@@ -156,5 +173,6 @@ void csystem_log_close(struct csystem_log *log) {
   if (log->dropped > 0 && open_file(log)) note_dropped(log);
   if (log->file >= 0) close(log->file);
   if (log->directory >= 0) close(log->directory);
+  log_times_close(&log->times);
   free(log);
 }

@@ -163,6 +163,13 @@ def logs(browser, cluster, folder):
 
     write("a new line")
     browser.sees("a new line", scope=".log")
+    # On a new connection the sources arrive as blocks, in any order.
+    browser.choose("Instances", "With earlier attempts")
+    browser.sees("nomad job logs -f -all web", "a new line", "slow query")
+    times = browser.script("return [...document.querySelectorAll('.line .time')].map(each => each.title)")
+    expect((times, "-" in times), (sorted(times), False))
+    browser.choose("Instances", "Current")
+    browser.sees("nomad job logs -f web")
     browser.fill("Filter lines", "/CART")
     browser.has(".line", 3)
     browser.click("Regex")

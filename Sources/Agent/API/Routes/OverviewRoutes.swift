@@ -22,6 +22,7 @@ extension APIRequest {
     (logs.group, logs.task) = (query.first("group") ?? "", query.first("task") ?? "")
     logs.allocation = query.first("allocation") ?? ""
     logs.includesEnded = query.first("ended").flatMap(Bool.init(word:)) ?? false
+    logs.follows = query.first("follow").flatMap(Bool.init(word:)) ?? true
     if let type = query.first("type"), !type.isEmpty {
       guard logs.streams.contains(type) else { throw APIFailure("type must be stdout or stderr", status: 400) }
       logs.streams = [type]
@@ -66,6 +67,8 @@ public struct APIWatch: Hashable, Sendable {
     public var tail: Int64 = 16 << 10
     /// Whether allocations that have ended are shown even while others run.
     public var includesEnded = false
+    /// Whether it goes on after the output that exists now.
+    public var follows = true
 
     public init(job: String) { self.job = job }
   }

@@ -87,6 +87,8 @@ public struct FileRequest: Hashable, Sendable {
   public var follows: Bool
   /// The directory was garbage collected: read what `keepLogs` saved.
   public var isCollected = false
+  /// Send a log as `TimedOutput`.
+  public var wantsTimes = false
 
   /// A request for plain bytes, without a limit and without following the file.
   public init(_ allocation: AllocationID, _ content: Content, offset: Int64 = 0, isFromEnd: Bool = false) {

@@ -88,6 +88,7 @@ extension AllocationRequest {
     if isLog { try checkLog(of: machine) } else if path.isEmpty { throw FileFailure(400, "must provide a file name") }
     var wanted = FileRequest(machine.id, content, offset: max(0, offset), isFromEnd: isFromEnd)
     (wanted.limit, wanted.isPlain, wanted.follows) = (max(0, limit), isPlain, follows)
+    wanted.wantsTimes = isLog && wantsTimes
     return .files(.open(reader, wanted))
   }
 

@@ -2,6 +2,7 @@ import Base
 import Client
 import Glibc
 import HTTP
+import Workload
 
 /// Reads one file, or a task's numbered log files as if they were one, in chunks. It reopens the file for each chunk,
 /// so it holds nothing open while a reader is slow, and it can move between threads.
@@ -21,6 +22,8 @@ struct FileReader: Sendable {
   private var offset: Int64 = 0
   private var remaining: Int64
   private var hasBegun = false
+  /// Reading began after the oldest output that is kept.
+  private var isCut = false
 
   static let pieceBytes = 64 << 10
 
@@ -67,6 +70,7 @@ struct FileReader: Sendable {
       lastNumber = last
       number = last
       offset = request.isFromEnd ? max(0, total - request.offset) : min(total, request.offset)
+      isCut = offset > 0
       for (candidate, size) in zip(numbers, sizes) {
         number = candidate
         if offset < size || candidate == last { break }
@@ -115,9 +119,23 @@ struct FileReader: Sendable {
   private mutating func take(_ file: FoundFile, _ path: String) -> Step? {
     let bytes = file.read(at: offset, Int(min(Int64(Self.pieceBytes), remaining)))
     guard !bytes.isEmpty else { return nil }
-    offset += Int64(bytes.count)
-    remaining -= Int64(bytes.count)
-    return .content(frame(bytes, path))
+    let timed = withTimes(bytes)
+    let count = Int64(timed?.text.count ?? bytes.count)
+    offset += count
+    remaining -= count
+    return .content(timed?.payload ?? frame(bytes, path))
+  }
+
+  /// Nil unless times are wanted.
+  private func withTimes(_ bytes: [UInt8]) -> TimedOutput? {
+    guard request.wantsTimes, case .log(let task, let stream) = request.content else { return nil }
+    var output = TimedOutput()
+    output.text = bytes
+    output.file = number
+    output.offset = offset
+    output.isCut = isCut
+    LogTimes(ofLog: "\(task).\(stream).\(number)", in: tree)?.fill(&output)
+    return output
   }
 
   private func path(_ task: String, _ stream: String, _ number: Int) -> String {

@@ -55,7 +55,8 @@ struct csystem_log;
 struct csystem_log *csystem_log_open(int directory, const char *name, uint64_t files_max, uint64_t bytes_max);
 
 /// Never blocks a task: what cannot be written is dropped, and a line says so once writing works again.
-void csystem_log_append(struct csystem_log *log, const void *output, size_t count);
+/// `time` is when the task wrote it, in nanoseconds since 1970; 0 means now.
+void csystem_log_append(struct csystem_log *log, const void *output, size_t count, int64_t time);
 
 void csystem_log_close(struct csystem_log *log);
 

@@ -73,6 +73,8 @@ public struct AllocationRequest: Record, Sendable {
   public var limit: Int64 = 0
   /// The content itself is sent, and not frames of JSON.
   public var isPlain = false
+  /// nomadd only: a log is sent as `TimedOutput`.
+  public var wantsTimes = false
   /// Whether the stream stays open for what is written later.
   public var follows = false
   /// What to run in the task, unless it is the `action` of the job `jobID`.
@@ -106,6 +108,7 @@ public struct AllocationRequest: Record, Sendable {
     field("LogLevel", &logLevel)
     field("LogType", &logType)
     field(.nodeID, &node)
+    field("NomaddTimes", &wantsTimes, .sparse)
     field("Offset", &offset)
     field("Origin", &origin)
     field("Path", &path)

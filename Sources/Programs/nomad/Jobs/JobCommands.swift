@@ -14,7 +14,7 @@ enum JobCommands {
     return [
       action, action.also("action"), run, run.also("run", isHidden: false), plan, plan.also("plan"), status, stop,
       stop.also("stop", isHidden: false), inspect, inspect.also("inspect"), validate, validate.also("validate"),
-      JobHistoryCommand.make(), JobRestartCommand.make(),
+      JobHistoryCommand.make(), JobRestartCommand.make(), JobLogsCommand.make(),
     ] + JobChangeCommands.all + JobListCommands.all + JobVersionCommands.all + ScalingCommands.all + ExampleCommands.all
   }
 }

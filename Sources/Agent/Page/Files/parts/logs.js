@@ -1,6 +1,6 @@
 // The merged output of a job's tasks. Both what is kept and what is drawn are bounded.
 import {h} from '../core/dom.js';
-import {number, plural, short} from '../core/format.js';
+import {clock, now, number, plural, short} from '../core/format.js';
 import {follow} from '../core/live.js';
 import {parameter, path} from '../core/router.js';
 import {change, keep, redraw} from '../core/store.js';
@@ -17,10 +17,13 @@ const DRAWN_COLUMNS = 2000;
 function open(job, parameters) {
   const log = {
     lines: [], size: 0, count: 0, sources: new Map(), current: [], problems: new Map(), isLive: false,
-    shades: new Map(), width: 0,
+    shades: new Map(), width: 0, orders: new Map(),
   };
-  function add(source, raw) {
-    log.lines.push({key: log.count++, source, raw, text: plain(raw)});
+  /** `time` is in milliseconds, or 0 if the node keeps none. Whatever its clock does, a source keeps its own order. */
+  function add(source, raw, time) {
+    const order = Math.max(log.orders.get(source.Source) ?? 0, time || now());
+    log.orders.set(source.Source, order);
+    log.lines.push({key: log.count++, source, raw, text: plain(raw), time, order});
     log.size += raw.length;
   }
   function trim() {
@@ -30,7 +33,10 @@ function open(job, parameters) {
   }
   function receive(message) {
     // A new connection sends the last lines again.
-    if (!log.isLive) Object.assign(log, {lines: [], size: 0, sources: new Map(), problems: new Map(), isLive: true});
+    if (!log.isLive) {
+      Object.assign(log, {lines: [], size: 0, isLive: true});
+      for (const map of [log.sources, log.problems, log.orders]) map.clear();
+    }
     if (message.Type === 'sources') {
       Object.assign(log, {current: message.Sources, omitted: message.Omitted});
       for (const source of message.Sources) {
@@ -44,7 +50,9 @@ function open(job, parameters) {
       }
     } else if (message.Type === 'lines') {
       log.problems.delete(message.Source);
-      for (const line of message.Lines) add(log.sources.get(message.Source), line);
+      const known = log.lines.length;
+      message.Lines.forEach((line, index) => add(log.sources.get(message.Source), line, message.Times[index] / 1000));
+      if (log.lines[known].order < log.lines[known - 1]?.order) log.lines.sort((a, b) => a.order - b.order);
       trim();
     } else if (message.Type === 'problem') log.problems.set(message.Source, message.Text);
     // More than ten drawings a second would be read by nobody.
@@ -67,6 +75,7 @@ function pattern({filter, isPattern}) {
 }
 
 const sourceName = (job, source) => `${source.Name.slice(job.ID.length + 1)} ${source.Task}`;
+const fullTime = line => line.time ? new Date(line.time).toISOString() : '-';
 
 function lineView(job, line, matcher) {
   // A line's tree is kept, so that the patcher passes over it.
@@ -78,6 +87,7 @@ function lineView(job, line, matcher) {
   const colour = [4, 5, 6, 2, 3][source.shade % 5];
   line.filter = matcher?.source;
   return line.tree = h('.line', {key: line.key, class: source.Stream},
+    h('span.time', {title: fullTime(line)}, line.time > 0 && clock(line.time)),
     h('span.source', {class: `c${colour}`, title: `${short(source.AllocationID)} on ${source.Node}, ${source.Stream}`},
       sourceName(job, source)),
     h('span', content, line.raw.length > DRAWN_COLUMNS && quiet(' … (the download has the rest)')));
@@ -109,7 +119,8 @@ export function logView(job, {tasks, allocation, controls}) {
     if (!view.frozen) document.querySelector('.log').scrollTop = 0;
   }
   const save = () => download(`${job.ID.replaceAll('/', '-')}.log`,
-    lines.map(line => `${sourceName(job, line.source)} ${line.source.Stream} ${line.text}\n`).join(''));
+    lines.map(line => `${fullTime(line)} ${sourceName(job, line.source)} ${line.source.Stream} ${line.text}\n`)
+      .join(''));
   const allocations = new Set(log.current.map(source => source.AllocationID)).size;
   return h('.logs',
     h('.toolbar',
@@ -137,8 +148,10 @@ export function logView(job, {tasks, allocation, controls}) {
         matcher && `${number(lines.length)} of `,
         `${plural(all.length, 'line')} from ${plural(allocations, 'instance')}`,
         log.omitted > 0 && `; ${plural(log.omitted, 'more task')} not followed`,
-        view.frozen && `; paused, ${number(log.count - 1 - (view.frozen.at(-1)?.key ?? -1))} new`,
+        view.frozen &&
+          `; paused, ${number(log.count - 1 - view.frozen.reduce((last, {key}) => Math.max(last, key), -1))} new`,
       ]),
-      command(nomad(job, 'alloc logs', '-f', parameters.type && `-${parameters.type}`,
-        allocation ? short(allocation) : ['-job', ...operand(job.ID)], parameters.task))));
+      command(nomad(job, allocation ? 'alloc logs' : 'job logs', '-f', parameters.type && `-${parameters.type}`,
+        ...allocation ? [short(allocation), parameters.task]
+          : [parameters.task && `-task=${parameters.task}`, parameters.ended && '-all', operand(job.ID)]))));
 }

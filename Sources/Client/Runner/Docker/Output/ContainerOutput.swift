@@ -2,6 +2,7 @@ import Base
 import Client
 import Glibc
 import Reactor
+import Workload
 
 /// Writes a container's output to the task's log files, each byte once, at whatever moment its process is killed.
 ///
@@ -9,9 +10,19 @@ import Reactor
 /// long the task's files were. The next process reads from that place again, and leaves out what the files have gained.
 final class ContainerOutput {
   /// What has been read from the engine's log in one go.
-  struct Batch: Equatable {
+  struct Batch {
     var output: [UInt8] = []
     var errors: [UInt8] = []
+    /// When the engine got them. What has no entry counts as written now.
+    var outputTimes: [OutputTime] = []
+    var errorTimes: [OutputTime] = []
+
+    /// Sets the time of what is added next. Each entry costs a write, so those within a millisecond are one.
+    mutating func advance(to time: Int64) {
+      guard time / 1_000_000 != outputTimes.last.map({ $0.time / 1_000_000 }) else { return }
+      outputTimes.append(OutputTime(offset: output.count, time: time))
+      errorTimes.append(OutputTime(offset: errors.count, time: time))
+    }
   }
 
   /// The place in the engine's log up to which everything is written; what the numbers mean is up to its reader.
@@ -46,8 +57,8 @@ final class ContainerOutput {
   func write(_ batch: Batch, upTo next: [Int64]) {
     if !batch.output.isEmpty || !batch.errors.isEmpty {
       store(output.intent(toAppend: batch.output.count), errors.intent(toAppend: batch.errors.count))
-      output.append(batch.output)
-      errors.append(batch.errors)
+      output.append(batch.output, batch.outputTimes)
+      errors.append(batch.errors, batch.errorTimes)
     }
     position = next
     store(output.intent(toAppend: 0), errors.intent(toAppend: 0))
@@ -114,10 +125,14 @@ private final class GrowingLog {
     skipCount = intent[0] + max(0, min(written, count))
   }
 
-  func append(_ bytes: [UInt8]) {
+  func append(_ bytes: [UInt8], _ times: [OutputTime]) {
     let skipped = Int(min(skipCount, Int64(bytes.count)))
     skipCount -= Int64(skipped)
-    log.append(skipped == 0 ? bytes : Array(bytes[skipped...]))
+    var part = OutputTime(offset: skipped, time: 0)
+    for next in times + [OutputTime(offset: bytes.count, time: 0)] {
+      if next.offset > part.offset { log.append(Array(bytes[part.offset..<next.offset]), at: part.time) }
+      part = OutputTime(offset: max(next.offset, skipped), time: next.time)
+    }
   }
 
   private func size(of number: Int64) -> Int64? {

@@ -97,11 +97,15 @@ final class EngineLogFiles {
     }
     var batch = ContainerOutput.Batch()
     var end = overlap
+    var lastMillisecond: ArraySlice<UInt8> = []
     while let lineEnd = bytes[end...].firstIndex(of: 0x0A) {
       let line = bytes[end..<lineEnd]
       end = lineEnd + 1
       if position.copiedUntil > 0, (EngineLogRecord.time(of: line) ?? 0) <= position.copiedUntil { continue }
       position.copiedUntil = 0
+      let millisecond = EngineLogRecord.millisecond(of: line)
+      if millisecond != lastMillisecond, let time = EngineLogRecord.time(of: line) { batch.advance(to: time) }
+      lastMillisecond = millisecond
       EngineLogRecord.decode(line, into: &batch)
     }
     // So many bytes without a line break are no record, but the hole that a power cut or a truncation leaves.

@@ -71,6 +71,7 @@ struct EngineLogFrames {
       offset += 8 + length
       if let space = text.prefix(40).firstIndex(of: UInt8(ascii: " ")), let time = EngineLogRecord.time(text[..<space])
       {
+        batch.advance(to: time)
         text = text[(space + 1)...]
         text =
           isError ? errors.take(text, at: time, isDocker: isDocker) : output.take(text, at: time, isDocker: isDocker)

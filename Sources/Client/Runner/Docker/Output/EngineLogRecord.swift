@@ -32,10 +32,15 @@ enum EngineLogRecord {
   }
 
   /// When the engine got the line, in nanoseconds since 1970.
-  static func time(of line: ArraySlice<UInt8>) -> Int64? {
-    guard line.starts(with: jsonStart) else { return time(line.prefix { $0 != space }) }
+  static func time(of line: ArraySlice<UInt8>) -> Int64? { time(timeText(of: line)) }
+
+  /// The text of that time up to its milliseconds, which is cheaper to compare than the time is to parse.
+  static func millisecond(of line: ArraySlice<UInt8>) -> ArraySlice<UInt8> { timeText(of: line).prefix(23) }
+
+  private static func timeText(of line: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+    guard line.starts(with: jsonStart) else { return line.prefix { $0 != space } }
     let rest = line.dropLast(2)
-    return rest.lastIndex(of: quote).flatMap { time(rest[($0 + 1)...]) }
+    return rest.lastIndex(of: quote).map { rest[($0 + 1)...] } ?? []
   }
 
   /// Reads RFC 3339, in any time zone and with any number of decimals, as nanoseconds since 1970.

@@ -1,0 +1,126 @@
+import Base
+import Flags
+import HTTP
+
+/// Prints the messages of `/v1/logs` in order of time. All times are in microseconds since 1970.
+struct JobLogPrinter {
+  private struct Source {
+    let name: String
+    /// The `order` of its last line; nil before the first.
+    var order: Int64?
+  }
+
+  private struct Line {
+    let text: String
+    /// Its time, but never less than that of the line before it in its source: a clock may be set back.
+    let order: Int64
+    let arrival: Int64
+  }
+
+  private(set) var exitCode: Int32 = 0
+  private let call: Invocation
+  private let job: String
+  private let token: String
+  private let since: Int64
+  private let mentionsCuts: Bool
+  private var sources: [Int64: Source] = [:]
+  private var waiting: [Line] = []
+  private var sortedAt: Int64 = 0
+  private var warnings: Set<String> = []
+
+  /// While following, a line waits this long for older ones from other nodes, and longer while such keep arriving.
+  private static let holdTime: Int64 = 900_000
+  private static let maximumHoldTime: Int64 = 5_000_000
+  private static let sortingPause: Int64 = 200_000
+
+  init(_ call: Invocation, job: String, token: String, since: Int64, mentionsCuts: Bool) {
+    self.call = call
+    self.job = job
+    self.token = token
+    self.since = since
+    self.mentionsCuts = mentionsCuts
+  }
+
+  /// The handler of a `WebSocketSession`.
+  mutating func handle(_ event: WebSocketEvent) -> [String]? {
+    let now = call.system.now() / 1000
+    switch event {
+    case .connected: return [JSONValue.object(["version": 1, "auth_token": .string(token)]).text()]
+    case .closed(let reason): return finish(failure: reason.isEmpty ? "the connection was closed" : reason)
+    case .message(let bytes):
+      guard let message = try? JSONValue(parsing: bytes) else { return finish(failure: "the agent sent no JSON") }
+      if message.text("Type") == "end" { return finish(failure: sources.isEmpty ? "no such task has started" : nil) }
+      take(message, at: now)
+    case .tick, .input, .inputEnded: break
+    }
+    if call.flags.bool("f"), abs(now - sortedAt) >= Self.sortingPause { release(at: now) }
+    return []
+  }
+
+  private mutating func take(_ message: JSONValue, at now: Int64) {
+    switch message.text("Type") {
+    case "sources":
+      for source in message.rows("Sources") where sources[source.integer("Source")] == nil {
+        let name = "\(source.text("Name").dropFirst(job.count + 1)) \(source.text("Task")) \(source.text("Stream"))"
+        sources[source.integer("Source")] = Source(name: name.withoutControls())
+      }
+      guard message.integer("Omitted") > 0 else { return }
+      warn("\(message.integer("Omitted")) more tasks are left out. Select fewer with -group or -task.")
+    case "problem":
+      warn("\(sources[message.integer("Source")]?.name ?? job) cannot be read: \(message.text("Text"))")
+      exitCode = 1
+    case "lines": takeLines(message, at: now)
+    default: break
+    }
+  }
+
+  private mutating func takeLines(_ message: JSONValue, at now: Int64) {
+    guard var source = sources[message.integer("Source")] else { return }
+    let times = message.rows("Times").map { min(max(0, $0.integer ?? 0), Int64.max / 1000) }
+    let isTerminal = call.system.terminalSize() != nil
+    for (index, line) in message.rows("Lines").enumerated() {
+      let time = index < times.count ? times[index] : 0
+      let isWanted = time == 0 || time >= since
+      if source.order == nil, isWanted, mentionsCuts, message.flag("Cut") {
+        warn("\(source.name) has earlier output, which 'nomad alloc logs' shows.")
+      }
+      if time == 0 { warn("\(source.name) has lines without a time, which are neither sorted nor left out by -since.") }
+      let order = max(source.order ?? 0, time)
+      source.order = order
+      guard isWanted else { continue }
+      let text = line.string ?? ""
+      // A colour that a task has left switched on must not reach the lines of another.
+      let reset = isTerminal && text.utf8.contains(0x1B) ? "\u{1B}[0m" : ""
+      let whole = "\(Self.text(of: time)) \(source.name) | \(text)\(reset)\n"
+      waiting.append(Line(text: whole, order: order, arrival: now))
+    }
+    sources[message.integer("Source")] = source
+  }
+
+  /// RFC 3339 in UTC with milliseconds, or a dash.
+  private static func text(of time: Int64) -> String {
+    time == 0 ? "-" : "\(CalendarTime(seconds: time / 1_000_000).text).\(Int(time / 1000 % 1000).digits(3))Z"
+  }
+
+  private mutating func release(at now: Int64) {
+    sortedAt = now
+    // The sort is stable, so lines of one time keep their order.
+    waiting.sort { $0.order < $1.order }
+    let ripe = waiting.prefix { abs(now - $0.arrival) >= Self.holdTime }.count
+    let overdue = waiting.lastIndex { now - $0.arrival >= Self.maximumHoldTime } ?? -1
+    let count = max(ripe, overdue + 1)
+    call.console.print(bytes: waiting.prefix(count).flatMap(\.text.utf8))
+    waiting.removeFirst(count)
+  }
+
+  private mutating func finish(failure: String?) -> [String]? {
+    release(at: .max)
+    if let failure { exitCode = call.fail("Error reading logs: \(failure.withoutControls())") }
+    return nil
+  }
+
+  private mutating func warn(_ text: String) {
+    guard warnings.insert(text).inserted else { return }
+    call.console.print(bytes: Array("Warning: \(text.withoutControls())\n".utf8), to: .error)
+  }
+}

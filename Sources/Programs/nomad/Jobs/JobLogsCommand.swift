@@ -1,0 +1,70 @@
+import Base
+import Flags
+import HTTP
+
+/// `nomad job logs`.
+enum JobLogsCommand {
+  static func make() -> Subcommand {
+    Subcommand(
+      words: ["job", "logs"], synopsis: "Show the output of all tasks of a job, in order of time",
+      usage: "[options] <job>",
+      help: """
+        Merges both streams of all instances of a job, and prints each line with its time and
+        its source. It reads the last MiB of each stream; with -f alone, the last 16 KiB.
+        For a periodic or parameterized job, it shows the latest run.
+        Not in HashiCorp's nomad command.
+        """,
+      options: [
+        .init("f", help: "Follow the output until interrupted."),
+        .init("since", .string, "<time>", "Begin so long ago, such as 10m, or at a time in RFC 3339."),
+        .init("group", .string, "<name>", "Show only this group."),
+        .init("task", .string, "<name>", "Show only this task."),
+        .init("stdout", help: "Show only standard output."), .init("stderr", help: "Show only standard error."),
+        .init("all", help: "Include allocations that have ended, also while others run."),
+      ], run: run)
+  }
+
+  private static func run(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    let flags = call.flags
+    guard let since = flags.isGiven("since") ? time(flags.string("since"), now: call.system.now()) : 0 else {
+      return call.misuse("The -since option takes a duration such as 10m, or a time such as 2026-01-31T08:00:00Z")
+    }
+    guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
+    let streams = ["stdout", "stderr"].filter { flags.bool($0) }
+    let isBrief = flags.bool("f") && !flags.isGiven("since")
+    let query: [Parameter] = [
+      ("follow", "\(flags.bool("f"))"), ("ended", "\(flags.bool("all"))"), ("group", flags.string("group")),
+      ("task", flags.string("task")), ("type", streams.count == 1 ? streams[0] : ""),
+      ("tail", isBrief ? "" : "1048576"),
+    ]
+    let job: String
+    do throws(ClientError) { job = try latestRun(of: match) ?? match.id } catch {
+      return call.fail("Error listing the runs of the job: \(error.text)")
+    }
+    var printer = JobLogPrinter(call, job: job, token: client.token, since: since / 1000, mentionsCuts: !isBrief)
+    do throws(TransportError) {
+      let runWebSocket = call.system.runWebSocket
+      try runWebSocket(match.client.request("GET", "/v1/logs/\(job.percentEncoded())", query), .none) {
+        printer.handle($0)
+      }
+    } catch {
+      return call.fail("Error reading logs: \(error.text)")
+    }
+    return printer.exitCode
+  }
+
+  /// In nanoseconds since 1970.
+  private static func time(_ text: String, now: Int64) -> Int64? {
+    if let age = GoDuration.parse(text) { return age < .zero ? nil : now - age.nanoseconds }
+    let value: JSONValue = ["Time": .string(text)]
+    return value.timestamp("Time")?.nanoseconds
+  }
+
+  private static func latestRun(of match: JobLookup.Match) throws(ClientError) -> String? {
+    guard match.job.flag("Periodic") || match.job.flag("ParameterizedJob") else { return nil }
+    let runs = try match.client.get("/v1/jobs", [("prefix", match.id + "/")]).array ?? []
+    return runs.filter { $0.text("ParentID") == match.id }
+      .max { $0.integer("CreateIndex") < $1.integer("CreateIndex") }?.text("ID")
+  }
+}
