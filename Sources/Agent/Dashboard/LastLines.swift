@@ -30,6 +30,8 @@ struct LastLines {
   private static let patience = Interval.seconds(5)
   /// Between two readings for one verdict, however fast its task crashes.
   private static let rest = Interval.seconds(1)
+  /// A task whose checks fail keeps running, and may say why only later. Its lines are read again after this long.
+  private static let refreshPause = Interval.seconds(3)
 
   init(_ owner: SessionOwner, _ options: QueryOptions) { (self.owner, self.options) = (owner, options) }
 
@@ -46,7 +48,8 @@ struct LastLines {
     for (key, verdict) in wanted {
       let request = TailRequest(allocation: verdict.allocationID, task: verdict.task, stream: "stderr", tail: Self.tail)
       var fetch = fetches[key] ?? Fetch(run: verdict.run, request: request, until: .start)
-      if fetch.stream == nil, fetch.run != verdict.run {
+      let isRefreshed = verdict.kind == .checksFailing && fetch.triesLeft == 0
+      if fetch.stream == nil, fetch.run != verdict.run || (isRefreshed && port.isDue(fetch.until + Self.refreshPause)) {
         fetch = Fetch(run: verdict.run, request: request, until: fetch.until)
       }
       if fetch.stream != nil || fetch.triesLeft > 0, port.isDue(fetch.until) {

@@ -220,7 +220,10 @@ struct JobVerdicts {
       isCanary ? "It is a canary of version \(tally.version)." : "")
     verdict.remedy = "Read the check's output and the logs, and correct the job or what it depends on."
     let id = verdict.allocationID.shortID
-    let task = allocation.group?.tasks.first?.name ?? ""
+    let task = allocation.group.flatMap { Self.task(behind: allocation.failingChecks.first?.service, in: $0) } ?? ""
+    verdict.task = task
+    // A check only says that requests fail. The reason, such as a database that refuses, is in the task's last lines.
+    if !task.isEmpty { verdict.run = "\(allocation.id)/\(task)/\(allocation.modifyTime.unixNanoseconds)" }
     verdict.actions = [
       Verdict.Action(.allocation, "Checks", verdict.command("alloc checks", id)),
       Verdict.Action(
@@ -229,6 +232,13 @@ struct JobVerdicts {
     ]
     verdict.actions += isDeploying(allocation) ? [verdict.change(.fail, "Fail")] : [verdict.edit]
     return verdict
+  }
+
+  /// The task that has the service or that the service names, or else the first main task.
+  private static func task(behind service: String?, in group: JobGroup) -> String? {
+    let named = group.services.first { $0.name == service }?.task
+    let owner = group.tasks.first { task in task.name == named || task.services.contains { $0.name == service } }
+    return (owner ?? group.tasks.first { !$0.has(\.lifecycle) })?.name
   }
 
   // MARK: Children

@@ -114,7 +114,9 @@ public struct Verdict: Record, Hashable, Sendable {
 
   /// The same for as long as the problem lasts.
   public var key: String {
-    ([kind.rawValue] + (jobID.isEmpty ? [nodeID] : [namespace, jobID, group, task])).filter { !$0.isEmpty }
+    // The failing checks of a group are one problem, whichever task is shown for them.
+    let task = kind == .checksFailing ? "" : self.task
+    return ([kind.rawValue] + (jobID.isEmpty ? [nodeID] : [namespace, jobID, group, task])).filter { !$0.isEmpty }
       .joined(separator: "/")
   }
 
