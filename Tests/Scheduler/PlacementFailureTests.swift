@@ -73,6 +73,18 @@ import Workload
     #expect(text == "2 of 3 placed; needs distinct hosts, and every suitable machine already has an allocation")
   }
 
+  @Test func `an update that does not fit never blames the allocation that it would replace`() throws {
+    func job(memory: JSONValue) -> JSONValue {
+      let task: JSONValue = ["Name": "t", "Driver": "exec", "Resources": ["CPU": 100, "MemoryMB": memory]]
+      let rule: JSONValue = ["Operand": "distinct_hosts", "RTarget": "true"]
+      return ["ID": "web", "TaskGroups": [["Name": "web", "Count": 1, "Constraints": [rule], "Tasks": [task]]]]
+    }
+    let player = try Player(["nodes": ["a": ["mem": 1000]]])
+    try player.play(["run": job(memory: 600)])
+    let text = try player.dryRun(Job(job(memory: 1200))).answers.first?.description
+    #expect(text == "none of 1 placed; needs 1200 MB of memory, the emptiest machine a has 1000 MB free")
+  }
+
   @Test func `the absence of nodes is explained`() throws {
     #expect(try answer([:], [:]) == "none of 3 placed; no machine has joined yet")
     let text = try answer(["a": [:]], [:], job: ["Datacenters": ["dc7"], "NodePool": "gpu"])

@@ -118,6 +118,13 @@ extension PlanDraft {
     if oversized.contains(group.name) {
       reason = work.isExceeded ? .tooSlow : .tooLarge(allocations: missing)
     } else {
+      var fleet = self.fleet
+      var presence = self.presence
+      // The allocation that would have made way is no obstacle, with its ports and its claim to a distinct host.
+      if let old = unreplaced[group.name], !old.clientStatus.hasEnded, let slot = slot(of: old) {
+        fleet.free(old.claim, at: slot)
+        presence.remove(group.name, at: slot)
+      }
       let nearest = NearestNode(group, of: job, in: fleet, snapshot.settings)
       reason = work.admit(nearest.cost) ? nearest.reason(presence, failedWishes[group.name] ?? VolumeWish()) : .tooSlow
     }

@@ -41,6 +41,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   private var stuckVersion: UInt64?
   /// By group: that of its first allocation that found no node.
   private(set) var failedWishes: [String: VolumeWish] = [:]
+  /// By group: the allocation that this one was to replace.
+  private(set) var unreplaced: [String: Allocation] = [:]
 
   /// Replacements may use an older job version.
   private struct SearchKey: Hashable {
@@ -231,7 +233,10 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
       if let replaced, !replaced.clientStatus.hasEnded, let slot = slot(of: replaced) {
         take(replaced.claim, group.name, at: slot, &search)
       }
-      if failedWishes[group.name] == nil { failedWishes[group.name] = wish }
+      if failedWishes[group.name] == nil {
+        failedWishes[group.name] = wish
+        unreplaced[group.name] = replaced
+      }
       if request.slot == nil { exhausted.insert(key) }
       return false
     }
