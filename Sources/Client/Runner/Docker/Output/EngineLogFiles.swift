@@ -100,10 +100,16 @@ final class EngineLogFiles {
     }
     var batch = ContainerOutput.Batch()
     var end = overlap
+    var lastMillisecond: ArraySlice<UInt8>?
     while let (line, next) = firstRecord(in: bytes[end...]) {
       end = next
       if position.copiedUntil > 0, (EngineLogRecord.time(of: line) ?? 0) <= position.copiedUntil { continue }
       position.copiedUntil = 0
+      let millisecond = EngineLogRecord.millisecond(of: line)
+      if millisecond == nil || millisecond != lastMillisecond, let time = EngineLogRecord.time(of: line) {
+        batch.advance(to: time)
+      }
+      lastMillisecond = millisecond
       EngineLogRecord.decode(line, into: &batch)
     }
     // So many bytes without a line break are no record, but the hole that a power cut or a truncation leaves.

@@ -35,9 +35,19 @@ enum EngineLogRecord {
   /// When the engine got the line, in nanoseconds since 1970.
   static func time(of line: ArraySlice<UInt8>) -> Int64? {
     if let record = LocalLogRecord(line) { return record.time }
-    guard line.starts(with: jsonStart) else { return time(line.prefix { $0 != space }) }
+    return time(timeText(of: line))
+  }
+
+  /// The text of that time up to its milliseconds, which is cheaper to compare than the time is to parse. Nil for a
+  /// record of the `local` driver, whose time is a number.
+  static func millisecond(of line: ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
+    LocalLogRecord(line) == nil ? timeText(of: line).prefix(23) : nil
+  }
+
+  private static func timeText(of line: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+    guard line.starts(with: jsonStart) else { return line.prefix { $0 != space } }
     let rest = line.dropLast(2)
-    return rest.lastIndex(of: quote).flatMap { time(rest[($0 + 1)...]) }
+    return rest.lastIndex(of: quote).map { rest[($0 + 1)...] } ?? []
   }
 
   /// Reads RFC 3339, in any time zone and with any number of decimals, as nanoseconds since 1970.
