@@ -52,7 +52,7 @@ struct AllocationNetwork: Record, Sendable {
 }
 
 extension AllocationMachine {
-  private var ownNetwork: NetworkBlock? {
+  var ownNetwork: NetworkBlock? {
     group.networks.first.flatMap { $0.mode.isEmpty || $0.mode == "host" ? nil : $0 }
   }
 

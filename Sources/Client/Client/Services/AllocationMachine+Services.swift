@@ -5,6 +5,8 @@ import Workload
 /// The services of one allocation and their checks.
 struct AllocationServices: Sendable {
   var defined: [OfferedService] = []
+  /// `defined` was made before the group had its network, so its addresses and ports are those of the host.
+  var predatesNetwork = false
   /// Why they cannot be registered.
   var failure: TaskFailure?
   /// The job must be read again.
@@ -117,6 +119,7 @@ extension AllocationMachine {
         }
       }
       services.defined = defined.values
+      services.predatesNetwork = ownNetwork != nil && network.group == nil
       pruneCheckHistories()
     } catch {
       services.failure = error
@@ -168,6 +171,9 @@ extension AllocationMachine {
 
   private func isOffering(_ task: String) -> Bool {
     guard let run = tasks.first(where: { $0.task.name == task }) else {
+      // Without the group's network, checks and callers would reach whatever listens on the host.
+      let lacksNetwork = services.predatesNetwork || network.failure != nil
+      if lacksNetwork, !tasks.contains(where: { $0.state.state == .running }) { return false }
       // A task's `shutdown_delay` is the time for the group's services to drain too.
       let isDraining = tasks.contains { $0.isRestartWanted && $0.task.shutdownDelay > .zero }
       return ending == nil && !isRestartingAll && !isStoppingForShutdown && !isDraining
