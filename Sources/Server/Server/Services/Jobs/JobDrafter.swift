@@ -231,7 +231,7 @@ struct JobDrafter: Sendable {
       regularExpressionError: { patternErrors[$0] })
     var verdict = admission.verdict(on: job, in: surroundings)
     verdict.warnings += warnings
-    var errors = verdict.errors
+    var errors = verdict.errors + PublicPorts.refusals(of: job)
     if let namespace = state.namespace(job.key.namespace), let capabilities = namespace.capabilities {
       errors += capabilities.violations(to: job, in: namespace.name)
       errors += capabilities.violations(byTasksOf: job, in: namespace.name)

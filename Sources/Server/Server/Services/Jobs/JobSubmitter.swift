@@ -38,11 +38,9 @@ extension Caller {
       for (_, volume) in group.volumes {
         if volume.type == "csi" {
           try require(.allOf([.namespace([.csiMountVolume]), .level(.read, on: .plugin)]), on: target)
-        } else if !volume.source.utf8.allSatisfy({ $0 < 0x80 })
-          || !rights.allowsMounting(hostVolume: volume.source, readOnly: volume.isReadOnly)
-        {
+        } else if let refused = refusedName(of: volume) {
           let isKnown = isPosted || may(.namespace([.readJob]), on: target)
-          let name = isKnown ? "the host_volume \(Denial.quote(volume.source))" : "a host_volume of the job"
+          let name = isKnown ? "the host_volume \(Denial.quote(refused))" : "a host_volume of the job"
           let capability: HostVolumeCapability = volume.isReadOnly ? .mountReadonly : .mountReadwrite
           throw RequestError.forbidden(denial(lacking: "\(capability.name) on \(name)"))
         }
@@ -51,6 +49,16 @@ extension Caller {
         try require(.namespace([.csiRegisterPlugin]), on: target)
       }
     }
+  }
+
+  /// The name for which the caller lacks the right to this host volume; nil if it has the right.
+  ///
+  /// No rule can have brackets, so that for `data` is what guards `data[0]`, also from a job that writes the index out.
+  private func refusedName(of volume: VolumeRequest) -> String? {
+    let source = volume.source
+    guard source.utf8.allSatisfy({ $0 < 0x80 }) else { return source }
+    let base = String(source.prefix { $0 != "[" })
+    return [source, base].first { !rights.allowsMounting(hostVolume: $0, readOnly: volume.isReadOnly) }
   }
 
   /// Operators can close a region that is in trouble to everybody but themselves.

@@ -17,9 +17,12 @@ enum PublicPorts {
       else { continue }
       let group = allocation.groupName
       let mode = job.specification.group(group)?.networks.first?.mode ?? ""
-      for (label, host) in ports(in: resources) where mode != "none" && !seen.contains([group, label]) {
+      // A container's own `network_mode` wins over that of its group.
+      let tasks = job.specification.group(group)?.tasks ?? []
+      if mode == "none", tasks.allSatisfy({ $0.config["network_mode"] == nil }) { continue }
+      for (label, host) in ports(in: resources) where !seen.contains([group, label]) {
         let isPublic = IPAddress(host)?.isPublic == true
-        let isMapped = !mode.isEmpty && mode != "host"
+        let isMapped = !["", "host", "none"].contains(mode)
         guard let address = isPublic ? host : isMapped ? node.attribute(PublicAddress.attribute) : nil else { continue }
         seen.insert([group, label])
         lines.append(
@@ -28,6 +31,20 @@ enum PublicPorts {
       }
     }
     return lines
+  }
+
+  /// One sentence for each port in a task's `resources` that names a `host_network`. Such ports all get the node's
+  /// default address, which may be the public one that the job wants to avoid.
+  static func refusals(of job: JobDefinition) -> [String] {
+    var lines: [String] = []
+    for task in job.groups.flatMap({ $0.tasks }) {
+      for port in task.resources.networks.flatMap({ $0.ports }) where !["", "default"].contains(port.hostNetwork) {
+        lines.append(
+          "port \(port.label.quoted) in the resources of task \(task.name.quoted) would answer on the node's default "
+            + "address, not on its host_network; move the network block into the group")
+      }
+    }
+    return Array(lines.prefix(linesMax))
   }
 
   /// Those of the group, and those that tasks ask for in the manner of Nomad before 0.12.

@@ -28,8 +28,12 @@ extension NamespaceCapabilities {
   private static func violations(byChecksOf group: JobGroup, in namespace: String) -> [String] {
     let hasAddress = group.networks.first.map { $0.mode == "bridge" || $0.mode.hasPrefix("cni/") }
     let unmapped = unmappedLabels(of: group)
-    let ofTasks = group.tasks.flatMap { task in task.services.map { ($0, networkMode(of: task) == "none") } }
-    return (group.services.map { ($0, false) } + ofTasks).flatMap { service, isTaskCutOff in
+    // A task's port is mapped only while that task runs, and the group's checks go on without it.
+    let taskNetworks = group.tasks.flatMap { $0.resources.networks }
+    let taskLabels = Set(taskNetworks.flatMap { network in network.ports.map { $0.label } })
+    let ofGroup = group.services.map { ($0, false, taskLabels) }
+    let ofTasks = group.tasks.flatMap { task in task.services.map { ($0, networkMode(of: task) == "none", unmapped) } }
+    return (ofGroup + ofTasks).flatMap { service, isTaskCutOff, unmapped in
       service.checks.filter { $0.type != "script" }.compactMap { check -> String? in
         let port = check.port.isEmpty ? service.port : check.port
         let refusal =
@@ -61,7 +65,7 @@ extension NamespaceCapabilities {
         switch networkMode(of: task) {
         case nil, "none"?: false
         case ""?: group.networks.isEmpty
-        case let mode?: !mode.utf8.starts(with: "container:".utf8)
+        case let mode?: !["container:", "task:", "ns:"].contains { mode.utf8.starts(with: $0.utf8) }
         }
       for network in task.resources.networks where !isMapped || network.mode == "none" {
         labels.formUnion(network.ports.map { $0.label })
