@@ -11,6 +11,7 @@ extension Settings {
     var options: [(path: String, value: ConfigurationValue)] = []
     // JSON has no labels.
     Self.collect(block, item.labels.first?.text ?? "", depth: 0, into: &options)
+    var sockets: [String: [String]] = [:]
     for (given, var value) in options {
       // People name the plugin after its driver, too.
       let path = given.hasPrefix("podman.") ? "nomad-driver-" + given : given
@@ -24,9 +25,11 @@ extension Settings {
         throw ConfigurationError(Self.notBoolean("\(given) is \(value.words)"), at: value.place)
       }
       let name = option.names[0].hasSuffix("*") ? path : option.names[0]
+      if name == "docker.endpoint", let socket = value.scalarText { sockets[path, default: []].append(socket) }
       let pair = Block.Item(key: name, place: value.place, value: value)
       try merge("client.options", .block(Block(items: [pair])), from: value.place)
     }
+    engineSockets.merge(sockets) { _, later in later }
   }
 
   /// The row of a plugin's key; nil, with a warning, if the key has no effect.
@@ -71,6 +74,12 @@ extension Settings {
       if !names.isEmpty {
         warn("ignored: \(names.joined(separator: ", ")) in \(option.key): nomadd always looks at its own machine")
       }
+    }
+    // To choose one could give the tasks of a rootless engine to one that runs as root.
+    if Set(engineSockets.values.joined()).count > 1 {
+      throw refused(
+        "there are different sockets in \(engineSockets.keys.sorted().joined(separator: " and ")), but nomadd has one "
+          + "engine for all containers; keep one of them", "client.options")
     }
     func isOn(_ key: String) -> Bool? { options.last { $0.key == key }?.value.optionFlag }
     switch (isOn("nomad-driver-podman.volumes.enabled"), isOn("docker.volumes.enabled") ?? false) {

@@ -11,6 +11,8 @@ struct Settings: Sendable {
   private(set) var warnings: [String] = []
   /// The files with secrets that are named by keys without an effect. They must be kept from tasks all the same.
   var unusedKeyFiles: [String] = []
+  /// The sockets that the plugins' blocks name for the container engine, by the path of the key.
+  var engineSockets: [String: [String]] = [:]
 
   /// Merges one document. Unknown keys, repeated keys and values of the wrong type are errors.
   mutating func merge(_ document: Block) throws(ConfigurationError) {

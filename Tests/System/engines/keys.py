@@ -287,10 +287,14 @@ def keys_of_the_podman_driver(site):
     expect_in(job.finish().events(), "Ignored in config: auth.tls_verify")
 
 
-@shows("docker.endpoint", "nomad-driver-podman.socket_path", "nomad-driver-podman.volumes.enabled")
+@shows("docker.endpoint", "nomad-driver-podman.socket_path", "nomad-driver-podman.socket.socket_path",
+       "nomad-driver-podman.volumes.enabled")
 def settings_that_name_the_engine_count(site):
-    for name, plugin, key in (("first", "docker", "endpoint"), ("second", "nomad-driver-podman", "socket_path")):
-        setting = f'plugin "{plugin}" {{ config {{ {key} = "unix://{site.home}/absent.sock" }} }}'
+    absent = f'"unix://{site.home}/absent.sock"'
+    for name, plugin, line in (("first", "docker", f"endpoint = {absent}"),
+                               ("second", "nomad-driver-podman", f"socket_path = {absent}"),
+                               ("third", "nomad-driver-podman", f"socket {{ socket_path = {absent} }}")):
+        setting = f'plugin "{plugin}" {{ config {{ {line} }} }}'
         agent = site.start_agent(name, setting, is_healthy=False)
         expect_in(agent.ask("nodes")[0]["Drivers"]["docker"]["HealthDescription"], "absent.sock")
         agent.kill()

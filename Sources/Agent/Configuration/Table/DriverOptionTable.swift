@@ -103,11 +103,12 @@ struct DriverOption: Sendable {
   private static let podman: [DriverOption] =
     [
       plugin("nomad-driver-podman.socket_path", as: ["docker.endpoint"], "The engine's socket, as `unix://PATH`."),
+      plugin("nomad-driver-podman.socket.socket_path", as: ["docker.endpoint"], "The same; there can be only one."),
       flag("nomad-driver-podman.volumes.enabled", "Must not be false while that of `docker` is true, which counts."),
       flag("nomad-driver-podman.disable_log_collection", "As for `docker`, for the tasks of `podman`."),
     ]
     + [
-      "socket.*", "volumes.selinuxlabel", "gc.container", "recover_stopped", "extra_labels",
+      "socket.name", "volumes.selinuxlabel", "gc.container", "recover_stopped", "extra_labels",
       "logging.*", "client_http_timeout", "dns_servers", "auth.*", "networking.*",
     ].map { plugin("nomad-driver-podman.\($0)", nil) }
 
