@@ -8,7 +8,7 @@ import re
 
 from harness import Failure, sandbox
 
-from . import jobs, neighbours, open_cluster, ports, theft, tokens, unprivileged
+from . import detours, jobs, neighbours, open_cluster, ports, theft, tokens, unprivileged
 
 
 def main():
@@ -23,8 +23,9 @@ def main():
     failures = 0
     # Once Docker runs, its firewall drops what one machine sends to another, so the cluster of two comes first.
     for make, checks in ((theft.Joined, theft.ALL), (open_cluster.Open, open_cluster.ALL),
-                         (jobs.Secured, jobs.BY_DEFAULT + neighbours.ALL),
-                         (jobs.Hardened, jobs.HARDENED + ports.HARDENED), (ports.Multihomed, ports.ALL),
+                         (jobs.Secured, jobs.BY_DEFAULT + neighbours.ALL + detours.BY_DEFAULT),
+                         (jobs.Hardened, jobs.HARDENED + ports.HARDENED + detours.HARDENED),
+                         (ports.Multihomed, ports.ALL),
                          (unprivileged.Unprivileged, unprivileged.ALL), (tokens.Tapped, tokens.ALL)):
         wanted = [check for check in checks if re.search(options.only, check.__name__)]
         if not wanted:

@@ -1,0 +1,102 @@
+"""Less usual ways to write what a rule forbids: the rule must hold for them too."""
+import pathlib
+import subprocess
+
+from harness import expect, expect_in, sandbox, wait
+
+SECOND = 10**9
+CONTAINER = {"Name": "t", "Driver": "docker", "Config": {"image": "busybox:1"}}
+PROCESS = {"Name": "t", "Driver": "exec", "Config": {"command": "/bin/true"}}
+
+
+def job(task, namespace="default", **group):
+    return {"Job": {"ID": "detour", "Namespace": namespace, "TaskGroups": [{"Name": "g", "Tasks": [task]} | group]}}
+
+
+def service(**check):
+    check |= {"Type": "tcp", "Interval": SECOND, "Timeout": SECOND}
+    return {"Name": "web", "Provider": "nomad", "PortLabel": "web", "Checks": [check]}
+
+
+def own_port(**port):
+    return {"Resources": {"Networks": [{"DynamicPorts": [{"Label": "web"} | port]}]}}
+
+
+def a_group_without_its_network_has_no_checks(cluster):
+    agent = cluster.agent
+    # The agent holds this port, so the network fails at each of the task's attempts.
+    network = {"Mode": "bridge", "ReservedPorts": [{"Label": "web", "Value": 4647}]}
+    restart = {"Attempts": 500, "Delay": SECOND, "Interval": 3600 * SECOND, "Mode": "delay"}
+    services = [service(AddressMode="alloc", PortLabel="4646")]
+    agent.ask("jobs", job(PROCESS, Networks=[network], Services=services, RestartPolicy=restart))
+    allocation = wait("two attempts", lambda: [
+        each for each in agent.ask("job/detour/allocations")
+        if (each["TaskStates"] or {}).get("t", {}).get("Restarts", 0) >= 2], 120, 0.3)[0]
+    checks = agent.ask(f"client/allocation/{allocation['ID']}/checks") or {}
+    listed = agent.ask("job/detour/services") or []
+    agent.ask("job/detour?purge=true", method="DELETE")
+    expect(([each["Output"] for each in checks.values()], len(listed)), ([], 0))
+
+
+def a_check_aims_at_no_port_that_may_be_unmapped(cluster):
+    def is_refused(task, **group):
+        errors = cluster.agent.ask("validate/job", job(task | own_port(), "closed", **group))["Error"]
+        return "is not mapped" in errors
+
+    cluster.agent.ask("namespace/closed", {"Name": "closed", "Capabilities": {"DisabledNetworkModes": ["host"]}})
+    serving = CONTAINER | {"Services": [service()]}
+    joining = serving | {"Driver": "podman", "Config": {"image": "busybox:1", "network_mode": "task:other"}}
+    expect([is_refused(serving), is_refused(joining), is_refused(CONTAINER, Services=[service()])], [False, True, True])
+
+
+def the_rule_for_a_volume_holds_for_its_indexed_names(cluster):
+    agent = cluster.agent
+    rules = """namespace "default" { policy = "write" }
+        host_volume "*" { policy = "write" }
+        host_volume "data" { policy = "deny" }"""
+    agent.ask("acl/policy/volumes", {"Name": "volumes", "Rules": rules})
+    token = agent.ask("acl/token", {"Type": "client", "Policies": ["volumes"]})["SecretID"]
+
+    def status(source, **more):
+        volumes = {"v": {"Name": "v", "Type": "host", "Source": source} | more}
+        return agent.request("/v1/jobs", job(PROCESS, Volumes=volumes), headers={"X-Nomad-Token": token})[0]
+
+    found = [status("data", PerAlloc=True), status("data[0]"), status("other", PerAlloc=True), status("other[0]")]
+    agent.ask("job/detour?purge=true", method="DELETE")
+    expect(found, [403, 403, 200, 200])
+
+
+def no_socket_of_an_engine_is_dropped(cluster):
+    def is_refused(docker, podman):
+        file = pathlib.Path(sandbox.HOME, "sockets.hcl")
+        file.write_text(f"""data_dir = "{sandbox.HOME}/unused"
+            client {{ enabled = true }}
+            plugin "nomad-driver-podman" {{ config {{ {podman} }} }}
+            plugin "docker" {{ config {{ {docker} }} }}""")
+        result = subprocess.run([f"{cluster.bin}/nomadd", "config", "validate", file], capture_output=True, text=True)
+        expect(result.returncode != 0, "different sockets" in result.stdout + result.stderr)
+        return result.returncode != 0
+
+    first, second = (f'socket {{ socket_path = "unix:///{name}" }}\n' for name in "ab")
+    endpoint = 'endpoint = "unix:///a"'
+    pairs = [(endpoint, first), (endpoint, second), (endpoint, 'socket_path = "unix:///b"'), ("", first + second)]
+    expect([is_refused(*pair) for pair in pairs], [False, True, True, True])
+
+
+def no_port_becomes_public_unannounced(cluster):
+    def is_announced(task):
+        network = {"Mode": "none", "DynamicPorts": [{"Label": "web", "HostNetwork": "public"}]}
+        return "public address" in cluster.agent.ask("job/detour/plan", job(task, Networks=[network]))["Warnings"]
+
+    # This client offers no containers, and the plan looks only at the key.
+    leaving = PROCESS | {"Config": PROCESS["Config"] | {"network_mode": "bridge"}}
+    expect([is_announced(PROCESS), is_announced(leaving)], [False, True])
+    answer = cluster.agent.request("/v1/job/detour/plan", job(PROCESS | own_port(HostNetwork="public")))
+    expect_in(answer[2].decode(), "not on its host_network")
+
+
+BY_DEFAULT = [
+    a_group_without_its_network_has_no_checks, a_check_aims_at_no_port_that_may_be_unmapped,
+    the_rule_for_a_volume_holds_for_its_indexed_names, no_socket_of_an_engine_is_dropped,
+]
+HARDENED = [no_port_becomes_public_unannounced]
