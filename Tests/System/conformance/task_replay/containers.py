@@ -81,6 +81,11 @@ def summary(requests, has_cores):
             found.setdefault("create", {**query, **body})
     # nomadd sends the address a second time, for Docker 20.10.
     found.get("create", {}).pop("MacAddress", None)
+    # nomadd's default log driver differs on purpose. As a known difference, that would be listed for every case.
+    log = found.get("create", {}).get("HostConfig", {}).get("LogConfig", {})
+    if log.get("Type") == "local" and (log.get("Config") or {}).get("compress") == "false":
+        log["Type"] = "json-file"
+        del log["Config"]["compress"]
     return [re.sub(r"dispatch-\d+-\w+", "dispatch", line) for line in flatten(found)
             if (has_cores or "CpusetCpus" not in line) and "LogConfig.Config.max-" not in line]
 

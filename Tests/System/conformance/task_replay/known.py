@@ -9,8 +9,6 @@ ENDING = r"event \+(Task Setup|Started|Killing|Terminated|Killed)|event -|stop \
 KNOWN = {
     "docker.jsonl": [
         ("*", r"driver \+Ignored in config", "on purpose: an event names the keys that have no effect"),
-        ("*", r"request (-.*LogConfig\.Type=\W?json-file|\+.*LogConfig\.(Type=\W?local|Config\.compress=\W?false))",
-         "on purpose: Docker's log driver `local` keeps output that is not UTF-8"),
         ("config-block-twice", "Duplicate logging block", "Nomad adds a position in a text that the user never sees"),
         ("config-several-mistakes", "Invalid label", "nomadd reports only the first error"),
         ("group-network-none", r"request|Setup Failure", "on purpose: nomadd makes its pause image and pulls none"),
