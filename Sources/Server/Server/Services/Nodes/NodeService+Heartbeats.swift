@@ -29,6 +29,19 @@ extension NodeService {
     armSomeAfterFailover(core)
   }
 
+  /// How much longer the clients of a cluster that was rebuilt from a backup have to join it; zero in any other. The
+  /// stored end may come from a wrong clock, so the wait begins anew if that is over while nodes are still awaited.
+  static func waitForRestoredClients(_ core: borrowing ServerCore) -> Interval {
+    guard let end = core.configuration.clientsAwaitedUntil else { return .zero }
+    let left = Interval.seconds(end.unixSeconds - core.now.wall.unixSeconds)
+    if left > .zero, left <= ServerConfiguration.clientsAwaitedFor { return left }
+    let isAwaiting = core.replica.state.nodes(matching: .all).contains { node in
+      // Events that cannot be read are not ours.
+      node.status == Node.initializing && (try? node.events.decoded())?.last?.message == NodeEvent.awaitedAfterRestore
+    }
+    return isAwaiting ? ServerConfiguration.clientsAwaitedFor : .zero
+  }
+
   /// A limited number in each turn: gossip and consensus must continue. Nodes that were heard from meanwhile have their
   /// timers already.
   mutating func armSomeAfterFailover(_ core: borrowing ServerCore) {
@@ -149,18 +162,5 @@ extension Allocation {
     guard desiredStatus == .run, let limit = group?.disconnect?.lostAfter, limit > .zero else { return false }
     guard clientStatus == .unknown, let since = statusChanges.last?.time.wall else { return clientStatus == .running }
     return now < since + limit
-  }
-
-  /// How much longer the clients of a cluster that was rebuilt from a backup have to join it; zero in any other. The
-  /// stored end may come from a wrong clock, so the wait begins anew if that is over while nodes are still awaited.
-  static func waitForRestoredClients(_ core: borrowing ServerCore) -> Interval {
-    guard let end = core.configuration.clientsAwaitedUntil else { return .zero }
-    let left = Interval.seconds(end.unixSeconds - core.now.wall.unixSeconds)
-    if left > .zero, left <= ServerConfiguration.clientsAwaitedFor { return left }
-    let isAwaiting = core.replica.state.nodes(matching: .all).contains { node in
-      // Events that cannot be read are not ours.
-      node.status == Node.initializing && (try? node.events.decoded())?.last?.message == NodeEvent.awaitedAfterRestore
-    }
-    return isAwaiting ? ServerConfiguration.clientsAwaitedFor : .zero
   }
 }
