@@ -92,7 +92,7 @@ extension AllocationMachine {
     services.isStale = false
     services.failure = nil
     var defined = NameMap<OfferedService>()
-    var scopes: [Int: (preparation: TaskPreparation, variables: TaskPreparation.Variables)] = [:]
+    var scopes: [String: OfferedService.Scope] = [:]
     var counts = (services: 0, checks: 0)
     let meter = WorkMeter(limit: 2 * WorkMeter.stepLimit)
     defer { workLeft -= meter.spent + group.byteCount / 4 }
@@ -109,12 +109,15 @@ extension AllocationMachine {
           let name = block.task
           guard let position = index ?? tasks.firstIndex(where: { $0.task.name == name }) ?? tasks.indices.first
           else { continue }
-          if scopes[position] == nil {
-            let preparation = try TaskPreparation(self, tasks[position].task, host, meter)
-            scopes[position] = (preparation, try preparation.variables(with: tasks[position].rendered))
+          let scriptTasks = Set(block.checks.filter { $0.type == "script" }.map { $0.task })
+          let others = scriptTasks.isEmpty ? [] : tasks.filter { scriptTasks.contains($0.task.name) }
+          for run in [tasks[position]] + others where scopes[run.task.name] == nil {
+            let preparation = try TaskPreparation(self, run.task, host, meter)
+            scopes[run.task.name] = (preparation, try preparation.variables(with: run.rendered))
           }
-          guard let scope = scopes[position] else { continue }
-          let service = try OfferedService(block, of: task?.name ?? "", scope.preparation, variables: scope.variables)
+          guard let scope = scopes[tasks[position].task.name] else { continue }
+          let service = try OfferedService(
+            block, of: task?.name ?? "", scope.preparation, variables: scope.variables, scopes: scopes)
           try meter.check()
           defined[service.id] = service
         }

@@ -30,9 +30,14 @@ struct OfferedService: Hashable, Sendable {
     port = 0
   }
 
-  /// `variables` are those of the prepared task, where script checks run even for a group service.
+  /// A task with its variables.
+  typealias Scope = (preparation: TaskPreparation, variables: TaskPreparation.Variables)
+
+  /// `variables` are those of the prepared task, where script checks run even for a group service. `scopes` has the
+  /// tasks that script checks name themselves, by their names.
   init(
-    _ block: ServiceBlock, of task: String, _ preparation: TaskPreparation, variables: TaskPreparation.Variables
+    _ block: ServiceBlock, of task: String, _ preparation: TaskPreparation, variables: TaskPreparation.Variables,
+    scopes: [String: Scope]
   ) throws(TaskFailure) {
     let inTask = preparation.interpolation(variables)
     let interpolation = task.isEmpty ? preparation.interpolation(preparation.groupVariables) : inTask
@@ -63,9 +68,10 @@ struct OfferedService: Hashable, Sendable {
       let (own, mode) = (text(check.port), check.addressMode)
       var target = try Self.find(own.isEmpty ? label : own, mode: mode, preparation, for: name)
       if !custom.isEmpty, mode.isEmpty { target.host = custom }
+      let inScript = scopes[check.task].map { $0.preparation.interpolation($0.variables) } ?? inTask
       var defined = try ServiceCheck(
         check, of: self, scope: preparation.task.name, host: target.host, port: target.port,
-        text: check.type == "script" ? inTask.replacing : text)
+        text: check.type == "script" ? inScript.replacing : text)
       defined.servingTask = block.task
       checks.append(defined)
     }

@@ -11,7 +11,7 @@ extension ExecSession {
   ) throws(TaskFailure) -> ExecSession {
     var output: [UInt8] = []
     var code = 0
-    return try ExecSession(command, hasTerminal: false, record: record, supervisor, on: loop) { bytes in
+    let session = try ExecSession(command, hasTerminal: false, record: record, supervisor, on: loop) { bytes in
       let frame = EngineRequest.json(bytes)
       if let text = (frame?["stdout"] ?? frame?["stderr"])?["data"]?.string, let piece = try? Base64.decode(text) {
         output += piece.prefix(CheckRequest.maximumOutputBytes - output.count)
@@ -22,6 +22,8 @@ extension ExecSession {
       completion(
         failure.map { .failed($0.text) } ?? .exited(code: code, output: String(decoding: output, as: UTF8.self)))
     }
+    session.endInput()
+    return session
   }
 }
 

@@ -146,6 +146,9 @@ final class ExecSession {
     pollSoon()
   }
 
+  /// For a program that gets no input, and would otherwise wait for some.
+  func endInput() { isInputEnded = true }
+
   /// The reader has caught up.
   func resume() {
     isPaused = false
