@@ -76,6 +76,17 @@ import Workload
     #expect(try server.refusal(.nomaddRestartJob, ["JobID": "once"]).contains("Only service and system jobs"))
   }
 
+  @Test func `a rejected version is not spread while no older instance runs`() throws {
+    let group: JSONObject = ["Update": ["Canary": 1]]
+    try register(group: group)
+    try finishDeployment()
+    try register(["Type": "service", "Meta": ["a": "b"]], group: group)
+    let id = try #require(server.state.latestDeployment(of: web)).id
+    _ = try server.call(.deploymentFail, ["DeploymentID": .string("\(id)")])
+    server.pass(.seconds(1))
+    #expect(try server.refusal(.nomaddRestartJob, request).contains("has not succeeded"))
+  }
+
   @Test func `a restart needs alloc-lifecycle, and is audited`() throws {
     try register()
     try finishDeployment()

@@ -40,7 +40,16 @@ struct RestartPlan: Record, Sendable {
       return "A deployment of the job is under way. Wait for its end, or fail it."
     }
     // A restart promotes its canaries, and must not thereby spread a version that has failed or awaits its turn.
-    guard !job.isStable, !job.isRestart,
+    if job.isStable || job.isRestart { return nil }
+    if let deployment = state.latestDeployment(of: key), deployment.jobVersion == job.version {
+      if deployment.status != .successful, job.version > 0 {
+        return "Version \(job.version) is not fully deployed, because its deployment has not succeeded. Revert the "
+          + "job, or run a corrected one."
+      }
+    } else if state.evaluations(of: key).contains(where: { $0.status == .pending }) {
+      return "A deployment of the job may be about to begin. Try again in a moment."
+    }
+    guard
       let older = state.allocations(of: key).first(where: { $0.isRunning && $0.job?.version != job.version })?.job
     else { return nil }
     return "Version \(job.version) is not fully deployed, and a restart would put it in place of version "
