@@ -50,6 +50,10 @@ final class StateQuery: Sendable {
   /// The same for a whole table of the catalogue.
   func isLong(reading table: CatalogTable) -> Bool { state.hasMore(than: LongList.length, in: table) }
 
+  /// Whether a list takes long that a prefix has narrowed to `count` of a table's `total` records. A long list is sent
+  /// in another way, so that count would tell callers of records that they may not see.
+  func isLong(listing count: Int, of total: Int) -> Bool { isLong(listing: caller.rights.isManagement ? count : total) }
+
   /// Whether it takes long to look at the allocations of the job that the request names.
   var isAboutLargeJob: Bool { (try? state.hasMoreAllocations(than: LongList.length, of: jobKey())) ?? false }
 

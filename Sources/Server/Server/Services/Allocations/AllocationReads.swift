@@ -9,7 +9,7 @@ enum AllocationReads {
   /// `Alloc.List`.
   static func list(_ request: AllocationListRequest, _ query: StateQuery) -> Reading {
     let (state, prefix) = (query.state, query.options.prefix)
-    let isLong = query.isLong(listing: state.allocations(idPrefix: prefix).count)
+    let isLong = query.isLong(listing: state.allocations(idPrefix: prefix).count, of: state.workCounts.allocations)
     return .list(.allocationList, index: max(1, state.allocationsIndex), isLong: isLong) {
       var shows = NamespaceCheck(query)
       let resources = request.extras?.resources ?? false

@@ -14,7 +14,8 @@ enum JobReads {
   static func list(_ request: JobListRequest, _ query: StateQuery) -> Reading {
     let prefix = query.options.prefix
     let jobs = query.state.jobs(in: query.namespace, narrowedTo: prefix)
-    return .list(.jobs, index: max(1, query.state.jobsIndex), isLong: query.isLong(listing: jobs.count)) {
+    let isLong = query.isLong(listing: jobs.count, of: query.state.workCounts.jobs)
+    return .list(.jobs, index: max(1, query.state.jobsIndex), isLong: isLong) {
       try stubs(of: jobs, request, query) { $0.key.id.hasPrefix(prefix) }
     }
   }

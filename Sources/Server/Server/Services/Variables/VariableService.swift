@@ -21,7 +21,7 @@ struct VariableService {
       return Reading(.catalog(.variables), index: index) { EncodedFields("Data", Untyped()) }
     }
     let all = query.state.variables(in: query.namespace, narrowedTo: prefix)
-    return .list(.catalog(.variables), index: index, isLong: all.count > LongList.length) {
+    return .list(.catalog(.variables), index: index, isLong: query.isLong(reading: .variables)) {
       try Listing.variables(seenAs: { service.withoutLock($0) }).rows(
         "Data", pageOf: all, query.options,
         where: { $0.key.name.hasPrefix(prefix) && query.caller.may(.list, onVariable: $0.key) },
