@@ -131,6 +131,34 @@ def a_repeated_rebuild_has_no_quorum():
     expect_in(new.run(command), "is back")
 
 
+def another_region_follows_a_recovery():
+    """A further region admits no third one, and sends nothing to the servers that a recovery of the first gave up"""
+    cluster, west = form(3, 0), Host("west")
+    survivor, *lost = cluster.servers
+    west.run(f"nomadd init --region west --federate-with {survivor.token('server')}")
+    west.ask("nomad var list")
+    third = f"nomadd init --region east --federate-with {west.token('server')}"
+    expect_in(Host("east").run(third, 1), 'copies its ACLs from "global"')
+    for server in cluster.servers:
+        server.kill()
+    survivor.run("nomadd operator raft recover -data-dir /var/lib/nomadd -yes")
+    survivor.start()
+    survivor.ask("nomad var put -force recovered a=b")
+
+    def clusters():
+        members = west.api("/v1/agent/members")["Members"]
+        return [value for each in members if each["Status"] == "alive" and each["Name"].endswith(".global")
+                for key, value in each["Tags"].items() if "cluster" in key]
+
+    for server in lost:
+        server.start()
+    lost[0].ask("nomad var get kept")
+    wait("both sides in gossip", lambda: len(clusters()) == 3 and len(set(clusters())) == 2, 240, 1)
+    # Two of three servers lack the variable, so twelve reads in a row would not pass by chance.
+    eventually(lambda: west.run("for _ in $(seq 12); do nomad var get -region global recovered; done"), 30)
+
+
 def main():
     return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
-                               both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait])
+                               both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait,
+                               another_region_follows_a_recovery])

@@ -77,9 +77,13 @@ struct Federation {
       replicationToken = ""
       return
     }
-    if !details.authoritativeRegion.isEmpty {
-      replicationToken = details.replicationToken
-    } else if Self.isValid(given.acl.replicationToken, in: grant) {
+    // A further region can neither make a replication token nor tell whether its own is still valid.
+    guard details.authoritativeRegion.isEmpty else {
+      throw StartFailure(
+        sentence: "the token is of the region \(grant.region.quoted), which copies its ACLs from "
+          + "\(details.authoritativeRegion.quoted); repeat this command with a token for a server of that region")
+    }
+    if Self.isValid(given.acl.replicationToken, in: grant) {
       replicationToken = given.acl.replicationToken
     } else {
       // A secret that followed from the CA's key would bring back a token that was deleted because it was stolen.
@@ -93,7 +97,7 @@ struct Federation {
       printNote("The replication token is a new one. Run `nomadd join` on the other servers of this region.")
     }
     try setUp.follow(
-      authoritativeRegion: details.authoritativeRegion.isEmpty ? grant.region : details.authoritativeRegion,
+      authoritativeRegion: grant.region,
       replicationToken: replicationToken)
   }
 

@@ -146,7 +146,7 @@ extension ServerCore {
 
   /// Forwards a request to another region.
   mutating func forward(_ request: borrowing Request, toRegion name: String, _ effects: inout Effects) {
-    let servers = region.directory.alive(inRegion: name)
+    let servers = region.directory.current(inRegion: name)
     guard !servers.isEmpty else {
       effects.log.logSparingly(
         .warn, "nomad.rpc", "no path found to region",
@@ -218,7 +218,7 @@ extension ServerCore {
         send(relay, to: address, &effects)
         return nil
       }
-      let others = region.directory.alive(inRegion: relay.region)
+      let others = region.directory.current(inRegion: relay.region)
       if !relay.region.isEmpty, !others.isEmpty {
         send(relay, to: others[effects.random.below(others.count)].address, &effects)
         return nil
@@ -240,7 +240,7 @@ extension ServerCore {
         if requests.hold(kept) { return nil }
       }
     } else {
-      let others = region.directory.alive(inRegion: relay.region).filter { !relay.tried.contains($0.address) }
+      let others = region.directory.current(inRegion: relay.region).filter { !relay.tried.contains($0.address) }
       if !others.isEmpty, relay.tried.count < Self.triesMax {
         send(relay, to: others[effects.random.below(others.count)].address, &effects)
         return nil

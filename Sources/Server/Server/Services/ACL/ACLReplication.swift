@@ -196,7 +196,7 @@ struct ACLReplication {
     _: Object.Type, for keys: [String] = [], after index: UInt64 = 0, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(RequestError) -> CallID {
     let settings = core.configuration.acl
-    let servers = core.region.directory.alive(inRegion: settings.authoritativeRegion)
+    let servers = core.region.directory.current(inRegion: settings.authoritativeRegion)
     guard !servers.isEmpty else { throw .refused(core.noPathText(to: settings.authoritativeRegion)) }
     var (query, options) = (ACLQuery<Object>(keys: keys), QueryOptions(region: settings.authoritativeRegion))
     query.isGlobalOnly = true

@@ -195,7 +195,7 @@ extension StreamService {
       if options.region.isEmpty { return failStream(id, status, "missing target RPC", &core, &effects) }
       try core.admit(task.method, options, task.request.bytes, from: task.origin)
       guard options.region == core.configuration.region.name else {
-        let servers = core.region.directory.alive(inRegion: options.region)
+        let servers = core.region.directory.current(inRegion: options.region)
         if servers.isEmpty { return failStream(id, status, core.noPathText(to: options.region), &core, &effects) }
         return relay(id, to: servers[effects.random.below(servers.count)].address, &core, &effects)
       }
