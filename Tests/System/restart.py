@@ -98,7 +98,7 @@ def single(options, node):
     expect_in(restart(options, node, "-batch-size=2", "db", status=1), "cannot be used with -rolling")
 
 
-def canary(options, node):
+def with_canary(options, node):
     """It promotes its own canary, and never spreads a version whose canary was turned down"""
     text = deploy(node, "blog", 1, canaries=1)
     expect_in(restart(options, node, "blog"), "has no shutdown_delay", "restarted successfully")
@@ -150,7 +150,7 @@ def main():
     wait("the node", lambda: [each["Status"] for each in node.ask("nodes")] == ["ready"])
     node.await_root_key()
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(lambda part: perform(part, options, node), (stopping, single, canary)))
+        list(pool.map(lambda part: perform(part, options, node), (stopping, single, with_canary)))
     perform(under_load, options, node, servers)
     for each in (node, *servers):
         each.kill()
