@@ -30,8 +30,8 @@ def put_back_disk(host):
     host.run("rm -rf /var/lib/nomadd && cp -a copy /var/lib/nomadd")
 
 
-def a_founder_goes_back():
-    """A server whose disk is from the time when it was alone takes the state of the cluster that has grown since"""
+def return_founder(starts):
+    """Each start of the old disk raises its term by one. The second reaches that of the other servers."""
     cluster = form(1, 0)
     founder = cluster.servers[0]
     copy_disk(founder)
@@ -43,14 +43,49 @@ def a_founder_goes_back():
     put_back_disk(founder)
     cluster.servers[1].ask("nomad var put -force away a=b")
     founder.run("nft 'table ip wall { chain in { type filter hook input priority 0; iifname eth0 drop; }; }'")
-    founder.start()
-    founder.ask("nomad var put -force alone a=b")
+    for _ in range(starts):
+        founder.kill()
+        founder.start()
+        founder.ask("nomad var put -force alone a=b")
     founder.run("nft flush ruleset")
     for server in cluster.servers:
         eventually(lambda: expect([each["Path"] for each in server.api("/v1/vars?stale") if "/" not in each["Path"]],
                                   ["away", "kept", "later"]), 180)
     expect_in(founder.journal.read_text(), "has led alone")
     cluster.check()
+
+
+def a_founder_goes_back():
+    """A server whose disk is from the time when it was alone takes the state of the cluster that has grown since"""
+    return_founder(starts=1)
+
+
+def a_founder_has_the_same_term():
+    """Such a server also gives way when it leads in the same term as the leader of the grown cluster"""
+    return_founder(starts=2)
+
+
+def a_founder_has_a_later_term():
+    """Such a server also gives way when its term is the later one"""
+    return_founder(starts=4)
+
+
+def a_founder_leaves_no_majority():
+    """Such a server stops leading also when the others cannot elect without it, and its advice works"""
+    cluster, second = form(1, 0), Host("second")
+    founder = cluster.servers[0]
+    copy_disk(founder)
+    second.join(founder.token("server"))
+    founder.await_cluster([founder, second])
+    founder.ask("nomad var put -force later a=b")
+    put_back_disk(founder)
+    founder.start()
+    eventually(lambda: expect_in(founder.run("nomad operator quorum || true"), "has grown since", "raft recover"), 120)
+    second.kill()
+    second.run("nomadd operator raft recover -data-dir /var/lib/nomadd -yes")
+    second.start()
+    founder.join(second.token("server"))
+    founder.ask("nomad var get later")
 
 
 def a_sticky_disk_returns():
@@ -161,4 +196,5 @@ def another_region_follows_a_recovery():
 def main():
     return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
                                both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait,
-                               another_region_follows_a_recovery])
+                               another_region_follows_a_recovery, a_founder_has_the_same_term,
+                               a_founder_has_a_later_term, a_founder_leaves_no_majority])

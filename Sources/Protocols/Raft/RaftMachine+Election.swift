@@ -37,7 +37,7 @@ struct VoteTally {
 extension RaftMachine {
   /// True for a voter, and for one that an uncommitted entry would remove, because that entry may need it to commit.
   var mayCampaign: Bool {
-    guard log.lastTerm >= voteFloor else { return false }
+    guard log.lastTerm >= voteFloor, !isOutgrown else { return false }
     if isVoter { return true }
     guard history.latestIndex > commitIndex else { return false }
     let committed = history.item(at: commitIndex).index

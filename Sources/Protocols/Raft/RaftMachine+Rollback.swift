@@ -18,6 +18,13 @@ extension RaftMachine {
   /// for the second time in that case, so equal indexes and terms no longer mean equal entries.
   var hasLedAlone: Bool { soleLeaderTerm == log.lastTerm && history.latest.voterCount == 1 && isVoter }
 
+  mutating func yieldToGrownCluster(at now: Instant, effects: inout Effects) {
+    guard hasLedAlone, !isOutgrown, !isHalted else { return }
+    isOutgrown = true
+    // The other leader may have our term, and only one of a later term can roll us back.
+    becomeFollower(term: term.next, at: now, effects: &effects)
+  }
+
   /// The commit index that a leader tells its peers. Followers answer stale reads only from what it covers.
   var announcedCommit: LogIndex { hasUnconfirmedSnapshot && commitIndex < leadership.firstIndex ? 0 : commitIndex }
 

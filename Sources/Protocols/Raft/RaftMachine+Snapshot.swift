@@ -235,6 +235,7 @@ extension RaftMachine {
     deliveredIndex = metadata.index
     voteFloor = metadata.voteFloor
     rollbackTerm = nil
+    isOutgrown = false
     resumedCommit = nil
     snapshotAskedAt = nil
     logSize = LogSize(snapshotBytes: snapshot.state.count)

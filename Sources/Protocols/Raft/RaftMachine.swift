@@ -89,6 +89,8 @@ struct RaftMachine {
   var rollbackTerm: Term?
   /// The last term since the start in which this server was elected as the only voter.
   var soleLeaderTerm: Term?
+  /// See `RaftNode.isOutgrown`.
+  var isOutgrown = false
   /// See `SnapshotMetadata.voteFloor`.
   var voteFloor: Term
   /// The owner's replicated state is wrong.

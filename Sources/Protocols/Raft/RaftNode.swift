@@ -120,6 +120,19 @@ public struct RaftNode {
     return try machine.changeConfiguration(change, at: now, effects: &effects)
   }
 
+  /// Call it when another server of this cluster has committed a configuration that this log lacks. Does nothing unless
+  /// this server has led as the only voter.
+  public mutating func yieldToGrownCluster(at now: Instant, effects: inout Effects) {
+    machine.yieldToGrownCluster(at: now, effects: &effects)
+    settle(at: now, effects: &effects)
+  }
+
+  /// After `yieldToGrownCluster`, this server does not campaign until a leader has replaced its state.
+  public var isOutgrown: Bool { machine.isOutgrown }
+
+  /// The index of `committedConfiguration`.
+  public var committedConfigurationIndex: LogIndex { machine.history.item(at: machine.commitIndex).index }
+
   /// Replaces the whole state on behalf of an operator, at an index above the log and above `floor`; the configuration
   /// stays. Call it only right after one of our own entries was applied (`barrier`). Emits `.restoreSnapshot`. A
   /// majority has the state once the entry with the returned index is committed.

@@ -23,6 +23,8 @@ struct ConfigurationPlan {
   var departed: [ServerEntry] = []
   /// Servers of another cluster. One that was added while it still had none must go again.
   var foreign: [ServerEntry] = []
+  /// Where `configuration` is in the log.
+  var configurationIndex = LogIndex.none
   /// Steps whose claims were refuted.
   var refused: Set<Step> = []
   /// A planted flaw: addresses count as identities, so one step undoes another.
@@ -74,9 +76,15 @@ struct ConfigurationPlan {
     let isRival = { (other: ServerEntry) in other.bootstrapsAlone && other.gossipName != member.gossipName }
     if member.bootstrapsAlone, member.isNomad, members.contains(where: isRival) { return nil }
     // The autopilot gives it a vote when it has been healthy for a while.
-    return Step(
+    var step = Step(
       change: .addNonvoter(RaftServer(id: id, address: address, suffrage: .nonvoter)),
       reason: "adding server \(member.gossipName) as non-voter")
+    // A sole voter needs nobody's vote, so nothing else notices if its disk is from before the cluster grew.
+    if configuration.voterCount == 1, !member.cluster.isEmpty {
+      let expectation = IdentityClaim.Expectation.isNotAhead(of: configurationIndex, cluster: member.cluster)
+      step.claims = [IdentityClaim(id: id, address: address, expectation: expectation)]
+    }
+    return step
   }
 
   private func claims(of member: ServerEntry, movedFrom old: String) -> [IdentityClaim] {

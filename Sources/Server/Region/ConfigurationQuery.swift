@@ -9,16 +9,22 @@ public struct ServerIdentity: Record, Hashable {
   var address = ""
   /// `RaftNode.cluster`
   var cluster = ""
+  /// `RaftNode.committedConfigurationIndex`
+  var configurationIndex: UInt64 = 0
 
   public init() {}
   /// `address` is that of Raft, and empty for a server that is leaving.
-  public init(id: String, address: String = "", cluster: String = "") {
-    (self.id, self.address, self.cluster) = (id, address, cluster)
+  public init(id: String, address: String = "", cluster: String = "", configurationIndex: LogIndex = .none) {
+    self.id = id
+    self.address = address
+    self.cluster = cluster
+    self.configurationIndex = configurationIndex.value
   }
 
   public mutating func declare(_ field: inout Fields) {
     field("Address", &address)
     field("Cluster", &cluster)
+    field("ConfigurationIndex", &configurationIndex)
     field("ID", &id)
   }
 }
@@ -33,6 +39,8 @@ public struct IdentityClaim: Hashable, Sendable {
     case isGone(to: String, isTaken: Bool)
     /// Its log belongs to this cluster.
     case belongs(to: String)
+    /// It has committed no configuration of this cluster beyond the index. Every true leader's log has them all.
+    case isNotAhead(of: LogIndex, cluster: String)
   }
 
   var id: String
@@ -44,6 +52,8 @@ public struct IdentityClaim: Hashable, Sendable {
     switch expectation {
     case .isThere: answer.map { $0.id.isEmpty || $0.id == id } ?? false
     case .belongs(let cluster): answer?.id == id && answer?.cluster == cluster
+    case .isNotAhead(let index, let cluster):
+      answer.map { $0.cluster != cluster || $0.configurationIndex <= index.value } ?? false
     case .isGone(let new, let isTaken):
       answer.map { $0.id.isEmpty ? isTaken : $0.id != id || $0.address == new } ?? true
     }
@@ -91,6 +101,7 @@ extension RegionMachine {
       configuration: raft.configuration, own: configuration.raftID,
       members: directory.local.filter { !mustWait($0) }, departed: departed.sorted { $0.key < $1.key }.map(\.value),
       foreign: directory.foreign)
+    plan.configurationIndex = raft.configurationIndex
     plan.refused = duties?.refusedSteps(at: now.instant) ?? []
     plan.trustsAddresses = configuration.deviations.flaw == .replacedServerFlaps
     return plan.next
@@ -139,6 +150,12 @@ extension RegionMachine {
       case .refused: ServerIdentity()
       case .none: nil
       }
+    if let identity, !claim.holds(identity),
+      claim.expectation == .isNotAhead(of: raft.configurationIndex, cluster: raft.cluster ?? "")
+    {
+      effects.log.log(.error, "nomad", Self.outgrownSummary, ["remedy": Self.outgrownRemedy])
+      raft.yieldToGrownCluster(at: now.instant, effects: &effects)
+    }
     if !claim.holds(identity) { duties?.configurationQuery?.isRefuted = true }
     guard let configurationQuery = duties?.configurationQuery, configurationQuery.waiting.isEmpty else { return }
     if configurationQuery.isRefuted {

@@ -47,6 +47,11 @@ public struct QuorumReport: Hashable, Sendable {
 }
 
 extension RegionMachine {
+  static let outgrownSummary = "This server's data is from a time when it was alone, and its cluster has grown since."
+  static let outgrownRemedy =
+    "It takes the state of the other servers as soon as they have a leader. If they are too few for that, use "
+    + "'nomadd operator raft recover' on one of them, and then 'nomadd join' here."
+
   /// Built anew on each read, from what this server knows by itself.
   public var quorumReport: QuorumReport {
     let configuration = raft.configuration
@@ -63,6 +68,9 @@ extension RegionMachine {
         report.summary = "The leader is \(leader.address), a witness, because no other voter answers."
         report.remedy = "Start another voter."
       }
+    } else if raft.isOutgrown {
+      report.summary = Self.outgrownSummary
+      report.remedy = Self.outgrownRemedy
     } else if configuration.isEmpty {
       let opening = self.configuration.hasFormed ? "This server lacks its cluster's data" : "There is no cluster yet"
       report.summary = "\(opening): \(bootstrapText)."

@@ -27,7 +27,9 @@ struct StatusService {
     let address = core.region.isLeaving ? "" : "\(own.raftAddress)"
     let silence = core.region.raft.lastContact(at: core.now.instant).map { "\(max(0, $0.nanoseconds / 1000))µs" }
     var reply = EncodedFields(
-      of: ServerIdentity(id: own.raftID, address: address, cluster: core.region.raft.cluster ?? ""))
+      of: ServerIdentity(
+        id: own.raftID, address: address, cluster: core.region.raft.cluster ?? "",
+        configurationIndex: core.region.raft.committedConfigurationIndex))
     reply.append("LastContact", core.region.raft.role == .leader ? "0" : silence ?? "never")
     reply.append("LastIndex", core.region.raft.lastLogIndex.value)
     reply.append("LastTerm", core.region.raft.lastLogTerm.value)
