@@ -105,6 +105,35 @@ def a_sticky_disk_returns():
     expect(rows.exists() and rows.read_text(), "precious")
 
 
+def replaced_work_is_not_repeated():
+    """Batch work that a replacement has completed does not run again when a restore forgets that replacement"""
+    cluster = form(1, 1)
+    server, client = cluster.servers[0], cluster.clients[0]
+    policy = 'restart { attempts = 0 }\nreschedule { delay = "5s" }\ntask "main"'
+    first_runs = {"failed": 7001, "stopped": 7002}
+    for name, seconds in first_runs.items():
+        runs = client.root / name
+        script = f"echo >>{runs}; [ $(wc -l <{runs}) -gt 1 ] || exec /bin/sleep {seconds}"
+        text = JOB.format(name=name, type="batch", seconds=f'-c", "{script}').replace('"/bin/sleep"', '"/bin/sh"')
+        (server.root / "job.hcl").write_text(text.replace('task "main"', policy))
+        server.ask("nomad job run -detach job.hcl")
+        wait("the first run", lambda: sleepers(seconds))
+    back_up(server, server)
+    server.ask("nomad alloc signal -s SIGKILL failed")
+    server.ask("nomad alloc stop -detach stopped")
+
+    def have_completed():
+        for name in first_runs:
+            newest = max(server.api(f"/v1/job/{name}/allocations"), key=lambda each: each["CreateIndex"])
+            expect((newest["ClientStatus"], (client.root / name).read_text()), ("complete", "\n\n"))
+
+    eventually(have_completed, 90)
+    server.run("nomad operator snapshot restore backup.tar")
+    eventually(have_completed, 90)
+    server.ask("nomad job stop -purge -detach stopped && nomad job run -detach job.hcl")
+    eventually(lambda: expect((client.root / "stopped").read_text(), "\n\n\n"))
+
+
 def a_deployment_awaits_its_clients():
     """A deployment in a backup does not fail while the rebuilt cluster waits for its clients"""
     cluster, new = form(1, 1), Host("new")
@@ -197,4 +226,4 @@ def main():
     return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
                                both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait,
                                another_region_follows_a_recovery, a_founder_has_the_same_term,
-                               a_founder_has_a_later_term, a_founder_leaves_no_majority])
+                               a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated])

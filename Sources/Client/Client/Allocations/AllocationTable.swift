@@ -138,7 +138,7 @@ struct AllocationTable: Sendable {
       if fresh.clientStatus == .unknown { unreported.insert(fresh.id) }
       return
     }
-    let finalStatus = finished.status(of: fresh.id)
+    let finalStatus = finished.status(of: fresh.id) ?? (finished.hasCompletedWork(of: fresh) ? .complete : nil)
     if fresh.clientStatus.hasEnded || collected[fresh.id] != nil || finalStatus != nil {
       let version = max(index, fresh.allocModifyIndex)
       collected[fresh.id] = (version, fresh.jobKey.namespace)
@@ -216,7 +216,7 @@ struct AllocationTable: Sendable {
       if machine.isAdopted { machine.recover(context(of: machine), at: now, into: &directives) }
       if !restored.holdsBack(machine) { advance(&machine, &checks, at: now, &effects, into: &directives) }
       if machine.hasEnded, let fresh = revived.removeValue(forKey: id) {
-        if machine.isFinished {
+        if machine.isFinished || finished.hasCompletedWork(of: fresh) {
           machine.isForgotten = false
           machine.handleUpdate(fresh, at: now)
         } else if let next = try? AllocationMachine(fresh, at: now) {

@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import Wire
 import Workload
 
@@ -7,18 +8,34 @@ import Workload
 struct FinishedAllocations: Record, Hashable, Sendable {
   private var complete: [AllocationID] = []
   private var failed: [AllocationID] = []
+  /// The `workDigest` of each complete one. Servers that have lost an allocation place its work under another ID.
+  private var completedWork: [UInt64] = []
 
-  /// Of each kind. The lists are written with the client's identity, which takes 38 bytes for each allocation.
+  /// Of each kind. The lists are written with the client's identity, which takes up to 47 bytes for each allocation.
   static let maximumCount = 2048
 
   mutating func declare(_ field: inout Fields) {
     field("Complete", &complete)
+    field("CompletedWork", &completedWork)
     field("Failed", &failed)
   }
 
   /// Nil if the allocation has not finished here, or too long ago.
   func status(of id: AllocationID) -> ClientStatus? {
     complete.contains(id) ? .complete : failed.contains(id) ? .failed : nil
+  }
+
+  /// Whether an allocation of the same name has completed here, for the same submission of the job.
+  func hasCompletedWork(of allocation: Allocation) -> Bool {
+    guard let job = allocation.job, let digest = Self.workDigest(allocation.name, of: job) else { return false }
+    return completedWork.contains(digest)
+  }
+
+  /// Nil for a service. Versions are used again after a restore or a purge, and the time of the submission is not.
+  private static func workDigest(_ name: String, of job: Job) -> UInt64? {
+    guard job.type.ends, job.submitTime.unixNanoseconds > 0 else { return nil }
+    let text = "\(job.submitTime.unixNanoseconds) \(job.createIndex) \(job.version) \(job.key.namespace) \(name)"
+    return SHA256.digest(Array(text.utf8))?.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
   }
 
   /// Remembers a machine that is about to be removed, if it has finished.
@@ -28,6 +45,9 @@ struct FinishedAllocations: Record, Hashable, Sendable {
       failed = failed.suffix(Self.maximumCount - 1) + [machine.id]
     } else {
       complete = complete.suffix(Self.maximumCount - 1) + [machine.id]
+      if let digest = Self.workDigest(machine.allocation.name, of: machine.job) {
+        completedWork = completedWork.suffix(Self.maximumCount - 1) + [digest]
+      }
     }
   }
 }
