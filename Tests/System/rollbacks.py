@@ -222,8 +222,23 @@ def another_region_follows_a_recovery():
     eventually(lambda: west.run("for _ in $(seq 12); do nomad var get -region global recovered; done"), 30)
 
 
+def a_region_is_rebuilt_in_place():
+    """A further region comes back at once under its name and address, and each `--federate-with` can be repeated"""
+    first, west = form(1, 0).servers[0], Host("west")
+    west.run(f"nomadd init --region west --federate-with {first.token('server')}")
+    back_up(west, west)
+    west.wipe()
+    rebuild = f"nomadd init --from-backup backup.tar --federate-with {first.token('server')}"
+    for option in ("--no-start", "", ""):
+        west.run(f"{rebuild} {option}")
+    reverse = f"nomadd init --federate-with {west.token('server')}"
+    first.run(f"{reverse} && {reverse}")
+    first.ask("nomad var put -force -region west rebuilt a=b")
+
+
 def main():
     return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
                                both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait,
                                another_region_follows_a_recovery, a_founder_has_the_same_term,
-                               a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated])
+                               a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated,
+                               a_region_is_rebuilt_in_place])

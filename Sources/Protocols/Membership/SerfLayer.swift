@@ -91,7 +91,16 @@ struct SerfLayer {
 }
 
 extension SerfLayer: GossipLayer {
-  func refusal(of node: AliveMessage) -> String? { refusal(of: node.node, metadata: node.metadata) }
+  func refusal(of node: AliveMessage) -> String? {
+    isOwn(node) ? nil : refusal(of: node.node, metadata: node.metadata)
+  }
+
+  /// A record with our name and address is of a server that ran here before. Whatever cluster it names, we have to
+  /// refute it, or the other regions would keep its tags.
+  private func isOwn(_ node: AliveMessage) -> Bool {
+    let own = configuration.gossip.address
+    return node.node.equals(localName) && node.port == own.port && IPAddress(network: node.address) == own.host
+  }
 
   func shuns(_ node: AliveMessage) -> Bool {
     guard configuration.federation != nil || !detachments.isEmpty else { return false }
@@ -138,7 +147,7 @@ extension SerfLayer: GossipLayer {
     guard entry.metadata.byteCount <= GossipLimits.maximumMetadataBytes else {
       return "Member '\(entry.name.text())' has too many tags"
     }
-    return refusal(of: entry.name, metadata: entry.metadata)
+    return refusal(of: AliveMessage(entry))
   }
 
   /// Returns `nil` to admit a member, otherwise the reason and how to fix it.

@@ -1,6 +1,7 @@
 import Base
 import Configuration
 import Crypto
+import Durable
 import Joining
 
 /// `init --federate-with`: a further region gets the CA and the gossip key of the first, and a token of its own with
@@ -44,6 +45,15 @@ struct Federation {
     return try inquiry.absence(of: identity, credential, key: key) == nil ? .working : .broken(admission)
   }
 
+  /// The same key again counts as the same use of a token, so a server that is set up asks with its own.
+  private static func use(_ token: JoinToken, with inquiry: JoinInquiry, for setUp: SetUp) throws -> ReceivedGrant {
+    guard let own = setUp.directory.credentials, own.certificate.identity.region(as: .server) != nil,
+      setUp.directory.trusted.contains(where: { $0.publicKey.fingerprint == token.pin }),
+      !SmallFile.exists(setUp.directory.joiningKey)
+    else { return try inquiry.useToken(token, for: setUp) }
+    return try inquiry.ask(.token(token), key: own.key).admission(for: own.key)
+  }
+
   private static func isValid(_ secret: String, in grant: JoinGrant) -> Bool {
     grant.details?.managementTokens.contains { $0.secret == secret } ?? false
   }
@@ -56,7 +66,7 @@ struct Federation {
     }
     let given = try setUp.configuration()
     inquiry = JoinInquiry(servers: try JoinShell.addresses(in: token), given: given)
-    admission = try known ?? inquiry.useToken(token, for: setUp)
+    admission = try known ?? Self.use(token, with: inquiry, for: setUp)
     let grant = admission.grant
     guard grant.region != region else {
       throw StartFailure(

@@ -83,7 +83,8 @@ struct InitCommand {
     if servers != nil || seed != nil { try checkReplication() }
     let own = setUp.directory.credentials
     let keepsKey = own?.certificate.identity.region(as: .server) != nil && !isNewAuthority
-    try setUp.installServer(authority, key: (keepsKey ? own?.key : nil) ?? .generate(), managementSecret: secret)
+    let key = try federation?.admission.key ?? (keepsKey ? own?.key : nil) ?? .generate()
+    try setUp.installServer(authority, key: key, managementSecret: secret)
 
     let isFirstStart = (founds || !wasComplete) && state?.bootstrapIndex ?? 0 == 0
     let text = try announcement(authority, founds: founds, signsIn: isFirstStart && !followsOtherRegion())
