@@ -151,10 +151,6 @@ class Subject:
                 continue
             outcomes = []
             for way in WAYS:
-                # The guide names this fault: the task does not start again.
-                if role.startswith("client/tasks/") and way == "pipe":
-                    outcomes.append("not tried")
-                    continue
                 try:
                     outcomes.append(self.play(role, way))
                 except (Failure, KeyError) as failure:

@@ -236,9 +236,19 @@ def a_region_is_rebuilt_in_place():
     first.ask("nomad var put -force -region west rebuilt a=b")
 
 
+def a_stopped_server_is_mended():
+    """`init` on a stopped server replaces an altered management token, and says that its options are lost"""
+    server = form(1, 0).servers[0]
+    server.kill()
+    (server.config / "management.token").write_text("00000000-0000-0000-0000-000000000001\n")
+    (server.config / "options.hcl").write_text("")
+    expect_in(server.run("nomadd init"), "has lost its settings")
+    server.ask("nomad var get kept")
+
+
 def main():
     return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
                                both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait,
                                another_region_follows_a_recovery, a_founder_has_the_same_term,
                                a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated,
-                               a_region_is_rebuilt_in_place])
+                               a_region_is_rebuilt_in_place, a_stopped_server_is_mended])

@@ -38,10 +38,17 @@ struct DamagedFiles {
       warnings += try DamagedFiles(directory: path).clear(files: files, in: ["raft", "serf"], flat: ["raft/snapshots"])
     }
     if configuration.isClient, let path = configuration.clientDirectory {
-      let files = ["in-use", "client-state", "addresses"]
+      let files = try ["in-use", "client-state", "addresses"] + taskRecords(in: path)
       warnings += try DamagedFiles(directory: path).clear(files: files, in: ["tasks"], flat: ["allocations"])
     }
     return warnings
+  }
+
+  /// The records of runs end with their number. Pipes and directories of other names belong beside them.
+  private static func taskRecords(in directory: String) throws(DurableError) -> [String] {
+    guard SmallFile.directoryExists(directory + "/tasks") else { return [] }
+    let names = try FileDirectory(directory + "/tasks").names()
+    return names.filter { UInt64($0.split(separator: ".").last ?? "") != nil }.map { "tasks/" + $0 }
   }
 
   /// The directories in `flat` hold nothing but files, of any name.

@@ -203,7 +203,9 @@ struct InitCommand {
     let isSame = setUp.directory.trusted.contains(authority.authority.certificate) && !changesRegion
     if isSame, state == nil, let current = try currentManagementSecret(authority, preferring: own) { return current }
     if let own, own.utf8.count == 36, isSame, state == nil, seed == nil, try !founds || followsOtherRegion() {
-      return own
+      guard hasLog, try !setUp.isAgentRunning() else { return own }
+      let valid = try JoinService.managementTokens(in: secrets.storedState()).map(\.secret)
+      return valid.contains(own) ? own : valid.first ?? own
     }
     if hasLog, state == nil {
       // A repeated restore does not stop a running server to look at a token that the first run has checked.

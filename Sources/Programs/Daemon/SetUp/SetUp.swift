@@ -63,6 +63,11 @@ struct SetUp {
     try options.set(role.rawValue + ".enabled", "true")
     try options.add(flags)
     if let data = flags.ifGiven("data-dir", flags.string) { try options.set("data_dir", data.absolute) }
+    if hasLostOptions, isComplete {
+      printNote(
+        "Warning: \(directory.options) has lost its settings. If this machine was set up with options such as --name, "
+          + "--dc or --node-pool, repeat this command with them.")
+    }
     // A server that was a client too must stay one, or its tasks would run on without anybody to watch them.
     if hasLostOptions, role == .server, let data = try configuration().dataDirectory,
       SmallFile.exists(data + "/client/client-state"), !options.contains("client.enabled")
