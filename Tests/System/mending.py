@@ -489,7 +489,7 @@ def an_old_image_is_started():
     server.run("nomadd rotate-ca --yes")
     expect_in(image.run("timeout 20 nomadd --config /etc/nomadd.d", 1), "may be a copy", server.address)
 
-    tasks = server.run_job("service", 200002, 1, "service")
+    server.run_job("service", 200002, 1, "service")
     client.run("cp /var/lib/nomadd/client/client-state old-state && rm /etc/nomadd.d/tls/agent-key.pem")
     # A new key brings a new secret with it.
     client.join(server.token("client"))
@@ -498,9 +498,9 @@ def an_old_image_is_started():
     client.run("cp old-state /var/lib/nomadd/client/client-state")
     client.start()
     eventually(lambda: expect_in(client.attempt("nomad operator api /v1/agent/health")[1], "another secret"))
-    expect(sleepers(200002), tasks)
-    expect_in(client.join(server.token("client")), "becomes a new node")
+    # A copy with the newer secret may be running the same allocation.
     wait("the end of the former node's task", lambda: not sleepers(200002))
+    expect_in(client.join(server.token("client")), "becomes a new node")
 
 
 def the_lost_servers_return():

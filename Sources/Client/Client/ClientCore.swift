@@ -58,7 +58,7 @@ struct ClientCore: Sendable {
     allocations.lastContact = now
     allocations.finished = persisted.finished
     allocations.isIdentityInDoubt = hasChangedMachine
-    if persisted.isRefused { suspend() }
+    if persisted.isRefused || persisted.isLockedOut && !hasChangedMachine { suspend() }
   }
 
   var now: Instant { clock.instant }
@@ -193,9 +193,15 @@ struct ClientCore: Sendable {
     let startedAsCopy = hasChangedMachine && allocations.isIdentityInDoubt
     allocations.suspend(stoppingTasks: !startedAsCopy)
     status.isRegistered = false
-    status.refusal =
-      (hasChangedMachine ? "this machine is a copy of node " : "another machine has registered as this node, ")
-      + "\(persisted.nodeID), so it runs none of that node's allocations"
+    let reason =
+      if hasChangedMachine {
+        "this machine is a copy of node \(persisted.nodeID)"
+      } else if persisted.isLockedOut {
+        "the servers know node \(persisted.nodeID) with another secret than this disk has"
+      } else {
+        "another machine has registered as this node, \(persisted.nodeID)"
+      }
+    status.refusal = reason + ", so it runs none of that node's allocations"
   }
 
   var hasTasks: Bool { allocations.machines.values.contains { !$0.hasEnded } }

@@ -92,12 +92,14 @@ extension Heartbeats {
   /// former ones are tried. If none helps, the secret was replaced after this disk was copied.
   mutating func takeSecretRefusal(_ core: inout ClientCore, _ effects: inout Effects) {
     secretRefusals += 1
+    // The newer secret may be that of a copy, which runs this node's allocations.
+    if !core.hasChangedMachine { core.allocations.isIdentityInDoubt = true }
     // Twice more than there are secrets, because a refusal may be overtaken by a leader that has stored the secret.
     if secretRefusals > core.persisted.formerSecrets.count + 2, core.status.refusal.isEmpty {
       if core.hasChangedMachine { return takeRefusal(&core, &effects) }
-      core.status.refusal =
-        "the servers know node \(core.persisted.nodeID) with another secret, so this disk is older than that secret"
       core.persisted.isLockedOut = true
+      core.suspend()
+      news.append(.refused)
       core.emit(.identityChanged)
     }
     guard !core.persisted.formerSecrets.isEmpty else { return }
