@@ -36,6 +36,19 @@ import Workload
     #expect(server.state.children(of: web).count == 1)
   }
 
+  @Test func `correcting a slow clock does not repeat a launch from before it went wrong`() throws {
+    _ = try server.call(.jobRegister, registration("web", ["Periodic": ["Specs": ["*/10 * * * *"]]]))
+    server.pass(.minutes(11))
+    server.stepClock(by: .minutes(-62))
+    server.pass(.minutes(2))
+    try #require(server.state.children(of: web).count == 2)
+    server.stepClock(by: .minutes(62))
+    server.pass(.minutes(2))
+    #expect(server.state.children(of: web).count == 2)
+    server.pass(.minutes(6))
+    #expect(server.state.children(of: web).count == 3)
+  }
+
   @Test func `a posted job cannot pose as a launch`() throws {
     _ = try server.call(.jobRegister, registration("web", ["Periodic": ["Specs": ["* * * * *"]]]))
     _ = try server.call(.jobRegister, registration("web/periodic-4000000000", ["ParentID": "web"]))

@@ -173,8 +173,16 @@ extension PlanningService {
     // The recorded launch was ahead of a slow clock when this one was scheduled, and may have covered it.
     noteLaunch(of: key, core)
     guard launches[key]?.time == next.time else { return true }
+    let isLate = now - next.time > .seconds(1)
+    // A launch under a slow clock sets the record back, and only the children still show what has run since then.
+    if isLate, let last = core.replica.state.children(of: key).compactMap(\.launchTime).filter({ $0 <= now }).max(),
+      next.time <= last
+    {
+      launches[key] = NextLaunch(next.schedule, after: last)
+      return true
+    }
     // A late launch counts as now, so that it covers all missed launches.
-    let time = now - next.time > .seconds(1) ? now : next.time
+    let time = isLate ? now : next.time
     launches[key] = NextLaunch(next.schedule, after: time)
     guard let job = core.replica.state.job(key) else { return true }
     if job.periodic?.prohibitsOverlap == true,
@@ -283,5 +291,15 @@ struct NextLaunch {
     self.schedule = schedule
     self.last = last
     time = WallTime(unixNanoseconds: launch.unixSeconds &* 1_000_000_000)
+  }
+}
+
+extension Job {
+  /// When its periodic parent has launched it, which its ID says.
+  fileprivate var launchTime: WallTime? {
+    guard let name = key.id.split(separator: "/").last, let seconds = Int64(name.trimmingPrefix("periodic-")) else {
+      return nil
+    }
+    return GoTime(unixSeconds: seconds).wall
   }
 }
