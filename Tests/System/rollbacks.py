@@ -246,9 +246,21 @@ def a_stopped_server_is_mended():
     server.ask("nomad var get kept")
 
 
+def a_shut_out_server_is_told():
+    """`init` fails on a server that has missed `rotate-ca`, and its advice works"""
+    cluster = form(3, 0)
+    first, _, away = cluster.servers
+    away.kill()
+    first.ask("nomad server remove server3")
+    first.ask("nomadd rotate-ca --yes")
+    expect_in(away.run("nomadd init", 1), "no leader", "nomadd join")
+    away.join(first.token("server"))
+    cluster.check()
+
+
 def main():
     return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
                                both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait,
                                another_region_follows_a_recovery, a_founder_has_the_same_term,
                                a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated,
-                               a_region_is_rebuilt_in_place, a_stopped_server_is_mended])
+                               a_region_is_rebuilt_in_place, a_stopped_server_is_mended, a_shut_out_server_is_told])

@@ -16,8 +16,8 @@ extension ServerSecrets {
     }
     throw StartFailure(
       sentence: "\(authorityFile.path) is \(text == nil ? "missing" : "damaged"); get it from the newest backup with "
-        + "'tar -xf BACKUP -C \(directory) ca-key.pem', or run `nomadd join` with a token for a server"
-        + (text == nil ? ", or name the right data_dir" : ""))
+        + "'tar -xf BACKUP -C \(directory) ca-key.pem' and then run `nomadd init`, or run `nomadd join` with a token "
+        + "for a server" + (text == nil ? ", or name the right data_dir" : ""))
   }
 
   /// Throws if this is a server whose certificate `nomadd init` or `nomadd join` has made, and it lacks the CA's key.

@@ -90,7 +90,8 @@ extension RegionMachine {
           + "its -dry-run on all servers first, because a damaged one may have later entries than this one."
       } else {
         report.remedy +=
-          " If they have new addresses, give those to 'nomad server join'. If they are gone for good, use "
+          " If they have new addresses, give those to 'nomad server join'. If they have a leader without this server, "
+          + "as after a 'nomadd rotate-ca', run 'nomadd join' here. If they are gone for good, use "
           + "'nomadd operator raft recover'."
       }
     } else if storing < configuration.quorum {

@@ -89,12 +89,31 @@ struct InitCommand {
     let isFirstStart = (founds || !wasComplete) && state?.bootstrapIndex ?? 0 == 0
     let text = try announcement(authority, founds: founds, signsIn: isFirstStart && !followsOtherRegion())
     let given = try setUp.configuration()
+    let mayBeShutOut = servers != nil && seed == nil && !isNewAuthority && !flags.bool("new-ca") && federation == nil
     return try setUp.start(announcing: text, hidingArguments: flags.isGiven("federate-with")) {
       [federation, unconfirmed, wasRestored] in
       if let unconfirmed { throw unconfirmed }
+      if mayBeShutOut { try Self.checkPeers(given, authority) }
       if wasRestored { try Self.confirmLeader(given, authority) }
       try federation?.confirm(given)
     }
+  }
+
+  /// Without a leader the other servers may merely be off, and then the printed token brings them back. If they answer
+  /// with another CA, it is this server that has to return.
+  private static func checkPeers(_ given: AgentConfiguration, _ authority: ClusterAuthority) throws {
+    let inquiry = try JoinInquiry(ownServerOf: given)
+    let key = try PrivateKey.generate()
+    let credential = try authority.ownCredential()
+    guard let own = try inquiry.grant(at: JoinInquiry.ownServer(given), credential, key: key)?.details, !own.hasLeader
+    else { return }
+    let others = own.members.filter { $0.id != own.serverID }.compactMap { SocketAddress($0.address) }
+    let dialer = try inquiry.ask(credential, key: key, patience: .zero, at: others)
+    guard case .failure = dialer.outcome, dialer.hasMetUntrustedPeer else { return }
+    throw StartFailure(
+      sentence: "this server has no leader, and does not trust the certificates of the others. Compare the clocks. If "
+        + "it has missed a `nomadd rotate-ca`, run `nomadd join` here with a token of theirs; if they have missed one, "
+        + "`nomadd join-token server` prints a token for them")
   }
 
   /// A repeated restore keeps the server's log, whose other voters may have been lost since.
@@ -346,7 +365,8 @@ struct InitCommand {
     } else if federation != nil {
       opening = "This is the first server of the region \(region.quoted)"
     } else {
-      opening = founds || !wasComplete ? "This is the first server of a new cluster" : "This server was set up before"
+      let isNew = founds || !wasComplete && !(stored != nil && secrets.hasFormed)
+      opening = isNew ? "This is the first server of a new cluster" : "This server was set up before"
     }
     var text = "==> \(opening); its configuration is in \(setUp.directory.path).\n"
     let joined = uses?.count { $0.role == "server" }
