@@ -258,9 +258,25 @@ def a_shut_out_server_is_told():
     cluster.check()
 
 
+def a_foreign_backup_is_refused():
+    """A cluster with jobs takes another one's backup only by force, and its own also after a recovery"""
+    server, stranger = form(1, 1).servers[0], Host("stranger")
+    restore = "nomad operator snapshot restore"
+    back_up(server, server)
+    server.kill()
+    server.run("nomadd operator raft recover -data-dir /var/lib/nomadd -yes")
+    server.start()
+    server.ask(f"{restore} backup.tar")
+    stranger.run("nomadd init")
+    back_up(stranger, server)
+    expect_in(server.run(f"{restore} backup.tar", 1), "another cluster", "-force")
+    server.run(f"nomad var get kept && {restore} -force backup.tar")
+
+
 def main():
     return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
                                both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait,
                                another_region_follows_a_recovery, a_founder_has_the_same_term,
                                a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated,
-                               a_region_is_rebuilt_in_place, a_stopped_server_is_mended, a_shut_out_server_is_told])
+                               a_region_is_rebuilt_in_place, a_stopped_server_is_mended, a_shut_out_server_is_told,
+                               a_foreign_backup_is_refused])

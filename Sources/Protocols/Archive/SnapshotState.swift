@@ -76,6 +76,16 @@ public enum SnapshotState {
     output(json.finish())
   }
 
+  /// Whether the state has a node with one of these IDs. Throws if the archive cannot be read.
+  public static func hasNode(among ids: Set<String>, in archive: Spool) throws -> Bool {
+    var isFound = false
+    try forEachRecord(in: archive) { type, reader in
+      guard !isFound, let type, names[type] == "Nodes" else { return }
+      isFound = ids.contains(try value(&reader, depth: 0)["ID"]?.string ?? "")
+    }
+    return isFound
+  }
+
   private static func summary(of metadata: SnapshotArchiveMetadata) -> JSONValue {
     let servers = metadata.configuration.servers.map { server -> JSONValue in
       ["ID": .string(server.id), "Address": .string(server.address), "Suffrage": .string("\(server.suffrage)")]

@@ -16,7 +16,8 @@ enum SnapshotCommands {
       Subcommand(
         words: ["operator", "snapshot", "restore"], synopsis: "Restore snapshot of Nomad server state",
         usage: "[options] <file>", help: "Replaces the cluster state with a snapshot.",
-        options: [.init("force", help: "Restore a server's backup although it is of another region.")], run: restore),
+        options: [.init("force", help: "Restore a server's backup although it is of another region or cluster.")],
+        run: restore),
       Subcommand(
         words: ["operator", "snapshot", "inspect"], synopsis: "Displays information about a Nomad snapshot file",
         usage: "[options] <file>",
@@ -131,12 +132,12 @@ enum SnapshotCommands {
   private static func restore(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <filename>") }
     let archive: Spool
-    var backupRegion: String?
+    var manifest: ClusterBackup.Manifest?
     do {
       let file = try openSpool(call.arguments[0])
       // The keys in a server's backup stay on this machine.
       archive = try ClusterBackup.snapshot(in: file)
-      if try ClusterBackup.isBackup(file) { backupRegion = try ClusterBackup.manifest(of: file).region }
+      if try ClusterBackup.isBackup(file) { manifest = try ClusterBackup.manifest(of: file) }
     } catch let error as SystemError {
       return call.fail("Error opening snapshot file: \"\(error.text)\"")
     } catch {
@@ -144,7 +145,10 @@ enum SnapshotCommands {
     }
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
-      if let backupRegion, !call.flags.bool("force") { try requireRegion(backupRegion, of: client) }
+      if let manifest, !call.flags.bool("force") {
+        try requireRegion(manifest.region, of: client)
+        try requireCluster(of: manifest, archive, at: client)
+      }
       _ = try client.send("PUT", "/v1/operator/snapshot", [], upload: archive)
     } catch {
       return call.fail("Failed to get restore snapshot: \(error.text)")
@@ -168,6 +172,26 @@ enum SnapshotCommands {
     throw ClientError(
       text: "the backup is of the region \(wanted.quoted), and would stop the tasks of \(region.quoted). Add -region "
         + "\(wanted) to restore it there, or -force to restore it here")
+  }
+
+  /// The same holds for another cluster's state. A recovery changes the cluster's ID, so a backup also counts as this
+  /// cluster's if it has one of its nodes. A cluster without jobs has no tasks to lose.
+  private static func requireCluster(
+    of manifest: ClusterBackup.Manifest, _ archive: Spool, at client: APIClient
+  ) throws(ClientError) {
+    let members = try client.get("/v1/agent/members")["Members"]?.array ?? []
+    guard !members.contains(where: { $0["Tags"]?.text("cluster") == manifest.cluster }),
+      try client.get("/v1/jobs", [("namespace", "*"), ("per_page", "1")]).array?.isEmpty == false
+    else { return }
+    let nodes = try client.get("/v1/nodes").array ?? []
+    do {
+      if try SnapshotState.hasNode(among: Set(nodes.map { $0.text("ID") }), in: archive) { return }
+    } catch {
+      throw ClientError(text: "the snapshot cannot be read: \(error)")
+    }
+    throw ClientError(
+      text: "the backup of \(manifest.server.quoted) has another cluster ID and none of this cluster's nodes, so it "
+        + "would stop the tasks here and delete their data. Add -force to restore it all the same")
   }
 
   // MARK: Keys
