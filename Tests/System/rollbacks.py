@@ -273,10 +273,21 @@ def a_foreign_backup_is_refused():
     server.run(f"nomad var get kept && {restore} -force backup.tar")
 
 
+def a_filling_disk_is_announced():
+    """Every server says when the disk of one is nearly full, until it has room again"""
+    first, small = form(1, 0).servers[0], Host("small")
+    small.run("mkdir -p /var/lib/nomadd && mount -t tmpfs -o size=200m,mode=700 small /var/lib/nomadd")
+    small.join(first.token("server"))
+    verdict = "The disk is nearly full on small"
+    eventually(lambda: expect_in(first.attempt("nomad status")[1], verdict))
+    small.run("mount -o remount,size=1g /var/lib/nomadd")
+    eventually(lambda: expect(verdict in first.run("nomad status"), False))
+
+
 def main():
     return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
                                both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait,
                                another_region_follows_a_recovery, a_founder_has_the_same_term,
                                a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated,
                                a_region_is_rebuilt_in_place, a_stopped_server_is_mended, a_shut_out_server_is_told,
-                               a_foreign_backup_is_refused])
+                               a_foreign_backup_is_refused, a_filling_disk_is_announced])

@@ -86,6 +86,12 @@ extension AgentMachine {
     server?.withRegion(at: now, effects: &effects) { region, _ in region.bootstrapPersisted() }
   }
 
+  /// What the server may still write to its data directory. Does nothing without a server.
+  public mutating func serverDiskMeasured(freeBytes: Int, at now: Moment) {
+    self.now = now
+    server?.withRegion(at: now, effects: &effects) { $0.noteFreeDisk(bytes: freeBytes, effects: &$1) }
+  }
+
   /// `failure`: why the keys could not be stored.
   public mutating func keyringStored(failure: String?, at now: Moment) {
     self.now = now

@@ -65,6 +65,8 @@ extension Overview {
     public var duplicateNames: [String] = []
     /// The names of the running servers without a vote that do not answer the leader, or store nothing of it.
     public var stuckNonvoters: [String] = []
+    /// The names of the running servers whose disks are nearly full.
+    public var fullDisks: [String] = []
     /// The agent's own account of why there is no leader, or no answer, and of what helps; empty for none.
     public var cause = "", remedy = ""
     /// While `state` is `forming`: the cluster has had a leader before, and the answering server lacks its data.
@@ -87,6 +89,7 @@ extension Overview {
       field("Servers", &servers)
       field("Copies", &copies, .omitEmpty)
       field("DuplicateNames", &duplicateNames, .omitEmpty)
+      field("FullDisks", &fullDisks, .omitEmpty)
       field("StuckNonvoters", &stuckNonvoters, .omitEmpty)
     }
 
@@ -102,6 +105,7 @@ extension Overview {
       var copy = self
       (copy.leader, copy.servers, copy.cause, copy.remedy) = ("", [], "", "")
       copy.copies = []
+      copy.fullDisks = []
       copy.duplicateNames = []
       copy.stuckNonvoters = []
       guard state == .leaderless else { return copy }
@@ -132,6 +136,7 @@ extension Overview {
       case .ready where reachableVoters < voters || present < expected: verdict = shortHanded
       case .ready where !stuckNonvoters.isEmpty: verdict = stuck
       case .ready where !duplicateNames.isEmpty: verdict = nameConflict
+      case .ready where !fullDisks.isEmpty: return nearlyFull
       case .ready: return nil
       }
       verdict.actions = [Verdict.Action(.servers, "Servers", "nomad operator quorum")]
@@ -235,6 +240,13 @@ extension Overview {
       verdict.cause = sentences(
         names.isEmpty ? "" : "Running, but storing nothing: \(listed(names)).", missing(\.isVoter))
       verdict.remedy = "Check the disks of those servers, and that large packets pass between them and the leader."
+      return verdict
+    }
+
+    private var nearlyFull: Verdict {
+      var verdict = Verdict(.serverDiskFull, .warning, Self.subject, "The disk is nearly full on \(listed(fullDisks)).")
+      verdict.cause = "A server stops when it cannot write its log."
+      verdict.remedy = "Free space on the file system of the data directory there."
       return verdict
     }
 

@@ -10,6 +10,7 @@ public struct Verdict: Record, Hashable, Sendable {
     case noLeader = "no-leader"
     case serverDown = "server-down"
     case serverStalled = "server-stalled"
+    case serverDiskFull = "server-disk-full"
     case serverCopied = "server-copied"
     case originalRunning = "original-running"
     case authorityExpiring = "ca-expiring"
@@ -41,7 +42,7 @@ public struct Verdict: Record, Hashable, Sendable {
     case deploymentPaused = "deployment-paused"
 
     var isAboutServers: Bool {
-      [.forming, .unreachable, .noLeader, .serverDown, .serverStalled, .serverCopied].contains(self)
+      [.forming, .unreachable, .noLeader, .serverDown, .serverStalled, .serverDiskFull, .serverCopied].contains(self)
     }
   }
 

@@ -1,4 +1,5 @@
 import Base
+import Durable
 
 /// Data directories that vanish under a running agent: removed, moved away, or their file system gone. Files that are
 /// open take writes all the same, so nothing else would notice before the next start, when a server would have
@@ -11,8 +12,10 @@ extension AgentShell {
     let serverCheck = serverStorage?.makeCheck()
     let clientCheck = clientStorage?.makeCheck()
     let lock = SetUpLock.path(for: configuration)
-    loop.submitWork { () -> (server: String?, client: String?, isWanted: Bool) in
-      (serverCheck?(), clientCheck?(), lock.map(SetUpLock.isHeld) ?? false)
+    let serverDirectory = configuration.isServer ? configuration.serverDirectory : nil
+    loop.submitWork { () -> (server: String?, client: String?, isWanted: Bool, serverFreeBytes: Int?) in
+      let free = serverDirectory.flatMap { FileDirectory($0).freeBytes }
+      return (serverCheck?(), clientCheck?(), lock.map(SetUpLock.isHeld) ?? false, free)
     } completion: { [unowned self] gone in
       directoriesCheckedNext = loop.now + Self.directoryCheckInterval
       if gone.isWanted, exitStatus == nil { return makeWayForSetUp() }
@@ -22,6 +25,9 @@ extension AgentShell {
             + "be lost, so it is shutting down. Restore the directory, or start it as a new server")
       }
       noteClientDirectory(gone.client)
+      if let free = gone.serverFreeBytes, exitStatus == nil {
+        agent.serverDiskMeasured(freeBytes: free, at: loop.moment)
+      }
       checkHost()
     }
   }

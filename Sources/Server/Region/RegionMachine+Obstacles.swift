@@ -6,6 +6,7 @@ import Raft
 /// leader, nor a disk, nor the RPC port.
 struct ReplicationTrouble: Hashable, Sendable {
   var isDiskHanging = false
+  var isDiskNearlyFull = false
   /// As `ServerEntry.silentServers`.
   var silentServers: [String] = []
 
@@ -51,6 +52,7 @@ extension RegionMachine {
 
   mutating func announceTrouble(_ effects: inout Effects) {
     var current = ReplicationTrouble(isDiskHanging: raft.diskStall(at: now.instant) != nil)
+    current.isDiskNearlyFull = trouble.isDiskNearlyFull
     let silent = raft.silentServers(at: now.instant)
     if !silent.isEmpty {
       let alive = directory.localAlive.filter { silent.contains($0.raftID) }
@@ -60,6 +62,24 @@ extension RegionMachine {
     trouble = current
     announce(&effects)
   }
+
+  /// The log may grow to half of this between two snapshots.
+  private static let freeBytesMin = 256 << 20
+
+  /// Tells the other servers when the disk of the data directory is nearly full, and when it has room again.
+  public mutating func noteFreeDisk(bytes: Int, effects: inout Effects) {
+    // The margin keeps each snapshot from ending the warning.
+    let isNearlyFull = bytes < (trouble.isDiskNearlyFull ? Self.freeBytesMin / 4 * 5 : Self.freeBytesMin)
+    guard isNearlyFull != trouble.isDiskNearlyFull else { return }
+    trouble.isDiskNearlyFull = isNearlyFull
+    if isNearlyFull {
+      effects.log.log(.warn, "nomad", "the disk is nearly full; a full one stops this server", ["free": "\(bytes)"])
+    }
+    announce(&effects)
+  }
+
+  /// The gossip names of the live servers that say that their disk is nearly full.
+  public var serversWithFullDisks: [String] { directory.localAlive.filter(\.isDiskNearlyFull).map(\.gossipName) }
 
   /// The Raft IDs of the servers that gossip shows alive, and that do not answer the leader.
   var silentServers: [String] {

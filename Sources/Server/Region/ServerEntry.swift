@@ -47,6 +47,8 @@ public struct ServerEntry: Hashable, Sendable {
   public var expiries: String
   /// Whether the tag `disk_hangs` is present: its disk has not completed a write for some seconds.
   public var isDiskHanging: Bool
+  /// Whether the tag `disk_full` is present.
+  public var isDiskNearlyFull: Bool
   /// The tag `silent` of a leader: the `shortID`s of the servers that gossip shows alive and that do not answer it.
   public var silentServers: [String]
 
@@ -84,6 +86,7 @@ public struct ServerEntry: Hashable, Sendable {
     cluster = tags["cluster"] ?? ""
     expiries = tags["expires"] ?? ""
     isDiskHanging = tags["disk_hangs"] != nil
+    isDiskNearlyFull = tags["disk_full"] != nil
     silentServers = tags["silent"]?.split(separator: ",").map(String.init) ?? []
     bootstrapsAlone = tags["bootstrap"] != nil
     isVoter = tags["nonvoter"] == nil
@@ -128,6 +131,7 @@ public struct ServerEntry: Hashable, Sendable {
     if configuration.bootstrapExpect != 0 { tags["expect"] = "\(configuration.bootstrapExpect)" }
     if !said.expiries.isEmpty { tags["expires"] = said.expiries }
     if said.trouble.isDiskHanging { tags["disk_hangs"] = "1" }
+    if said.trouble.isDiskNearlyFull { tags["disk_full"] = "1" }
     if !said.trouble.silentServers.isEmpty { tags["silent"] = said.trouble.silentServers.joined(separator: ",") }
     if said.isFounder { tags["bootstrap"] = "1" }
     if !configuration.isVoter { tags["nonvoter"] = "1" }

@@ -179,7 +179,7 @@ enum SnapshotCommands {
   private static func requireCluster(
     of manifest: ClusterBackup.Manifest, _ archive: Spool, at client: APIClient
   ) throws(ClientError) {
-    let members = try client.get("/v1/agent/members")["Members"]?.array ?? []
+    let members = try client.get("/v1/agent/members").rows("Members")
     guard !members.contains(where: { $0["Tags"]?.text("cluster") == manifest.cluster }),
       try client.get("/v1/jobs", [("namespace", "*"), ("per_page", "1")]).array?.isEmpty == false
     else { return }

@@ -90,6 +90,7 @@ extension RegionMachine {
     cluster.reachableVoters = cluster.servers.count { $0.isVoter && $0.isReachable }
     cluster.stalledVoters = cluster.servers.count { $0.isVoter && $0.isReachable && $0.isStalled }
     cluster.copies = copiedServers.map { Overview.Cluster.name($0, in: cluster.region) }
+    cluster.fullDisks = serversWithFullDisks.map { Overview.Cluster.name($0, in: cluster.region) }
     cluster.duplicateNames = duplicateNames.map { name, member, claimant in
       "\(Overview.Cluster.name(name, in: cluster.region)) (\(member) and \(claimant))"
     }
