@@ -29,7 +29,7 @@ import Testing
   ]
 
   @Test(arguments: changes)
-  func `a web page cannot change anything`(line: String) throws {
+  func `web pages cannot change anything`(line: String) throws {
     let page = [("Host", "127.0.0.1:4646"), ("Content-Type", "text/plain"), ("Accept-Language", "en")]
     for headers in [
       [("Origin", "https://evil.example"), ("Sec-Fetch-Site", "cross-site")], [("Origin", "https://evil.example")],
@@ -41,6 +41,21 @@ import Testing
     // DNS rebinding: the attacker's own name resolves to this agent, so that the origin matches.
     let rebound = [("Host", "evil.example:4646"), ("Origin", "http://evil.example:4646"), ("Accept-Language", "en")]
     #expect(try ask(line, rebound)?.status == 403)
+  }
+
+  @Test func `a page with another scheme is another origin`() throws {
+    func isRefused(_ scheme: String, _ host: String, _ more: (String, String)...) throws -> Bool {
+      try ask("POST /v1/system/gc", [("Host", host), ("Origin", "\(scheme)://\(host)")] + more)?.status == 403
+    }
+    #expect(try isRefused("https", "server1"))
+    #expect(try isRefused("ftp", "nomad.example"))
+    #expect(try isRefused("http", "nomad.example", ("X-Forwarded-Proto", "https")))
+    #expect(try isRefused("http", "nomad.example", ("Sec-Fetch-Site", "cross-site")))
+    #expect(try !isRefused("http", "nomad.example"))
+    // Behind a proxy that ends TLS.
+    #expect(try !isRefused("https", "nomad.example"))
+    #expect(try !isRefused("https", "server1", ("X-Forwarded-Proto", "https")))
+    #expect(try !isRefused("https", "server1", ("Sec-Fetch-Site", "same-origin")))
   }
 
   @Test(arguments: ["/v1/client/allocation/48f37e7b-474b-6b28-1f65-17cab3dfe365/restart", "/v1/vars"])

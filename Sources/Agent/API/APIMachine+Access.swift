@@ -31,24 +31,42 @@ extension APISettings {
   }
 
   private func refusal(ofPage request: HTTPRequest) -> APIFailure? {
-    let host = request.header("host") ?? ""
     if let origin = request.header("origin") {
-      return isOwnPage(origin, at: host) ? nil : Self.crossOrigin
+      return isOwnPage(origin, for: request) ? nil : Self.crossOrigin
     }
     if let site = request.header("sec-fetch-site") {
       return site == "same-origin" || site == "none" ? nil : Self.crossOrigin
     }
     // Over plain HTTP, browsers send neither of those with a GET.
-    return request.header("referer").map { isOwnPage($0, at: host) } == false ? Self.crossOrigin : nil
+    return request.header("referer").map { isOwnPage($0, for: request) } == false ? Self.crossOrigin : nil
   }
 
-  private func isOwnPage(_ url: String, at host: String) -> Bool {
-    let page = url.split(separator: "/", omittingEmptySubsequences: true).dropFirst().first.map(String.init) ?? ""
-    return page.equalsIgnoringCase(host) || isNamedHost(page)
+  /// Whoever is on the path can forge a page of plain HTTP under any name, so the scheme counts as well as the host.
+  private func isOwnPage(_ url: String, for request: HTTPRequest) -> Bool {
+    let parts = url.split(separator: "/", maxSplits: 2)
+    guard parts.count > 1, ["http:", "https:"].contains(parts[0]) else { return false }
+    let page = String(parts[1])
+    let isPageEncrypted = parts[0] == "https:"
+    if isPageEncrypted, isNamedHost(page) { return true }
+    let isSameHost = page.equalsIgnoringCase(request.header("host") ?? "")
+    // WebSocket libraries make up an origin from the host.
+    if isSameHost, !isFromBrowser(request) { return true }
+    // The browser knows both schemes, whatever a proxy has made of the request. A WebSocket's is never the page's.
+    if isSameHost, request.header("sec-websocket-key") == nil, let site = request.header("sec-fetch-site") {
+      return site == "same-origin"
+    }
+    return (isSameHost || isNamedHost(page)) && isPageEncrypted == Self.hasBrowserUsedTLS(request)
+  }
+
+  /// A foreign page cannot add `X-Forwarded-Proto`. Some proxies write `wss` there for a WebSocket.
+  private static func hasBrowserUsedTLS(_ request: HTTPRequest) -> Bool {
+    guard let schemes = request.header("x-forwarded-proto") else { return request.isEncrypted }
+    return ["https", "wss"].contains(schemes.prefix { $0 != "," }.lowercased())
   }
 
   private static let crossOrigin = APIFailure(
-    "cross-origin requests cannot make changes or read secrets; add the page's host to http_api_hosts to allow it",
+    "cross-origin requests cannot make changes or read secrets; add the page's host to http_api_hosts to allow it, "
+      + "and have a proxy send X-Forwarded-Proto",
     status: 403)
 
   private func isFromBrowser(_ request: HTTPRequest) -> Bool {

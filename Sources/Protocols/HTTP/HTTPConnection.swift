@@ -16,6 +16,7 @@ struct HTTPConnection {
   private var nextSequence: UInt64 = 0
   private var isPaused = false
   private var isCertified = false
+  private var isEncrypted = false
   private var hasSentContinue = false
   private var input = Input.open
   private var upgraded: Upgraded?
@@ -181,6 +182,7 @@ struct HTTPConnection {
   mutating func handleSecured(_ peer: TLSPeer, at now: Instant) {
     guard awaited == .handshake else { return }
     isCertified = !peer.certificate.isEmpty
+    isEncrypted = true
     (awaited, awaitedSince) = (.head, now)
   }
 
@@ -341,6 +343,7 @@ struct HTTPConnection {
       return refuse(status: 400, "400 Bad Request")
     }
     request.isCertified = isCertified
+    request.isEncrypted = isEncrypted
     request.isPartial = !message.isComplete
     let keepAlive = message.keepAlive && request.method != .connect
     guard mayDispatch(request) else {

@@ -75,6 +75,8 @@ public struct HTTPRequest: Hashable, Sendable {
   public var remote: SocketAddress
   /// The caller has shown a certificate of our CA.
   public var isCertified = false
+  /// Whether the request has arrived over TLS.
+  public var isEncrypted = false
 
   /// Splits `target` into path and query; throws if it is malformed.
   public init(
