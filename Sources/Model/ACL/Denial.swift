@@ -46,14 +46,16 @@ extension Caller {
 
   /// The denial for a caller that lacks `permission`. `named` must hold only what the caller itself has named.
   public func denial(lacking permission: Permission, on named: Target = Target()) -> Denial {
-    guard let right = permission.right(on: named) else { return identity == .anonymous ? .missingToken : .unexplained }
+    guard let right = permission.right(on: named, missingFrom: self) else {
+      return identity == .anonymous ? .missingToken : .unexplained
+    }
     return denial(lacking: right)
   }
 }
 
 extension Permission {
   /// What a token needs for this permission, in the words of policies; nil if no token can have it.
-  fileprivate func right(on named: Caller.Target) -> String? {
+  fileprivate func right(on named: Caller.Target, missingFrom caller: Caller) -> String? {
     switch self {
     case .anyone, .filtered, .variables, .server, .node, .registration, .ownNode, .signedIdentity, .allNamespaces:
       return nil
@@ -63,8 +65,14 @@ extension Permission {
       return "\(capabilities == .all ? "a capability" : description) in \(Self.place(of: object, named))"
     case .nodePool:
       return "\(description) on " + (named.name.isEmpty ? "a node pool" : "the node pool \(Denial.quote(named.name))")
-    case .anyOf(let all): return all.lazy.compactMap { $0.right(on: named) }.first
-    case .allOf(let all): return all.compactMap { $0.right(on: named) }.joined(separator: ", and ")
+    case .anyOf(let all): return all.lazy.compactMap { $0.right(on: named, missingFrom: caller) }.first
+    case .allOf(let all):
+      var target = named
+      if target.namespace.isEmpty { target.namespace = "default" }
+      let missing = all.filter { !caller.may($0, on: target) }
+      // No single part is to blame if a name is refused for its letters.
+      return (missing.isEmpty ? all : missing).compactMap { $0.right(on: named, missingFrom: caller) }
+        .joined(separator: ", and ")
     }
   }
 
