@@ -49,6 +49,9 @@ public struct Caller: Sendable {
   /// The beginning of the tokens that a server sends to a node in place of a caller's own.
   public static let delegationPrefix = "nomadd-delegation."
 
+  /// Servers and clients refuse a longer token, so the audit log need keep no more to find its holder.
+  public static let maximumTokenBytes = 16 << 10
+
   /// The node that the token belongs to.
   public var node: NodeID? { if case .node(let id, _) = identity { id } else { nil } }
 

@@ -55,8 +55,6 @@ public struct AuditEntry: Hashable, Sendable {
 
   /// Longer names are cut.
   private static let nameBytesMax = 200
-  /// Far more than a signed identity has. Longer tokens are not kept whole, and so belong to nobody.
-  private static let tokenBytesMax = 8 << 10
 
   /// An entry without an object or an outcome. `method` is the RPC that carries the request out, if there is one.
   public init(
@@ -64,7 +62,8 @@ public struct AuditEntry: Hashable, Sendable {
   ) {
     self.action = Self.prefix(of: action, bytes: Self.nameBytesMax)
     self.method = method
-    self.token = Self.prefix(of: token, bytes: Self.tokenBytesMax)
+    // A token that is too long must not become a valid one by being cut.
+    self.token = Self.prefix(of: token, bytes: Caller.maximumTokenBytes + 1)
     self.address = address
     self.channel = channel
     self.time = time

@@ -45,22 +45,22 @@ struct TokenCache: Sendable {
   static let maximumEntries = 1024
   /// Of unknown tokens. Known ones are always looked up again, or a flood could keep a revoked one alive.
   static let maximumLookups = 256
-  /// Far more than a signed identity has.
-  private static let maximumTokenBytes = 16 << 10
   private static let callTime = Interval.seconds(5)
   /// The end of a token holds at once at a server's HTTP port, and so it must for what the agent's client serves there.
   private static let ttlBesideServer = Interval.seconds(1)
 
   /// The holder of `token`. If that is nil, an element of `outcomes` follows.
   mutating func caller(_ token: String, _ core: inout ClientCore, _ effects: inout Effects) -> Caller? {
+    guard token.utf8.count <= Caller.maximumTokenBytes else {
+      refuse(token)
+      return nil
+    }
     if entries[token]?.tokenExpiry.map({ $0 < core.clock.wall }) == true { entries[token] = nil }
     if let entry = entries[token], core.now < entry.validUntil {
       return Caller(address: .any4, identity: entry.identity, rights: entry.rights)
     }
     guard lookups[token] == nil else { return nil }
-    if token.utf8.count > Self.maximumTokenBytes {
-      refuse(token)
-    } else if entries[token] == nil, lookups.count >= Self.maximumLookups {
+    if entries[token] == nil, lookups.count >= Self.maximumLookups {
       outcomes.append((token, RPCErrorText.coded(429, "this client agent is checking too many tokens; try again")))
     } else {
       lookups[token] = Lookup(entry: Entry(ttl: core.configuration.acl.tokenTTL), servers: core.servers.addresses)

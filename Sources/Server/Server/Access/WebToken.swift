@@ -17,7 +17,7 @@ struct WebToken {
   let signature: [UInt8]
 
   /// Nil if the string is not a token, such as a node secret.
-  init?(_ text: String, bytesMax: Int = 8 << 10) {
+  init?(_ text: String, bytesMax: Int = Caller.maximumTokenBytes) {
     // That is `{"` in base64.
     guard text.hasPrefix("eyJ"), text.utf8.count <= bytesMax else { return nil }
     let bytes = Array(text.utf8)
@@ -72,6 +72,8 @@ struct IdentityClaims: Sendable {
   let clientKey: String?
   /// The `createIndex` of the node's record when this was signed for it. Nil if Nomad or an earlier nomadd has signed.
   let nodeCreateIndex: UInt64?
+  /// The pool that a node was in when this was signed for it.
+  let nodePool: String?
 
   static let clientKeyClaim = "nomadd_client_key"
   static let nodeCreateIndexClaim = "nomadd_node_create_index"
@@ -91,6 +93,7 @@ struct IdentityClaims: Sendable {
       return nil
     }
     self.keyID = keyID
+    nodePool = claims["nomad_node_pool"]?.string
     clientKey = claims[Self.clientKeyClaim]?.string
     nodeCreateIndex = claims[Self.nodeCreateIndexClaim]?.integer.map { UInt64(clamping: $0) }
     let audiences = (claims["aud"]?.array ?? [claims["aud"] ?? .null]).compactMap(\.string)
