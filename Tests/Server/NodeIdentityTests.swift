@@ -43,7 +43,7 @@ import Workload
     #expect(try server.refusal(.nodeUpdateStatus, heartbeat) == "node not found")
   }
 
-  @Test func `a node has the rights that a client needs and no others`() throws {
+  @Test func `a client's key gives a node the rights that a client needs and no others`() throws {
     let server = try LoneServer.withACLs()
     let identity = try #require(server.addNode()["SignedIdentity"]?.string)
     let aboutNodesAndAgents = RPCMethod.allCases.filter {
@@ -90,6 +90,21 @@ import Workload
     _ = try server.call(.nodeDeregister, ["NodeID": Self.thiefID])
     if hasACLs { #expect(try server.denies(.nodeList, as: token)) }
     server.sleep(.hours(25))
+    #expect(try server.denies(.nodeRegister, newNode(), as: identity))
+  }
+
+  @Test func `with strict enforcement a node enters another pool only by an introduction`() throws {
+    let server = try LoneServer.withACLs { $0.introduction.enforcement = "strict" }
+    func introduction(to pool: JSONValue) throws -> String {
+      try #require(server.call(.aclCreateClientIntroductionToken, ["NodePool": pool])["JWT"]?.string)
+    }
+    let reply = try server.call(.nodeRegister, newNode(), as: introduction(to: "default"))
+    let identity = try #require(reply["SignedIdentity"]?.string)
+    for token in ["", identity] { #expect(try server.denies(.nodeRegister, newNode(pool: "gpu"), as: token)) }
+    _ = try server.call(.nodeDeregister, ["NodeID": Self.thiefID])
+    #expect(try server.denies(.nodeRegister, newNode(pool: "gpu"), as: identity))
+    _ = try server.call(.nodeRegister, newNode(), as: identity)
+    _ = try server.call(.nodeRegister, newNode(pool: "gpu"), as: introduction(to: "gpu"))
     #expect(try server.denies(.nodeRegister, newNode(), as: identity))
   }
 

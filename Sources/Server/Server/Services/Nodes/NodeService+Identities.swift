@@ -46,17 +46,23 @@ extension NodeService {
     }
   }
 
-  /// Refuses a new node that lacks what `client_introduction` demands.
+  /// Refuses a new node that lacks what `client_introduction` demands. With `strict`, a node is new to every pool but
+  /// its own. `signedPool` is the pool in the identity that it presents.
   static func requireIntroduction(
-    of change: PreparedChange, by caller: Caller, _ core: borrowing ServerCore, _ effects: inout Effects
+    of change: PreparedChange, by caller: Caller, signedPool: String?, _ core: borrowing ServerCore,
+    _ effects: inout Effects
   ) throws(RequestError) {
     let enforcement = core.configuration.introduction.enforcement
-    guard enforcement != "none", let id = change.nodeID, core.replica.state.status(ofNode: id) == nil else { return }
+    guard enforcement != "none", let id = change.nodeID else { return }
     let (name, pool) = (change.registrant?.name ?? "", change.nodePool.isEmpty ? "default" : change.nodePool)
+    let storedPool = core.replica.state.node(id).map { $0.nodePool.isEmpty ? "default" : $0.nodePool }
+    if let storedPool, storedPool == pool || enforcement != "strict" { return }
     let reason: String
     switch caller.identity {
     // It was here before, and has been collected.
-    case .node(id, isSigned: true): return
+    case .node(id, isSigned: true):
+      if enforcement != "strict" || (storedPool == nil && signedPool == pool) { return }
+      reason = "it was introduced to another node pool"
     case .introduction(let allowedPool, let allowedName):
       if allowedPool == pool, allowedName.isEmpty || allowedName == name { return }
       reason = "its introduction token is for another name or node pool"

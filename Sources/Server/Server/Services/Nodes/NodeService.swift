@@ -30,7 +30,8 @@ struct NodeService: Service {
     core.rememberClient(request)
     let change = try core.replica.state.prepareRegister(request.body, at: core.now.wall)
     try Self.requireLivingSecret(request.body, core.replica.state)
-    try Self.requireIntroduction(of: change, by: request.from, core, &effects)
+    let signedPool = core.authenticator.claims(of: request.options.authToken, in: core.replica.state)?.nodePool
+    try Self.requireIntroduction(of: change, by: request.from, signedPool: signedPool, core, &effects)
     if let refusal = refusal(of: change, bytes: request.body.byteCount, core) { throw RequestError.refused(refusal) }
     if core.defers(request, until: [.nodePool(change.nodePool)], &effects) { return }
     if change.rival != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
