@@ -127,6 +127,8 @@ extension AllocationMachine {
       pruneCheckHistories()
     } catch {
       services.failure = error
+      // Services from before the network have the host's addresses, and would be offered once a task runs.
+      if services.predatesNetwork { services.defined = [] }
     }
   }
 

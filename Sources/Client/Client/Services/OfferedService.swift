@@ -68,6 +68,15 @@ struct OfferedService: Hashable, Sendable {
       let (own, mode) = (text(check.port), check.addressMode)
       var target = try Self.find(own.isEmpty ? label : own, mode: mode, preparation, for: name)
       if !custom.isEmpty, mode.isEmpty { target.host = custom }
+      // An empty address would send the check to the host's loopback.
+      if check.type != "script", ["alloc", "driver"].contains(mode), target.host.isEmpty,
+        preparation.network.group != nil, preparation.group.networks.first?.mode.hasPrefix("cni/") == true
+      {
+        throw TaskFailure(
+          .validation,
+          "service \(name.quoted): the group's network has no IPv4 address for a check with address_mode \(mode.quoted)"
+        )
+      }
       let inScript = scopes[check.task].map { $0.preparation.interpolation($0.variables) } ?? inTask
       var defined = try ServiceCheck(
         check, of: self, scope: preparation.task.name, host: target.host, port: target.port,

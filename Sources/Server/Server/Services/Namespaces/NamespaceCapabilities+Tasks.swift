@@ -27,6 +27,8 @@ extension NamespaceCapabilities {
   /// Checks connect from the host's network, so they may go only to the allocation's own address or ports.
   private static func violations(byChecksOf group: JobGroup, in namespace: String) -> [String] {
     let hasAddress = group.networks.first.map { $0.mode == "bridge" || $0.mode.hasPrefix("cni/") }
+    let cniNetwork = group.networks.first.flatMap { $0.mode.hasPrefix("cni/") ? $0 : nil }
+    let choosesAddress = group.tasks.contains { $0.config["ipv4_address"] != nil || $0.config["ipv6_address"] != nil }
     let unmapped = unmappedLabels(of: group)
     // A task's port is mapped only while that task runs, and the group's checks go on without it.
     let taskNetworks = group.tasks.flatMap { $0.resources.networks }
@@ -43,6 +45,15 @@ extension NamespaceCapabilities {
         // Where nothing is mapped, a label stands for the host's own port, and an empty address for its loopback.
         if isTaskCutOff || group.networks.first?.mode == "none" {
           return refusal + "nothing can connect to the network mode \"none\"; use a script check, or another mode"
+        }
+        if cniNetwork?.cni?.arguments.isEmpty == false {
+          return refusal + "cni { args } can give the allocation any address; remove them, or use a script check"
+        }
+        if check.addressMode == "driver", choosesAddress {
+          return refusal + "ipv4_address and ipv6_address can name any address; use address_mode = \"host\""
+        }
+        if cniNetwork != nil, !isInside {
+          return refusal + "a CNI network may map no ports; give the check address_mode = \"alloc\""
         }
         if isInside, hasAddress == true { return nil }
         if unmapped.contains(port) {
