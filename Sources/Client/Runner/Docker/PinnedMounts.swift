@@ -14,6 +14,8 @@ final class PinnedMounts {
   private let directory: TaskDirectory
   private let pins: Bool
   private var count = 0
+  /// Where in the allocation each checked source leads, by the path that the engine gets for it.
+  private var resolved: [String: AllocationPath] = [:]
 
   private static let prefix = ".mounts."
   /// Each one is opened on the loop.
@@ -57,10 +59,44 @@ final class PinnedMounts {
         mounts[index]["Source"] = .string(try pin(source, allowsVolumes: allowsVolumes))
       }
     }
+    if !allowsVolumes {
+      let tmpfsTargets = (host["Tmpfs"]?.object?.members ?? []).map(\.name)
+      protectLogs(binds: &pinned, mounts: &mounts, tmpfsTargets: tmpfsTargets)
+    }
     host["Binds"] = .array(pinned.map { .string($0.joined(separator: ":")) })
     host["Mounts"] = .array(mounts.map { .object($0) })
     result["HostConfig"] = .object(host)
     return .object(result)
+  }
+
+  /// Makes the logs as read-only in the job's own mounts as they are in `/alloc`.
+  private func protectLogs(binds: inout [[String]], mounts: inout [JSONObject], tmpfsTargets: [String]) {
+    func isInLogs(_ source: String) -> Bool { resolved[source]?.parts.starts(with: ["alloc", "logs"]) == true }
+    // The agent's own mount comes first. It is missing if the agent may not mount.
+    guard let logs = binds.first(where: { isInLogs($0[0]) }) else { return }
+    let targets = binds.map { $0[1] } + mounts.compactMap { $0["Target"]?.string } + tmpfsTargets
+    var taken = Set(targets.map(\.canonicalPath))
+    func uncoveredLogs(of source: String, at target: String) -> String? {
+      let path = "\(target)/logs".canonicalPath
+      return resolved[source]?.parts == ["alloc"] && taken.insert(path).inserted ? path : nil
+    }
+    for (index, bind) in binds.enumerated() {
+      if isInLogs(bind[0]) {
+        let options = bind.dropFirst(2).flatMap { $0.fields(separatedBy: ",") }
+        let kept = options.filter { !["", "ro", "rw"].contains($0) }
+        binds[index] = [bind[0], bind[1], (["ro"] + kept).joined(separator: ",")]
+      } else if let target = uncoveredLogs(of: bind[0], at: bind[1]) {
+        binds.append([logs[0], target, "ro"])
+      }
+    }
+    for (index, mount) in mounts.enumerated() {
+      guard let source = mount["Source"]?.string else { continue }
+      if isInLogs(source) {
+        mounts[index]["ReadOnly"] = true
+      } else if let target = uncoveredLogs(of: source, at: mount["Target"]?.string ?? "") {
+        mounts.append(["ReadOnly": true, "Source": .string(logs[0]), "Target": .string(target), "Type": "bind"])
+      }
+    }
   }
 
   /// Mounts each tmpfs of the container where no task can reach it, and gives it to the engine as a directory. Takes
@@ -135,9 +171,13 @@ final class PinnedMounts {
     guard !file.path.parts.isEmpty else {
       throw .withoutConsent("the allocation's directory cannot be mounted as a whole; mount its parts", key: "volumes")
     }
+    resolved[source] = file.path
     guard pins else { return source }
     // Private, or releasing it would also unmount a `secrets/` below the source.
-    if let place = try bind(file, as: source, isRecursive: true, propagation: MS_PRIVATE) { return place }
+    if let place = try bind(file, as: source, isRecursive: true, propagation: MS_PRIVATE) {
+      resolved[place] = file.path
+      return place
+    }
     // A link may lead through the shared directory.
     guard file.path.description.utf8.elementsEqual(path.description.utf8), try isOutOfReach(path) else { return nil }
     return source
@@ -185,6 +225,7 @@ final class PinnedMounts {
 
   func release() {
     count = 0
+    resolved = [:]
     Self.release(parent)
   }
 
