@@ -4,14 +4,19 @@ extension AgentConfiguration {
   /// The files and directories of this agent that hold secrets or state, and that no task may see. Some may not exist.
   public var privatePaths: [String] {
     let usual = [SetUpFiles.directory(isRoot: true, configHome: nil, home: nil), "/etc/nomad.d"]
-    let state = [dataDirectory, serverDirectory, clientDirectory, allocationDirectory, volumesDirectory, log.file]
+    let state = [dataDirectory, serverDirectory, clientDirectory, allocationDirectory, volumesDirectory]
     let registryLogins = driverOptions.last { $0.key == "docker.auth.config" }?.value
     let consul = client.rules.consul
     let keys = [tls.keyFile, client.rules.vault.tls.keyFile, consul.tls.keyFile, consul.tokenFile, registryLogins]
-    let audit: [String?] = agent.audit.isEnabled ? [agent.audit.path, agent.audit.overflowPath] : []
-    let named = usual + state + [server.backup.directory] + keys + audit
-    let paths = named.compactMap(\.self) + unusedKeyFiles + loadedFiles.flatMap(Self.privatePaths(ofFile:))
+    let named = usual + state + [server.backup.directory] + keys
+    let paths = named.compactMap(\.self) + logFiles + unusedKeyFiles + loadedFiles.flatMap(Self.privatePaths(ofFile:))
     return Set(paths).filter { !$0.isEmpty }.sorted()
+  }
+
+  /// The current files of the log and the audit log. Their rotated files lie beside them.
+  public var logFiles: [String] {
+    let audit: [String?] = agent.audit.isEnabled ? [agent.audit.path, agent.audit.overflowPath] : []
+    return ([log.file] + audit).compactMap(\.self)
   }
 
   /// Beside a configuration file lie its earlier versions, and the secrets that `init` and `join` write. So its whole

@@ -41,6 +41,8 @@ public struct RunnerSettings: Sendable {
       + ["/run/resolvconf", "/run/systemd/resolve"].map { ($0, $0) })
   /// The agent's files and directories besides those above. No isolated process sees them, wherever they are.
   public var privatePaths: [String] = []
+  /// The private paths that are rotated.
+  public var logFiles: [String] = []
   /// The drivers, users and privileges that the operator allows.
   public var restrictions = TaskRestrictions()
   /// The operator's settings for the `docker` driver.
@@ -298,10 +300,11 @@ public final class TaskRunner {
     case "exec" where settings.runtime != nil || isRecovered:
       let pins = PinnedMounts(settings.allocations, id, pins: settings.confinesTasks && specification.hasExposedPaths)
       let own = [settings.allocations, settings.records, settings.allocationRecords, settings.memory]
+      let logs = AgentLogFiles.hiddenPaths(of: settings.logFiles, volumes: specification.mounts.map(\.source))
       let recipe = ExecRecipe(
         runtime: settings.runtime ?? "runc", agentProgram: settings.supervisor.first ?? "",
         state: "\(settings.records)/runc", memory: settings.memory,
-        hostPaths: settings.execPaths, hiddenPaths: settings.privatePaths + own.compactMap(\.self),
+        hostPaths: settings.execPaths, hiddenPaths: settings.privatePaths + logs + own.compactMap(\.self),
         restrictions: settings.restrictions, pins: pins)
       task = ProcessTask(specification, recipe, settings, on: loop, report: finish)
     case "docker" where !settings.docker.socket.isEmpty, "podman":

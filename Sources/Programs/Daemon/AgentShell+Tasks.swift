@@ -32,6 +32,7 @@ extension AgentShell {
       configuration.options["driver.raw_exec.enable"]?.isOptionOn ?? configuration.developmentMode
     settings.confinesTasks = getuid() == 0
     settings.privatePaths = configuration.privatePaths
+    settings.logFiles = configuration.logFiles
     settings.docker.coreCount = Int64(HostDescription.coreCount)
     settings.docker.cpuTotal = configuration.node.cpu ?? HostDescription.megahertz * settings.docker.coreCount
     do throws(TaskFailure) {
