@@ -33,6 +33,9 @@ import Workload
     ("git::ssh://x/a?ref=v1&sshkey=hush", "git::ssh://x/a?ref=v1&sshkey=REDACTED"),
     ("git@x:a?sshkey=hush", "git@x:a?sshkey=REDACTED"), ("https://x/a@1?hush", "https://x/a@1?REDACTED"),
     ("http://x/a?checksum=file:http://u:hush@x/sum", "http://x/a?checksum=REDACTED"),
+    ("http://u:hush?x@x/a", "http://REDACTED"), ("http://u@x.org:hush/x@x/a", "http://REDACTED@x/a"),
+    ("u:hush@x/a", "REDACTED@x/a"), ("http://u:1/hush@x/a", "http://REDACTED@x/a"),
+    ("http://x:1/a?key=a@hush", "http://REDACTED"),
   ])
   func `a failed download is reported without the secrets in its source`(source: String, shown: String) throws {
     let block: (String, Tree) = ("Artifacts", [["GetterSource": .text(source)]])

@@ -109,8 +109,9 @@ extension AllocationMachine {
         templates[tasks[index].task.name]?.changed = nil
         return tasks[index].artifacts.removeFirst(1)
       }
-      let reason = tasks[index].redacted(failure).withoutSecretsOfURLs
-      let text = "failed to download artifact \(block.source.withoutURLSecrets.quoted): \(reason)"
+      let source = block.source.withoutURLSecrets
+      let reason = tasks[index].redacted(failure).replacing(block.source, with: source).withoutSecretsOfURLs
+      let text = "failed to download artifact \(source.quoted): \(reason)"
       tasks[index].note("Failed Artifact Download", text, ["download_error": text], at: now)
       isChanged = true
       finishRun(index, .failure, at: now, &effects)

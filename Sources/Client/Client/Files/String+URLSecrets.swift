@@ -2,18 +2,9 @@ extension String {
   /// The source of an artifact for an event or a log: without its user and password, and without the values of its
   /// query, which may be keys or signatures.
   var withoutURLSecrets: String {
-    var address = String(prefix { $0 != "?" })
-    let query = dropFirst(address.count + 1)
-    if let scheme = address.firstRange(of: "://") {
-      let rest = address[scheme.upperBound...]
-      let authority = rest.prefix { $0 != "/" }
-      // A password with a slash that is not escaped makes the user and its first part look like a host and a port.
-      let port = authority.split(separator: "]").last?.drop { $0 != ":" }.dropFirst() ?? ""
-      let isCutShort = !authority.contains("@") && !authority.hasSuffix("]") && !port.allSatisfy(\.isNumber)
-      if let end = (isCutShort ? rest : authority).lastIndex(of: "@") {
-        address.replaceSubrange(scheme.upperBound..<end, with: "REDACTED")
-      }
-    }
+    let source = withoutUserAndPassword
+    let address = String(source.prefix { $0 != "?" })
+    let query = source.dropFirst(address.count + 1)
     guard !query.isEmpty else { return address }
     let pairs = query.split(separator: "&").map { pair -> String in
       let name = pair.prefix { $0 != "=" }
@@ -24,9 +15,24 @@ extension String {
     return address + "?" + pairs.joined(separator: "&")
   }
 
-  /// The same for each URL in the message of a tool.
+  private var withoutUserAndPassword: String {
+    let scheme = prefix { $0 != "?" && $0 != "@" }.firstRange(of: "://")
+    let start = scheme?.upperBound ?? startIndex
+    guard let last = lastIndex(of: "@") else { return self }
+    let authority = self[start...last].prefix { $0 != "/" && $0 != "?" }
+    // A password with a character that is not escaped looks like a port, a path or a query, up to the last `@`.
+    if authority.contains(":"), !authority.hasPrefix("[") {
+      // After a `?`, the rest may also be the end of a value of the query.
+      return "\(self[..<start])REDACTED\(self[start..<last].contains("?") ? "" : self[last...])"
+    }
+    guard scheme != nil, let end = authority.lastIndex(of: "@") else { return self }
+    return "\(self[..<start])REDACTED\(self[end...])"
+  }
+
+  /// `withoutURLSecrets` for each URL in the message of a tool.
   var withoutSecretsOfURLs: String {
-    fields(separatedBy: " ").map { $0.contains("://") ? $0.withoutURLSecrets : $0 }.joined(separator: " ")
+    fields(separatedBy: " ").map { $0.contains("://") || $0.contains("@") ? $0.withoutURLSecrets : $0 }
+      .joined(separator: " ")
   }
 
   private static let plainOptions: Set<Substring> = ["archive", "checksum", "depth", "filename", "ref"]
