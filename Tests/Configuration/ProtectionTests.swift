@@ -206,6 +206,25 @@ import Testing
     #expect(paths.contains("/usr/local/consul.key") && paths.contains("/usr/local/docker.key"))
   }
 
+  @Test(arguments: ["nomad.hcl", "z.hcl"]) func `the defaults of init override no protection`(name: String) throws {
+    func text(_ enforcement: String, metrics: Bool) -> String {
+      file("server.client_introduction.enforcement", "= \"\(enforcement)\"") + "\n"
+        + file("telemetry.prometheus_metrics", "= \(metrics)")
+    }
+    var files = ["/c/secure.hcl": text("none", metrics: true)]
+    let alone = try #require(resolve(both + ["--config=/c"], files: files).configuration)
+    #expect(alone.introduction.enforcement == "none" && alone.agent.api.prometheus)
+    files["/c/" + name] = text("strict", metrics: false)
+    let beside = try #require(resolve(both + ["--config=/c"], files: files).configuration)
+    #expect(beside.introduction.enforcement == "strict" && !beside.agent.api.prometheus)
+  }
+
+  @Test func `a list of network modes that would restrict nothing stops the start`() {
+    func text(_ mode: String) -> String { #"plugin "docker" { config { allowed_modes { network = ["\#(mode)"] } } }"# }
+    #expect(refusal(text("bridge"), both)?.contains("enabled_network_modes") == true)
+    #expect(refusal(text("container:vpn"), both) == nil)
+  }
+
   @Test func `an empty list of capabilities allows none`() throws {
     let configuration = try accepted("plugin \"exec\" { config { allow_caps = [] } }", both)
     #expect(configuration.driverOptions == [KeyValue(key: "exec.allow_caps", value: "")])

@@ -67,6 +67,13 @@ extension Settings {
       if row?.isBoolean == true, option.value.optionFlag == nil {
         throw refused(Self.notBoolean("\(option.key) in client.options is \(option.value.quoted)"), "client.options")
       }
+      if option.key == "docker.allowed_modes.network",
+        let usual = option.value.split(separator: ",").first(where: { !$0.contains(":") && !$0.contains("*") })
+      {
+        throw refused(
+          "allowed_modes.network only adds modes such as \"container:vpn\", so \(String(usual).quoted) would restrict "
+            + "nothing; remove it, and set enabled_network_modes in the namespaces", "client.options")
+      }
       if DriverOption.unusedKeyFiles.contains(option.key) { unusedKeyFiles.append(option.value) }
       if row?.help == nil { warn("ignored: \(option.key.quoted) in client.options: nomadd does not use this setting") }
       guard row?.names.first == "fingerprint.denylist" else { continue }

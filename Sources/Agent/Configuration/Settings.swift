@@ -132,16 +132,30 @@ struct Settings: Sendable {
   }
 
   private mutating func apply(_ setting: GivenValue, to path: String) {
-    guard let earlier = byPath[path] else {
+    guard let earlier = byPath[path], !Self.isSetUpDefault(earlier, at: path) else {
       byPath[path] = setting
       return
     }
+    if Self.isSetUpDefault(setting, at: path) { return }
     let (merged, isIgnored) = earlier.merged(with: setting)
     byPath[path] = merged
     if isIgnored {
       warn(
         "\(setting.place): \(path) = false has no effect, because \(earlier.place) already set it to true; "
           + "remove it there")
+    }
+  }
+
+  /// `nomadd init` and `nomadd join` write these values unasked, and each gives up a protection. So every other file
+  /// wins over them, wherever its name sorts.
+  private static func isSetUpDefault(_ setting: GivenValue, at path: String) -> Bool {
+    guard case .file(let file, _, _) = setting.place, file.split(separator: "/").last == "secure.hcl" else {
+      return false
+    }
+    switch setting.content {
+    case .text("none"): return path == "server.client_introduction.enforcement"
+    case .boolean(true): return ["telemetry.prometheus_metrics", "telemetry.publish_node_metrics"].contains(path)
+    default: return false
     }
   }
 

@@ -73,7 +73,7 @@ struct DriverOption: Sendable {
       plugin("docker.allow_security_opts", "Patterns for `security_opt`, such as `seccomp=unconfined`."),
     ]
     + ["pid", "ipc", "uts", "userns", "cgroupns", "network"].map {
-      plugin("docker.allowed_modes.\($0)", "Patterns for the modes of this namespace that tasks may ask for.")
+      plugin("docker.allowed_modes.\($0)", "Patterns for further modes of this namespace that tasks may ask for.")
     } + [
       flag("docker.volumes.enabled", "Tasks may mount any path of the host, and named volumes."),
       plugin("docker.volumes.selinuxlabel", "Added to every mount."),

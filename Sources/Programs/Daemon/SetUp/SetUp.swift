@@ -92,6 +92,7 @@ struct SetUp {
     try secure.set("tls.ca_file", directory.authority)
     try secure.set("tls.cert_file", directory.certificate)
     try secure.set("tls.key_file", directory.key)
+    // The next values yield to the operator's own files; `Settings.isSetUpDefault` lists them too.
     // Only a machine that had a token has a certificate, so that is its introduction.
     if given.isServer, !secure.contains("server.client_introduction.enforcement") {
       try secure.set("server.client_introduction.enforcement", "none")
