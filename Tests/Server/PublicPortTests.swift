@@ -6,7 +6,9 @@ import Wire
 /// What `job plan` says about the addresses at which a job's ports will answer.
 @Suite struct PublicPortTests {
   /// The node offers `address` for ports, and maps those of the bridge on `alsoAt` too.
-  private func warnings(address: String, alsoAt: String?, mode: String) throws -> String {
+  private func warnings(address: String, alsoAt: String?, mode: String, count: Int64 = 2, fits: Bool = true) throws
+    -> String
+  {
     let server = try LoneServer()
     var attributes: JSONObject = ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "2.0.5"]
     attributes["plugins.cni.version.bridge"] = "1.5.0"
@@ -27,11 +29,12 @@ import Wire
     ]
     _ = try server.call(.nodeRegister, ["Node": node])
     let group: JSONValue = [
-      "Name": "g", "Count": 2, "Networks": [["Mode": .string(mode), "DynamicPorts": [["Label": "db"]]]],
+      "Name": "g", "Count": .integer(count), "EphemeralDisk": ["SizeMB": fits ? 300 : 90_000],
+      "Networks": [["Mode": .string(mode), "DynamicPorts": [["Label": "db"]]]],
       "Tasks": [["Name": "t", "Driver": "raw_exec", "Config": ["command": "/bin/true"]]],
     ]
     let reply = try server.call(.jobPlan, ["Job": ["ID": "web", "TaskGroups": [group]]])
-    #expect(reply["FailedTGAllocs"]?.object?.members.isEmpty != false)
+    #expect((reply["FailedTGAllocs"]?.object?.members.isEmpty != false) == fits)
     return reply["Warnings"]?.string ?? ""
   }
 
@@ -46,6 +49,10 @@ import Wire
     let lines = try warnings(address: address, alsoAt: alsoAt, mode: mode).split(separator: "\n")
     let said = lines.filter { $0.contains("public address") }
     #expect(said.count == (named == nil ? 0 : 1))
+    for (count, fits) in [(Int64(0), true), (1, false)] {
+      let unplaced = try warnings(address: address, alsoAt: alsoAt, mode: mode, count: count, fits: fits)
+      #expect(unplaced.contains("public address") == (named != nil))
+    }
     guard let named else { return }
     #expect(said.first?.hasPrefix(#"Port "db" of group "g" will answer on the public address \#(named) "#) == true)
   }

@@ -51,11 +51,12 @@ struct JobDryRuns {
   }
 
   mutating func finish(
-    _ number: UInt64, _ plan: Plan, _ diff: JobDiff?, _ core: inout ServerCore, _ effects: inout Effects
+    _ number: UInt64, _ plan: Plan, _ diff: JobDiff?, warnings: [String], _ core: inout ServerCore,
+    _ effects: inout Effects
   ) {
     guard case (let caller, let job, var reply)? = dryRuns.removeValue(forKey: number) else { return }
     if !waiting.isEmpty { waiting.removeFirst().begin(&core) }
-    var warnings = PublicPorts.warnings(for: plan, of: job, in: core.replica.state)
+    var warnings = PublicPorts.warnings(for: plan, of: job, in: core.replica.state) + warnings
     if plan.isCutShort { warnings.append("Only \(plan.placed.count) allocations were tried out.") }
     for line in warnings { reply.warnings += (reply.warnings.isEmpty ? "" : "\n") + line }
     var diff = diff

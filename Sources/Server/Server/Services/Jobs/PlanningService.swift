@@ -445,7 +445,8 @@ struct PlanningService: Service {
   /// Handles the result of `.plan`.
   mutating func planned(_ outcome: PlanningWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
     switch outcome {
-    case .dryRun(let number, let plan, let diff): dryRuns.finish(number, plan, diff, &core, &effects)
+    case .dryRun(let number, let plan, let diff, let warnings):
+      dryRuns.finish(number, plan, diff, warnings: warnings, &core, &effects)
     case .sweep(let result, let seed):
       guard returns(seed: seed) else { return }
       conclude(result, &core, &effects)

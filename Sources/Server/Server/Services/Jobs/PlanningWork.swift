@@ -26,7 +26,7 @@ public struct PlanningWork: Sendable {
   /// The plans of a batch, the plan and diff of a dry run, or the result of a sweep.
   public enum Outcome: Sendable {
     case batch(PlanBatch, seed: UInt64)
-    case dryRun(UInt64, Plan, JobDiff?)
+    case dryRun(UInt64, Plan, JobDiff?, warnings: [String])
     case sweep(SweepResult, seed: UInt64)
   }
 
@@ -45,7 +45,8 @@ public struct PlanningWork: Sendable {
       let trial = DryRunSnapshot(base: snapshot, job: job)
       let plan = Scheduler.plan(evaluation, on: trial, at: now, slice: 16 * Scheduler.slice, using: &random)
       let diff = wantsDiff ? JobDiff(from: snapshot.state.job(job.key)?.definition, to: job.definition) : nil
-      return .dryRun(number, snapshot.addingClassEligibility(plan), diff)
+      let warnings = PublicPorts.warnings(forUnplacedIn: plan, of: job, in: snapshot.state)
+      return .dryRun(number, snapshot.addingClassEligibility(plan), diff, warnings: warnings)
     case .evaluations(let evaluations, let limit, let region):
       var batch = PlanBatch(unplanned: evaluations[...], limit: limit, request: WriteRequest(region: region))
       fill(&batch, &random)

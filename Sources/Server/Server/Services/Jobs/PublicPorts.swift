@@ -17,9 +17,7 @@ enum PublicPorts {
       else { continue }
       let group = allocation.groupName
       let mode = job.specification.group(group)?.networks.first?.mode ?? ""
-      // A container's own `network_mode` wins over that of its group.
-      let tasks = job.specification.group(group)?.tasks ?? []
-      if mode == "none", tasks.allSatisfy({ $0.config["network_mode"] == nil }) { continue }
+      if job.specification.group(group).map(isCutOff) == true { continue }
       for (label, host) in ports(in: resources) where !seen.contains([group, label]) {
         let isPublic = IPAddress(host)?.isPublic == true
         let isMapped = !["", "host", "none"].contains(mode)
@@ -31,6 +29,56 @@ enum PublicPorts {
       }
     }
     return lines
+  }
+
+  /// The same for the groups that get their allocations only later, by scaling or when there is room. This reads every
+  /// node of the job's pool, so it is too slow for the loop.
+  static func warnings(forUnplacedIn plan: Plan, of job: Job, in state: StateStore) -> [String] {
+    let placed = Set((plan.placed + plan.updated).map(\.groupName))
+    let groups = job.groups.filter { group in
+      !placed.contains(group.name) && (group.count == 0 || plan.evaluation.failedGroups[group.name] != nil)
+    }
+    guard !groups.isEmpty else { return [] }
+    let offer = publicOffer(for: job.definition, in: state)
+    var lines: [String] = []
+    for group in groups where !isCutOff(group) {
+      let isMapped = !["", "host", "none"].contains(group.networks.first?.mode ?? "")
+      let networks = group.networks + group.tasks.flatMap { $0.resources.networks }
+      for port in networks.flatMap({ $0.ports }) where lines.count < linesMax {
+        let name = port.hostNetwork.isEmpty ? "default" : port.hostNetwork
+        let isPublic = name.contains("${") ? !offer.networks.isEmpty : offer.networks.contains(name)
+        // A node that maps ports on all its addresses has no other host network than the default one.
+        guard isPublic || (isMapped && offer.mapsEverywhere && name == "default") else { continue }
+        lines.append(
+          "Port \(port.label.quoted) of group \(group.name.quoted) may answer on a public address once the group is "
+            + "placed. If it is meant to be private, give it a private host_network.")
+      }
+    }
+    return lines
+  }
+
+  /// The host networks with a public address on the nodes of a job, and whether one of those maps all ports on one.
+  private static func publicOffer(for job: JobDefinition, in state: StateStore)
+    -> (networks: Set<String>, mapsEverywhere: Bool)
+  {
+    let pool = job.nodePool.isEmpty ? "default" : job.nodePool
+    let datacenters = Set(job.datacenters)
+    let isAnywhere = datacenters.isEmpty || datacenters.contains { $0.contains("*") }
+    var networks: Set<String> = []
+    var mapsEverywhere = false
+    state.forEachNode { node in
+      guard isAnywhere || datacenters.contains(node.datacenter), let profile = NodeProfile(node),
+        pool == "all" || pool == profile.pool
+      else { return }
+      networks.formUnion(profile.resources.addresses.filter { IPAddress($0.address)?.isPublic == true }.map(\.alias))
+      if profile.attributes[PublicAddress.attribute] != nil { mapsEverywhere = true }
+    }
+    return (networks, mapsEverywhere)
+  }
+
+  /// A container's own `network_mode` wins over that of its group.
+  private static func isCutOff(_ group: JobGroup) -> Bool {
+    group.networks.first?.mode == "none" && group.tasks.allSatisfy { $0.config["network_mode"] == nil }
   }
 
   /// One sentence for each port in a task's `resources` that names a `host_network`. Such ports all get the node's
