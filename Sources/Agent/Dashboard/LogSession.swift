@@ -227,7 +227,7 @@ final class LogSession: DashboardSession {
       }
     }
     let message = SourcesMessage(
-      omitted: listing.wantedCount - listing.wanted.count,
+      follows: request.follows, omitted: listing.wantedCount - listing.wanted.count,
       sources: sources.sorted { $0.number < $1.number }.map { .init(number: $0.number, $0.task, stream: $0.streamName) }
     )
     unannounced = message == announced ? nil : message
@@ -295,11 +295,14 @@ extension LogSession {
       }
     }
 
+    /// Earlier versions lack this field, and follow even with `follow=false`.
+    var follows = true
     var omitted = 0
     var sources: [Entry] = []
 
     mutating func declare(_ field: inout Fields) {
       field.derived("Type", "sources")
+      field("Follows", &follows)
       field("Omitted", &omitted)
       field("Sources", &sources, .neverNil)
     }

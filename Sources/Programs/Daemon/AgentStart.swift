@@ -47,7 +47,12 @@ struct StartFailure: Error, CustomStringConvertible {
   var description: String { sentence }
 }
 
+/// Other machines choose some of the names and errors in `text`, and must not steer the terminal.
 func printText(_ text: String, to descriptor: Int32) {
+  let scalars = text.unicodeScalars.map { scalar -> Unicode.Scalar in
+    scalar.properties.generalCategory != .control || scalar == "\n" || scalar == "\t" ? scalar : "?"
+  }
+  let text = String(String.UnicodeScalarView(scalars))
   let bytes = Array((text.hasSuffix("\n") ? text : text + "\n").utf8)
   var offset = 0
   while offset < bytes.count {

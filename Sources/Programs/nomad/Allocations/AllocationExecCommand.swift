@@ -153,7 +153,7 @@ private struct ExecTerminal {
       guard let message = try? JSONValue(parsing: bytes) else { return [] }
       for (name, stream) in [("stdout", StandardStream.output), ("stderr", .error)] {
         if let text = message[name]?["data"]?.string, let data = try? Base64.decode(text) {
-          console.print(bytes: data, to: stream)
+          console.passOn(data, to: stream)
         }
       }
       guard message.flag("exited") else { return [] }

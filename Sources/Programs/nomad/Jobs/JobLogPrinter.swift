@@ -50,6 +50,9 @@ struct JobLogPrinter {
     case .message(let bytes):
       guard let message = try? JSONValue(parsing: bytes) else { return finish(failure: "the agent sent no JSON") }
       if message.text("Type") == "end" { return finish(failure: sources.isEmpty ? "no such task has started" : nil) }
+      if message.text("Type") == "sources", !call.flags.bool("f"), message["Follows"]?.bool != false {
+        return finish(failure: "this agent's version can only follow logs; add -f, or use 'nomad alloc logs'")
+      }
       take(message, at: now)
     case .tick, .input, .inputEnded: break
     }
@@ -77,7 +80,7 @@ struct JobLogPrinter {
   private mutating func takeLines(_ message: JSONValue, at now: Int64) {
     guard var source = sources[message.integer("Source")] else { return }
     let times = message.rows("Times").map { min(max(0, $0.integer ?? 0), Int64.max / 1000) }
-    let isTerminal = call.system.terminalSize() != nil
+    let isTerminal = call.console.reachesTerminal(.output)
     for (index, line) in message.rows("Lines").enumerated() {
       let time = index < times.count ? times[index] : 0
       let isWanted = time == 0 || time >= since
@@ -88,7 +91,8 @@ struct JobLogPrinter {
       let order = max(source.order ?? 0, time)
       source.order = order
       guard isWanted else { continue }
-      let text = line.string ?? ""
+      var text = line.string ?? ""
+      if isTerminal { text = text.forTerminal { _ in true } }
       // A colour that a task has left switched on must not reach the lines of another.
       let reset = isTerminal && text.utf8.contains(0x1B) ? "\u{1B}[0m" : ""
       let whole = "\(Self.text(of: time)) \(source.name) | \(text)\(reset)\n"
@@ -109,7 +113,7 @@ struct JobLogPrinter {
     let ripe = waiting.prefix { abs(now - $0.arrival) >= Self.holdTime }.count
     let overdue = waiting.lastIndex { now - $0.arrival >= Self.maximumHoldTime } ?? -1
     let count = max(ripe, overdue + 1)
-    call.console.print(bytes: waiting.prefix(count).flatMap(\.text.utf8))
+    call.console.passOn(waiting.prefix(count).flatMap(\.text.utf8))
     waiting.removeFirst(count)
   }
 

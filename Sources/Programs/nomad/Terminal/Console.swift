@@ -17,7 +17,7 @@ final class Console {
 
   /// Prints a result.
   func print(_ text: String, terminator: String = "\n") {
-    if isLive { write(text + terminator, to: .output) } else { output += text + terminator }
+    print(bytes: Array((text + terminator).utf8))
   }
 
   /// Prints an error or a warning.
@@ -28,8 +28,20 @@ final class Console {
   /// Prints what to do about an error. It gets a line of its own, so that the error itself stays as Nomad words it.
   func advise(_ text: String) { print(bytes: Array("Hint: \(text)\n".utf8), to: .error) }
 
-  /// Prints bytes unchanged.
+  /// Prints text. Jobs and nodes choose much of it, so a terminal gets no control character but line ends, tabs and
+  /// the command's own styles. A pipe or a file gets the bytes unchanged.
   func print(bytes: [UInt8], to stream: StandardStream = .output) {
+    guard reachesTerminal(stream) else { return passOn(bytes, to: stream) }
+    let text = String(decoding: bytes, as: UTF8.self).forTerminal { code in
+      usesColor && Int(code).flatMap(Style.init) != nil
+    }
+    passOn(Array(text.utf8), to: stream)
+  }
+
+  func reachesTerminal(_ stream: StandardStream) -> Bool { isLive ? stream.isOnTerminal : isTerminal }
+
+  /// Writes bytes unchanged, even to a terminal: those of a file or a program that the user has asked for.
+  func passOn(_ bytes: [UInt8], to stream: StandardStream = .output) {
     if isLive { return writeBytes(bytes, to: stream) }
     switch isTerminal ? .output : stream {
     case .output: output += String(decoding: bytes, as: UTF8.self)

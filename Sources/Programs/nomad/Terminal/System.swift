@@ -10,7 +10,9 @@ enum StandardStream: Int32 {
   case error = 2
 }
 
-func write(_ text: String, to stream: StandardStream) { writeBytes(Array(text.utf8), to: stream) }
+extension StandardStream {
+  var isOnTerminal: Bool { isTerminal(rawValue) }
+}
 
 func writeBytes(_ bytes: [UInt8], to stream: StandardStream) {
   _ = writeAll(bytes, descriptor: stream.rawValue)

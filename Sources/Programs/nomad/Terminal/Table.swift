@@ -49,4 +49,19 @@ extension String {
     }
     return String(String.UnicodeScalarView(unicodeScalars.map { isHarmless($0) ? $0 : "?" }))
   }
+
+  /// Keeps line ends, tabs, and the SGR sequences whose parameters `allowsStyle` accepts, such as `1;31`.
+  func forTerminal(allowsStyle: (String) -> Bool) -> String {
+    let pieces = replacing("\r\n", with: "\n").utf8.split(separator: 0x1B, omittingEmptySubsequences: false)
+    var result = ""
+    for (index, piece) in pieces.enumerated() {
+      if index > 0 {
+        let code = piece.dropFirst().prefix { "0123456789;:".utf8.contains($0) }
+        let isStyle = piece.first == UInt8(ascii: "[") && piece.dropFirst(1 + code.count).first == UInt8(ascii: "m")
+        result += isStyle && allowsStyle(String(decoding: code, as: UTF8.self)) ? "\u{1B}" : "?"
+      }
+      result += String(decoding: piece, as: UTF8.self).withoutControls(but: "\n\t")
+    }
+    return result
+  }
 }
