@@ -11,7 +11,7 @@ import Testing
     func wait(milliseconds: Int) -> Int32? { 0 }
   }
 
-  @Test func `the browser gets a one-time token in a private file, and not in its arguments`() throws {
+  @Test func `no secret is added to a command line when the browser gets a one-time token`() throws {
     let home = NSTemporaryDirectory() + "/home-\(UUID().uuidString)"
     defer { try? FileManager.default.removeItem(atPath: home) }
     var started: [[String]] = []

@@ -8,7 +8,7 @@ extension EndToEnd {
     /// Upper limit of a server's memory during the attack. The data sent and held is a multiple of it.
     static let residentBytesMax = 900 << 20
 
-    @Test func `a cluster survives all attacks together`() async throws {
+    @Test func `bytes from the network end no cluster, with all attacks together`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let client = try cluster.client(of: servers)

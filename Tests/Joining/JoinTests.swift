@@ -112,7 +112,7 @@ extension JoinDialer {
 }
 
 @Suite struct JoinExchangeTests {
-  @Test func `a client gets a certificate for its role and address, and no secret`() throws {
+  @Test func `a join token for a client gives a certificate for its role and address, and no secret`() throws {
     var bench = try Bench()
     let grant = try #require(try bench.ask(.token(bench.token(.client))).grant)
     let certificate = try Certificate(der: grant.certificate)
@@ -128,7 +128,7 @@ extension JoinDialer {
     #expect(try !Certificate(der: grant.certificate).addresses.contains(Bench.joiner.host))
   }
 
-  @Test func `a server gets the keys, and is never told to found a cluster`() throws {
+  @Test func `a join token for a server gives the keys, and never an order to found a cluster`() throws {
     var bench = try Bench()
     bench.cluster.bootstrapExpect = 1
     let grant = try #require(try bench.ask(.token(bench.token(.server))).grant)

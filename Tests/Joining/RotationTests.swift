@@ -54,7 +54,7 @@ extension RotationWorld.Host {
   /// another server with another CA. The stolen s3 and c3 stay online. After every round the others must still accept
   /// each other, and in the end the thief must have nothing.
   @Test(arguments: UInt64(1)...12)
-  func `crashes at any step never part the machines, and the rotation ends without the thief`(seed: UInt64) throws {
+  func `every machine on the list gets through crashes at any step, and the thief does not`(seed: UInt64) throws {
     let world = try RotationWorld(servers: 3, clients: 3, seed: seed)
     let ours = ["s1", "s2", "c1", "c2"]
     var place = "s1"
@@ -89,8 +89,7 @@ extension RotationWorld.Host {
     #expect(try world["s2"].hasReceived(plans[plans.count - 1].successor().key))
   }
 
-  @Test func `a machine that takes a listed server's place with a certificate of the former CA is sent nothing`() throws
-  {
+  @Test func `the new CA's key is not sent to a machine that takes a listed server's place`() throws {
     let world = try RotationWorld(servers: 3, clients: 0)
     var progress = try world.begin(world.plan(), world.survey())
     try world.run(&progress, until: .issue)
@@ -105,7 +104,9 @@ extension RotationWorld.Host {
     #expect(impostor.received.isEmpty)
   }
 
-  @Test func `the former CA can neither earn a new certificate, nor approve a key, nor finish a rotation`() throws {
+  @Test func `once replaced, the CA's key gets no certificates of the new CA, approves no key and ends no rotation`()
+    throws
+  {
     let world = try RotationWorld(servers: 1, clients: 1)
     let plan = try world.plan()
     var progress = try world.begin(plan, world.survey())
@@ -142,7 +143,7 @@ extension RotationWorld.Host {
     #expect(try world.give([request])[0].clause.contains("does not trust") && world["s1"].trusted.count == 1)
   }
 
-  @Test func `a token of the former CA that is being counted when the CA changes gets no grant`() throws {
+  @Test func `all earlier join tokens are refused, even one that is being counted when the CA changes`() throws {
     let world = try RotationWorld(servers: 1, clients: 0)
     var progress = try world.begin(world.plan(), world.survey())
     try world.run(&progress, until: .issue)

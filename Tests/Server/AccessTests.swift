@@ -93,7 +93,7 @@ import Workload
   }
 
   @Test(arguments: [RPCMethod.jobList, .nodePoolListJobs])
-  func `a list selects its rows by what the caller may read of them`(method: RPCMethod) throws {
+  func `a list tells no more than its caller may read by the rows that it selects`(method: RPCMethod) throws {
     let lister = try server.token(
       #"namespace "default" { policy = "read" } namespace "prod" { capabilities = ["list-jobs"] }"#
         + #" node_pool "default" { policy = "read" }"#)
@@ -122,6 +122,24 @@ import Workload
         #expect(tokens[0] == tokens[1] && !tokens[1].contains("hidden"), "\(method.name)")
       }
     }
+  }
+
+  @Test func `how a list is sent tells nothing of hidden paths`() throws {
+    // The visible rows are too large for one piece, and only the hidden ones make the first prefix long.
+    let padding = String(repeating: "x", count: 100)
+    let counts = [("a/shown", 700), ("a/hidden", LongList.length - 699), ("b/shown", 700)]
+    for (folder, count) in counts {
+      for number in 0..<count { try put("\(folder)/\(padding)\(number)") }
+    }
+    let token = try server.token(#"namespace "default" { variables { path "*/shown/*" { capabilities = ["list"] } } }"#)
+    let inPieces = ["a/", "b/"].map { (prefix: String) in
+      let before = server.stalledLists.count
+      let request: JSONObject = ["Prefix": .string(prefix), "NomaddTakesPieces": true, "AuthToken": .string(token)]
+      _ = server.send(.variablesList, request)
+      server.drive { _, _, _ in }
+      return server.stalledLists.count > before
+    }
+    #expect(inPieces == [true, true])
   }
 
   @Test func `a node cannot filter allocations by their jobs`() throws {
@@ -198,7 +216,7 @@ import Workload
     }
   }
 
-  @Test func `a task reads its own variables and what its job is given, until it ends`() throws {
+  @Test func `a task's identity reads its own variables and what its job is given, until it ends`() throws {
     let allocation: JSONValue = .string("\(try #require(server.allocation).id)")
     let pulled = try server.call(.allocationGetAllocations, ["AllocIDs": [allocation], "AuthToken": LoneServer.secret])
     let task = try #require(pulled["Allocs"]?.array?.first?["SignedIdentities"]?["t"]?.string)
@@ -218,7 +236,9 @@ import Workload
   }
 
   @Test(arguments: ["complete", "failed", "lost"], ["running", "pending", "unknown"])
-  func `a node cannot revive the identities of an allocation that has ended`(end: String, revival: String) throws {
+  func `the end of an allocation is final, so its node cannot revive its identities`(end: String, revival: String)
+    throws
+  {
     let allocation: JSONValue = .string("\(try #require(server.allocation).id)")
     let secret = try #require(LoneServer.secret.string)
     let pulled = try server.call(.allocationGetAllocations, ["AllocIDs": [allocation]], as: secret)
@@ -265,7 +285,7 @@ import Workload
     #expect(server.machine.streams.tasks.isEmpty)
   }
 
-  @Test func `a restore that outlasts its token changes nothing`() throws {
+  @Test func `a management token that ends during a restore changes nothing`() throws {
     let start = server.open(.operatorSnapshotSave, [:], as: LoneServer.management).start
     let saved = Array(server.streamed[start...])
     var reader = MessagePackReader(saved.bytes)

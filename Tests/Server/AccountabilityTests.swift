@@ -55,7 +55,7 @@ import Workload
       ])
   }
 
-  @Test func `a refusal does not say what the caller may not read`() throws {
+  @Test func `a refusal names only what the caller has sent or may read`() throws {
     try server.addNode()
     _ = try server.call(.namespaceUpsertNamespaces, ["Namespaces": [["Name": "hidden"]]])
     _ = try server.call(.jobRegister, registration("web", ["Namespace": "hidden"]))

@@ -85,7 +85,7 @@ import Workload
     #expect(node?.status == Node.down && node?.secretID == secret)
   }
 
-  @Test func `a ban ends the secret and the identity of a node, and those of its tasks`() throws {
+  @Test func `a ban ends a node's secret, or its signed identity, and the identities of its tasks`() throws {
     let allocation = JSONValue.string("\(try #require(server.allocation).id)")
     let pulled = try server.call(.allocationGetAllocations, ["AllocIDs": [allocation]], as: secret)
     let task = try #require(pulled["Allocs"]?.array?.first?["SignedIdentities"]?["t"]?.string)
@@ -145,7 +145,7 @@ import Workload
     #expect(refusals == [true, true, false])
   }
 
-  @Test func `who held a node's ID before a purge gets nothing of the next node with that ID`() throws {
+  @Test func `a node's ID gives nothing to its former holder after a purge`() throws {
     register(over: stolen, secret: secret, isDirect: true)
     let identity = try nodeIdentity()
     #expect(try isConnected() && !server.denies(.nodeGetNode, aboutNode, as: identity))

@@ -44,7 +44,7 @@ import Workload
     method.audience == .members && server.machine.core.isMember(stranger, calling: method)
   }
 
-  @Test func `only a node can report on itself and its allocations`() {
+  @Test func `a client reports only on its own node and its allocations`() {
     let report: JSONValue = [["ID": allocation, "ClientStatus": "running"]]
     send(request(.nodeUpdateStatus, ["NodeID": LoneServer.nodeID, "Status": "down"]))
     send(request(.nodeUpdateAllocation, ["Alloc": report]))

@@ -108,7 +108,7 @@ import Workload
     return try #require(tokens[grants])
   }
 
-  @Test mutating func `every method demands exactly its permission`() throws {
+  @Test mutating func `another ACL token than a management token needs exactly each method's permission`() throws {
     let elsewhere = try server.token(
       """
       namespace "other" {

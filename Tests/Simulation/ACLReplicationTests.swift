@@ -210,7 +210,7 @@ import Wire
     return found
   }
 
-  @Test func `a region whose replication token is refused suspends global tokens until it copies them again`() throws {
+  @Test func `a region that cannot copy the ACLs suspends global tokens until its token is accepted again`() throws {
     try start()
     try awaitCopies()
     let kept = try makeToken("kept", at: home)

@@ -66,7 +66,7 @@ import Wire
     }
   }
 
-  @Test(arguments: [UInt32(1), 1000, .max]) func `a forged address moves no vote`(leap: UInt32) throws {
+  @Test(arguments: [UInt32(1), 1000, .max]) func `gossip with a forged address moves no vote`(leap: UInt32) throws {
     let scene = try Scene()
     for _ in 0..<2 {
       try scene.forge(incarnation: { leap == .max ? leap : $0 + leap }) { $0["port"] = "666" }
@@ -74,7 +74,7 @@ import Wire
     }
   }
 
-  @Test func `a forged death and a forged successor take no vote`() throws {
+  @Test func `the gossip key gives no vote by a forged death and a forged successor`() throws {
     let scene = try Scene()
     var death: [UInt8] = []
     let name = Array((scene.victim.server?.configuration.region.gossipName ?? "").utf8)

@@ -27,7 +27,7 @@ def says(options, server, *parts):
     eventually(lambda: expect_in(server.run(options.nomad, ["status"]), *parts))
 
 
-def by_default(options):
+def a_servers_backup_holds_everything_and_is_private(options):
     """A server without any setting, and with only the writable paths of its systemd unit, keeps a complete backup"""
     data = f"{sandbox.HOME}/plain"
     confine = (f"mount --bind {sandbox.HOME} {sandbox.HOME} && mount --bind {data} {data} && "
@@ -136,7 +136,7 @@ def main():
     options = parser.parse_args()
     options.nomadd, options.nomad = (os.path.abspath(f"{options.bin}/{name}") for name in ("nomadd", "nomad"))
     sandbox.enter()
-    for part in (by_default, command, full_disk):
+    for part in (a_servers_backup_holds_everything_and_is_private, command, full_disk):
         start = time.monotonic()
         part(options)
         print(f"{time.monotonic() - start:4.0f} s  {part.__doc__}")

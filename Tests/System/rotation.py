@@ -156,7 +156,7 @@ def form(servers, clients):
     return tasks()
 
 
-def for_a_browser(server, other):
+def a_browser_gets_a_ca_for_the_servers_alone(server, other):
     """OpenSSL stands in for the browser."""
     limited = server.run("nomadd", "browser-ca", *server.directories)
     wider = server.run("nomadd", "browser-ca", *server.directories, "--for", other.address)
@@ -212,7 +212,7 @@ def without_a_pause(servers, clients, stranger):
     stranger.is_refused(old_token, "rotate-ca")
 
 
-def after_a_theft(servers, clients):
+def a_servers_key_ends_with_a_rotation_without_that_server(servers, clients):
     """The stolen server3 stays online, and client2 is away. The command stalls, is killed, and servers restart."""
     first, second, stolen = servers
     thief = Thief(stolen, "thief2")
@@ -326,11 +326,11 @@ def main():
 
     running = form(servers, clients)
     report("three servers and two clients run a job")
-    for_a_browser(servers[0], servers[1])
+    a_browser_gets_a_ca_for_the_servers_alone(servers[0], servers[1])
     report("the CA for a browser vouches for the servers alone")
     without_a_pause(servers, clients, Machine("stranger", 66))
     report("the CA is replaced without a failed request, and the former one's certificates and tokens are refused")
-    after_a_theft(servers, clients)
+    a_servers_key_ends_with_a_rotation_without_that_server(servers, clients)
     expect(tasks(), running)
     report("an interrupted rotation is finished, the stolen server gets nothing, and no task was restarted")
     coming_back(servers, clients)

@@ -42,6 +42,17 @@ import Testing
     for (promise, _) in mapped { #expect(promised.contains(promise), "SECURITY.md no longer says: \(promise)") }
   }
 
+  @Test func `each row and each promise of SECURITY.md has a test that is named after it`() throws {
+    for (promise, tests) in try mapping() {
+      #expect(tests.contains { words(of: $0.name).contains(words(of: promise)) }, "no test is named after: \(promise)")
+    }
+  }
+
+  /// Without case and punctuation, which the name of a Python function cannot have.
+  private func words(of text: String) -> [Substring] {
+    text.lowercased().replacing("'", with: "").split { !$0.isLetter && !$0.isNumber }
+  }
+
   @Test func `every test that is listed for a promise exists`() throws {
     for (file, name) in try mapping().flatMap(\.tests) {
       let text = try lines(of: file).joined(separator: "\n")

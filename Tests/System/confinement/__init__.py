@@ -8,7 +8,7 @@ import re
 
 from harness import Failure, sandbox
 
-from . import detours, jobs, neighbours, open_cluster, ports, theft, tokens, unprivileged
+from . import callers, detours, jobs, neighbours, open_cluster, ports, theft, tokens, unprivileged
 
 
 def main():
@@ -23,7 +23,7 @@ def main():
     failures = 0
     # Once Docker runs, its firewall drops what one machine sends to another, so the cluster of two comes first.
     for make, checks in ((theft.Joined, theft.ALL), (open_cluster.Open, open_cluster.ALL),
-                         (jobs.Secured, jobs.BY_DEFAULT + neighbours.ALL + detours.BY_DEFAULT),
+                         (jobs.Secured, jobs.BY_DEFAULT + neighbours.ALL + detours.BY_DEFAULT + callers.ALL),
                          (jobs.Hardened, jobs.HARDENED + ports.HARDENED + detours.HARDENED),
                          (ports.Multihomed, ports.ALL),
                          (unprivileged.Unprivileged, unprivileged.ALL), (tokens.Tapped, tokens.ALL)):

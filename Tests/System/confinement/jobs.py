@@ -70,6 +70,9 @@ class Secured(Cluster):
         shell(f"""mkdir -p {CONFIGURATION} '{DISKS}/second disk' && chmod 777 {DISKS}
             mount -t tmpfs -o mode=777 disk '{DISKS}/second disk' && echo marker > '{DISKS}/second disk/marker'""")
         (CONFIGURATION / "volumes.hcl").write_text(f'client {{ host_volume "disks" {{ path = "{DISKS}" }} }}\n')
+        pathlib.Path(sandbox.HOME, "bare.conflist").write_text(
+            '{"cniVersion": "0.4.0", "name": "bare", "plugins": [{"type": "loopback"}]}')
+        (CONFIGURATION / "networks.hcl").write_text(f'client {{ cni_config_dir = "{sandbox.HOME}" }}\n')
         self.bin = options.bin
         # It ends with the first call to Consul's usual address.
         listen = "import socket; s = socket.create_server(('127.0.0.1', 8500)); print(flush=True); s.accept()"
@@ -130,7 +133,7 @@ def a_task_has_a_seccomp_profile_and_an_oom_score_of_its_own(cluster):
     expect(cluster.run("/usr/bin/python3 -c 'import threading; threading.Thread(target=print, args=[1]).start()'"), "1")
 
 
-def a_task_reaches_neither_the_hosts_processes_nor_its_disks(cluster):
+def a_job_stays_in_its_allocation(cluster):
     expect(cluster.run("echo $$"), "1")
     for driver, setting, config in (
             ("exec", "allowed_modes.pid", {"pid_mode": "host"}), ("exec", "allowed_modes.ipc", {"ipc_mode": "host"}),
@@ -164,7 +167,7 @@ def no_secret_appears_in_a_log_at_any_level(cluster):
 BY_DEFAULT = [
     a_task_never_sees_the_agents_files, a_task_that_is_not_root_has_no_rights_over_roots_files,
     a_task_has_its_users_groups, a_task_owns_what_the_agent_writes_for_it,
-    a_task_has_a_seccomp_profile_and_an_oom_score_of_its_own, a_task_reaches_neither_the_hosts_processes_nor_its_disks,
+    a_task_has_a_seccomp_profile_and_an_oom_score_of_its_own, a_job_stays_in_its_allocation,
     no_secret_appears_in_a_log_at_any_level,
 ]
 
@@ -175,6 +178,15 @@ server {
   bootstrap_expect = 1
 }
 tls { key_file = "/etc/agent-key.pem" }
+audit {
+  enabled = true
+  sink "file" {
+    path = "/usr/local/logs/audit.log"
+    mode = "0644"
+    rotate_bytes = 4000
+    rotate_max_files = 0
+  }
+}
 client {
   enabled = true
   options = { "user.denylist" = "root,daemon", "env.denylist" = "BACKUP_PASSWORD", "driver.denylist" = "docker" }
@@ -203,12 +215,13 @@ class Hardened(Cluster):
     def __init__(self, options):
         prepare_host()
         inside = sandbox.add_machine("hardened", "10.0.0.2")
-        shell("""echo key > /etc/agent-key.pem
+        shell("""echo key > /etc/agent-key.pem && mkdir -m 755 /usr/local/logs
             ip -n hardened link add public up type bridge
             ip -n hardened address add 198.51.100.1/32 dev public
             ip route add 198.51.100.1 via 10.0.0.2""")
         self.agent = Agent([*inside, f"{options.bin}/nomadd"], "hardened", "10.0.0.2", HARDENING)
-        self.agent.start(os.environ | {"BACKUP_KEY": "key", "BACKUP_PASSWORD": "password", "BACKUP_PLACE": "place"})
+        self.agent.start(os.environ | {"BACKUP_KEY": "key", "BACKUP_PASSWORD": "password", "BACKUP_PLACE": "place",
+                                       "FTP_PROXY": "http://ada:hush@proxy", "RSYNC_PROXY": "proxy:1"})
         self.await_driver("exec")
 
 

@@ -110,7 +110,7 @@ def a_job_chooses_no_address_on_the_bridge(cluster):
     expect(cluster.run("echo ran", group={"Networks": [{"Mode": "bridge", "CNI": {"Args": {"TEAM": "a"}}}]}), "ran")
 
 
-def a_container_cannot_mount_the_directory_that_keeps_local_users_out(cluster):
+def an_allocations_directory_is_closed_to_the_local_users_and_no_container_opens_it(cluster):
     expect_in(cluster.run("true", "docker", volumes=["..:/x"]), "failed: ", "volumes.enabled")
 
 
@@ -247,7 +247,8 @@ ALL = [
     a_read_only_volume_is_read_only_in_all_its_file_systems, the_engine_gets_no_path_in_a_read_only_volume,
     no_text_of_a_job_becomes_an_option_of_the_engine, the_agents_files_are_covered_wherever_a_mount_lands,
     the_runtime_follows_no_link_that_a_task_can_make, a_job_chooses_no_address_on_the_bridge,
-    a_container_cannot_mount_the_directory_that_keeps_local_users_out, the_pause_container_runs_the_agents_own_image,
+    an_allocations_directory_is_closed_to_the_local_users_and_no_container_opens_it,
+    the_pause_container_runs_the_agents_own_image,
     a_job_takes_no_port_from_a_program_of_the_host, a_stream_at_a_servers_own_client_ends_with_its_token,
     a_secured_client_looks_for_no_consul,
     with_acls_dns_listens_on_loopback, the_token_of_the_local_agent_goes_to_no_other,

@@ -44,6 +44,14 @@ class Open:
             return str(error)
 
 
+def ports_4646_http_and_4647_rpc_and_raft_show_jobs_but_no_variable(cluster):
+    cluster.locally("var", "put", "listed", "password=hush")
+    expect(cluster.agent.request("/v1/jobs")[0], 200)
+    expect_in(cluster.refusal("Job.List"), "answered")
+    expect(cluster.agent.request("/v1/var/listed")[0], 403)
+    expect_in(cluster.refusal("Variables.Read", Path="listed"), "is not allowed from")
+
+
 def changes_over_http_are_open_only_to_trusted_hosts(cluster):
     cluster.locally("var", "put", "a", "password=hush")
     expect(cluster.agent.request("/v1/jobs")[0], 200)
@@ -57,7 +65,7 @@ def rpcs_that_could_take_down_a_region_come_only_from_trusted_hosts(cluster):
         expect_in(cluster.refusal(method), "is not allowed from")
 
 
-def the_root_keys_are_returned_only_to_trusted_hosts(cluster):
+def keyring_get_returns_the_root_keys_only_to_trusted_hosts(cluster):
     cluster.locally("var", "put", "b", "password=hush")
     key = json.loads(cluster.agent.request("/.well-known/jwks.json")[2])["keys"][0]["kid"]
     expect_in(cluster.refusal("Keyring.Get", KeyID=key), "is not allowed from")
@@ -70,7 +78,7 @@ def raft_connections_are_accepted_only_from_the_hosts_of_servers(cluster):
         expect(connection.recv(1), b"")
 
 
-def a_server_without_a_gossip_key_warns_once(cluster):
+def a_server_without_encrypt_warns_once(cluster):
     expect(cluster.agent.log.read_text().count("gossip is not encrypted"), 1)
 
 
@@ -88,13 +96,15 @@ def dns_serves_only_private_addresses(cluster):
     expect([is_refused(sandbox.ADDRESS), is_refused(PUBLIC)], [False, True])
 
 
-def anyone_who_reaches_the_rpc_port_can_register_as_a_client(cluster):
+def anyone_who_can_reach_port_4647_can_register_as_a_client(cluster):
     expect_in(cluster.refusal("Node.Register", Node=NODE), "answered")
 
 
 ALL = [
+    ports_4646_http_and_4647_rpc_and_raft_show_jobs_but_no_variable,
     changes_over_http_are_open_only_to_trusted_hosts, rpcs_that_could_take_down_a_region_come_only_from_trusted_hosts,
-    the_root_keys_are_returned_only_to_trusted_hosts, raft_connections_are_accepted_only_from_the_hosts_of_servers,
-    a_server_without_a_gossip_key_warns_once, dns_serves_only_private_addresses,
-    anyone_who_reaches_the_rpc_port_can_register_as_a_client,
+    keyring_get_returns_the_root_keys_only_to_trusted_hosts,
+    raft_connections_are_accepted_only_from_the_hosts_of_servers,
+    a_server_without_encrypt_warns_once, dns_serves_only_private_addresses,
+    anyone_who_can_reach_port_4647_can_register_as_a_client,
 ]

@@ -86,7 +86,7 @@ def without_any_secret_a_stranger_learns_little(cluster):
         expect((path, status(path)), (path, 403))
 
 
-def a_tasks_socket_needs_a_valid_token_on_every_path(cluster):
+def a_tasks_secrets_api_sock_needs_a_valid_token_on_every_path(cluster):
     ask, _ = through_socket(cluster.client, cluster.allocation())
     for path in ("status/leader", "agent/health", "metrics", "regions"):
         expect((path, ask(path, ""), ask(path, "00000000-0000-4000-8000-000000000000")), (path, 401, 403))
@@ -94,7 +94,7 @@ def a_tasks_socket_needs_a_valid_token_on_every_path(cluster):
     os.chdir(sandbox.HOME)
 
 
-def local_users_read_neither_the_data_directory_nor_an_allocations(cluster):
+def only_the_operating_system_user_reads_the_data_directory_and_an_allocations(cluster):
     def readable(*paths):
         # The directories above belong to the test, so they are opened for the question.
         subprocess.check_call(["chmod", "a+x", sandbox.HOME, *(path.parent for path in paths)])
@@ -107,7 +107,7 @@ def local_users_read_neither_the_data_directory_nor_an_allocations(cluster):
     expect([name for name in public if re.search("key|token|secure", name)], [])
 
 
-def a_snapshot_gives_nothing_once_its_secrets_are_replaced(cluster):
+def a_snapshot_or_the_raft_log_gives_nothing_once_its_secrets_are_replaced(cluster):
     """The steps of the guide. The task keeps running, and goes on reading its variables."""
     api, allocation = cluster.api, cluster.allocation()
     stolen = [api.token, *cluster.credentials()]
@@ -149,7 +149,7 @@ def a_node_returns_to_a_snapshot_from_before_its_new_secret(cluster):
     wait("the new secret again", lambda: cluster.works(after) and not cluster.works(before), 120)
 
 
-def a_ban_ends_a_clients_key_and_its_nodes_secret(cluster):
+def a_ban_ends_all_that_a_key_has_obtained(cluster):
     api, client, allocation = cluster.api, cluster.client, cluster.allocation()
     stolen = eventually(cluster.working_credentials)
     thief = ssl.create_default_context(cafile=client.config / "tls/ca.pem")
@@ -218,8 +218,9 @@ def a_disk_is_fetched_only_from_the_key_of_its_node(cluster):
 
 
 ALL = [
-    without_any_secret_a_stranger_learns_little, a_tasks_socket_needs_a_valid_token_on_every_path,
-    local_users_read_neither_the_data_directory_nor_an_allocations,
-    a_snapshot_gives_nothing_once_its_secrets_are_replaced, a_node_returns_to_a_snapshot_from_before_its_new_secret,
-    a_ban_ends_a_clients_key_and_its_nodes_secret, a_disk_is_fetched_only_from_the_key_of_its_node,
+    without_any_secret_a_stranger_learns_little, a_tasks_secrets_api_sock_needs_a_valid_token_on_every_path,
+    only_the_operating_system_user_reads_the_data_directory_and_an_allocations,
+    a_snapshot_or_the_raft_log_gives_nothing_once_its_secrets_are_replaced,
+    a_node_returns_to_a_snapshot_from_before_its_new_secret,
+    a_ban_ends_all_that_a_key_has_obtained, a_disk_is_fetched_only_from_the_key_of_its_node,
 ]

@@ -125,7 +125,7 @@ def converse(agent, path, secret):
     return lambda: [peer.receive()]
 
 
-def a_deleted_token_ends_on_connections_that_are_open(cluster):
+def the_end_of_a_token_holds_on_connections_that_are_open(cluster):
     server, allocation = cluster.server, running(cluster.server)
     rules = """namespace "default" {
       policy = "write"
@@ -181,5 +181,5 @@ def one_address_cannot_keep_a_client_from_serving(cluster):
 
 ALL = [
     a_callers_token_never_reaches_a_node, what_a_node_gets_instead_is_good_for_nothing_else,
-    a_deleted_token_ends_on_connections_that_are_open, one_address_cannot_keep_a_client_from_serving,
+    the_end_of_a_token_holds_on_connections_that_are_open, one_address_cannot_keep_a_client_from_serving,
 ]
