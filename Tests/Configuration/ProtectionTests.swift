@@ -92,7 +92,8 @@ import Testing
         continue
       }
       let key = String(path[dot...].dropFirst())
-      let outcome = resolve(both, hcl: "plugin \"\(path[..<dot])\" {\n\(file("config." + key, "= \"0\""))\n}")
+      let value = key == "allowed_modes.network" ? "container:vpn" : "0"
+      let outcome = resolve(both, hcl: "plugin \"\(path[..<dot])\" {\n\(file("config." + key, "= \"\(value)\""))\n}")
       let kept = try #require(outcome.configuration, "\(outcome.text ?? "")").driverOptions
       let isNamed = outcome.warnings.contains { $0.contains(key) }
       #expect(kept.count == (option.help == nil ? 0 : 1) && isNamed == (option.help == nil), "\(path)")
