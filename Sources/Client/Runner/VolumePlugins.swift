@@ -200,7 +200,7 @@ public final class VolumePlugins {
       program: "\(plugins)/\(name)", arguments: [operation], directory: plugins, environment: environment)
     command.environment["DHV_OPERATION"] = operation
     do throws(TaskFailure) {
-      guard let (reader, writer) = ProgramRun.makePipe() else { throw TaskDirectory.failure("create a pipe") }
+      guard let (reader, writer) = HostSystem.makePipe() else { throw TaskDirectory.failure("create a pipe") }
       _ = pipe.adopt(reader)
       let run = try ProgramRun(
         command, output: writer, within: limit, record: "\(settings.records)/volume.\(number)", settings.supervisor,

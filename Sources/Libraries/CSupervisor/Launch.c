@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "CSystemNetworks.h"
@@ -73,6 +74,13 @@ static void reset_oom_score(void) {
   close(file);
 }
 
+// A task must not inherit ignored signals. glibc's `posix_spawn` has started the supervisor with 32 and 33 ignored, and
+// its `signal` refuses those two. Zeros are the default action in the kernel's `struct sigaction`.
+static void reset_signals(void) {
+  const unsigned long action[8] = {0};
+  for (int number = 1; number < NSIG; number++) syscall(SYS_rt_sigaction, number, action, NULL, (size_t)NSIG / 8);
+}
+
 static void require(int error, const char *place, int gate) {
   if (!error) return;
   if (place != NULL) {
@@ -83,11 +91,11 @@ static void require(int error, const char *place, int gate) {
   _exit(127);
 }
 
-void supervisor_launch(const struct launch *launch, int output, int errors, int gate) {
+void supervisor_launch(const struct launch *launch, int input, int output, int errors, int gate) {
   setsid();
   char byte;
   if (read(gate, &byte, 1) != 1) _exit(127);
-  int streams[] = {open("/dev/null", O_RDONLY | O_CLOEXEC), output, errors};
+  int streams[] = {input, output, errors};
   for (int number = 0; number < 3; number++) require(dup2(streams[number], number) < 0 ? errno : 0, NULL, gate);
   if (*launch->network) require(-csystem_network_enter(launch->network), launch->network, gate);
   if (*launch->pid_file == 0) {
@@ -97,8 +105,7 @@ void supervisor_launch(const struct launch *launch, int output, int errors, int 
   reset_oom_score();
   require(become(launch->user), NULL, gate);
   require(chdir(launch->directory) != 0 ? errno : 0, NULL, gate);
-  // The task must not inherit the supervisor's ignored signals.
-  for (int number = 1; number < 32; number++) signal(number, SIG_DFL);
+  reset_signals();
   sigset_t none;
   sigemptyset(&none);
   sigprocmask(SIG_SETMASK, &none, NULL);

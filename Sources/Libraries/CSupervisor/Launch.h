@@ -12,6 +12,6 @@ struct launch {
 int supervisor_launch_read(int file, struct launch *launch);
 
 /// Executes the task in a new process once a byte arrives on `gate`. On failure, writes the reason to `gate`.
-_Noreturn void supervisor_launch(const struct launch *launch, int output, int errors, int gate);
+_Noreturn void supervisor_launch(const struct launch *launch, int input, int output, int errors, int gate);
 
 #endif

@@ -110,7 +110,7 @@ static void answer(struct task *task, const char *failure) {
 
 static bool has_hung_up(int socket) { return poll(&(struct pollfd){.fd = socket}, 1, 0) > 0; }
 
-static int start(struct task *task) {
+static int start(struct task *task, int input) {
   if (has_hung_up(task->agent)) return EPIPE;
   task->is_runtime = *task->launch.pid_file != 0;
   if (task->is_runtime) unlink(task->launch.pid_file);
@@ -119,7 +119,7 @@ static int start(struct task *task) {
   pid_t process = fork();
   int error = errno;
   close(gate[process == 0 ? 0 : 1]);
-  if (process == 0) supervisor_launch(&task->launch, task->logs[0], task->logs[1], gate[1]);
+  if (process == 0) supervisor_launch(&task->launch, input, task->logs[0], task->logs[1], gate[1]);
   task->gate = gate[0];
   if (process < 0) return error;
   task->process = process;
@@ -130,10 +130,12 @@ static int start(struct task *task) {
 }
 
 static void take_request(struct task *task) {
-  int files[3];
+  int files[4];
+  int input = -1;
   int error = -supervisor_receive(task->agent, files);
   if (!error) {
-    memcpy(task->logs, files + 1, sizeof task->logs);
+    input = files[1];
+    memcpy(task->logs, files + 2, sizeof task->logs);
     error = supervisor_launch_read(files[0], &task->launch);
     close(files[0]);
   }
@@ -141,8 +143,9 @@ static void take_request(struct task *task) {
     error = supervisor_copies_add(task->agent, task->logs[0], task->logs[1], task->launch.arguments);
     if (!error) task->agent = -1;
   } else if (!error) {
-    error = start(task);
+    error = start(task, input);
   }
+  drop(&input);
   if (error) answer(task, strerror(error));
 }
 

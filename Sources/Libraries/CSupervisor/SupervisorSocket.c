@@ -49,7 +49,7 @@ static int reach(int connection, int directory, const char *name, int *listener)
   return listen(*listener, SOMAXCONN) == 0 && connect(connection, address, sizeof place) == 0 ? 0 : errno;
 }
 
-enum { files_bytes = 3 * sizeof(int) };
+enum { files_bytes = 4 * sizeof(int) };
 
 struct envelope {
   char byte;

@@ -28,6 +28,8 @@ public struct ProcessRequest: Sendable {
   public var output: Int32
   /// The file descriptor that becomes the standard error of the process.
   public var errors: Int32
+  /// The descriptor of its standard input, which is closed like those; nil: `/dev/null`.
+  public var input: Int32?
 
   public init(record: String, program: String, arguments: [String], output: Int32, errors: Int32) {
     self.record = record
@@ -71,6 +73,7 @@ extension Loop {
     defer {
       Glibc.close(request.output)
       Glibc.close(request.errors)
+      if let input = request.input { Glibc.close(input) }
     }
     let connection = try send(request, to: supervisor)
     var answer: [UInt8] = []
@@ -116,7 +119,10 @@ extension Loop {
     defer { Glibc.close(input) }
     let nameBytes = request.record.utf8.reversed().prefix { $0 != UInt8(ascii: "/") }.count
     let directory = String(decoding: request.record.utf8.dropLast(nameBytes), as: UTF8.self)
-    let files = [input, request.output, request.errors]
+    let nothing = unsafe open("/dev/null", O_RDONLY | O_CLOEXEC)
+    guard nothing >= 0 else { throw LoopError(-errno, "cannot open /dev/null") }
+    defer { Glibc.close(nothing) }
+    let files = [input, request.input ?? nothing, request.output, request.errors]
     let name = Self.supervisorName
     var listener: Int32 = -1
     let connection = unsafe supervisor_send(directory, name, files, &listener)
@@ -179,6 +185,13 @@ public func runSupervisor() -> Int32 { unsafe supervisor_main(CommandLine.argume
 }
 
 extension HostSystem {
+  /// A pipe that no child inherits by accident. Both ends block. Nil sets `errno`.
+  public static func makePipe() -> (reader: Int32, writer: Int32)? {
+    var ends: [Int32] = [-1, -1]
+    guard unsafe uv_pipe(&ends, 0, 0) == 0 else { return nil }
+    return (ends[0], ends[1])
+  }
+
   /// Sends a signal to a process if it is still the one that was started then.
   @discardableResult
   public static func signal(_ process: Int32, start: UInt64, _ number: Int32, wholeGroup: Bool = false) -> Bool {

@@ -131,6 +131,23 @@ def a_script_check_that_hangs_is_killed_with_its_children(site):
         job.finish()
 
 
+def checking(script):
+    """The fields of a task with a script check that has plenty of time."""
+    check = {"Type": "script", "Name": "c", "Command": "/bin/sh", "Args": ["-ec", script], "Interval": 10**9,
+             "Timeout": 600 * 10**9}
+    return {"Services": [{"Name": "checked", "Checks": [check]}]}
+
+
+def processes_can_open_their_streams_and_ignore_no_signal(site):
+    streams = "cat /dev/stdin; : >/dev/stdout; : >/dev/stderr"
+    mark = "$NOMAD_ALLOC_DIR/data/checked"
+    script = (f"set -e; {streams}; for n in $(seq 600); do [ -e {mark} ] || sleep 0.2; done; cat {mark}; "
+              "exec grep SigIgn /proc/self/status")
+    for driver, user in (("raw_exec", ""), ("raw_exec", "nobody"), ("exec", "")):
+        task = checking(f"{streams}; touch {mark}") | {"User": user}
+        expect(site.run(script, "small", driver=driver, image=None, task=task), "SigIgn:\t" + "0" * 16)
+
+
 def a_task_of_the_podman_driver_joins_the_network_of_another(site):
     if not site.engine.is_podman:
         return
@@ -145,5 +162,6 @@ def a_task_of_the_podman_driver_joins_the_network_of_another(site):
 ALL = [a_volume_has_the_file_systems_in_it_and_is_never_made_anew,
        a_script_check_that_hangs_is_killed_with_its_children, a_task_of_the_podman_driver_joins_the_network_of_another,
        an_abandoned_exec_is_killed_with_its_children, a_change_script_that_hangs_is_killed_with_its_children,
-       root_has_dockers_capabilities_and_other_users_have_none, the_stop_signal_of_an_image_counts]
+       root_has_dockers_capabilities_and_other_users_have_none, the_stop_signal_of_an_image_counts,
+       processes_can_open_their_streams_and_ignore_no_signal]
 ALONE = [an_exec_in_a_container_ends_with_its_agent]

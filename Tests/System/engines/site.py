@@ -58,6 +58,16 @@ PLUGINS = {
           }
         }
         plugin "nomad-driver-podman" { config { disable_log_collection = true } }""",
+    "small": """
+        plugin "docker" {
+          config {
+            logging {
+              type = "json-file"
+              config { max-size = "100k" }
+            }
+          }
+        }
+        plugin "raw_exec" { config { enabled = true } }""",
     "idle": """
         plugin "docker" {
           config {

@@ -21,7 +21,7 @@ final class DiskSnapshot {
     self.loop = loop
     self.send = send
     self.ended = ended
-    guard let pipe = ProgramRun.makePipe() else { throw TaskDirectory.failure("create a pipe") }
+    guard let pipe = ProgramRun.makeSocketPair() else { throw TaskDirectory.failure("create a pipe") }
     reader = pipe.reader
     let root = AllocationTree(settings.allocations, id).root
     let command = ProcessCommand(

@@ -7,7 +7,7 @@ import Reactor
 /// A program that a user runs in a task. Output becomes the JSON objects of Nomad's `alloc exec`.
 ///
 /// Its streams are polled every few milliseconds instead of being watched, so an unread stream simply waits. Without a
-/// terminal, stdin and stdout share one socket, and stderr is a pipe.
+/// terminal, each is a pipe, because a socket cannot be opened as `/dev/stdout`.
 final class ExecSession {
   /// Told how many bytes of input have been passed on or dropped.
   var consumed: (Int) -> Void = { _ in }
@@ -18,6 +18,8 @@ final class ExecSession {
   /// Our ends; -1: closed.
   private var main: Int32 = -1
   private var errors: Int32 = -1
+  /// A terminal takes its input through `main` instead.
+  private var inputWriter: Int32 = -1
   private let hasTerminal: Bool
   private let isRelay: Bool
   private var input: [UInt8] = []
@@ -46,17 +48,20 @@ final class ExecSession {
     self.ended = ended
     self.hasTerminal = hasTerminal
     isRelay = command.isRelay
-    let streams = hasTerminal ? try Self.openTerminal(for: command.user) : try Self.openPipes()
-    (main, errors) = (streams.main, streams.errors)
-    for descriptor in [main, errors] where descriptor >= 0 {
+    let streams = hasTerminal ? try Self.openTerminal(for: command.user) : try Self.openPipes(for: command.user)
+    main = streams.main
+    errors = streams.errors
+    inputWriter = streams.input?.writer ?? -1
+    for descriptor in [main, errors, inputWriter] where descriptor >= 0 {
       _ = fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | O_NONBLOCK)
     }
-    // The shell connects stdin, which tasks lack. A new session that opens the terminal becomes its owner.
-    let script = hasTerminal ? "exec \"$@\" <>\(streams.name) >&0 2>&0" : "exec \"$@\" <&1"
+    // The shell searches `PATH` for the program. A new session that opens the terminal becomes its owner.
+    let script = hasTerminal ? "exec \"$@\" <>\(streams.name) >&0 2>&0" : "exec \"$@\""
     var request = ProcessRequest(
       record: record, program: "/bin/sh",
       arguments: ["sh", "-c", script, "sh", command.program] + command.arguments, output: streams.output,
       errors: streams.errorOutput)
+    request.input = streams.input?.reader
     request.network = command.network
     request.user = command.user
     request.directory = command.directory
@@ -77,20 +82,20 @@ final class ExecSession {
     var output: Int32
     var errorOutput: Int32
     var name = ""
+    var input: (reader: Int32, writer: Int32)?
   }
 
-  private static func openPipes() throws(TaskFailure) -> Streams {
-    var pair: [Int32] = [-1, -1]
-    var pipe: [Int32] = [-1, -1]
-    let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
-    guard unsafe socketpair(AF_UNIX, kind, 0, &pair) == 0 else { throw TaskDirectory.failure("create a socket") }
-    guard unsafe Glibc.pipe(&pipe) == 0 else {
+  private static func openPipes(for user: String) throws(TaskFailure) -> Streams {
+    let pipes = (0..<3).compactMap { _ in HostSystem.makePipe() }
+    guard pipes.count == 3 else {
       let failure = TaskDirectory.failure("create a pipe")
-      for descriptor in pair { Glibc.close(descriptor) }
+      for descriptor in pipes.flatMap({ [$0.reader, $0.writer] }) { Glibc.close(descriptor) }
       throw failure
     }
-    for descriptor in pipe { _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC) }
-    return Streams(main: pair[0], errors: pipe[0], output: pair[1], errorOutput: pipe[1])
+    if let owner = HostUser(named: user) { for pipe in pipes { owner.takeOwnership(ofPipe: pipe.reader) } }
+    return Streams(
+      main: pipes[1].reader, errors: pipes[2].reader, output: pipes[1].writer, errorOutput: pipes[2].writer,
+      input: pipes[0])
   }
 
   /// `TIOCSPTLCK` and `TIOCGPTN`
@@ -240,9 +245,7 @@ final class ExecSession {
       let count = unsafe input.withUnsafeBytes {
         let start = unsafe $0.baseAddress.map { unsafe $0 + offset }
         let count = min(Self.pieceBytes, $0.count - offset)
-        // A socket without a reader must not kill the agent.
-        return hasTerminal
-          ? unsafe write(main, start, count) : unsafe Glibc.send(main, start, count, Int32(MSG_NOSIGNAL))
+        return unsafe write(hasTerminal ? main : inputWriter, start, count)
       }
       if count > 0 {
         offset += count
@@ -258,7 +261,7 @@ final class ExecSession {
     }
     if isInputEnded, input.isEmpty {
       isInputEnded = false
-      if hasTerminal { input = [4] } else { shutdown(main, Int32(SHUT_WR)) }
+      if hasTerminal { input = [4] } else { closeInput() }
       return true
     }
     return offset > 0
@@ -281,7 +284,13 @@ final class ExecSession {
     return true
   }
 
+  private func closeInput() {
+    if inputWriter >= 0 { Glibc.close(inputWriter) }
+    inputWriter = -1
+  }
+
   private func closeStreams() {
+    closeInput()
     for descriptor in [main, errors] where descriptor >= 0 { Glibc.close(descriptor) }
     (main, errors) = (-1, -1)
   }

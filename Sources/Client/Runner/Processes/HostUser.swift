@@ -9,7 +9,7 @@ struct HostUser {
   let home: String
 
   /// Nil if the host has no such user.
-  init?(named name: String) { unsafe self.init(getpwnam(name)) }
+  init?(named name: String) { unsafe self.init(name.isEmpty ? nil : getpwnam(name)) }
 
   /// Whom a task of `exec` or `raw_exec` runs as; nil if the host has no such user.
   init?(of task: TaskSpecification) {
@@ -29,6 +29,9 @@ struct HostUser {
   static func unknown(_ name: String) -> TaskFailure {
     TaskFailure(.driver, "failed host user validation: failed to identify user \"\(name)\": user: unknown user \(name)")
   }
+
+  /// Lets the user open the pipe again, as `/dev/stdout` does. If that is refused, the descriptor still works.
+  func takeOwnership(ofPipe descriptor: Int32) { _ = fchown(descriptor, id, gid_t.max) }
 
   /// Its own group, and those that list it as a member.
   var groups: [UInt32] {

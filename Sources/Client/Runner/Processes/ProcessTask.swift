@@ -55,6 +55,9 @@ final class ProcessTask: DriverTask {
         close(request.output)
         throw error
       }
+      if specification.keepsLogs, let user = HostUser(named: command.user) {
+        for pipe in [request.output, request.errors] { user.takeOwnership(ofPipe: pipe) }
+      }
       if let groups { request.groups = groups }
       request.pidFile = command.pidFile
       request.network = specification.network?.path ?? ""

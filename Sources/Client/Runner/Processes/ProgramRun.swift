@@ -24,7 +24,7 @@ final class ProgramRun {
     self.ended = ended
     isRelay = command.isRelay
     let output = unsafe output ?? open("/dev/null", O_WRONLY | O_CLOEXEC)
-    guard output >= 0, let (reader, writer) = Self.makePipe() else {
+    guard output >= 0, let (reader, writer) = HostSystem.makePipe() else {
       defer { close(output) }
       throw TaskDirectory.failure("create a pipe")
     }
@@ -34,6 +34,7 @@ final class ProgramRun {
     } ended: { _ in
     }
     _ = pipe?.adopt(reader)
+    HostUser(named: command.user)?.takeOwnership(ofPipe: writer)
     // The shell searches `PATH` for the program.
     var request = ProcessRequest(
       record: record, program: "/bin/sh",
@@ -54,7 +55,7 @@ final class ProgramRun {
   }
 
   /// A socket pair whose reading end does not block.
-  static func makePipe() -> (reader: Int32, writer: Int32)? {
+  static func makeSocketPair() -> (reader: Int32, writer: Int32)? {
     var ends: [Int32] = [-1, -1]
     let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
     guard unsafe socketpair(AF_UNIX, kind, 0, &ends) == 0 else { return nil }

@@ -9,11 +9,11 @@
 /// Acts as the parent of a client's tasks, so that their exit codes and output need no agent. Descriptor 0 listens at
 /// `path`. Returns an exit status when no task is left and all output has been copied.
 ///
-/// Each connection passes three descriptors: a request, and the task's stdout and stderr. The request consists of
+/// Each connection passes four descriptors: a request, and the task's stdin, stdout and stderr. The request consists of
 /// NUL-terminated strings: those of `struct launch` in order, with the argument count before the arguments. The answer
 /// is one line: the record, or `failed ` and the reason.
 ///
-/// A request without a program passes a named pipe and a directory instead, and has the arguments of
+/// A request without a program passes a named pipe and a directory as the last two, and has the arguments of
 /// `csystem_log_open`. The pipe is copied to that log until its writers have gone, or until the agent sends a byte and
 /// the pipe is empty. Then the answer is `done`. Asking again for the same pipe only replaces the connection.
 ///
@@ -21,11 +21,11 @@
 /// is reaped. START is the start time from /proc/PID/stat, which guards against PID reuse.
 int supervisor_main(const char *path);
 
-/// Sends three descriptors to the socket `name` in a directory. Returns the connection or a negative errno. If nothing
+/// Sends four descriptors to the socket `name` in a directory. Returns the connection or a negative errno. If nothing
 /// was listening, `listener` is a new socket for the caller to pass to a supervisor and close; otherwise it is -1.
 int supervisor_send(const char *directory, const char *name, const int *files, int *listener);
 
-/// Receives the three descriptors. Returns 0 or a negative errno.
+/// Receives the four descriptors. Returns 0 or a negative errno.
 int supervisor_receive(int connection, int *files);
 
 /// Whether the peer of a Unix socket runs as the same user as this process.

@@ -74,7 +74,7 @@ public final class StandbyLogger {
   }
 
   private func start() {
-    guard let (own, other) = ProgramRun.makePipe() else { return startLater() }
+    guard let (own, other) = ProgramRun.makeSocketPair() else { return startLater() }
     let program = settings.supervisor.first ?? ""
     let request = ProcessRequest(
       record: Self.record(settings), program: program,
