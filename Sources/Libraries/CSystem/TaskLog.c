@@ -149,12 +149,22 @@ static void rotate(struct csystem_log *log) {
   open_file(log);
 }
 
+/// Output goes on under the next number, where those who follow the log look for it.
+static void leave_deleted_file(struct csystem_log *log) {
+  struct stat facts;
+  if (log->file < 0 || fstat(log->file, &facts) != 0 || facts.st_nlink > 0) return;
+  file_name name;
+  log_times_remove(log->directory, name_of(log, log->number, name));
+  rotate(log);
+}
+
 void csystem_log_append(struct csystem_log *log, const void *output, size_t count, int64_t time) {
   if (time <= 0) {
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     time = (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
   }
+  leave_deleted_file(log);
   for (const char *bytes = output; count > 0; rotate(log)) {
     uint64_t room = log->size < log->bytes_max ? log->bytes_max - log->size : 0;
     // Rotate after the last line that fits, or else at the end of the current line.

@@ -101,6 +101,14 @@ def a_small_log_of_the_engine_rotates_without_loss(site):
     expect_numbers(job.finish().bytes(), 20_000)
 
 
+def a_log_that_is_deleted_is_made_again(site):
+    for config in ({}, {"driver": "exec", "image": None}):
+        job = site.start(f"echo first; {HOLD}; echo second", **config)
+        eventually(lambda: expect(job.output(), "first\n"))
+        (job.directory / "alloc/logs/t.stdout.0").unlink()
+        expect(job.finish().output(), "second\n")
+
+
 @shows("docker.disable_log_collection", "nomad-driver-podman.disable_log_collection")
 def output_is_not_collected_where_the_operator_says_so(site):
     expect(site.run("echo hello", "idle"), "")
@@ -246,6 +254,6 @@ def rates(site):
 
 SIDE_BY_SIDE = [output_arrives_byte_for_byte, output_need_not_be_text, each_run_of_a_task_adds_its_output,
                 a_small_log_of_the_engine_rotates_without_loss, output_is_not_collected_where_the_operator_says_so,
-                a_log_that_may_drop_lines_is_named_in_an_event]
+                a_log_that_may_drop_lines_is_named_in_an_event, a_log_that_is_deleted_is_made_again]
 ALONE = [output_that_the_engine_has_dropped_is_marked, numbered_lines_survive_the_death_of_agent_and_engine,
          a_log_out_of_reach_is_followed_through_the_api]

@@ -100,9 +100,10 @@ private final class GrowingLog {
   func intent(toAppend count: Int) -> [Int64] {
     let fresh = max(0, Int64(count) - skipCount)
     guard fresh > 0 else { return [skipCount, 0, 0, 0] }
-    // With `max_files = 1`, two rotations leave neither the known file nor its successor.
+    // With `max_files = 1`, two rotations leave neither the known file nor its successor. After a deletion, the
+    // log goes on with a higher number than any that is left.
     if size(of: newest) == nil {
-      newest = Int64(directory?.withLink { FileTree.numbers(in: $0, after: prefix).last } ?? 0)
+      newest = max(newest, Int64(directory?.withLink { FileTree.numbers(in: $0, after: prefix).last } ?? 0))
     }
     while size(of: newest + 1) != nil { newest += 1 }
     return [skipCount, fresh, newest, size(of: newest) ?? 0]
