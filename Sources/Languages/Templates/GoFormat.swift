@@ -57,8 +57,12 @@ enum GoFormat {
     func lines(_ parts: [String]) -> String {
       parts.isEmpty ? "" : parts.map { (inner ?? "") + $0 }.joined(separator: ",") + (margin ?? "")
     }
+    func object(_ members: [(key: String, value: TemplateValue)]) -> String {
+      let colon = margin == nil ? ":" : ": "
+      return "{\(lines(members.map { "\(write(.string($0.key)))\(colon)\(write($0.value))" }))}"
+    }
     switch value {
-    case .null: return "null"
+    case .null, .nilPointer: return "null"
     case .bool, .integer: return value.text
     case .record where value.numeral != nil: return value.text
     case .number(let number) where (1e16..<1e21).contains(number.magnitude):
@@ -68,9 +72,8 @@ enum GoFormat {
       return "\(number < 0 ? "-" : "")\(digits)\(String(repeating: "0", count: zeros))"
     case .number(let number): return Int64(exactly: number).map { "\($0)" } ?? JSONValue.number(number).text()
     case .list(let list): return "[\(lines(list.map(write)))]"
-    case .map(let map), .items(let map, _), .record(let map, nil):
-      let colon = margin == nil ? ":" : ": "
-      return "{\(lines(map.ordered.map { "\(write(.string($0.key)))\(colon)\(write($0.value))" }))}"
+    case .map(let map), .items(let map, _): return object(map.ordered)
+    case .record(let fields, nil): return object(StructLayout.ordered(fields))
     case .binary: return write(.string(value.text))
     case .string(let text), .record(_, let text?):
       var result = "\""

@@ -57,8 +57,12 @@ extension TemplateFunction {
         guard let own = agent["Config"]?["NodeName"]?.string else { return .null }
         name.name = own
       }
-      let answer = try run.ask(name.query("catalog/node/", label: "catalog.node"), waits: false)
-      guard let found = answer["Node"] else { return .null }
+      let query = try name.query("catalog/node/", label: "catalog.node")
+      let answer = try run.ask(query, waits: false)
+      guard !run.missing.contains(query) else { return .null }
+      guard let found = answer["Node"], !found.isNull else {
+        return .record(["Node": .nilPointer, "Services": .list([])], label: nil)
+      }
       let services = (answer["Services"]?.object?.sorted.members ?? []).map { service -> TemplateValue in
         var fields = members(["ID", "Service", "Port", "Address", "EnableTagOverride"], of: service.value)
         fields["Tags"] = tags(service.value["Tags"] ?? .null)
@@ -136,11 +140,18 @@ extension TemplateFunction {
     fields["Name"] = .string(service["Service"]?.string ?? "")
     fields["Tags"] = tags(service["Tags"] ?? .null)
     fields["Status"] = .string(state(entry))
-    fields["Checks"] = .list((entry["Checks"]?.array ?? []).map { TemplateValue($0) })
+    fields["Checks"] = .list((entry["Checks"]?.array ?? []).map(check))
     fields["NodeMeta"] = textMap(node["Meta"])
     fields["NodeTaggedAddresses"] = textMap(node["TaggedAddresses"])
     fields["ServiceMeta"] = textMap(service["Meta"])
     fields["ServiceTaggedAddresses"] = TemplateValue(service["TaggedAddresses"] ?? .null)
+    return .record(fields, label: nil)
+  }
+
+  private static func check(_ check: JSONValue) -> TemplateValue {
+    var fields = members(StructLayout.check, of: check)
+    // Consul 1.7.3 lacks this field.
+    fields["ExposedPort"] = .integer(check["ExposedPort"]?.integer ?? 0)
     return .record(fields, label: nil)
   }
 

@@ -20,6 +20,9 @@ enum TemplateValue: Hashable, Sendable {
   /// As the metadata of `items`: Go's `map[string]string`, which has no methods and returns "" for missing keys.
   static let textMap = TemplateValue.string("")
 
+  /// A struct that is absent. Unlike with `null`, asking for a field of it is an error.
+  static let nilPointer = TemplateValue.record([:], label: "<nil>")
+
   /// Go reads every number in JSON as a float, which `hasOnlyFloats` imitates.
   init(_ json: JSONValue, hasOnlyFloats: Bool = false) {
     let convert = { TemplateValue($0, hasOnlyFloats: hasOnlyFloats) }
@@ -49,7 +52,7 @@ enum TemplateValue: Hashable, Sendable {
     case .string(let text): !text.isEmpty
     case .list(let list): !list.isEmpty
     case .map(let map), .items(let map, _): !map.isEmpty
-    case .record, .binary: true
+    case .record, .binary: self != .nilPointer
     }
   }
 
@@ -75,7 +78,7 @@ enum TemplateValue: Hashable, Sendable {
     case .list(let list): "[\(list.map(\.text).joined(separator: " "))]"
     case .map(let map), .items(let map, _):
       "map[\(map.ordered.map { "\($0.key):\($0.value.text)" }.joined(separator: " "))]"
-    case .record(let fields, nil): "{\(fields.ordered.map(\.value.text).joined(separator: " "))}"
+    case .record(let fields, nil): "{\(StructLayout.ordered(fields).map(\.value.text).joined(separator: " "))}"
     }
   }
 
@@ -137,6 +140,7 @@ enum TemplateValue: Hashable, Sendable {
     switch self {
     case .null: if !isStrict { return .null }
     case .map(let map): if let value = map[name] ?? (isStrict ? nil : .null) { return value }
+    case .nilPointer: throw TemplateError("nil pointer evaluating \(name)")
     case .record(let fields, _): if let value = fields[name] { return value }
     // A method of the checks that `service` gives.
     case .list(let checks) where name == "AggregatedStatus":
