@@ -59,6 +59,15 @@ def a_script_check_has_the_variables_of_its_task_and_no_input(site):
     site.await_deployment("scoped")
 
 
+def the_result_of_a_former_script_proves_nothing(site):
+    script = ('check {\nname = "c"\ntype = "script"\ntask = "t"\ncommand = "/bin/sh"\ninterval = "1s"\n'
+              'timeout = "60s"\nargs = ["-c", "%s"]\n}')
+    site.run("rewritten", script % "echo fine")
+    site.await_deployment("rewritten")
+    site.run("rewritten", script % "sleep 30; exit 2", deadline="8s")
+    site.await_deployment("rewritten", "failed")
+
+
 def override_tags(site, service):
     site.consul.ask("agent/service/register", {"Name": service["Service"], "Tags": ["primary"]} | {
         key: service[key] for key in ("ID", "Address", "Port", "Meta", "Weights", "EnableTagOverride")})
@@ -184,7 +193,7 @@ def run(wanted):
         [a_service_that_moves_to_its_task_keeps_its_instances, a_tagged_address_goes_when_the_job_drops_it,
          a_move_that_consul_refuses_leaves_the_service_until_its_job_stops, services_go_whatever_their_group_is_called,
          maintenance_and_overridden_tags_move_with_a_service, tags_that_were_just_overridden_survive_an_update],
-        [a_script_check_has_the_variables_of_its_task_and_no_input],
+        [a_script_check_has_the_variables_of_its_task_and_no_input, the_result_of_a_former_script_proves_nothing],
         [a_restart_of_the_agent_proves_no_changed_check], [new_tags_arrive_after_both_sides_have_restarted]])
 
 

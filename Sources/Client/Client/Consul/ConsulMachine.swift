@@ -371,7 +371,10 @@ public struct ConsulMachine: Sendable {
   /// later. So an instance that gets traffic keeps it until then, unless the job sets an `initial_status`.
   private func inheritedStatus(ofCheck id: String, of service: ConsulService) -> String? {
     guard checks[id] == nil, service.checks[id]?["Status"] == nil else { return nil }
-    let isRevised = entries[service.id]?.isRevised == true && services[service.id] != nil
+    // An earlier version of nomadd gave the same script check another ID.
+    let stem = ConsulService.formerID(ofCheck: id) + "."
+    let isRenamed = service.resultDelays[id] == nil && checks.names.contains { $0.hasPrefix(stem) }
+    let isRevised = (isRenamed || entries[service.id]?.isRevised == true) && services[service.id] != nil
     guard let source = isRevised ? service.id : predecessor(of: service) else { return nil }
     var status = "passing"
     // The checks of others stay with their service, so they keep it out of service only while it keeps its ID.

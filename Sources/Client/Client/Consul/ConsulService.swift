@@ -72,7 +72,10 @@ struct ConsulService: Hashable, Sendable {
     var resultDelays = NameMap<Interval>()
     for (check, block) in zip(service.checks, block.checks) {
       let definition = Self.definition(check, block)
-      let suffix = String(Self.checksum(JSONValue.object(definition).text()), radix: 16)
+      // Consul is not told what a script check runs, but the result of another script must not count either.
+      let script = check.request.kind == .script ? [check.scriptTask] + check.request.command : []
+      let identity = ([JSONValue.object(definition).text()] + script).joined(separator: "\0")
+      let suffix = String(Self.checksum(identity), radix: 16)
       let id = "\(Self.checkPrefix)\(check.id).\(suffix)"
       checks[id] = definition
       guard check.request.kind != .script else { continue }
