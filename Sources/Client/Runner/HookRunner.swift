@@ -33,7 +33,7 @@ final class HookRunner {
     for name in FileTree.names(in: settings.records) {
       let fields = name.fields(separatedBy: ".")
       guard fields[0] == "exec" || fields.last == "hook" || fields.last?.hasPrefix("check") == true else { continue }
-      ProgramRun.kill("\(settings.records)/\(name)")
+      ProgramRun.killWithChildren("\(settings.records)/\(name)")
     }
   }
 

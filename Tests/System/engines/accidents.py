@@ -5,6 +5,7 @@ import signal
 from harness import eventually, expect, expect_in, fetch, shell, wait
 
 from .leftovers import RESTARTS, containers_of
+from .output import await_standby, kill_standby
 from .site import BRIDGE, HOLD, container_task
 
 REPLACED = "The network of the group was replaced"
@@ -72,6 +73,40 @@ def work_that_ends_while_the_engine_is_away_runs_once(site):
         site.await_driver(agent)
 
 
+def work_that_is_pruned_while_the_agent_is_away_runs_once(site):
+    def start(code, **more):
+        script = f"echo ran >>/alloc/data/runs; {HOLD}; echo last; exit {code}"
+        return site.start(script, **more).reach().await_start()
+
+    def prune(job):
+        site.engine.ask(f"/containers/{job.container}/wait", method="POST")
+        eventually(lambda: expect(site.engine.request(f"/containers/{job.container}", method="DELETE")[0], 404))
+
+    agent = site.agent()
+    done = start(0, group=RESTARTS)
+    unlogged = start(3, task={"LogConfig": {"Disabled": True}})
+    unseen = start(0)
+    await_standby(done)
+    agent.kill()
+    try:
+        for job in (done, unlogged):
+            job.signal("go")
+            [record] = agent.data.rglob(f"{job.id}.t.0")
+            wait("the record of the exit", lambda: b"\nended " in record.read_bytes())
+            prune(job)
+        eventually(lambda: expect(done.output(), "last\n"))
+        kill_standby(agent)
+        unseen.signal("go")
+        prune(unseen)
+    finally:
+        agent.start()
+        site.await_driver(agent)
+    expect(done.end().output(), "last\n")
+    expect_in(unlogged.end("failed").events(), "Exit Code: 3")
+    expect_in(unseen.end("failed").events(), "the container was removed")
+    expect([(job.directory / "alloc/data/runs").read_text() for job in (done, unlogged, unseen)], ["ran\n"] * 3)
+
+
 def ports_come_back_after_a_reload_of_the_firewall(site):
     agent = site.agent()
     script = f"echo hello >/tmp/index.html; httpd -p 80 -h /tmp; {HOLD}"
@@ -121,4 +156,4 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
 
 ALL = [a_container_that_somebody_restarts_has_not_succeeded, siblings_follow_a_task_into_a_new_network]
 ALONE = [a_restart_that_no_wait_has_seen_is_noticed, work_that_ends_while_the_engine_is_away_runs_once,
-         ports_come_back_after_a_reload_of_the_firewall]
+         work_that_is_pruned_while_the_agent_is_away_runs_once, ports_come_back_after_a_reload_of_the_firewall]

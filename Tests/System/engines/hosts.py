@@ -6,6 +6,7 @@ import urllib.parse
 from harness import eventually, expect, expect_in, processes, shell, wait
 from harness.websocket import WebSocket
 
+from .output import await_standby
 from .site import HOLD, container_task
 
 
@@ -138,6 +139,23 @@ def checking(script):
     return {"Services": [{"Name": "checked", "Checks": [check]}]}
 
 
+def a_script_check_does_not_outlive_its_agent(site):
+    jobs = [site.start(HOLD, task=checking("sleep 7786; true")),
+            site.start(HOLD, task=checking("sleep 7787; true"), driver="exec", image=None)]
+    wait("the check in the container", lambda: hangers(7786), 120)
+    first = wait("the check of the process", lambda: hangers(7787), 120)
+    await_standby(jobs[0])
+    site.agent().kill()
+    try:
+        eventually(lambda: expect(traces(7786), []))
+    finally:
+        site.agent().start()
+        site.await_driver(site.agent())
+    eventually(lambda: expect(hangers(7787) & first, set()))
+    for job in jobs:
+        job.finish()
+
+
 def processes_can_open_their_streams_and_ignore_no_signal(site):
     streams = "cat /dev/stdin; : >/dev/stdout; : >/dev/stderr"
     mark = "$NOMAD_ALLOC_DIR/data/checked"
@@ -164,4 +182,4 @@ ALL = [a_volume_has_the_file_systems_in_it_and_is_never_made_anew,
        an_abandoned_exec_is_killed_with_its_children, a_change_script_that_hangs_is_killed_with_its_children,
        root_has_dockers_capabilities_and_other_users_have_none, the_stop_signal_of_an_image_counts,
        processes_can_open_their_streams_and_ignore_no_signal]
-ALONE = [an_exec_in_a_container_ends_with_its_agent]
+ALONE = [an_exec_in_a_container_ends_with_its_agent, a_script_check_does_not_outlive_its_agent]

@@ -1,5 +1,6 @@
 import Base
 import Client
+import Glibc
 import HTTP
 import Reactor
 
@@ -28,8 +29,13 @@ extension ExecSession {
 }
 
 extension DockerEngine {
+  /// While a script runs, a file with this prefix and the ID of its exec holds the ID of its container.
+  private static let scriptPrefix = "script."
+
   /// Runs a script check in a container. The returned closure stops waiting, and kills the script.
-  func check(_ words: [String], in container: String, completion: @escaping (CheckOutcome) -> Void) -> () -> Void {
+  func check(_ words: [String], in container: String, records: String, completion: @escaping (CheckOutcome) -> Void)
+    -> () -> Void
+  {
     var request: EngineRequest?
     var frames: [UInt8] = []
     var running: String?
@@ -48,10 +54,15 @@ extension DockerEngine {
     }
     let body: JSONValue = ["AttachStdout": true, "AttachStderr": true, "Cmd": .array(words.map(JSONValue.string))]
     step("POST", "/containers/\(container)/exec", body) { created in
-      let path = "/exec/\(created?["Id"]?.string ?? "")"
-      running = path
+      let id = (created?["Id"]?.string ?? "").filter(\.isHexDigit)
+      let path = "/exec/\(id)"
+      let record = "\(records)/\(Self.scriptPrefix)\(id)"
+      // A full disk is no reason for a check to fail.
+      FileBytes.overwrite(record, with: Array(container.utf8))
+      running = id
       step("POST", path + "/start", ["Detach": false], isOutput: true) { _ in
         running = nil
+        unsafe unlink(record)
         step("GET", path + "/json", .none) { state in
           completion(.exited(code: Int(state?["ExitCode"]?.integer ?? -1), output: Self.text(of: frames)))
         }
@@ -60,15 +71,24 @@ extension DockerEngine {
     return { [self] in
       request?.cancel()
       request = nil
-      if let path = running.take() { killScript(at: path, in: container) }
+      if let id = running.take() { killScript(id, in: container, records: records) }
+    }
+  }
+
+  /// Kills the script checks that were running when the last agent exited. Their timeouts went with that agent.
+  func killAbandonedChecks(records: String) {
+    for name in FileTree.names(in: records, startingWith: Self.scriptPrefix) {
+      let container = FileBytes.read("\(records)/\(name)") ?? ""
+      killScript(String(name.dropFirst(Self.scriptPrefix.count)), in: container, records: records)
     }
   }
 
   /// No engine has a call for this, but each tells the script's process. That number may be of another PID namespace
   /// than the agent's, so only what is in the container's cgroup is killed.
-  private func killScript(at path: String, in container: String) {
-    ask("GET", path + "/json") { [loop] result in
-      guard result.json?["Running"]?.bool == true,
+  private func killScript(_ exec: String, in container: String, records: String) {
+    ask("GET", "/exec/\(exec)/json") { [loop] result in
+      if result.failure?.isUnanswered != true { unsafe unlink("\(records)/\(Self.scriptPrefix)\(exec)") }
+      guard !container.isEmpty, result.json?["Running"]?.bool == true,
         let id = result.json?["Pid"]?.integer.flatMap({ Int32(exactly: $0) }),
         id > 1
       else { return }

@@ -113,6 +113,8 @@ struct ContainerMachine {
   private var isEngineAway = false
   /// The exit was decided without the engine, which is therefore not asked to remove the container either.
   private var hasGivenUp = false
+  /// What counts if the container of an earlier agent has been removed, as by `docker container prune`.
+  private var exitIfGone: TaskExit?
   private var directives: [Directive] = []
 
   private static let attemptsMax = 6
@@ -164,9 +166,11 @@ struct ContainerMachine {
 
   mutating func start() { enter(.preparing) }
 
-  /// `exit` and the container's `id` are what the run's record holds.
-  mutating func recover(exit: TaskExit?, id: String? = nil) {
+  /// The arguments are what the run's record holds. It has the container's `id` from just before the start.
+  mutating func recover(exit: TaskExit?, id: String? = nil, standbyExit: TaskExit? = nil) {
     container = id ?? container
+    // A lost task starts again whatever its `restart` block says, which work that may be done must not.
+    exitIfGone = standbyExit ?? (task.runsOnce && id != nil ? Self.exit(code: nil, .none) : nil)
     guard let exit else { return enter(.recovering) }
     state = .storing(exit)
     handleExitStored(true)
@@ -303,7 +307,7 @@ struct ContainerMachine {
       }
       failStart(failure.text, isFinal: true)
     case .verifying where isGone: failStart(failure.text, isFinal: false)
-    case .recovering where isGone: end(.lost)
+    case .recovering where isGone: if let exitIfGone { enter(.draining(exitIfGone)) } else { end(.lost) }
     case .running where isGone:
       endedAt = now
       enter(.inspecting(code: nil))

@@ -15,6 +15,7 @@ final class DockerTask: DriverTask {
   private let pins: PinnedMounts
   private let trustedPorts: [PortHolder]
   private let record: ContainerRecord
+  private let recordDirectory: String
   private let store: DockerStore
   private let loop: Loop
   private let engine: DockerEngine
@@ -43,6 +44,7 @@ final class DockerTask: DriverTask {
     self.settings = settings.docker
     let records = TaskRecords(settings, specification.id)
     record = ContainerRecord(path: records.path(specification.run))
+    recordDirectory = settings.records
     store = DockerStore(settings)
     self.images = images
     self.standby = standby
@@ -68,14 +70,15 @@ final class DockerTask: DriverTask {
     // An earlier version may have started it.
     if let config = try? DockerConfig(of: specification) { directory.noteMounts(of: config.hostSources) }
     if let process = record.process { watch(process) }
-    step { $0.recover(exit: record.exit, id: record.container) }
+    if record.container != nil { standby.watch(specification.id) }
+    step { $0.recover(exit: record.exit, id: record.container, standbyExit: record.standbyExit) }
   }
 
   func stop(signal: String, within limit: Interval) { step { $0.stop(signal: signal, within: limit, at: now) } }
   func signal(_ name: String) { step { $0.signal(name) } }
 
   func check(_ words: [String], completion: @escaping (CheckOutcome) -> Void) -> () -> Void {
-    engine.check(words, in: machine.container, completion: completion)
+    engine.check(words, in: machine.container, records: recordDirectory, completion: completion)
   }
 
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand {
@@ -185,6 +188,7 @@ final class DockerTask: DriverTask {
       }
     case .start:
       record.note(container: machine.container)
+      standby.watch(specification.id)
       judgeAdditions(failed: finish) { [self] in
         requireFreePorts { [self] in engine.ask("POST", path + "/start", completion: finish) }
       }

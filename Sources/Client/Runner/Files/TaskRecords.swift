@@ -80,10 +80,24 @@ struct ContainerRecord {
     return String(words[1])
   }
 
-  func store(_ exit: TaskExit) -> Bool { write("ended \(exit.code) \(exit.isOutOfMemory) \(exit.message)") }
+  func store(_ exit: TaskExit) -> Bool { write(Self.line(of: exit)) }
 
-  var exit: TaskExit? {
-    let words = lines[0].split(separator: " ", maxSplits: 3, omittingEmptySubsequences: false)
+  var exit: TaskExit? { Self.exit(in: lines[0]) }
+
+  /// On a fourth line, because the next agent still has to copy the container's last output. If this fails, that agent
+  /// relies on the engine alone.
+  func note(standbyExit exit: TaskExit) {
+    guard container != nil else { return }
+    _ = write((lines + ["", ""]).prefix(3).joined(separator: "\n") + "\n" + Self.line(of: exit))
+  }
+
+  /// How the container has ended while no agent ran.
+  var standbyExit: TaskExit? { lines.dropFirst(3).first.flatMap(Self.exit(in:)) }
+
+  private static func line(of exit: TaskExit) -> String { "ended \(exit.code) \(exit.isOutOfMemory) \(exit.message)" }
+
+  private static func exit(in line: String) -> TaskExit? {
+    let words = line.split(separator: " ", maxSplits: 3, omittingEmptySubsequences: false)
     guard words.count == 4, words[0] == "ended", let code = Int(words[1]) else { return nil }
     return TaskExit(code: code, isOutOfMemory: words[2] == "true", message: String(words[3]))
   }

@@ -103,6 +103,16 @@ final class ProgramRun {
     if isRelay { unsafe unlink(record) } else { Self.kill(record) }
   }
 
+  /// Also kills what `runc exec` has started, which is in another process group. Blocks.
+  static func killWithChildren(_ record: String) {
+    if case .running(let process, let start, _, _) = ProcessRecord(FileBytes.read(record) ?? ""),
+      ProcessStatus(of: process)?.start == start
+    {
+      TaskUsage.kill(below: process)
+    }
+    kill(record)
+  }
+
   static func kill(_ record: String) {
     if case .running(let process, let start, _, _) = ProcessRecord(FileBytes.read(record) ?? "") {
       HostSystem.signal(process, start: start, SIGKILL, wholeGroup: true)

@@ -5,8 +5,8 @@ import HTTP
 import Reactor
 import Workload
 
-/// The engine keeps only the end of a container's output. So while the agent copies logs, one process stands by. When
-/// the agent has gone, that process copies them until the next agent ends it.
+/// The engine keeps only the end of a container's output. So while the agent has containers, one process stands by.
+/// When the agent has gone, that process copies their logs and records their exits until the next agent ends it.
 public final class StandbyLogger {
   /// The agent runs itself with this subcommand, the engine's socket, and the directories of allocations and records.
   public static let word = "container-logs"
@@ -16,6 +16,8 @@ public final class StandbyLogger {
   private let collector: LogCollector
   /// The process waits for this to close. After a byte it has nothing to do.
   private var lifeline: PipeEndpoint?
+  /// The tasks that have a container, whether or not its output is collected.
+  private var watched: Set<TaskID> = []
   private var retry: DelayedCall?
 
   private static func record(_ settings: RunnerSettings) -> String { "\(settings.records)/\(word)" }
@@ -36,7 +38,14 @@ public final class StandbyLogger {
       ProgramRun.kill(record)
     }
     collector = LogCollector(settings, on: loop)
+    DockerEngine(on: loop, socket: settings.docker.socket).killAbandonedChecks(records: settings.records)
     if !collector.isEmpty { start() }
+  }
+
+  /// The other process records the exit of the task's container if the agent is down by then.
+  func watch(_ id: TaskID) {
+    watched.insert(id)
+    if lifeline == nil { start() }
   }
 
   /// Copies the output of a task's container from now on, here or in the other process.
@@ -52,7 +61,8 @@ public final class StandbyLogger {
 
   func remove(_ id: TaskID) {
     collector.stop(id, forGood: true)
-    if collector.isEmpty { release(isNeeded: false) }
+    watched.remove(id)
+    if collector.isEmpty, watched.isEmpty { release(isNeeded: false) }
   }
 
   /// For an allocation whose tasks were never recovered.
@@ -122,6 +132,7 @@ private final class StandbyCopy: LoopDelegate {
   private let loop: Loop
   private let engine: DockerEngine
   private let collector: LogCollector
+  private let exits: [ContainerExitWatch]
   private var requests: [TaskID: EngineRequest] = [:]
   private var timer: DelayedCall?
 
@@ -130,23 +141,31 @@ private final class StandbyCopy: LoopDelegate {
 
   init(_ settings: RunnerSettings, on loop: Loop) {
     self.loop = loop
-    engine = DockerEngine(on: loop, socket: settings.docker.socket)
+    let engine = DockerEngine(on: loop, socket: settings.docker.socket)
+    self.engine = engine
     collector = LogCollector(settings, on: loop)
+    exits = FileTree.names(in: settings.records).compactMap {
+      ContainerExitWatch(record: $0, in: settings.records, engine, on: loop)
+    }
+    engine.killAbandonedChecks(records: settings.records)
   }
 
+  private var isDone: Bool { collector.isEmpty && exits.allSatisfy(\.hasEnded) }
+
   func run() {
-    guard !collector.isEmpty else { return }
+    guard !isDone else { return }
     schedule()
     loop.run(self)
     timer?.cancel()
     for request in requests.values { request.cancel() }
+    for watch in exits { watch.close() }
     collector.close()
   }
 
   func signal(_ signal: LoopSignal) { loop.stop() }
 
   func turnEnded() {
-    if collector.isEmpty { loop.stop() }
+    if isDone { loop.stop() }
   }
 
   private func schedule() {

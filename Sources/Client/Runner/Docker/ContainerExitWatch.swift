@@ -1,0 +1,71 @@
+import Base
+import Client
+import HTTP
+import Reactor
+import Workload
+
+/// Records a container's exit while the agent is down, since the engine forgets it when somebody prunes the container.
+///
+/// A `ContainerMachine` judges the exit as the agent would. Nothing is changed in the engine.
+final class ContainerExitWatch {
+  private(set) var hasEnded = false
+  private let record: ContainerRecord
+  private let engine: DockerEngine
+  private let loop: Loop
+  private var machine: ContainerMachine
+  private var request: EngineRequest?
+  private var timer: DelayedCall?
+
+  /// Nil unless the file `name` in `directory` is the record of a container that may be running.
+  init?(record name: String, in directory: String, _ engine: DockerEngine, on loop: Loop) {
+    let fields = name.fields(separatedBy: ".")
+    guard let allocation = AllocationID(fields[0]), UInt64(fields[fields.count - 1]) != nil else { return nil }
+    record = ContainerRecord(path: "\(directory)/\(name)")
+    guard let container = record.container else { return nil }
+    self.engine = engine
+    self.loop = loop
+    let task = TaskID(allocation: allocation, task: fields.dropFirst().dropLast().joined(separator: "."))
+    machine = ContainerMachine(TaskSpecification(id: task), wantsProcess: false)
+    machine.recover(exit: nil, id: container)
+    advance()
+  }
+
+  func close() {
+    hasEnded = true
+    machine.leave()
+    request?.cancel()
+    timer?.cancel()
+  }
+
+  private func advance() {
+    while let directive = machine.nextDirective() {
+      switch directive {
+      case .ask(.inspect): ask(.inspect, "GET", "json", within: DockerEngine.limit)
+      case .ask(.wait): ask(.wait, "POST", "wait?condition=not-running", within: nil)
+      case .drainLogs: machine.handleLogsDrained()
+      case .store(let exit):
+        record.note(standbyExit: exit)
+        close()
+      case .ask, .end: close()
+      case .prepare, .followLogs, .followLocalLogs, .checkLogs, .watchProcess, .watchFirewall, .noteVolumes, .report:
+        break
+      }
+    }
+    timer?.cancel()
+    timer = machine.deadline.flatMap { due in
+      DelayedCall(on: loop, after: due - loop.moment.instant) { [weak self] in
+        guard let self else { return }
+        machine.handleTimeout(at: loop.moment.instant)
+        advance()
+      }
+    }
+  }
+
+  private func ask(_ call: ContainerMachine.Call, _ method: String, _ path: String, within limit: Interval?) {
+    request = engine.ask(method, "/containers/\(machine.container)/\(path)", within: limit) { [weak self] result in
+      guard let self else { return }
+      machine.handle(result.map { EngineRequest.json($0.body) ?? .null }, to: call, at: loop.moment.instant)
+      advance()
+    }
+  }
+}
