@@ -15,6 +15,7 @@ import Workload
       "args-node-and-job-meta": "conditions inside of texts are not evaluated",
       "config-block-twice": "we do not say where the first block stands",
       "config-several-mistakes": "we tell the first mistake only",
+      "cpu-hard-limit-period-zero": "on purpose: 0 is the default period, where Nomad sets no limit",
       "cpuset-cpus": "on purpose: the cores are passed on, where Nomad drops them",
       "volumes-escape": "the path leads to a directory of the machine where it was recorded",
     ]

@@ -2,13 +2,14 @@
 
 Other modules of this suite show further keys; `shows` declares them all.
 """
+import json
 import os
 import re
 import subprocess
 
 from harness import Failure, eventually, expect, expect_in, fetch, sandbox, shell, wait
 
-from .site import BRIDGE, HOLD, shows
+from .site import BRIDGE, HOLD, container_task, shows
 
 MEGABYTE = 1 << 20
 
@@ -90,6 +91,23 @@ def keys_about_limits(site):
         ({"memory_hard_limit": 96}, group_file("memory/memory.limit_in_bytes", "memory.max"), str(96 * MEGABYTE)),
     ], task={"Resources": {"CPU": 1000, "MemoryMB": 64}})
     expect_in(site.refusal(cpuset_cpus="8000"), "cpuset_cpus names none of the cores")
+    expect(site.run(quota, cpu_hard_limit=True, cpu_cfs_period=0).split(), [str(2500 * os.cpu_count()), "100000"])
+    job = site.start(quota, cpu_hard_limit=True, cpu_cfs_period=500, task={"Resources": {"CPU": 50, "MemoryMB": 64}})
+    expect(job.finish().output().split(), ["1000", str(round(80_000 / os.cpu_count()))])
+    expect_in(job.events(), "cpu_cfs_period (the kernel needs a longer one")
+
+
+def a_task_may_have_a_name_that_no_container_can_have(site):
+    names = ["my task", "my+task", "_\u00e9"]
+    job = site.start("true", beside=[container_task("echo $NOMAD_TASK_NAME", name) for name in names]).end()
+    expect([job.output(task=name).strip() for name in names], names)
+
+
+def a_seccomp_profile_counts(site):
+    profile = site.home / "profile.json"
+    profile.write_text(json.dumps({"defaultAction": "SCMP_ACT_ALLOW",
+                                   "syscalls": [{"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO"}]}))
+    expect_in(site.run("mkdir /tmp/x; true", "open", security_opt=[f"seccomp={profile}"]), "not permitted")
 
 
 @shows("isolation", "container_exists_attempts", "storage_opt", "volume_driver", "runtime", "docker.allow_runtimes")
@@ -328,4 +346,5 @@ ALL = [keys_about_the_process, a_terminal_is_given_on_request, keys_about_limits
        settings_that_name_the_engine_count, keys_that_the_network_of_a_group_overrules_are_named,
        an_empty_entrypoint_clears_that_of_the_image, the_hosts_gateway_is_an_address_or_refused,
        a_hardware_address_needs_consent, a_command_gets_its_arguments,
-       name_servers_without_a_network_are_written_or_named]
+       name_servers_without_a_network_are_written_or_named, a_task_may_have_a_name_that_no_container_can_have,
+       a_seccomp_profile_counts]

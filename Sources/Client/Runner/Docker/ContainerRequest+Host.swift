@@ -271,7 +271,7 @@ extension ContainerRequest {
     host.add("CapDrop", names(dropped.contains("all") ? ["all"] : dropped))
   }
 
-  /// The engine expects the contents of a seccomp profile, not its path.
+  /// Docker 20.10.24 expects the contents of a seccomp profile, and Podman 4.3.1 and 5.8.2 its path.
   private func securityOption(_ option: String) throws(TaskFailure) -> String {
     let prefix = "failed to parse security_opt configuration: "
     guard option.contains("=") || option.contains(":") || option == "no-new-privileges" else {
@@ -282,6 +282,6 @@ extension ContainerRequest {
       throw TaskFailure(
         .driver, "\(prefix)opening seccomp profile (\(path)) failed: open \(path): no such file or directory")
     }
-    return "seccomp=" + String(profile.filter { !$0.isWhitespace })
+    return isPodman ? option : "seccomp=" + String(profile.filter { !$0.isWhitespace })
   }
 }

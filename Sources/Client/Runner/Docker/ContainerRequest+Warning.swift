@@ -12,6 +12,8 @@ extension ContainerRequest {
     let mode = config.texts["network_mode"] ?? ""
     let resolver = resolverKeys
     let hasOwnPeriod = config.numbers["cpu_cfs_period"] != nil && !config.flags.contains("cpu_hard_limit")
+    let period = config.numbers["cpu_cfs_period"] ?? 0
+    let hasShortPeriod = config.flags.contains("cpu_hard_limit") && period > 0 && period < cpuLimit?.period ?? 0
     let hasUnusedTag = config.logOptions["tag"] != nil && dropsLogTag(for: config.logType)
     let hasInvalidServer = config.dnsServers.contains { IPAddress($0) == nil }
     let hasUnknownPort = config.ports.contains { label in !specification.ports.contains { $0.label == label } }
@@ -28,6 +30,7 @@ extension ContainerRequest {
       (groupNetwork != nil && hasUnknownPort ? ["ports"] : [], "its labels that no network block defines"),
       (hasInvalidServer ? ["dns_servers"] : [], "its entries that are no IP addresses"),
       (hasOwnPeriod ? ["cpu_cfs_period"] : [], "it needs cpu_hard_limit"),
+      (hasShortPeriod ? ["cpu_cfs_period"] : [], "the kernel needs a longer one for the task's share"),
       (optionsOfOtherMounts, "it is for another type of mount"),
       (hasUnusedTag ? ["logging.tag"] : [], "Podman takes it for journald only"),
       // Seen with 4.3.1 and 5.8.2.
@@ -60,6 +63,10 @@ extension ContainerRequest {
       ("no_copy", volumes.contains(where: \.isNotCopied)),
       ("volume_options without a source", volumes.contains { $0.source.isEmpty && $0.hasVolumeSettings }),
       ("runtime", config.texts["runtime"]?.isEmpty == false),
+      (
+        "devices of a privileged container",
+        isOldPodman && config.flags.contains("privileged") && !config.devices.isEmpty
+      ),
       ("cgroupns", isOldPodman && config.texts["cgroupns"]?.isEmpty == false),
     ]
     return uses.filter(\.1).map(\.0)

@@ -28,9 +28,16 @@ struct ContainerRequest {
   static let label = "com.hashicorp.nomad.alloc_id"
   static let hostsPath = "/etc/hosts"
 
-  /// Scripts and users rely on this format.
+  /// Scripts and users rely on this format. Docker 20.10.24 and Podman 4.3.1 and 5.8.2 take only letters, digits and,
+  /// after the first of those, `_.-`. Where anything else is replaced, a checksum keeps the tasks of a group apart.
   static func name(_ id: TaskID) -> String {
-    "\(id.task.fields(separatedBy: "/").joined(separator: "_"))-\(id.allocation)"
+    let isAlphanumeric = { (each: Character) in each.isASCII && (each.isLetter || each.isNumber) }
+    let task = id.task.fields(separatedBy: "/").joined(separator: "_")
+    let rest = task.drop { !isAlphanumeric($0) }
+    let plain = String(rest.map { each -> Character in isAlphanumeric(each) || ".-".contains(each) ? each : "_" })
+    guard plain != task else { return "\(plain)-\(id.allocation)" }
+    let checksum = task.utf8.reduce(0x811C_9DC5 as UInt32) { ($0 ^ UInt32($1)) &* 0x100_0193 }
+    return "\(plain.isEmpty ? "task" : plain).\(String(checksum, radix: 16))-\(id.allocation)"
   }
 
   /// Empty fields are omitted, which the engine treats the same way.
@@ -186,15 +193,26 @@ struct ContainerRequest {
     }
     host.object["PidsLimit"] = .integer([processes, settings.processLimit].first { $0 > 0 } ?? -1)
     if config.flags.contains("cpu_hard_limit") {
-      let period = config.numbers["cpu_cfs_period"] ?? 100_000
-      guard (0...1_000_000).contains(period) else { throw TaskFailure(.driver, "invalid value for cpu_cfs_period") }
-      let share = Double(specification.cpu) / Double(max(1, settings.cpuTotal))
-      host.add("CpuPeriod", period)
-      host.add("CpuQuota", Int64(min(share, 1) * Double(period)) * settings.coreCount)
+      guard let limit = cpuLimit else { throw TaskFailure(.driver, "invalid value for cpu_cfs_period") }
+      host.add("CpuPeriod", limit.period)
+      host.add("CpuQuota", limit.quota)
     }
     var limits: [JSONValue] = []
     for (name, text) in config.limits { limits.append(try Self.limit(name, text)) }
     host.add("Ulimits", limits)
+  }
+
+  /// For `cpu_hard_limit`, in microseconds; nil if the period is invalid. The kernel takes neither number below a
+  /// millisecond, so a small share gets a longer period.
+  var cpuLimit: (period: Int64, quota: Int64)? {
+    let given = config.numbers["cpu_cfs_period"] ?? 0
+    guard (0...1_000_000).contains(given) else { return nil }
+    let period = given == 0 ? 100_000 : max(given, 1000)
+    let share = min(Double(max(1, specification.cpu)) / Double(max(1, settings.cpuTotal)), 1)
+    let quota = Int64(share * Double(period)) * settings.coreCount
+    guard quota < 1000 else { return (period, quota) }
+    let longer = 1000 / (share * Double(settings.coreCount))
+    return (max(period, Int64(min(longer.rounded(), 1_000_000))), 1000)
   }
 
   /// Those of `cpuset_cpus` that the task may use: neither reserved for others nor outside its own `cores`.

@@ -22,7 +22,7 @@ final class PinnedMounts {
   /// Without `pins`, sources are only checked.
   init(_ allocations: String, _ id: TaskID, pins: Bool) {
     // It keeps local users out, because a mount shows the permissions of its source.
-    parent = "\(allocations)/\(Self.prefix)\(ContainerRequest.name(id))"
+    parent = "\(allocations)/\(Self.prefix)\(id.task.fields(separatedBy: "/").joined(separator: "_"))-\(id.allocation)"
     directory = TaskDirectory(allocations, id)
     self.pins = pins
   }
