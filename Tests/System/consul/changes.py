@@ -68,6 +68,12 @@ def the_result_of_a_former_script_proves_nothing(site):
     site.await_deployment("rewritten", "failed")
 
 
+def services_whose_names_become_equal_keep_their_checks(site):
+    site.run("twin", check("/missing"), group='service {\nname = "${NOMAD_JOB_NAME}"\nport = "http"\n}', deadline="8s")
+    site.await_deployment("twin", "failed")
+    eventually(lambda: expect([len(site.consul.instances("twin")), len(site.consul.healthy("twin"))], [2, 1]))
+
+
 def override_tags(site, service):
     site.consul.ask("agent/service/register", {"Name": service["Service"], "Tags": ["primary"]} | {
         key: service[key] for key in ("ID", "Address", "Port", "Meta", "Weights", "EnableTagOverride")})
@@ -193,7 +199,8 @@ def run(wanted):
         [a_service_that_moves_to_its_task_keeps_its_instances, a_tagged_address_goes_when_the_job_drops_it,
          a_move_that_consul_refuses_leaves_the_service_until_its_job_stops, services_go_whatever_their_group_is_called,
          maintenance_and_overridden_tags_move_with_a_service, tags_that_were_just_overridden_survive_an_update],
-        [a_script_check_has_the_variables_of_its_task_and_no_input, the_result_of_a_former_script_proves_nothing],
+        [a_script_check_has_the_variables_of_its_task_and_no_input, the_result_of_a_former_script_proves_nothing,
+         services_whose_names_become_equal_keep_their_checks],
         [a_restart_of_the_agent_proves_no_changed_check], [new_tags_arrive_after_both_sides_have_restarted]])
 
 

@@ -117,7 +117,7 @@ extension AllocationMachine {
           }
           guard let scope = scopes[tasks[position].task.name] else { continue }
           let service = try OfferedService(
-            block, of: task?.name ?? "", scope.preparation, variables: scope.variables, scopes: scopes)
+            block, of: task?.name ?? "", scope.preparation, variables: scope.variables, scopes: scopes, others: defined)
           try meter.check()
           defined[service.id] = service
         }

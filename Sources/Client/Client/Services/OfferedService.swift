@@ -34,10 +34,10 @@ struct OfferedService: Hashable, Sendable {
   typealias Scope = (preparation: TaskPreparation, variables: TaskPreparation.Variables)
 
   /// `variables` are those of the prepared task, where script checks run even for a group service. `scopes` has the
-  /// tasks that script checks name themselves, by their names.
+  /// tasks that script checks name themselves, by their names. `others` are the services defined so far.
   init(
     _ block: ServiceBlock, of task: String, _ preparation: TaskPreparation, variables: TaskPreparation.Variables,
-    scopes: [String: Scope]
+    scopes: [String: Scope], others: NameMap<OfferedService>
   ) throws(TaskFailure) {
     let inTask = preparation.interpolation(variables)
     let interpolation = task.isEmpty ? preparation.interpolation(preparation.groupVariables) : inTask
@@ -46,7 +46,16 @@ struct OfferedService: Hashable, Sendable {
     owner = TaskID(allocation: preparation.allocation.id, task: task)
     name = text(block.name)
     let suffix = "\(task.isEmpty ? "group-" + preparation.group.name : task)-\(name)-\(label)"
-    id = Self.idPrefix(of: owner.allocation) + (block.provider == "nomad" ? suffix : Self.removableInConsul(suffix))
+    let usual =
+      Self.idPrefix(of: owner.allocation) + (block.provider == "nomad" ? suffix : Self.removableInConsul(suffix))
+    // Two names can become equal by interpolation, which the servers cannot foresee. Each service keeps its checks.
+    var free = usual
+    var number = 1
+    while others[free] != nil {
+      number += 1
+      free = "\(usual)-\(number)"
+    }
+    id = free
     namespace = preparation.job.specification.key.namespace
     jobID = preparation.job.specification.key.id
     let usesCanaryTags = preparation.allocation.health?.isCanary == true && !block.canaryTags.isEmpty
