@@ -88,8 +88,9 @@ import Testing
     #expect(try find(in: "\n") == RegistryCredentials())
   }
 
-  @Test func `of the logins for parts of a registry, that of the image's part is used`() throws {
-    let file = #"{"auths": {"r.test/a": {"auth": "YTph"}, "r.test/b": {"auth": "YTpi"}}}"#
+  @Test(arguments: ["r.test/a", "r.test"])
+  func `of the logins for parts of a registry, that of the image's part is used`(other: String) throws {
+    let file = #"{"auths": {"\#(other)": {"auth": "YTph"}, "r.test/b": {"auth": "YTpi"}}}"#
     #expect(try find(in: file) == .init(user: "a", password: "b"))
   }
 

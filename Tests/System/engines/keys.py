@@ -291,6 +291,11 @@ def an_image_is_loaded_from_an_archive(site):
             for config in [forms[0] | {"force_pull": True}, *forms]:
                 expect(site.run("echo $PACKED", task=artifact, **config), "yes")
                 wait("the image's removal", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
+            # The node has busybox:1, which must not stand in for what the archive lacks.
+            expect_in(site.refusal(task=artifact, load="image.bin", force_pull=True), "does not contain the image")
+            wait("the removal of the other image", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
+            (folder / "image.bin").write_text("no archive")
+            expect_in(site.refusal(task=artifact, load="image.bin", force_pull=True), "cannot load the image archive")
         finally:
             server.kill()
 

@@ -39,7 +39,9 @@ final class ImageStore {
     _ config: DockerConfig, in directory: TaskDirectory, note: @escaping (String) -> Void,
     completion: @escaping Completion
   ) {
-    guard config.hostArchive.isEmpty else { return provide(archive: config.hostArchive, directory, completion) }
+    guard config.hostArchive.isEmpty else {
+      return load(config.hostArchive, directory) { result in completion(result.map { $0[0] }) }
+    }
     let image = DockerImage(config.image)
     let archive = config.texts["load"] ?? ""
     identify(image) { [self] local, failure in
@@ -65,7 +67,17 @@ final class ImageStore {
       }
       let fail = { (text: String) in completion(.failure(TaskFailure(.driver, text))) }
       if archive.isEmpty { return pull(image, config, note, fail, finish) }
-      load("local/\(archive)", directory, fail) { finish($0.failure?.text) }
+      load("local/\(archive)", directory) { [self] result in
+        switch result {
+        case .failure(let failure): completion(.failure(failure))
+        case .success(let loaded):
+          identify(image) { fresh, _ in
+            if let fresh, fresh.id != local?.id || loaded.contains(where: { $0.id == fresh.id }) { return finish(nil) }
+            let text = "the image archive local/\(archive) does not contain the image \(config.image)"
+            completion(.failure(TaskFailure(.driver, text, isFinal: false)))
+          }
+        }
+      }
     }
   }
 
@@ -113,34 +125,50 @@ final class ImageStore {
     }
   }
 
-  /// The image is whichever the engine finds in the archive. Only what the engine lacked before is removed later.
-  private func provide(archive path: String, _ directory: TaskDirectory, _ completion: @escaping Completion) {
-    engine.ask("GET", "/images/json") { [self] result in
-      guard !isClosed else { return }
-      provide(archive: path, besides: result.json?.array?.compactMap { $0["Id"]?.string }, directory, completion)
-    }
-  }
-
-  private func provide(
-    archive path: String, besides known: [String]?, _ directory: TaskDirectory, _ completion: @escaping Completion
+  /// Gives the images that the engine finds in the archive: at least one. Those that it lacked are removed later.
+  private func load(
+    _ path: String, _ directory: TaskDirectory, completion: @escaping (Result<[Found], TaskFailure>) -> Void
   ) {
-    let fail = { (text: String) in completion(.failure(TaskFailure(.driver, text))) }
-    load(path, directory, fail) { [self] result in
-      if let failure = result.failure { return fail("cannot load the image archive \(path): \(failure.text)") }
-      let lines = ((try? result.get())?.body ?? []).split(separator: 0x0A).compactMap { EngineRequest.json(Array($0)) }
-      let line = lines.compactMap { $0["stream"]?.string }.first { $0.hasPrefix("Loaded image") } ?? ""
-      let image = DockerImage(String(line.split(whereSeparator: \.isWhitespace).last?.prefix { $0 != "," } ?? ""))
-      guard image.isValid else { return fail("the engine found no image in the archive \(path)") }
-      identify(image) { [self] found, _ in
-        guard let found else { return fail("the engine has lost the image of the archive \(path)") }
-        if known?.contains(found.id) == false { sweeper.adopt(image: found.id, named: image.name) }
-        completion(.success(found))
+    let refuse = { (text: String) in completion(.failure(TaskFailure(.driver, text))) }
+    let fail = { (reason: String) in
+      completion(.failure(TaskFailure(.driver, "cannot load the image archive \(path): \(reason)", isFinal: false)))
+    }
+    engine.ask("GET", "/images/json") { [self] list in
+      guard !isClosed else { return }
+      let known = list.json?.array?.compactMap { $0["Id"]?.string }
+      upload(path, directory, refuse) { [self] result in
+        let body: [UInt8] = (try? result.get())?.body ?? []
+        let lines = body.split(separator: 0x0A).compactMap { EngineRequest.json(Array($0)) }
+        // Docker 20.10.24 answers 200 before it reads the archive, and puts an error into the body.
+        let errors = lines.compactMap { $0["error"]?.string }
+        if let error = result.failure?.text ?? errors.first { return fail(error) }
+        adopt(Self.loadedImages(in: lines)[...], besides: known) { found in
+          if found.isEmpty { fail("the engine found no image in it") } else { completion(.success(found)) }
+        }
       }
     }
   }
 
+  /// The last word of such a line is a name, an ID, or on Podman several names with commas between them.
+  private static func loadedImages(in lines: [JSONValue]) -> [DockerImage] {
+    let texts = lines.compactMap { $0["stream"]?.string }.filter { $0.hasPrefix("Loaded image") }
+    let words = texts.compactMap { $0.split(whereSeparator: \.isWhitespace).last }
+    return words.flatMap { String($0).fields(separatedBy: ",") }.map { DockerImage($0) }.filter(\.isValid)
+  }
+
+  private func adopt(
+    _ images: ArraySlice<DockerImage>, besides known: [String]?, found: [Found] = [],
+    then next: @escaping ([Found]) -> Void
+  ) {
+    guard let image = images.first else { return next(found) }
+    identify(image) { [self] fresh, _ in
+      if let fresh, known?.contains(fresh.id) == false { sweeper.adopt(image: fresh.id, named: image.name) }
+      adopt(images.dropFirst(), besides: known, found: fresh.map { found + [$0] } ?? found, then: next)
+    }
+  }
+
   /// `path` is relative to the task's directory, or a file of the host.
-  private func load(
+  private func upload(
     _ path: String, _ directory: TaskDirectory, _ fail: @escaping (String) -> Void,
     _ finish: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
   ) {

@@ -63,13 +63,15 @@ struct RegistryCredentials: Hashable, Sendable {
   }
 
   /// Of several entries for one registry, Docker takes the one with its exact address, or else any. Podman stores
-  /// logins for parts of a registry, as `registry/team`, so the longest part that holds the image comes next.
+  /// logins for parts of a registry, as `registry/team`, so the longest part that holds the image comes first.
   private static func entry(for image: DockerImage, in table: JSONObject) -> JSONValue {
     let registry = host(image.repository)
-    if let exact = table[addresses(of: registry)[0]] { return exact }
     let candidates = table.members.filter { host($0.name) == registry }
     let enclosing = candidates.filter { (image.repository + "/").hasPrefix($0.name + "/") }
-    return (enclosing.max { $0.name.count < $1.name.count } ?? candidates.first)?.value ?? JSONValue.null
+    let longest = enclosing.max { $0.name.count < $1.name.count }
+    if let longest, longest.name != registry { return longest.value }
+    if let exact = table[addresses(of: registry)[0]] { return exact }
+    return (longest ?? candidates.first)?.value ?? JSONValue.null
   }
 
   /// What a registry's login is stored under. For Docker Hub, `docker login` uses the first and Podman the second.
