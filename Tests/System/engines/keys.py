@@ -313,7 +313,7 @@ def keys_of_the_podman_driver(site):
         ({"tmpfs": ["/scratch"]}, "stat -c %a /scratch", "1777"),
         ({"mounts": [{"type": "tmpfs", "target": "/other"}]}, "stat -c %a /other", "1777"),
         ({"userns": "host"}, "readlink /proc/self/ns/user", namespace("user")),
-        ({"logging": [{"driver": "k8s-file", "options": [{"max-size": "100k"}]}]}, "true", ""),
+        ({"logging": [{"driver": "k8s-file", "options": [{"max-size": "20m"}]}]}, "true", ""),
         *[({"memory_swappiness": 30}, "cat /sys/fs/cgroup/memory/memory.swappiness", "30")] * (not is_unified),
     ], "open", driver="podman", memory_reservation="32m", memory_swap="128m", selinux_opts=["disable"],
         apparmor_profile="unconfined")

@@ -7,7 +7,7 @@ import time
 
 from harness import Failure, eventually, expect, expect_in, processes, wait
 
-from .site import HOLD, shows
+from .site import HOLD, PLUGINS, shows
 
 LARGE_LOGS = {"LogConfig": {"MaxFiles": 10, "MaxFileSizeMB": 10}}
 GAP = "[nomadd: output may be missing here"
@@ -88,17 +88,26 @@ def each_run_of_a_task_adds_its_output(site):
     expect(site.start("echo a; echo a; exit 1", group=policy).end("failed").output(), "a\n" * 6)
 
 
-@shows("logging", "logging.type", "logging.config")
 def a_small_log_of_the_engine_rotates_without_loss(site):
     # Each thousand lines are 50 to 80 KB there. The script goes on when the task's own log has the last of them.
     script = """for n in $(seq 0 1000 19000); do
         seq $((n + 1)) $((n + 1000))
         until [ "$(tail -n 1 /alloc/logs/t.stdout.0)" = $((n + 1000)) ]; do sleep 0.02; done
         done; """
-    job = site.start(script + HOLD, logging=[{"type": "json-file", "config": [{"max-size": "100k"}]}]).reach()
+    job = site.start(script + HOLD, "small").reach()
     expect(size_of_log(job) < 110_000, True)
     eventually(lambda: expect(len(list(pathlib.Path(job.inspect()["LogPath"]).parent.glob(".nomadd-log.*"))), 1))
     expect_numbers(job.finish().bytes(), 20_000)
+
+
+@shows("logging", "logging.type", "logging.config")
+def options_of_a_log_that_would_lose_output_are_overruled(site):
+    options = {"max-size": "1m", "max-file": "10", "compress": "true"}
+    job = site.start(f"seq 1 60000; {HOLD}", logging=[{"type": "json-file", "config": [options]}]).reach()
+    if not site.engine.is_podman:
+        expect(job.inspect()["HostConfig"]["LogConfig"]["Config"], options | {"compress": "false"})
+    expect_numbers(job.finish().bytes(), 60_000)
+    expect_in(job.events(), "logging.max-size (" if site.engine.is_podman else "logging.compress (")
 
 
 def a_log_that_is_deleted_is_made_again(site):
@@ -142,14 +151,17 @@ def numbered_lines_survive_the_death_of_agent_and_engine(site):
     part = count // 5
     steps = [f"{after(f'go{n}')}; seq {n * part + 1} {(n + 1) * part}" for n in range(5)]
     # The engine's log rotates twice or three times, whatever the number of lines.
-    logging = [{"type": "json-file", "config": [{"max-size": f"{count * 25 // 1000}k"}]}]
-    if not site.engine.is_podman:
+    if site.engine.is_podman:
+        # Only the operator can give Podman so small a file.
+        agent = site.start_agent("numbered", PLUGINS["small"].replace("100k", f"{count * 25 // 1000}k"))
+        logging = None
+    else:
+        agent = site.agent()
         options = {"max-size": f"{count * 11 // 1000}k", "max-file": "2", "compress": "false"}
         logging = [{"type": "local", "config": [options]}]
-    job = site.start("; ".join(["touch /alloc/data/held", *steps, ending(site)]), task=LARGE_LOGS, logging=logging)
-    job.reach()
-    terminal = site.start(f"echo before; {after('second')}; echo after; {ending(site)}", tty=True)
-    agent = job.agent
+    script = "; ".join(["touch /alloc/data/held", *steps, ending(site)])
+    job = site.start(script, agent, task=LARGE_LOGS, logging=logging).reach()
+    terminal = site.start(f"echo before; {after('second')}; echo after; {ending(site)}", agent, tty=True)
 
     def await_part(number):
         wait(f"part {number}", lambda: job.bytes().endswith(b"\n%d\n" % ((number + 1) * part)), 300)
@@ -196,12 +208,13 @@ def numbered_lines_survive_the_death_of_agent_and_engine(site):
     restart_agent()
     expect_numbers(job.finish().bytes(), 5 * part)
     expect(terminal.finish().output(), "before\r\nafter\r\n")
+    for each in site.agents.values():
+        site.await_driver(each)
 
 
 def output_that_the_engine_has_dropped_is_marked(site):
     steps = "for n in 1 2 3 4; do yes lost | head -n 3000; sleep 0.1; done"
-    job = site.start(f"echo first; {after('second')}; {steps}; echo last; {HOLD}",
-                     logging=[{"type": "json-file", "config": [{"max-size": "100k"}]}])
+    job = site.start(f"echo first; {after('second')}; {steps}; echo last; {HOLD}", "small")
     eventually(lambda: expect(job.output(), "first\n"))
     await_standby(job)
     job.agent.kill()
@@ -254,6 +267,7 @@ def rates(site):
 
 SIDE_BY_SIDE = [output_arrives_byte_for_byte, output_need_not_be_text, each_run_of_a_task_adds_its_output,
                 a_small_log_of_the_engine_rotates_without_loss, output_is_not_collected_where_the_operator_says_so,
-                a_log_that_may_drop_lines_is_named_in_an_event, a_log_that_is_deleted_is_made_again]
+                a_log_that_may_drop_lines_is_named_in_an_event, a_log_that_is_deleted_is_made_again,
+                options_of_a_log_that_would_lose_output_are_overruled]
 ALONE = [output_that_the_engine_has_dropped_is_marked, numbered_lines_survive_the_death_of_agent_and_engine,
          a_log_out_of_reach_is_followed_through_the_api]

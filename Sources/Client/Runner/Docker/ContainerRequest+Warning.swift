@@ -33,6 +33,8 @@ extension ContainerRequest {
       (hasShortPeriod ? ["cpu_cfs_period"] : [], "the kernel needs a longer one for the task's share"),
       (optionsOfOtherMounts, "it is for another type of mount"),
       (hasUnusedTag ? ["logging.tag"] : [], "Podman takes it for journald only"),
+      (raisesLogSize ? ["logging.max-size"] : [], "Podman keeps one file, and loses output if that is below 10 MB"),
+      (dropsLogCompression ? ["logging.compress"] : [], "the agent reads the rotated files"),
       // Seen with 4.3.1 and 5.8.2.
       (isPodman && mode == "none" ? resolver : [], "Podman writes no resolv.conf without a network"),
       (keysThatPodmanDrops, "this Podman drops it"),

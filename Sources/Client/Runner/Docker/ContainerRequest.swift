@@ -276,13 +276,33 @@ struct ContainerRequest {
 
   /// What the engine keeps is all that can be copied after the agent and its standby were both away, or slower than the
   /// container. So by default it keeps about as much as the task's `logs` block, and no more than 100 MB.
+  private var logMegabytes: Int {
+    guard settings.collectsLogs(of: specification) else { return 2 }
+    return min(50, max(10, min(specification.logFiles, 100) * min(specification.logFileMB, 100) / 2))
+  }
+
+  /// Podman 4.3.1 and 5.8.2 keep no rotated file, and a burst can fill a small one twice before the agent has looked.
+  var raisesLogSize: Bool {
+    guard isPodman, settings.collectsLogs(of: specification), let text = config.logOptions["max-size"],
+      let size = ByteSize.parse(text.lowercased(), kilo: 1024)
+    else { return false }
+    return size > 0 && size < 10 << 20
+  }
+
+  /// `EngineLogFiles` cannot read the files that Docker has rotated and compressed while nobody copied them.
+  var dropsLogCompression: Bool {
+    settings.collectsLogs(of: specification) && config.logOptions["compress"] == "true"
+      && ["", "json-file"].contains(config.logType ?? "")
+  }
+
   private var logConfig: JSONValue {
     let isDefault = config.logType == nil && config.logOptions.isEmpty
     var type = isDefault ? settings.logType : config.logType ?? ""
     let isCollected = settings.collectsLogs(of: specification)
-    let megabytes = isCollected ? max(10, min(specification.logFiles, 100) * min(specification.logFileMB, 100) / 2) : 2
     var options = config.logOptions
-    if isDefault { options = settings.logOptions ?? ["max-file": "2", "max-size": "\(min(megabytes, 50))m"] }
+    if isDefault { options = settings.logOptions ?? ["max-file": "2", "max-size": "\(logMegabytes)m"] }
+    if raisesLogSize { options["max-size"] = "\(logMegabytes)m" }
+    if dropsLogCompression { options["compress"] = "false" }
     // Docker's `json-file` replaces what is not UTF-8. It is still the better one to read through the API, where
     // 20.10.24 drops the break after a line of 16 KB or more from a `local` log.
     if isDefault, settings.logOptions == nil, isCollected, reachesStore, !isPodman {
