@@ -1,4 +1,5 @@
 import Base
+import HTTP
 import Testing
 import Workload
 
@@ -17,6 +18,27 @@ import Workload
       [ours, other].filter { EngineRules(saved: text).meet(need, of: $0) }
     }
     #expect(found == [[ours], [], []])
+  }
+
+  @Test func `of Docker's rules, those of removed containers and networks are not restored, nor the operator's`() {
+    let kept = "-A DOCKER ! -i docker0 -p tcp -m tcp --dport 81 -j DNAT --to-destination 172.17.0.2:80"
+    var rules = DockerRules(
+      saved: """
+        *filter
+        -A FORWARD -i eth0 -o docker0 -j ACCEPT
+        -A DOCKER-USER -i eth0 -j ACCEPT
+        *nat
+        -A DOCKER -i br-gone -j RETURN
+        \(kept)
+        -A DOCKER ! -i docker0 -p tcp -m tcp --dport 82 -j DNAT --to-destination 172.17.0.2:80
+        """)
+    let port: JSONValue = ["PrivatePort": 80, "PublicPort": 81, "Type": "tcp"]
+    let settings: JSONValue = ["Networks": ["bridge": ["IPAddress": "172.17.0.2"]]]
+    rules.keepBridges { $0 == "docker0" }
+    rules.keepPorts(of: [["Ports": .array([port]), "NetworkSettings": settings]])
+    #expect(rules.hasUserRules)
+    #expect(rules.script(restoringInto: "") == "*nat\n-N DOCKER\n\(kept)\nCOMMIT\n")
+    #expect(rules.script(restoringInto: rules.saved) == "")
   }
 
   @Test func `a Docker container needs both rules of its own network`() {

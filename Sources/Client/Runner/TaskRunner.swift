@@ -140,7 +140,7 @@ public final class TaskRunner {
       }
     }
     standby = StandbyLogger(settings, on: loop)
-    ports = EngineFirewallWatch(on: loop)
+    ports = EngineFirewallWatch(settings, on: loop)
     networks = GroupNetworks(settings, on: loop) { report(TaskID(allocation: $0, task: ""), .network($1)) }
     images = ImageStore(settings, on: loop)
     images.sweeper.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
@@ -238,7 +238,10 @@ public final class TaskRunner {
 
   /// Fingerprints the drivers now and every 30 seconds; `report` receives all of them on any change.
   public func watchDrivers(_ report: @escaping ([NodeDriver]) -> Void) {
-    probe = DriverProbe(settings, on: loop, report: report)
+    probe = DriverProbe(settings, on: loop) { [ports] drivers in
+      if getuid() == 0, drivers.contains(where: { $0.name == "docker" && $0.isHealthy }) { ports.begin() }
+      report(drivers)
+    }
     probe?.begin()
   }
 
@@ -262,6 +265,7 @@ public final class TaskRunner {
     consul?.close()
     vault?.close()
     images.close()
+    ports.close()
     standby.close(isNeeded: !killingTasks)
     networks.close(removingAll: killingTasks)
   }

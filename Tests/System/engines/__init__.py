@@ -28,7 +28,7 @@ def main():
     parser.add_argument("--lines", type=int, default=200_000, help="how many lines the long output has")
     parser.add_argument("--former", help="directory of an earlier nomadd, whose containers are taken over")
     parser.add_argument("--nomad", metavar="PATH", help="HashiCorp's program, whose rate of lines is printed too")
-    parser.add_argument("--short", action="store_true", help="leave out the checks of keys and logins")
+    parser.add_argument("--short", action="store_true", help="leave out keys, logins and slow repairs")
     parser.add_argument("--only", default="", help="a regular expression for the checks")
     options = parser.parse_args()
     options.bin = os.path.abspath(options.bin)
@@ -52,6 +52,6 @@ def main():
     optional = [output.an_upgrade_keeps_the_output] * bool(options.former) + [output.rates] * bool(options.nomad)
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         results = list(pool.map(play, chosen(SIDE_BY_SIDE + ([] if options.short else LONG))))
-    results += [play(check) for check in chosen(ALONE + optional)]
+    results += [play(check) for check in chosen(ALONE + ([] if options.short else accidents.LONG_ALONE) + optional)]
     print(f"{sum(results)} of {len(results)} checks passed")
     return 0 if results and all(results) else 1

@@ -107,6 +107,39 @@ def work_that_is_pruned_while_the_agent_is_away_runs_once(site):
     expect([(job.directory / "alloc/data/runs").read_text() for job in (done, unlogged, unseen)], ["ran\n"] * 3)
 
 
+def docker_rules():
+    """In the order of each chain."""
+    rules = re.findall(r"^-A (?!DOCKER-USER).*(?:DOCKER|docker0).*", shell("iptables-save"), re.M)
+    return sorted(rules, key=lambda rule: rule.split()[1])
+
+
+def await_copies(site, rules):
+    """Any agent that shares the engine may be the one that restores its rules."""
+    name = "client/tasks/docker-firewall"
+    wait("the first copy of Docker's rules", (site.agent().data / name).exists)
+    for file in [agent.data / name for agent in site.all_agents if agent.runs]:
+        wait(f"the rules in {file}", lambda: not file.exists() or set(rules) <= set(file.read_text().splitlines()),
+             120, 0.5)
+
+
+def dockers_rules_wait_for_those_of_the_operator(site):
+    if site.engine.is_podman:
+        return
+    site.agent()
+    restriction = "DOCKER-USER -s 192.0.2.1/32 -j DROP"
+    shell(f"iptables -I {restriction}")
+    await_copies(site, [f"-A {restriction}"])
+    before = docker_rules()
+    shell("iptables -F")
+    job = site.start(HOLD).reach()
+    wait("the event", lambda: "DOCKER-USER are gone too" in job.events(), 120, 0.5)
+    expect("docker0" in shell("iptables -S FORWARD"), False)
+    shell(f"iptables -I {restriction}")
+    wait("Docker's rules", lambda: docker_rules() == before, 120, 0.5)
+    shell(f"iptables -D {restriction}")
+    job.finish()
+
+
 def ports_come_back_after_a_reload_of_the_firewall(site):
     agent = site.agent()
     script = f"echo hello >/tmp/index.html; httpd -p 80 -h /tmp; {HOLD}"
@@ -124,6 +157,9 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
     for job in (service, batch, worker):
         [record] = agent.data.rglob(f"{job.id}.t.0")
         wait("the agent's first look at the rules", lambda: b"\nmapped\n" in record.read_bytes())
+    before = docker_rules()
+    if not site.engine.is_podman:
+        await_copies(site, before)
     # The next agent must know that there were rules.
     agent.kill()
     shell("iptables -F; iptables -t nat -F; iptables -X; iptables -t nat -X; nft flush ruleset inet")
@@ -137,14 +173,11 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
         wait("the worker's way out", lambda: re.search(way_out % worker.inspect()["NetworkSettings"]["IPAddress"],
                                                        shell("iptables-save; nft list ruleset inet")), 120, 0.5)
     else:
-        # Docker's proxy serves the ports, but Docker starts no container with a port while it lacks its chains.
-        for job in (service, batch, worker):
-            wait("the event", lambda: "has lost Docker's iptables rules" in job.events(), 120, 0.5)
-        expect(worker.events().count("Restart Docker"), 1)
-        site.engine.kill()
-        site.engine.start()
-        expect_in(shell("iptables-save"), "! -o docker0 -j MASQUERADE", "-i docker0 ! -o docker0 -j ACCEPT")
-        answers(8101)
+        # Docker's proxy serves the ports meanwhile, but no container with a port starts while Docker lacks its chains.
+        wait("Docker's rules", lambda: docker_rules() == before, 120, 0.5)
+        late = serving(8103)
+        answers(8103)
+        late.finish()
     # A port answers before the servers have the event.
     starts = [1 + site.engine.is_podman, 1]
     eventually(lambda: expect([job.events().count("Task started") for job in (service, batch)], starts))
@@ -157,3 +190,4 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
 ALL = [a_container_that_somebody_restarts_has_not_succeeded, siblings_follow_a_task_into_a_new_network]
 ALONE = [a_restart_that_no_wait_has_seen_is_noticed, work_that_ends_while_the_engine_is_away_runs_once,
          work_that_is_pruned_while_the_agent_is_away_runs_once, ports_come_back_after_a_reload_of_the_firewall]
+LONG_ALONE = [dockers_rules_wait_for_those_of_the_operator]

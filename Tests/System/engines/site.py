@@ -101,6 +101,7 @@ class Site:
         self.engine = self.machine.engine
         self.registry = Registry(self.home)
         self.agents, self.lock = {}, threading.Lock()
+        self.all_agents = []
 
     def agent(self, name="plain"):
         """The agent with those of `PLUGINS`, which starts when it is first asked for."""
@@ -129,6 +130,7 @@ class Site:
             {plugins}"""
         wrapper = ["env", f"PATH={self.home}/bin:/usr/sbin:/usr/bin:/sbin:/bin", *Machine.unit_rights()]
         agent = Host(self.machine, name, number % 250, role, wrapper, program)
+        self.all_agents.append(agent)
         # The engines copy whole images, which can keep a disk busy for long.
         agent.ask = functools.partial(agent.ask, timeout=120)
         self.await_driver(agent, is_healthy)

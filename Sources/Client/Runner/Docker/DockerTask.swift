@@ -164,7 +164,7 @@ final class DockerTask: DriverTask {
       guard let self, machine.isRunning else { return }
       switch finding {
       case .mapped: record.noteMapped()
-      case .lost: report(isPodman ? .network(.portsLost) : .message(EngineFirewallWatch.dockerLoss, details: [:]))
+      case .lost: report(isPodman ? .network(.portsLost) : .message(ports.dockerLoss, details: [:]))
       }
     }
   }

@@ -7,8 +7,7 @@ import Reactor
 /// Docker's proxy keeps mapped ports open, and Podman has none. Nor can its API write the rules again: it lacks
 /// `podman network reload`, and once the chains are deleted, 5.8.2 can neither disconnect nor connect the container.
 ///
-/// Docker 20.10.24 writes the rules of its networks again when it starts. A copy of them is not put back here, since it
-/// would open containers to other hosts without the restrictions that the operator had in the chain `DOCKER-USER`.
+/// Docker's rules are put back by a `DockerFirewallRepair`, and its tasks are told only if that fails.
 final class EngineFirewallWatch {
   enum Finding {
     /// The rules have been seen for the first time.
@@ -27,7 +26,11 @@ final class EngineFirewallWatch {
     let notify: (Finding) -> Void
   }
 
-  var warn: (String) -> Void = { _ in }
+  var warn: (String) -> Void {
+    get { repair.warn }
+    set { repair.warn = newValue }
+  }
+  private let repair: DockerFirewallRepair
   private let loop: Loop
   /// By the container's ID.
   private var entries: [String: Entry] = [:]
@@ -35,29 +38,43 @@ final class EngineFirewallWatch {
   private var isComparing = false
   private var toolsInUse: Set<EngineRules.Tool> = []
   private var hasWarned = false
+  private var isClosed = false
+  /// From then on comparisons go on without a container.
+  private var hasSeenDockerRules = false
 
   /// A comparison starts one process for each tool.
   private static let comparisonInterval = Interval.seconds(10)
 
-  static let dockerLoss = """
-    The host's firewall has lost Docker's iptables rules, as after a flush or reload. Containers in Docker's networks \
-    may not reach other hosts, and new ones with ports may not start. Restart Docker (systemctl restart docker), \
-    which writes the rules again
-    """
+  init(_ settings: RunnerSettings, on loop: Loop) {
+    self.loop = loop
+    repair = DockerFirewallRepair(settings, on: loop)
+  }
 
-  init(on loop: Loop) { self.loop = loop }
+  /// The text of the event for `lost` on Docker.
+  var dockerLoss: String {
+    """
+    The host's firewall has lost Docker's iptables rules, as after a flush or reload. Containers in Docker's networks \
+    may not reach other hosts, and new ones with ports may not start. The agent cannot restore the rules: \
+    \(repair.obstacle ?? "it has no copy of them"). A restart of Docker (systemctl restart docker) writes them again
+    """
+  }
+
+  /// Looks at Docker's rules before there is a container, because none with ports can start without them.
+  func begin() { if !isComparing { compare() } }
+
+  func close() {
+    isClosed = true
+    timer?.cancel()
+  }
 
   /// Unless the running container `wasMapped`, it is dropped if it has no rules now: an engine needs none for a
   /// rootless container, or in a network such as `macvlan`.
   func add(_ container: String, need: EngineRules.Need, wasMapped: Bool, notify: @escaping (Finding) -> Void) {
     entries[container] = Entry(need: need, wasMapped: wasMapped, notify: notify)
-    if !isComparing { compare() }
+    begin()
   }
 
-  func remove(_ container: String) {
-    entries[container] = nil
-    if entries.isEmpty { timer?.cancel() }
-  }
+  func remove(_ container: String) { entries[container] = nil }
 
   private func compare() {
     timer?.cancel()
@@ -68,10 +85,12 @@ final class EngineFirewallWatch {
     loop.submitWork { () -> [Reading] in
       tools.map { tool in (tool, Result { () throws(TaskFailure) in try tool.read() }) }
     } completion: { [self] (readings: [Reading]) in
+      guard !isClosed else { return }
       finishComparison(of: containers, readings)
       isComparing = false
       guard entries.values.allSatisfy(\.wasMapped) else { return compare() }
-      guard !entries.isEmpty else { return }
+      if !repair.subnets.isEmpty { hasSeenDockerRules = true }
+      guard !entries.isEmpty || hasSeenDockerRules else { return }
       timer = DelayedCall(on: loop, after: Self.comparisonInterval) { [weak self] in self?.compare() }
     }
   }
@@ -83,17 +102,25 @@ final class EngineFirewallWatch {
     if isMapped {
       entries[container] = Entry(need: entry.need, wasMapped: true, notify: entry.notify)
       if !entry.wasMapped { entry.notify(.mapped) }
+    } else if !entry.wasMapped, isRepairable(entry.need) {
+      // The container has started after the flush.
+      entries[container]?.wasMapped = true
     } else if entry.wasMapped, !entry.isMissing {
       entries[container]?.isMissing = true
     } else if entry.wasMapped, entry.need.isDocker {
-      guard !entry.isReported else { return }
-      if !entries.values.contains(where: \.isReported) { warn(Self.dockerLoss) }
+      guard !entry.isReported, repair.obstacle != nil || !isRepairable(entry.need) else { return }
+      if !entries.values.contains(where: \.isReported) { warn(dockerLoss) }
       entries[container]?.isReported = true
       entry.notify(.lost)
     } else {
       entries[container] = nil
       if entry.wasMapped { entry.notify(.lost) }
     }
+  }
+
+  private func isRepairable(_ need: EngineRules.Need) -> Bool {
+    guard need.isDocker, let address = need.address else { return false }
+    return repair.subnets.contains { $0.contains(address) }
   }
 
   /// A host need not have both tools. But while one fails that has shown a container's rules, nothing counts as lost.
@@ -104,6 +131,7 @@ final class EngineFirewallWatch {
       switch result {
       case .failure(let failure): failures.append((tool, failure.text))
       case .success(let rules):
+        if let docker = rules.docker { repair.compare(with: docker) }
         let found = containers.filter { id in entries[id].map { rules.meet($0.need, of: id) } == true }
         if !found.isEmpty { toolsInUse.insert(tool) }
         served.formUnion(found)

@@ -11,8 +11,12 @@ struct EngineRules: Sendable {
     /// Blocks.
     func read() throws(TaskFailure) -> EngineRules {
       switch self {
-      case .iptables: EngineRules(saved: try HostNetwork.savedFirewall())
-      case .nft: EngineRules(ruleset: try HostNetwork.inetRuleset())
+      case .iptables:
+        let text = try HostNetwork.savedFirewall()
+        var rules = EngineRules(saved: text)
+        rules.docker = DockerRules(saved: text)
+        return rules
+      case .nft: return EngineRules(ruleset: try HostNetwork.inetRuleset())
       }
     }
   }
@@ -30,7 +34,9 @@ struct EngineRules: Sendable {
   /// Those that can reach other hosts.
   private let masqueraded: [IPNetwork]
   /// The same for Docker.
-  private var dockerSubnets: [IPNetwork] = []
+  private(set) var dockerSubnets: [IPNetwork] = []
+  /// Nil unless `Tool.iptables` has read the firewall.
+  private(set) var docker: DockerRules?
 
   /// Reads the output of `iptables-save`.
   ///

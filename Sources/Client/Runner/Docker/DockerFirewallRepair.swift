@@ -1,0 +1,97 @@
+import Base
+import Client
+import Glibc
+import HTTP
+import Reactor
+
+/// Keeps a copy of Docker's firewall rules, and puts them back after a flush. Docker 20.10.24 does that only when it
+/// starts.
+final class DockerFirewallRepair {
+  var warn: (String) -> Void = { _ in }
+  /// Why the lost rules have not been put back; nil if nothing is known against it.
+  private(set) var obstacle: String?
+  private let path: String
+  private let socket: String
+  private let engine: DockerEngine
+  private let loop: Loop
+  /// The rules when they were last intact, and the `engineRun` of that time.
+  private var copy: (rules: DockerRules, run: String)?
+  private var isMissing = false
+  private var isRepairing = false
+
+  init(_ settings: RunnerSettings, on loop: Loop) {
+    self.loop = loop
+    path = settings.records + "/docker-firewall"
+    socket = settings.docker.socket
+    engine = DockerEngine(on: loop, socket: socket)
+    if let text = FileBytes.read(path, maximum: 16 << 20) {
+      copy = (DockerRules(saved: text), String(text.prefix { $0 != "\n" }))
+    }
+  }
+
+  /// The subnets whose rules can be put back.
+  var subnets: [IPNetwork] { copy?.rules.subnets ?? [] }
+
+  /// Changes when Docker restarts. It may then have been told to leave the firewall alone.
+  private var engineRun: String {
+    let process = FileBytes.read("/var/run/docker.pid")?.filter(\.isNumber) ?? ""
+    return "# \(HostSystem.bootID ?? "") \(process) \(FileTree.status(socket)?.st_mtim.tv_sec ?? 0)"
+  }
+
+  /// Rules are put back when they are missing twice in a row, so that a reload of the firewall can finish first.
+  func compare(with current: DockerRules) {
+    guard !isRepairing else { return }
+    copy?.rules.keepBridges { unsafe if_nametoindex($0) != 0 }
+    let run = engineRun
+    guard let copy, copy.run == run, !subnets.allSatisfy(current.subnets.contains) else {
+      return keep(current, of: run)
+    }
+    if isMissing { restore(copy.rules) }
+    isMissing = true
+  }
+
+  private func keep(_ rules: DockerRules, of run: String) {
+    isMissing = false
+    obstacle = nil
+    guard copy?.rules != rules || copy?.run != run else { return }
+    copy = (rules, run)
+    // If this fails, the next agent only reports a flush that happened before its start.
+    FileBytes.replace(path, with: Array("\(run)\n\(rules.saved)".utf8))
+  }
+
+  private func restore(_ copied: DockerRules) {
+    isRepairing = true
+    engine.ask("GET", "/containers/json", within: .seconds(30)) { [self] result in
+      guard let containers = result.json?.array, result.podmanVersion == nil else {
+        return finish(obstacle: "Docker does not list its containers at \(socket)")
+      }
+      var rules = copied
+      rules.keepPorts(of: containers)
+      loop.submitWork { [rules] () -> String? in
+        do throws(TaskFailure) { try Self.write(rules) } catch { return error.text }
+        return nil
+      } completion: { [self] in
+        finish(obstacle: $0)
+      }
+    }
+  }
+
+  /// Blocks.
+  private static func write(_ rules: DockerRules) throws(TaskFailure) {
+    try HostNetwork.exclusively { () throws(TaskFailure) in
+      let saved = try HostNetwork.savedFirewall()
+      // Docker's rules would open containers to other hosts without the restrictions that the operator had.
+      guard !rules.hasUserRules || DockerRules(saved: saved).hasUserRules else {
+        throw TaskFailure(.setup, "the rules in the chain DOCKER-USER are gone too; restore those first")
+      }
+      try HostNetwork.changeFirewall(rules.script(restoringInto: saved))
+    }
+  }
+
+  private func finish(obstacle found: String?) {
+    isRepairing = false
+    if found == nil { warn("restored Docker's iptables rules, which the host's firewall had lost") }
+    if let found, found != obstacle { warn("cannot restore Docker's iptables rules: \(found)") }
+    obstacle = found
+  }
+}
