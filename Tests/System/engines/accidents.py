@@ -56,6 +56,17 @@ def siblings_follow_a_task_into_a_new_network(site):
         eventually(lambda: expect(containers_of(site, job), []))
 
 
+def a_container_that_somebody_disconnects_is_replaced(site):
+    if site.engine.is_podman:
+        return
+    job = site.start(HOLD, kind="service").reach().await_start()
+    site.engine.ask("/networks/bridge/disconnect", {"Container": job.container})
+    eventually(lambda: expect(job.events().count("Task started"), 2))
+    expect_in(job.events(), "disconnected from its network")
+    expect(list(job.inspect()["NetworkSettings"]["Networks"]), ["bridge"])
+    job.collect()
+
+
 def work_that_ends_while_the_engine_is_away_runs_once(site):
     jobs = [site.start(f"echo ran >>/alloc/data/runs; {HOLD}; exit {code}", group=group).reach().await_start()
             for code, group in ((0, RESTARTS), (3, {}))]
@@ -187,7 +198,8 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
     eventually(lambda: expect(containers_of(site, service) + containers_of(site, batch), []))
 
 
-ALL = [a_container_that_somebody_restarts_has_not_succeeded, siblings_follow_a_task_into_a_new_network]
+ALL = [a_container_that_somebody_restarts_has_not_succeeded, siblings_follow_a_task_into_a_new_network,
+       a_container_that_somebody_disconnects_is_replaced]
 ALONE = [a_restart_that_no_wait_has_seen_is_noticed, work_that_ends_while_the_engine_is_away_runs_once,
          work_that_is_pruned_while_the_agent_is_away_runs_once, ports_come_back_after_a_reload_of_the_firewall]
 LONG_ALONE = [dockers_rules_wait_for_those_of_the_operator]

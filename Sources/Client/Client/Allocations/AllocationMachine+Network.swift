@@ -21,8 +21,8 @@ struct AllocationNetwork: Record, Sendable {
   private var generation = ""
   /// The tasks that were started in a namespace which has been replaced since.
   var strandedTasks: [String] = []
-  /// The tasks whose containers have lost their ports. Not stored, because the next agent finds that out again.
-  var unreachableTasks: [String] = []
+  /// By task, why its container has lost its ports. Not stored, because the next agent finds that out again.
+  var unreachableTasks = NameMap<String>()
   var failure: TaskFailure?
   var containers: NameMap<ContainerAddress> = [:]
 
@@ -115,7 +115,12 @@ extension AllocationMachine {
     services.isStale = true
     switch report {
     case .container(let address): network.containers[task] = address
-    case .portsLost: noteLostPorts(of: task, at: now)
+    case .portsLost:
+      let reason = "The firewall has lost Podman's rules for the container"
+      noteUnreachable(task, reason: reason, remedy: "podman network reload --all", at: now)
+    case .disconnected:
+      let reason = "The container was disconnected from its network"
+      noteUnreachable(task, reason: reason, remedy: "docker network connect", at: now)
     case .ready(let ready):
       if let former = network.group { noteChange(from: former, to: ready, at: now) }
       network.phase = .answered
@@ -144,14 +149,12 @@ extension AllocationMachine {
   }
 
   /// Only a new container gets new rules. Work that runs once would lose its progress that way, so it is only told.
-  private mutating func noteLostPorts(of name: String, at now: Moment) {
+  private mutating func noteUnreachable(_ name: String, reason: String, remedy: String, at now: Moment) {
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), tasks[index].phase == .running else { return }
-    guard !tasks[index].repeats(in: job.type) else { return network.unreachableTasks.append(name) }
-    let text = "\(Self.lostPortsReason). Restart the task, or run \"podman network reload --all\" on its node"
+    guard !tasks[index].repeats(in: job.type) else { return network.unreachableTasks[name] = reason }
+    let text = "\(reason). Restart the task, or run \(remedy.quoted) on its node"
     tasks[index].note("Network Changed", text, ["message": text], at: now)
   }
-
-  private static let lostPortsReason = "The firewall has lost Podman's rules for the container"
 
   /// A process cannot be moved into another namespace, and the one that was replaced has no device any more. Such a
   /// restart does not count as a failure.
@@ -159,7 +162,7 @@ extension AllocationMachine {
     for name in network.strandedTasks {
       _ = restart(name, reason: "The network of the group was replaced", at: now, into: &out)
     }
-    for name in network.unreachableTasks { _ = restart(name, reason: Self.lostPortsReason, at: now, into: &out) }
+    for (name, reason) in network.unreachableTasks { _ = restart(name, reason: reason, at: now, into: &out) }
   }
 }
 

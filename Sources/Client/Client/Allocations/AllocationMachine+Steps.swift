@@ -216,7 +216,7 @@ extension AllocationMachine {
     tasks[index].phase = .starting
     let name = tasks[index].task.name
     network.strandedTasks.removeAll { $0 == name }
-    network.unreachableTasks.removeAll { $0 == name }
+    network.unreachableTasks[name] = nil
     bootID = context.host.bootID
     let meter = WorkMeter()
     defer { workLeft -= meter.spent + WorkMeter.processCost }

@@ -72,4 +72,6 @@ public enum NetworkReport: Hashable, Sendable {
   case container(ContainerAddress)
   /// The firewall has lost the rules by which the engine connects the task's running container to other hosts.
   case portsLost
+  /// Somebody has taken the task's running container out of all networks of its engine.
+  case disconnected
 }

@@ -101,6 +101,7 @@ final class DockerTask: DriverTask {
     machine.leave()
     wait?.cancel()
     ports.remove(machine.container)
+    images.sweeper.disconnections[machine.container] = nil
     processWatch?.close()
     timer?.cancel()
   }
@@ -157,6 +158,12 @@ final class DockerTask: DriverTask {
   }
 
   private func watchFirewall(for need: EngineRules.Need) {
+    // On Podman, a container that is disconnected loses its rules.
+    if !isPodman {
+      images.sweeper.disconnections[machine.container] = { [weak self] in
+        if let self, machine.isRunning { report(.network(.disconnected)) }
+      }
+    }
     guard getuid() == 0 else { return }
     var need = need
     need.isDocker = !isPodman

@@ -17,6 +17,8 @@ final class EngineSweeper {
   var spared: Set<AllocationID> = []
   /// The ID of each current task's image, which may have no container yet.
   var heldImages: [TaskID: String] = [:]
+  /// By a container's ID, what is called once if it runs without any network.
+  var disconnections: [String: () -> Void] = [:]
   private let loop: Loop
   private let settings: RunnerSettings
   private let engine: DockerEngine
@@ -76,6 +78,7 @@ final class EngineSweeper {
           sweepContainers(containers)
           sweepVolumes(containers)
           sweepImages(containers)
+          reportDisconnected(containers)
         }
         schedule(after: Self.interval(settings))
       }
@@ -92,6 +95,14 @@ final class EngineSweeper {
     let isPause = { (container: JSONValue) in container["Labels"]?[PauseContainer.ownerLabel]?.string != nil }
     remove(
       containers: (dangling.filter { !isPause($0) } + dangling.filter(isPause)).compactMap { $0["Id"]?.string }[...])
+  }
+
+  /// After `docker network disconnect`, Docker 20.10.24 lists no network for the container, and has closed its ports.
+  private func reportDisconnected(_ containers: [JSONValue]) {
+    for container in containers where container["State"]?.string == "running" {
+      guard container["NetworkSettings"]?["Networks"]?.object?.members.isEmpty == true else { continue }
+      disconnections.removeValue(forKey: container["Id"]?.string ?? "")?()
+    }
   }
 
   private func remove(containers: ArraySlice<String>) {
