@@ -117,6 +117,9 @@ class RecordedEngine:
             return recorded["status"], self.text.split("daemon: ")[-1]
         if "/images/" in line:
             self.has_pulled = True
+            if line.endswith("/load"):
+                # The recording lacks the answers. This is that of Docker 20.10.24.
+                return 200, json.dumps({"stream": "Loaded image: loaded:1\n"})
             if "deadline" in self.text:
                 self.is_over.wait()
             elif "Failed to pull" in self.text:
