@@ -28,9 +28,16 @@ struct ContainerRequest {
   static let label = "com.hashicorp.nomad.alloc_id"
   static let hostsPath = "/etc/hosts"
 
-  /// Scripts and users rely on this format.
+  /// Scripts and users rely on this format. Docker 20.10.24 and Podman 4.3.1 and 5.8.2 take only letters, digits and,
+  /// after the first of those, `_.-`. Where anything else is replaced, a checksum keeps the tasks of a group apart.
   static func name(_ id: TaskID) -> String {
-    "\(id.task.fields(separatedBy: "/").joined(separator: "_"))-\(id.allocation)"
+    let isAlphanumeric = { (each: Character) in each.isASCII && (each.isLetter || each.isNumber) }
+    let task = id.task.fields(separatedBy: "/").joined(separator: "_")
+    let rest = task.drop { !isAlphanumeric($0) }
+    let plain = String(rest.map { each -> Character in isAlphanumeric(each) || ".-".contains(each) ? each : "_" })
+    guard plain != task else { return "\(plain)-\(id.allocation)" }
+    let checksum = task.utf8.reduce(0x811C_9DC5 as UInt32) { ($0 ^ UInt32($1)) &* 0x100_0193 }
+    return "\(plain.isEmpty ? "task" : plain).\(String(checksum, radix: 16))-\(id.allocation)"
   }
 
   /// Empty fields are omitted, which the engine treats the same way.
@@ -186,15 +193,26 @@ struct ContainerRequest {
     }
     host.object["PidsLimit"] = .integer([processes, settings.processLimit].first { $0 > 0 } ?? -1)
     if config.flags.contains("cpu_hard_limit") {
-      let period = config.numbers["cpu_cfs_period"] ?? 100_000
-      guard (0...1_000_000).contains(period) else { throw TaskFailure(.driver, "invalid value for cpu_cfs_period") }
-      let share = Double(specification.cpu) / Double(max(1, settings.cpuTotal))
-      host.add("CpuPeriod", period)
-      host.add("CpuQuota", Int64(min(share, 1) * Double(period)) * settings.coreCount)
+      guard let limit = cpuLimit else { throw TaskFailure(.driver, "invalid value for cpu_cfs_period") }
+      host.add("CpuPeriod", limit.period)
+      host.add("CpuQuota", limit.quota)
     }
     var limits: [JSONValue] = []
     for (name, text) in config.limits { limits.append(try Self.limit(name, text)) }
     host.add("Ulimits", limits)
+  }
+
+  /// For `cpu_hard_limit`, in microseconds; nil if the period is invalid. The kernel takes neither number below a
+  /// millisecond, so a small share gets a longer period.
+  var cpuLimit: (period: Int64, quota: Int64)? {
+    let given = config.numbers["cpu_cfs_period"] ?? 0
+    guard (0...1_000_000).contains(given) else { return nil }
+    let period = given == 0 ? 100_000 : max(given, 1000)
+    let share = min(Double(max(1, specification.cpu)) / Double(max(1, settings.cpuTotal)), 1)
+    let quota = Int64(share * Double(period)) * settings.coreCount
+    guard quota < 1000 else { return (period, quota) }
+    let longer = 1000 / (share * Double(settings.coreCount))
+    return (max(period, Int64(min(longer.rounded(), 1_000_000))), 1000)
   }
 
   /// Those of `cpuset_cpus` that the task may use: neither reserved for others nor outside its own `cores`.
@@ -258,13 +276,33 @@ struct ContainerRequest {
 
   /// What the engine keeps is all that can be copied after the agent and its standby were both away, or slower than the
   /// container. So by default it keeps about as much as the task's `logs` block, and no more than 100 MB.
+  private var logMegabytes: Int {
+    guard settings.collectsLogs(of: specification) else { return 2 }
+    return min(50, max(10, min(specification.logFiles, 100) * min(specification.logFileMB, 100) / 2))
+  }
+
+  /// Podman 4.3.1 and 5.8.2 keep no rotated file, and a burst can fill a small one twice before the agent has looked.
+  var raisesLogSize: Bool {
+    guard isPodman, settings.collectsLogs(of: specification), let text = config.logOptions["max-size"],
+      let size = ByteSize.parse(text.lowercased(), kilo: 1024)
+    else { return false }
+    return size > 0 && size < 10 << 20
+  }
+
+  /// `EngineLogFiles` cannot read the files that Docker has rotated and compressed while nobody copied them.
+  var dropsLogCompression: Bool {
+    settings.collectsLogs(of: specification) && config.logOptions["compress"] == "true"
+      && ["", "json-file"].contains(config.logType ?? "")
+  }
+
   private var logConfig: JSONValue {
     let isDefault = config.logType == nil && config.logOptions.isEmpty
     var type = isDefault ? settings.logType : config.logType ?? ""
     let isCollected = settings.collectsLogs(of: specification)
-    let megabytes = isCollected ? max(10, min(specification.logFiles, 100) * min(specification.logFileMB, 100) / 2) : 2
     var options = config.logOptions
-    if isDefault { options = settings.logOptions ?? ["max-file": "2", "max-size": "\(min(megabytes, 50))m"] }
+    if isDefault { options = settings.logOptions ?? ["max-file": "2", "max-size": "\(logMegabytes)m"] }
+    if raisesLogSize { options["max-size"] = "\(logMegabytes)m" }
+    if dropsLogCompression { options["compress"] = "false" }
     // Docker's `json-file` replaces what is not UTF-8. It is still the better one to read through the API, where
     // 20.10.24 drops the break after a line of 16 KB or more from a `local` log.
     if isDefault, settings.logOptions == nil, isCollected, reachesStore, !isPodman {
