@@ -63,6 +63,16 @@ public struct Allocation: Record, Hashable, Sendable {
   public static let serviceTroublePrefix = "Tasks are running, but "
   /// How a nomadd client begins the description while a check that it runs itself keeps failing.
   public static let checkTroublePrefix = serviceTroublePrefix + "a check fails: "
+  /// Begins the description of a running allocation that is well, except that a template names something absent.
+  public static let templateTroublePrefix = "Tasks are running; "
+  /// The description of an allocation that its `max_run_duration` has ended.
+  public static let expiredDescription = "allocation exceeded max_run_duration"
+
+  /// Whether it is batch work that reads as complete, but was ended by `max_run_duration` or a drain's deadline.
+  public var wasCutShort: Bool {
+    clientStatus == .complete && (transition.isNotReplaced == true || clientDescription == Self.expiredDescription)
+  }
+
   /// `DeploymentStatus`; nil while nothing is recorded.
   public var health: AllocationHealth?
 

@@ -42,3 +42,8 @@ public struct FailingCheck: Record, Hashable, Sendable {
     field("Since", &since)
   }
 }
+
+extension Allocation {
+  /// Whether its client reports a check that should pass and does not, so that stopping it takes no service away.
+  public var failsChecks: Bool { failingChecks.contains { $0.kind != .unready } }
+}

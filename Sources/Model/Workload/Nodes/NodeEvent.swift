@@ -44,6 +44,10 @@ public struct NodeEvent: Record, Hashable, Sendable {
   public static let reregistered = "Node re-registered"
   /// The message for a node whose heartbeat did not come in time.
   public static let heartbeatMissed = "Node heartbeat missed"
+  /// The message for a ready node that answers none of the leader's pings. nomadd only.
+  public static let stoppedAnswering = "Node stopped answering"
+  /// The message that ends `stoppedAnswering`. nomadd only.
+  public static let answersAgain = "Node answers again"
   /// The message for a node of a backup, which gets no new work until it has found the restored cluster.
   public static let awaitedAfterRestore = "Node awaited after the cluster was restored from a backup"
   /// The message for a node that comes back with a heartbeat.
@@ -60,4 +64,15 @@ public struct NodeEvent: Record, Hashable, Sendable {
   public static let drainDisabled = "Node drain disabled"
   /// The message for a drain that has finished.
   public static let drainComplete = "Node drain complete"
+}
+
+extension Node {
+  /// Since when this ready node has not answered the leader; nil if it does. Decodes the node's events.
+  public var silentSince: WallTime? {
+    guard status == Self.ready else { return nil }
+    let decisive = [NodeEvent.stoppedAnswering, NodeEvent.answersAgain, NodeEvent.heartbeatMissed]
+    // Events that cannot be read are not ours.
+    let last = (try? events.decoded())?.last { decisive.contains($0.message) }
+    return last?.message == NodeEvent.stoppedAnswering ? last?.time.wall : nil
+  }
 }
