@@ -49,6 +49,15 @@ import Workload
     #expect(server.state.job(web)?.version == 1)
   }
 
+  @Test func `restarts push no release out of the history`() throws {
+    try register()
+    for _ in 0..<7 {
+      try finishDeployment()
+      try restart()
+    }
+    #expect(server.state.versions(of: web).map(\.version) == [7, 6, 0])
+  }
+
   @Test func `only a restart promotes its canaries and does not revert, whatever a posted job claims`() throws {
     let group: JSONObject = ["Update": ["Canary": 1, "AutoRevert": true]]
     func automatisms() throws -> [Bool] {

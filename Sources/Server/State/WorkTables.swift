@@ -20,6 +20,7 @@ extension Deployment: ListedRecord { var listKey: ListKey<DeploymentID> { ListKe
 /// The versions of a job that are kept, newest first.
 struct JobHistory: TableRecord {
   static let defaultLength = 6
+  private static let restartsKept = 2
 
   var key: JobKey
   private(set) var versions: [Job] = []
@@ -27,10 +28,13 @@ struct JobHistory: TableRecord {
   init(_ key: JobKey) { self.key = key }
 
   /// Drops the oldest untagged version beyond the limit, or the second oldest if the oldest is the only stable one.
+  /// Rolling restarts have a limit of their own, so that they push out no release.
   mutating func add(_ job: Job, keeping length: Int) {
     versions.insert(job, at: versions.firstIndex { $0.version < job.version } ?? versions.count)
-    let untagged = versions.indices.filter { versions[$0].tagName == nil }
-    guard untagged.count > length, let oldest = untagged.last else { return }
+    guard versions.count > Self.restartsKept else { return }
+    let isRestart = job.isRestart
+    let untagged = versions.indices.filter { versions[$0].tagName == nil && versions[$0].isRestart == isRestart }
+    guard untagged.count > (isRestart ? Self.restartsKept : length), let oldest = untagged.last else { return }
     let isOnlyStable = versions[oldest].isStable && untagged.count { versions[$0].isStable } == 1
     versions.remove(at: untagged[untagged.count - (isOnlyStable ? 2 : 1)])
   }
