@@ -34,6 +34,18 @@ import Workload
     #expect(try marked(player, on: "a", DrainStrategy(deadline: .seconds(60)).started(at: start)) == (1, false))
   }
 
+  @Test(arguments: [true, false])
+  func `while one instance fails its checks, only that one may leave`(isOnNode: Bool) throws {
+    let player = try player()
+    var node = try #require(player.cluster.nodes["a"])
+    node.drain = DrainStrategy(deadline: .seconds(60)).started(at: player.cluster.now)
+    var all = Array(player.cluster.allocations.values)
+    all[0].failingChecks = [FailingCheck()]
+    var round = DrainRound(at: player.cluster.now)
+    let decision = round.decide(node, allocations: isOnNode ? [all[1], all[0]] : [all[1]]) { _, _ in all }
+    #expect(Array(decision.marks.keys) == (isOnNode ? [all[0].id] : []))
+  }
+
   @Test func `a forced drain migrates everything immediately`() throws {
     let player = try player()
     let onNode = player.cluster.allocations.values.filter { $0.nodeName == "a" }.count

@@ -27,34 +27,34 @@ import Workload
     #expect((text == nil) == (check == "http"))
   }
 
-  @Test func `a resource shortage names the emptiest machine`() throws {
+  @Test func `a resource shortage names the emptiest node`() throws {
     let nodes: JSONValue = ["nas1": ["mem": 6996], "pi": ["mem": 1000], "box": ["mem": 4100]]
-    let text = "2 of 3 placed; needs 4096 MB of memory, the emptiest machine nas1 has 2900 MB free"
+    let text = "2 of 3 placed; needs 4096 MB of memory, the emptiest node nas1 has 2900 MB free"
     #expect(try answer(nodes, [:]) == text)
   }
 
   @Test func `several resources can be short`() throws {
-    let lacks = "needs 4096 MB of memory and 100 MHz, the emptiest machine pi has 1000 MB and 50 MHz free"
+    let lacks = "needs 4096 MB of memory and 100 MHz, the emptiest node pi has 1000 MB and 50 MHz free"
     #expect(try answer(["pi": ["mem": 1000, "cpu": 50]], [:]) == "none of 3 placed; " + lacks)
   }
 
   private static let missing: [(group: JSONValue, text: String)] = [
     (
       ["Constraints": [["LTarget": "${attr.kernel.name}", "Operand": "=", "RTarget": "windows"]]],
-      #"needs ${attr.kernel.name} = windows, the best-fitting machine a has "linux""#
+      #"needs ${attr.kernel.name} = windows, the best-fitting node a has "linux""#
     ),
     (
       ["task": ["Driver": "docker"]],
-      #"needs the driver "docker", which is missing or not healthy on the best-fitting machine a"#
+      #"needs the driver "docker", which is missing or not healthy on the best-fitting node a"#
         + "; start the engine there ('nomad node status -verbose' shows what is wrong)"
     ),
     (
       ["Volumes": ["v": ["Name": "v", "Type": "host", "Source": "data"]]],
-      #"needs the host volume "data", which the best-fitting machine a lacks or offers read-only"#
+      #"needs the host volume "data", which the best-fitting node a lacks or offers read-only"#
     ),
     (
       ["Networks": [["Mode": "cni/x"]]],
-      #"needs a network of mode "cni/x", the best-fitting machine a offers none"#
+      #"needs a network of mode "cni/x", the best-fitting node a offers none"#
     ),
   ]
 
@@ -65,12 +65,12 @@ import Workload
 
   @Test func `a port in use is named`() throws {
     let text = try answer(["a": ["mem": 64000]], ["Networks": [["ReservedPorts": [["Label": "http", "Value": 80]]]]])
-    #expect(text == "1 of 3 placed; port 80 (\"http\") is taken on the best-fitting machine a")
+    #expect(text == "1 of 3 placed; port 80 (\"http\") is taken on the best-fitting node a")
   }
 
   @Test func `allocations that need distinct hosts run out of them`() throws {
     let text = try answer(["a": [:], "b": [:]], ["Constraints": [["Operand": "distinct_hosts", "RTarget": "true"]]])
-    #expect(text == "2 of 3 placed; needs distinct hosts, and every suitable machine already has an allocation")
+    #expect(text == "2 of 3 placed; needs distinct hosts, and every suitable node already has an allocation")
   }
 
   @Test func `an update that does not fit never blames the allocation that it would replace`() throws {
@@ -82,16 +82,26 @@ import Workload
     let player = try Player(["nodes": ["a": ["mem": 1000]]])
     try player.play(["run": job(memory: 600)])
     let text = try player.dryRun(Job(job(memory: 1200))).answers.first?.description
-    #expect(text == "none of 1 placed; needs 1200 MB of memory, the emptiest machine a has 1000 MB free")
+    #expect(text == "none of 1 placed; needs 1200 MB of memory, the emptiest node a has 1000 MB free")
   }
 
   @Test func `the absence of nodes is explained`() throws {
-    #expect(try answer([:], [:]) == "none of 3 placed; no machine has joined yet")
+    #expect(try answer([:], [:]) == "none of 3 placed; no node has joined yet")
     let text = try answer(["a": [:]], [:], job: ["Datacenters": ["dc7"], "NodePool": "gpu"])
-    #expect(text == "none of 3 placed; there is no machine in the datacenter \"dc7\" and the node pool \"gpu\"")
+    #expect(text == "none of 3 placed; there is no node in the datacenter \"dc7\" and the node pool \"gpu\"")
   }
 
-  @Test func `an ineligible machine with room is pointed out`() throws {
+  @Test func `a node that is down is blamed before the constraint that only it meets`() throws {
+    let player = try Player(["nodes": ["a": [:], "b": [:]], "given": [["node": "a", "status": "down"]]])
+    let job: JSONValue = [
+      "ID": "web", "Constraints": [["LTarget": "${node.unique.name}", "Operand": "=", "RTarget": "a"]],
+      "TaskGroups": [["Name": "g", "Tasks": [["Name": "t", "Driver": "exec"]]]],
+    ]
+    let text = player.dryRun(try Job(job)).answers.first?.description
+    #expect(text == "none of 1 placed; the node a meets its constraints, but is down or disconnected")
+  }
+
+  @Test func `an ineligible node with room is pointed out`() throws {
     let player = try Player(["nodes": ["a": [:], "b": ["mem": 100]], "given": [["node": "a", "eligible": false]]])
     let job: JSONValue = ["ID": "web", "TaskGroups": [["Name": "g", "Tasks": [["Name": "t", "Driver": "exec"]]]]]
     #expect(player.dryRun(try Job(job)).answers.isEmpty)
@@ -100,6 +110,6 @@ import Workload
       ["Name": "g", "Tasks": [["Name": "t", "Driver": "exec", "Resources": ["CPU": 100, "MemoryMB": 300]]]]
     ]
     let text = player.dryRun(try Job(large)).answers.first?.description
-    #expect(text == "none of 1 placed; the machine a has room, but is marked as ineligible")
+    #expect(text == "none of 1 placed; the node a has room, but is marked as ineligible")
   }
 }

@@ -34,19 +34,27 @@ struct NearestNode {
     var distinct = DistinctRules(group, of: job)
     distinct.update(presence, in: fleet)
     var best: (distance: Distance, name: String, reason: PlacementFailure.Reason)?
+    var lost: String?
     var hasNodesInScope = false
     for slot in 0..<fleet.count {
       guard let kind = fleet.kind(at: slot), requirements.isInScope(kind) else { continue }
       hasNodesInScope = true
-      if fleet.statuses[slot] == .down || fleet.statuses[slot] == .disconnected { continue }
       let node = fleet.details(at: slot)
       let obstacle =
         requirements.obstacle(on: kind, allocation: wish.index) ?? requirements.obstacle(on: node, kind)
         ?? wish.exclusions[slot] ?? distinct.obstacle(at: slot, presence, in: fleet)
+      if fleet.statuses[slot] == .down || fleet.statuses[slot] == .disconnected {
+        if obstacle == nil { lost = min(lost ?? node.name, node.name) }
+        continue
+      }
       let shortage = demand.shortage(at: slot, in: draft).map { Obstacle.shortage($0) }
       let (distance, reason) = assess(obstacle ?? shortage, at: slot, node)
       if let best, (best.distance, best.name) <= (distance, node.name) { continue }
       best = (distance, node.name, reason)
+    }
+    switch (best?.reason, lost) {
+    case (.obstacle(.condition, _)?, let name?), (.obstacle(.otherAllocation, _)?, let name?): return .lost(name)
+    default: break
     }
     if let best { return best.reason }
     if hasNodesInScope { return .allDown }

@@ -11,6 +11,8 @@ public struct PlacementFailure: Hashable, Sendable {
     case idle(Unavailability, String)
     case noNodes(datacenters: [String], pool: String)
     case allDown
+    /// Only this node meets the constraints, and it is down or disconnected.
+    case lost(String)
     /// The records of that many allocations would take too much of the servers' memory.
     case tooLarge(allocations: Int)
     /// Comparing the job with the nodes would keep other jobs waiting for too long.
@@ -52,27 +54,28 @@ public struct PlacementFailure: Hashable, Sendable {
 }
 
 extension PlacementFailure: CustomStringConvertible {
-  /// `2 of 3 placed; needs 4096 MB of memory, the emptiest machine nas1 has 2900 MB free`
+  /// `2 of 3 placed; needs 4096 MB of memory, the emptiest node nas1 has 2900 MB free`
   public var description: String { "\(placed == 0 ? "none" : "\(placed)") of \(wanted) placed; \(reason)" }
 }
 
 extension PlacementFailure.Reason: CustomStringConvertible {
   public var description: String {
     switch self {
-    case .amounts(let amounts, let machine):
+    case .amounts(let amounts, let node):
       let needed = amounts.map { "\($0.needed) \($0.unit)" }.joined(separator: " and ")
       let free = amounts.map { "\($0.free) \($0.unit.prefix { $0 != " " })" }.joined(separator: " and ")
-      return "needs \(needed), the emptiest machine \(machine) has \(free) free"
-    case .obstacle(let obstacle, let machine): return Self.text(obstacle, machine)
-    case .idle(let unavailability, let machine):
-      return "the machine \(machine) has room, but \(unavailability.rawValue)"
+      return "needs \(needed), the emptiest node \(node) has \(free) free"
+    case .obstacle(let obstacle, let node): return Self.text(obstacle, node)
+    case .idle(let unavailability, let node):
+      return "the node \(node) has room, but \(unavailability.rawValue)"
     case .noNodes(let datacenters, let pool): return Self.text(datacenters, pool)
-    case .allDown: return "no machine is up"
+    case .lost(let node): return "the node \(node) meets its constraints, but is down or disconnected"
+    case .allDown: return "no node is up"
     case .tooLarge(let allocations):
       return "the records of \(allocations) more allocations would exceed \(PlacementBudget.maximumMegabytes) MB; "
         + "lower count or canary, or shorten the job's names and constraints"
     case .tooSlow:
-      return "comparing the job with all machines takes too much work; have fewer groups that do not fit, and fewer or "
+      return "comparing the job with all nodes takes too much work; have fewer groups that do not fit, and fewer or "
         + "simpler constraints, affinities and spreads"
     }
   }
@@ -85,11 +88,11 @@ extension PlacementFailure.Reason: CustomStringConvertible {
     }
     if pool != "default", pool != "all" { locations.append("the node pool \"\(pool)\"") }
     return locations.isEmpty
-      ? "no machine has joined yet" : "there is no machine in " + locations.joined(separator: " and ")
+      ? "no node has joined yet" : "there is no node in " + locations.joined(separator: " and ")
   }
 
-  private static func text(_ obstacle: Obstacle, _ machine: String) -> String {
-    let nearest = "the best-fitting machine \(machine)"
+  private static func text(_ obstacle: Obstacle, _ node: String) -> String {
+    let nearest = "the best-fitting node \(node)"
     switch obstacle {
     case .condition(let text, nil) where text.hasPrefix("${attr.plugins.cni.version."):
       return "needs a bridge network, \(nearest) lacks the CNI plugins (package containernetworking-plugins) or root"
@@ -106,7 +109,7 @@ extension PlacementFailure.Reason: CustomStringConvertible {
     case .dynamicVolume(let name, let problem):
       return "needs the host volume \"\(name)\", which on \(nearest) \(text(problem))"
     case .storage(let names): return "needs storage volumes, which are not supported: \(names.joined(separator: ", "))"
-    case .otherAllocation: return "needs distinct hosts, and every suitable machine already has an allocation"
+    case .otherAllocation: return "needs distinct hosts, and every suitable node already has an allocation"
     case .sameProperty(let name, let value, let allocations):
       return "needs distinct values of \(name), and \(allocations) allocations run where it is \"\(value)\""
     case .missingProperty(let name): return "needs distinct values of \(name), and \(nearest) does not have it"

@@ -52,13 +52,16 @@ public struct DrainRound: Sendable {
 
   private func isLeaving(_ allocation: Allocation) -> Bool { allocation.isLeaving || marked.contains(allocation.id) }
 
-  /// The number of running allocations with known health must not fall below what `migrate` requires.
+  /// The number of running allocations with known health must not fall below what `migrate` requires. One that
+  /// fails its checks does not count, and loses nothing by leaving.
   private mutating func mayLeave(_ allocation: Allocation, _ members: (JobKey, String) -> [Allocation]) -> Bool {
     guard let group = allocation.group, allocation.health?.isHealthy != nil else { return false }
+    if allocation.failsChecks { return true }
     let (job, name) = (allocation.jobKey, allocation.groupName)
     if steady[job]?[name] == nil {
       let staying = members(job, name).filter {
-        !$0.isTerminal && $0.clientStatus == .running && $0.health?.isHealthy != nil && !isLeaving($0)
+        !$0.isTerminal && $0.clientStatus == .running && $0.health?.isHealthy != nil && !$0.failsChecks
+          && !isLeaving($0)
       }
       steady[job, default: [:]][name] = Set(staying.map(\.id))
     }

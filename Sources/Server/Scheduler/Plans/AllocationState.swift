@@ -201,6 +201,11 @@ extension AllocationClassifier {
 }
 
 extension [Allocation] {
+  /// The order of an update. It is Nomad's unless a nomadd client reports failing checks.
+  var failingFirst: [Allocation] {
+    contains(where: \.failsChecks) ? filter(\.failsChecks) + filter { !$0.failsChecks } : self
+  }
+
   /// The order of a rolling restart, which must not stop the last instance that works while others are broken.
   var brokenFirst: [Allocation] {
     func works(_ allocation: Allocation) -> Bool {

@@ -85,7 +85,7 @@ struct GroupReconciler {
     }
     wantedTotal = group.count - holders.count { classifier.runsCurrentVersion($0.allocation) || isOutOfReach($0) }
     let changed = reconcileHolders(mayStay)
-    replace(job.isRestart ? changed.brokenFirst : changed, missing: max(0, group.count - holders.count))
+    replace(job.isRestart ? changed.brokenFirst : changed.failingFirst, missing: max(0, group.count - holders.count))
     deduplicateNames()
   }
 
@@ -262,7 +262,7 @@ struct GroupReconciler {
 
   /// The order for scaling down; within each, the highest indexes go first. A duplicate's name is held by another.
   private enum KeepPriority: CaseIterable {
-    case leavingDuplicate, leavingOutdated, leaving, duplicate, disconnected, staying
+    case leavingDuplicate, leavingOutdated, leaving, duplicate, disconnected, failing, staying
   }
 
   private func keepPriorities() -> [KeepPriority] {
@@ -271,7 +271,10 @@ struct GroupReconciler {
     return holders.map { holder in
       let owner = owners[holder.allocation.name]
       guard holder.isLeaving else {
-        return owner != holder.allocation.id ? .duplicate : holder.isDisconnected ? .disconnected : .staying
+        if owner != holder.allocation.id { return .duplicate }
+        // With volumes, the index decides which data stays in use.
+        return holder.isDisconnected
+          ? .disconnected : holder.allocation.failsChecks && group.volumes.isEmpty ? .failing : .staying
       }
       if owner != nil { return .leavingDuplicate }
       return classifier.runsCurrentVersion(holder.allocation) ? .leaving : .leavingOutdated

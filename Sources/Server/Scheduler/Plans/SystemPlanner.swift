@@ -249,7 +249,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
       work.updates.canary = min(limit, work.changed.count)
     }
     var replacements = 0
-    for allocation in job.isRestart ? work.changed.brokenFirst : work.changed {
+    for allocation in job.isRestart ? work.changed.brokenFirst : work.changed.failingFirst {
       guard replacements < limit else {
         work.isDeferring = true
         draft.continueUpdate(of: work.group, after: deployments.current)
