@@ -19,7 +19,7 @@ import Workload
     player.advance()
   }
 
-  private func roll(seed: UInt64, parallel: Int64, comesBack: Bool = true) throws -> Outcome {
+  private func roll(seed: UInt64, parallel: Int64, comesBack: Bool = true, fails: Bool = false) throws -> Outcome {
     var random = RandomSource(seed: seed)
     var players = try (0..<5).map { _ in
       var allocation = TestAllocation(id: random.uuid())
@@ -43,6 +43,8 @@ import Workload
           index += 1
           stored[number].encodedTaskStates = Encoded(report.tasks)
           (stored[number].clientStatus, stored[number].modifyIndex) = (report.status, index)
+          stored[number].modifyTime = players[number].now.wall
+          if fails, outcome.restarted.contains(number) { stored[number].clientStatus = .failed }
         }
         let now = players[number].now
         if random.chance(0.6) {
@@ -65,6 +67,10 @@ import Workload
     let outcome = try roll(seed: seed, parallel: parallel)
     #expect(outcome.restarted.count == 5)
     #expect(outcome.mostAtOnce <= parallel)
+  }
+
+  @Test func `an allocation that has just failed blocks the others before it has a follow-up`() throws {
+    #expect(try roll(seed: 1, parallel: 1, comesBack: false, fails: true).restarted.count == 1)
   }
 
   @Test func `an allocation that does not come back blocks the others`() throws {

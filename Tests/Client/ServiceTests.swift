@@ -74,6 +74,16 @@ import Testing
     #expect(next.status == "running: Tasks are running")
   }
 
+  @Test func `a restarted task has twice the time that it needed before`() {
+    var history = CheckHistory()
+    history.noteStart(grace: .zero, at: .start)
+    #expect(history.isInGrace(at: .start + .seconds(29)))
+    history.noteSuccess(at: .start + .seconds(4))
+    history.noteStart(grace: .zero, at: .start + .seconds(100))
+    #expect(history.isInGrace(at: .start + .seconds(107)))
+    #expect(!history.isInGrace(at: .start + .seconds(109)))
+  }
+
   @Test func `health waits for the checks`() throws {
     var player = try AllocationPlayer(allocation())
     player.report("main", .started)

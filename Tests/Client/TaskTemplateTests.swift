@@ -36,6 +36,22 @@ import Testing
     #expect(player.take() == ["write f 3"] + action)
   }
 
+  @Test(arguments: [
+    ("{{(nomadVar `a`).y}}", "prints the item y, which does not exist"),
+    ("{{with nomadVar `a`}}{{.y.Value | toJSON}}{{end}}", "prints the item y, which does not exist"),
+    ("{{range nomadService `bd`}}.{{end}}", "lists the service bd, which has no instance"),
+    ("{{(nomadVar `a`).x}}{{(nomadVar `a`).Keys}}", ""), ("{{or (nomadVar `a`).y.Value `z`}}", ""),
+    ("{{range nomadService `bd`}}.{{else}}none{{end}}", ""),
+  ])
+  func `what is rendered as nothing is reported, unless the template expects that`(text: String, gap: String) throws {
+    var player = try play(text)
+    set("1", &player)
+    player.report("main", .started)
+    #expect(player.status == "running: Tasks are running")
+    player.wait(.seconds(3))
+    #expect(player.status == "running: Tasks are running" + (gap.isEmpty ? "" : "; a template of task main " + gap))
+  }
+
   @Test func `a limit on templates is a setting, and names it`() throws {
     var rules = AllocationRules()
     (rules.templates.outputBytesMax, rules.templates.queriesPerTaskMax) = (3, 1)

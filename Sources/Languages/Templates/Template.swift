@@ -60,6 +60,8 @@ public struct Template: Sendable {
     public let missing: Set<TemplateQuery>
     /// The work that it took, in the units of `maximumWork`.
     public let work: Int
+    /// The first thing that was rendered as nothing. Meaningless unless `missing` is empty.
+    public let gap: TemplateGap?
   }
 
   let nodes: [Node]
@@ -83,7 +85,8 @@ public struct Template: Sendable {
   public func render(_ inputs: TemplateInputs) -> Rendering {
     var run = TemplateRun(self, inputs, budget: Self.maximumWork, maximumBytes: Self.maximumOutputBytes)
     let result = Result { () throws(TemplateError) in try run.text(of: .null) }
-    return Rendering(result: result, queries: run.queries, missing: run.missing, work: Self.maximumWork - run.budget)
+    return Rendering(
+      result: result, queries: run.queries, missing: run.missing, work: Self.maximumWork - run.budget, gap: run.gap)
   }
 
   /// Formats a value. The limits allow for the lists of a large cluster.

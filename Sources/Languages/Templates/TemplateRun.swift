@@ -21,6 +21,10 @@ struct TemplateRun {
   private var patterns: [String: Result<Pattern, PatternError>] = [:]
   var random: RandomSource
   var missing: Set<TemplateQuery> = []
+  /// The first that the run has met.
+  private(set) var gap: TemplateGap?
+  /// The last key that was read and is not there.
+  private var absentKey: String?
 
   static let stepCost = 32
   private static let maximumDepth = 64
@@ -128,7 +132,9 @@ struct TemplateRun {
       case .text(let text): try write(text)
       case .jump(let kind): jump = kind
       case .value(let pipeline):
+        absentKey = nil
         let value = try evaluate(pipeline, dot)
+        if gap == nil, let absentKey, pipeline.printsField { gap = .item(absentKey) }
         if pipeline.variables.isEmpty { try write(value) }
         // Variables it declares stay in scope until the end of the block.
         continue
@@ -138,7 +144,9 @@ struct TemplateRun {
         let value = try evaluate(pipeline, dot)
         jump = try value.isTrue ? walk(then, value) : walk(otherwise, dot)
       case .range(let pipeline, let body, let otherwise):
-        if try !loop(pipeline, body, dot) { jump = try walk(otherwise, dot) }
+        if try loop(pipeline, body, dot) { break }
+        if gap == nil, otherwise.isEmpty { gap = pipeline.serviceName.map { .service($0) } }
+        jump = try walk(otherwise, dot)
       case .template(let name, let pipeline):
         let value = try evaluate(pipeline, dot)
         try charge(name.utf8.count)
@@ -238,7 +246,9 @@ struct TemplateRun {
       var value = try value(of: base, dot)
       for name in names {
         if case .items(let map, _) = value { try charge(Self.stepCost, times: map.count) }
-        value = try value.field(name, isStrict: inputs?.failsOnMissingKey == true)
+        let result = try value.field(name, isStrict: inputs?.failsOnMissingKey == true)
+        if value.lacks(name, result: result) { absentKey = name }
+        value = result
       }
       return value
     }

@@ -66,6 +66,9 @@ extension SettingBlock {
       "max_running_checks", .integer.defaulting(at: 0), \.client.rules.runningChecksMax,
       "Checks of one job that run at the same time; further ones wait. Each holds a connection or a process."),
     Setting(
+      "withdraw_failing_services", .boolean, \.client.rules.withdrawsFailingServices,
+      "A service of the provider `nomad` leaves the catalogue while its check fails, as other services do."),
+    Setting(
       "keep_secrets_on_disk", .boolean, \.keepsSecretsOnDisk,
       "After a reboot, tasks whose templates have secrets start without a server too. Who has the disk has them."),
     Setting("disable_remote_exec", .boolean.negated, \.client.rules.allowsExec, "Refuse `nomad alloc exec`."),

@@ -124,7 +124,7 @@ extension AllocationMachine {
     isChanged = true
     let timeout = GoDuration.text(killTimeout(of: task))
     if ending.cause == .expired {
-      let reason = "allocation exceeded max_run_duration"
+      let reason = Allocation.expiredDescription
       tasks[index].note("Killing", reason, ["kill_reason": reason, "kill_timeout": timeout], at: now)
     } else {
       tasks[index].note(

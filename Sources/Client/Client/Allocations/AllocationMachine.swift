@@ -171,7 +171,7 @@ struct AllocationMachine: Sendable {
 
   /// The client status and its description.
   var status: (ClientStatus, String) {
-    if ending?.cause == .expired { return (.complete, "allocation exceeded max_run_duration") }
+    if ending?.cause == .expired { return (.complete, Allocation.expiredDescription) }
     if tasks.contains(where: \.hasFailed) { return (.failed, "Failed tasks") }
     if tasks.contains(where: { $0.state.state == .running }) { return (.running, runningDescription) }
     if tasks.contains(where: { $0.state.state == .pending }) { return (.pending, "No tasks have started") }

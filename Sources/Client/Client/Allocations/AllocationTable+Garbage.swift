@@ -14,6 +14,8 @@ public struct AllocationRules: Hashable, Sendable {
   public var withheldVariables: [String: Set<String>] = [:]
   /// Checks of one job that run at the same time.
   public var runningChecksMax = 256
+  /// Whether a failing service with `provider = "nomad"` leaves the catalogue too.
+  public var withdrawsFailingServices = false
   /// What the operator allows templates to do.
   public var templates = TemplateRules()
   /// The agent's `consul` block.

@@ -267,6 +267,7 @@ struct AllocationTable: Sendable {
     let room = host.rules.runningChecksMax - (hasChecks ? checks[machine.owner] ?? 0 : 0)
     let hasWork = workLeft > 0
     (machine.workLeft, machine.services.checkRoom) = (workLeft, room)
+    machine.services.withdrawsNative = host.rules.withdrawsFailingServices
     machine.advance(context(of: machine), at: now, &effects, into: &directives)
     workLeft = machine.workLeft - (machine.isChanged ? machine.storingCost : 0)
     if machine.services.checkRoom < room { checks[machine.owner, default: 0] += room - machine.services.checkRoom }

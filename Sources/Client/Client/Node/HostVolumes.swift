@@ -174,3 +174,10 @@ extension AllocationMachine {
     host.busyVolumes.isEmpty || ending != nil || host.busyVolumes.isDisjoint(with: volumeNames)
   }
 }
+
+extension ClientMachine {
+  /// The host volumes that tasks can fill.
+  public var writableVolumes: [(name: String, path: String)] {
+    core.allocations.host.volumes.filter { !$0.isReadOnly }.map { ($0.name, $0.path) }
+  }
+}

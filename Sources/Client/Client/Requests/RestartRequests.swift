@@ -53,7 +53,8 @@ struct RestartRequests: Sendable {
     else { throw FileFailure(429, "too many requests are waiting for a restart; try again when it has finished") }
     var directives: [TaskDirective] = []
     let moment = core.clock
-    let probation = RestartProbation(of: machine.services, stopping: machine.stoppingTimeMax, at: core.now)
+    let probation = RestartProbation(
+      of: machine.services, stopping: machine.stoppingTimeMax, awaitsFailing: !running.isEmpty, at: core.now)
     core.allocations.change(machine.id) { machine in
       machine.services.restartProbation = probation
       if task.isEmpty, request.isAllTasks || !running.isEmpty { machine.isRestartingAll = true }

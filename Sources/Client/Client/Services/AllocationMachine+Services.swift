@@ -24,6 +24,8 @@ struct AllocationServices: Sendable {
   var restartProbation: RestartProbation?
   /// How many more checks of its job may run on this node. Each holds a descriptor or a process.
   var checkRoom = Int.max
+  /// The client's `withdraw_failing_services`.
+  var withdrawsNative = false
 
   /// Of services, and of checks.
   static let maximumCount = 1024
@@ -43,10 +45,10 @@ struct AllocationServices: Sendable {
   }
 
   /// A service that was written for Consul gets no traffic while it fails, as there. With `provider = "nomad"` it stays
-  /// listed, as in Nomad. A check that has never passed may simply be wrong, so it withdraws nothing, and neither does
-  /// an upgrade from a version that kept no histories.
+  /// listed, as in Nomad, unless the operator has chosen otherwise. A check that has never passed may simply be wrong,
+  /// so it withdraws nothing, and neither does an upgrade from a version that kept no histories.
   private func isWithdrawn(_ service: OfferedService) -> Bool {
-    service.consul != nil
+    (service.consul != nil || withdrawsNative)
       && service.checks.contains { check in histories[check.id].map { $0.hasEverPassed && $0.failure != nil } ?? false }
   }
 

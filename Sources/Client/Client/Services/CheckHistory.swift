@@ -19,9 +19,14 @@ struct CheckHistory: Record, Sendable {
   private var holdTime = Interval.zero
   /// The end of the time that a task has to get ready. Nil once the check has passed.
   private var graceEndsAt: Instant?
+  /// When the task started. Nil once the check has passed.
+  private var startedAt: Instant?
+  /// The longest that the check has taken to pass after a start.
+  private var startupTime: Interval?
 
-  /// A task that starts has this long to pass its checks, or the `grace` of its `check_restart`.
-  static let startGrace = Interval.seconds(30)
+  /// A task that starts has this long to pass its checks, or the `grace` of its `check_restart`. One that has passed
+  /// them before has twice the time that it took then, within these bounds.
+  static let startGrace = Interval.seconds(30), shortestStartGrace = Interval.seconds(3)
   /// A failure this soon after the end of the last one is a relapse.
   static let relapseWindow = Interval.minutes(1)
   static let minimumHoldTime = Interval.seconds(5)
@@ -39,7 +44,9 @@ struct CheckHistory: Record, Sendable {
   func isInGrace(at now: Instant) -> Bool { graceEndsAt.map { now < $0 } ?? false }
 
   mutating func noteStart(grace: Interval, at now: Instant) {
-    graceEndsAt = now + max(grace, Self.startGrace)
+    let usual = startupTime.map { min(max($0 * 2, Self.shortestStartGrace), Self.startGrace) }
+    graceEndsAt = now + max(grace, usual ?? Self.startGrace)
+    startedAt = now
     recent = 0
     passingSince = nil
   }
@@ -50,6 +57,7 @@ struct CheckHistory: Record, Sendable {
     passingSince = since
     hasEverPassed = true
     graceEndsAt = nil
+    if let start = startedAt.take() { startupTime = max(startupTime ?? .zero, now - start) }
     recent = (recent << 1) & 0b1111
     guard let kind = failure?.kind, kind == .starting || isConfirmed else { return }
     failure = nil
@@ -101,9 +109,12 @@ extension AllocationMachine {
   /// The description of a running allocation. Unlike `failingChecks`, Nomad's servers keep it and its command shows it.
   var runningDescription: String {
     if let trouble = services.consul.trouble { return Allocation.serviceTroublePrefix + trouble }
-    guard let worst = failingChecks.first, worst.kind == .unhealthy else { return "Tasks are running" }
+    let gap = templateGap
+    guard let worst = failingChecks.first, worst.kind == .unhealthy else {
+      return gap.map { Allocation.templateTroublePrefix + $0 } ?? "Tasks are running"
+    }
     return Allocation.checkTroublePrefix + "\(worst.check.quoted) of the service \(worst.service.quoted): "
-      + worst.problem
+      + worst.problem + (gap.map { "; " + $0 } ?? "")
   }
 
   /// Takes the result that `run` has just got.

@@ -14,10 +14,14 @@ struct RestartProbation: Sendable {
   /// The most that is added to `patience` for the first results of Consul's checks.
   private static let probingMax = Interval.minutes(10)
 
-  /// Takes over from a probation that is under way. `stopping` is how long the tasks may take to exit.
-  init(of services: AllocationServices, stopping: Interval, at now: Instant) {
+  /// Takes over from a probation that is under way. `stopping` is how long the tasks may take to exit. With
+  /// `awaitsFailing`, the checks that passed once and fail now must pass again too.
+  init(of services: AllocationServices, stopping: Interval, awaitsFailing: Bool = false, at now: Instant) {
     let earlier = services.restartProbation
-    let passing = services.checks.filter { $0.check.countsForHealth && $0.hasPassed && $0.problem == nil }
+    let passing = services.checks.filter { run in
+      let passedOnce = awaitsFailing && services.histories[run.check.id]?.hasEverPassed == true
+      return run.check.countsForHealth && (passedOnce || (run.hasPassed && run.problem == nil))
+    }
     checks = Set(passing.map(\.check.id)).union(earlier?.awaitedChecks(in: services).map(\.id) ?? [])
     lastRunNumber = earlier?.lastRunNumber ?? services.nextNumber
     // The client can hurry its own checks, but not those of Consul.

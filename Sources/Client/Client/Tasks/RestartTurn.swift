@@ -122,8 +122,13 @@ extension AllocationMachine {
   /// A change that breaks the task must not spread while the first allocation is being restarted or replaced.
   private func isComingUp(_ sibling: RestartTurn.Sibling, _ pace: UpdateStrategy, at now: WallTime) -> Bool {
     let other = sibling.allocation
-    if other.clientStatus == .failed { return other.nextAllocation == nil && other.followUpEvaluation != nil }
+    if other.clientStatus == .failed {
+      // The follow-up is written a moment after the failure, or never.
+      let isRecent = now - other.modifyTime < waitLimit(pace, ahead: 0)
+      return other.nextAllocation == nil && (other.followUpEvaluation != nil || isRecent)
+    }
     guard other.clientStatus == .running else { return other.clientStatus == .pending }
+    if other.failsChecks { return true }
     let settled = now + (.zero - max(.zero, min(pace.minHealthyTime, .hours(1))))
     return sibling.startedAt.map { $0 > settled && !$0.isAhead(of: now) } ?? false
   }

@@ -46,6 +46,7 @@ extension AllocationMachine {
           out.append(hook(.render(work), of: index))
         }
         noteMissing(&state, of: index, at: now)
+        noteGap(&state, of: index, at: now.instant)
         try limitWaiting(&state, of: index, at: now.instant)
         if tasks[index].takesChanges { try applyChanges(&state, of: index, host, at: now, &effects, into: &out) }
         templates[name] = state
@@ -151,6 +152,30 @@ extension AllocationMachine {
     }
     state.notice = text
     state.noticeAt = nil
+  }
+
+  /// What a template of a running task names in vain, for the allocation's description.
+  var templateGap: String? {
+    for (index, run) in tasks.enumerated() where run.state.state == .running {
+      guard let state = templates[run.task.name], let gap = state.reportedGap else { continue }
+      // A path may be made of a secret.
+      let text = redacted(gap, of: index, state).utf8.prefix(FailingCheck.maximumTextBytes)
+      return "a template of task \(run.task.name) \(String(decoding: text, as: UTF8.self))"
+    }
+    return nil
+  }
+
+  /// A service that is away for a moment causes no report.
+  private mutating func noteGap(_ state: inout TaskTemplates, of index: Int, at now: Instant) {
+    let gap = tasks[index].state.startedAt.isZero ? nil : state.gap
+    if gap != nil, gap != state.reportedGap {
+      let due = state.gapDueAt ?? now + TaskTemplates.noticeDelay
+      state.gapDueAt = due
+      guard now >= due else { return }
+    }
+    if gap != state.reportedGap { isChanged = true }
+    state.reportedGap = gap
+    state.gapDueAt = nil
   }
 
   /// Nothing else ends a `poststop` task, so it would keep a stopped allocation pending for ever.

@@ -31,6 +31,7 @@ struct TaskTemplate: Sendable {
     var missing: Set<TemplateQuery>
     /// Those of the queries that another template of the task answers.
     var ownFiles: Set<TemplateQuery> = []
+    var gap: TemplateGap?
   }
 
   let definition: TemplateDefinition
@@ -41,6 +42,7 @@ struct TaskTemplate: Sendable {
   private(set) var missing: Set<TemplateQuery> = []
   /// The queries that the client must follow.
   private(set) var watched: Set<TemplateQuery> = []
+  private(set) var gap: TemplateGap?
   var change: Change?
 
   /// For each byte, in the units of `Template.maximumWork`.
@@ -98,11 +100,13 @@ struct TaskTemplate: Sendable {
     let result = try rendering.result.mapError(failure).get()
     _ = try Self.variables(of: definition, in: result)
     output.text = result
+    output.gap = rendering.gap
     return output
   }
 
   mutating func take(_ output: Output) {
     (source, queries, missing) = (output.source, output.queries, output.missing)
+    gap = output.gap
     watched = queries.subtracting(output.ownFiles)
     if isOnce, output.text != nil { forgetQueries() }
   }

@@ -39,6 +39,9 @@ struct TaskTemplates: Sendable {
   /// When the next event about missing data is due, and the text of the last one.
   var noticeAt: Instant?
   var notice = ""
+  /// What the servers are told of `gap`, and when a new one has lasted long enough for that.
+  var reportedGap: String?
+  var gapDueAt: Instant?
   /// When the `poststop` task of a stopped allocation no longer waits for missing data.
   var givesUpAt: Instant?
   var hasRunFirstScripts = false
@@ -81,11 +84,24 @@ struct TaskTemplates: Sendable {
       .map { TemplateNeed(.absentVariable, path: $0.name, namespace: $0.namespace) }
   }
 
+  /// What a template names in vain although the task may be running, as the predicate of a sentence.
+  var gap: String? {
+    if let query = denied.filter({ $0.kind == .variable }).min() {
+      return "may not read the variable \(query.name)"
+    }
+    if let need, need.reason == .absentVariable { return "reads the variable \(need.path), which does not exist" }
+    switch list.lazy.compactMap(\.gap).first {
+    case .item(let name)?: return "prints the item \(name), which does not exist"
+    case .service(let name)?: return "lists the service \(name), which has no instance"
+    case nil: return nil
+    }
+  }
+
   var lacksData: Bool { !missing.isEmpty }
   var awaitsFirstAnswers: Bool { missing.contains { answers[$0] == nil && errors[$0] == nil } }
 
   func deadline(takesChanges: Bool) -> Instant? {
-    let due = earliest(earliest(noticeAt, givesUpAt), stale.isEmpty ? nil : staleUntil)
+    let due = earliest(earliest(earliest(noticeAt, gapDueAt), givesUpAt), stale.isEmpty ? nil : staleUntil)
     guard takesChanges, runningScripts == 0 else { return due }
     return list.reduce(earliest(due, isQueued ? nil : actsAt)) { earliest($0, $1.change?.dueAt) }
   }

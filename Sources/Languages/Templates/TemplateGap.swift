@@ -1,0 +1,39 @@
+/// Something that a template names and that does not exist, so that it is rendered as nothing. The name is spelled out
+/// in the template's source, and never comes from its data.
+public enum TemplateGap: Hashable, Sendable {
+  /// A key that is printed, and that its variable, secret or map lacks.
+  case item(String)
+  /// A service without instances, in a `range` that has no `else`.
+  case service(String)
+}
+
+extension Template.Pipeline {
+  /// Whether it prints a field, perhaps through functions, and has no fallback for it.
+  var printsField: Bool {
+    guard variables.isEmpty, case .fields? = commands.first?.first else { return false }
+    return commands.allSatisfy { command in
+      guard case .function(let name, _)? = command.first else { return true }
+      return !["or", "sprig_default", "sprig_coalesce", "sprig_empty"].contains(name)
+    }
+  }
+
+  /// The service whose instances are its value; nil if it is anything else, or if the name is computed.
+  var serviceName: String? {
+    guard commands.count == 1, case .function(let function, _)? = commands[0].first,
+      ["nomadService", "service"].contains(function), case .literal(.string(let name))? = commands[0].last,
+      function == "nomadService" || commands[0].count == 2
+    else { return nil }
+    return name
+  }
+}
+
+extension TemplateValue {
+  /// Whether `result`, which `field(name)` has returned, only stands in for a key that is not there.
+  func lacks(_ name: String, result: TemplateValue) -> Bool {
+    switch self {
+    case .map(let map): map[name] == nil
+    case .items(let map, _): map[name] == nil && result == .item("", "")
+    default: false
+    }
+  }
+}
