@@ -21,13 +21,13 @@ import Workload
   }
 
   @Test mutating func `a job that does not fit says what the emptiest node lacks`() {
-    block(2, reason: "none of 2 placed; needs 4096 MB of memory, the emptiest machine pi1 has 1024 MB free")
+    block(2, reason: "none of 2 placed; needs 4096 MB of memory, the emptiest node pi1 has 1024 MB free")
     #expect(
       scene.said == [
-        "error api: None of the 2 instances can be placed. Needs 4096 MB of memory, the emptiest machine pi1 has "
+        "error api: None of the 2 instances can be placed. Needs 4096 MB of memory, the emptiest node pi1 has "
           + "1024 MB free."
       ])
-    #expect(scene.verdict.remedy.hasPrefix("Ask for less memory, stop other jobs, or add a machine."))
+    #expect(scene.verdict.remedy.hasPrefix("Ask for less memory, stop other jobs, or add a node."))
     scene.evaluation(.complete)
     #expect(scene.said == [])
   }
@@ -37,8 +37,8 @@ import Workload
     block(1, reason: "")
     #expect(
       scene.said == [
-        "warning api: 1 of 2 instances cannot be placed. Memory is exhausted on 2 machines; \"missing drivers\" rules "
-          + "out 1 machine."
+        "warning api: 1 of 2 instances cannot be placed. Memory is exhausted on 2 nodes; \"missing drivers\" rules "
+          + "out 1 node."
       ])
   }
 

@@ -126,6 +126,55 @@ import Workload
     #expect(scene.said == [])
   }
 
+  @Test mutating func `a start is worth a word only if it takes long, or ends the service of its group`() {
+    var check = FailingCheck()
+    check.kind = .starting
+    check.since = Scene.ago(5)
+    scene.allocation(.running) { $0.failingChecks = [check] }
+    #expect(scene.said == [])
+    scene.allocations[0].previousAllocation = AllocationID(high: 9, low: 9)
+    #expect(scene.verdict.summary == "No instance passes its checks yet.")
+    scene.allocation(.running)
+    #expect(scene.said == [])
+    scene.allocations[0].failingChecks[0].since = Scene.ago(40)
+    #expect(scene.verdict.summary == "An instance does not pass its checks yet.")
+  }
+
+  @Test mutating func `a failed pull has its own remedy, and the engine's layers are left out`() {
+    let layers = String(repeating: "one more layer: ", count: 20)
+    let text = "failed to start \(String(repeating: "ab", count: 32)): \(layers)denied"
+    scene.allocation(.failed, [.at(6, "Driver", "Downloading image"), .at(5, "Driver Failure", text)])
+    #expect(scene.verdict.cause.hasPrefix("Failed to start abababababab: … \(layers.prefix(64))denied."))
+    #expect(scene.verdict.remedy.hasPrefix("Check the image's name"))
+  }
+
+  @Test mutating func `rejected canaries are a decision and no fault`() throws {
+    scene.allocation(.running)
+    try scene.job("worker", version: 1)
+    scene.deployment(.failed, "Deployment marked as failed") { $0.desiredCanaries = 1 }
+    #expect(scene.verdict.severity == .notice)
+    scene.deployments[0].groups["main"]?.isPromoted = true
+    #expect(scene.verdict.severity == .warning)
+  }
+
+  @Test(arguments: [true, false]) mutating func `a run that was cut short is no success`(isExpired: Bool) throws {
+    scene.jobs = []
+    try scene.job("backup", #""Type":"batch","Periodic":{"Enabled":true,"Spec":"14 2 * * *","SpecType":"cron"},"#)
+    try scene.job("backup/periodic-1", #""Type":"batch","ParentID":"backup","#)
+    scene.allocation(.complete) {
+      if isExpired { $0.clientDescription = Allocation.expiredDescription } else { $0.transition.isNotReplaced = true }
+    }
+    #expect(scene.verdict.cause.contains(isExpired ? "max_run_duration" : "drain"))
+    #expect(scene.healthReport.runs.map(\.lastSuccess) == [nil])
+  }
+
+  @Test mutating func `an instance on a disconnected node is named until it is replaced`() {
+    scene.allocation(.unknown)
+    #expect(scene.overview().verdicts.map(\.kind) == [.instancesUnknown])
+    scene.allocation(.running)
+    #expect(scene.said == [])
+  }
+
   @Test mutating func `a stopped job has no verdict`() throws {
     scene.allocation(.failed, [.started(6), .exited(5, 3)])
     try scene.job("worker", version: 1, #""Stop":true,"#)

@@ -37,13 +37,19 @@ struct DeploymentVerdicts {
       return verdict
     }
     verdict.remedy = "Go back to version \(stable), the last that worked, or correct the job and run it again."
+    if failed.wasFailedByHand, failed.waitedForPromotion, causes.isEmpty {
+      verdict.severity = .notice
+      verdict.summary = "The canaries of version \(failed.jobVersion) were rejected."
+      verdict.cause = "The other instances run as before, but the stored job is still the rejected version."
+      verdict.remedy = "Run a corrected job, or revert so that the stored job equals version \(stable) again."
+    }
     verdict.actions += [verdict.diff(failed.jobVersion), verdict.revert(to: stable)]
     return verdict
   }
 
   private func explained(_ failed: Deployment, _ severity: Verdict.Severity, _ summary: String) -> Verdict {
     var verdict = about(failed, .deploymentFailed, severity, summary)
-    if failed.statusDescription.hasPrefix("Deployment marked as failed") {
+    if failed.wasFailedByHand {
       (verdict.cause, verdict.severity) = ("Somebody marked it as failed.", .warning)
     } else if let culprit = tally.culprit {
       blame(culprit, in: &verdict)
@@ -136,6 +142,13 @@ struct DeploymentVerdicts {
     (verdict.deploymentID, verdict.since) = ("\(deployment.id)", deployment.modifyTime.unixMilliseconds)
     return verdict
   }
+}
+
+extension Deployment {
+  fileprivate var wasFailedByHand: Bool { statusDescription.hasPrefix("Deployment marked as failed") }
+
+  /// Whether it has placed nothing but canaries.
+  fileprivate var waitedForPromotion: Bool { groups.values.allSatisfy { $0.desiredCanaries > 0 && !$0.isPromoted } }
 }
 
 extension Verdict {

@@ -22,7 +22,7 @@ public struct HealthReport: Sendable {
   init(_ verdicts: [Verdict], jobs: [JobTally]) {
     self.verdicts = (0...2).flatMap { rank in verdicts.filter { $0.severity.rank == rank } }
     runs = jobs.filter { $0.job.isParent && !$0.job.isStopped }.map { parent in
-      let success = parent.runs.first { $0.row.state == .complete }?.recent.first?.modifyTime
+      let success = parent.runs.first { $0.hasSucceeded }?.recent.first?.modifyTime
       return Runs(job: parent.job.key, lastSuccess: success, failures: parent.failedRuns.count)
     }
   }

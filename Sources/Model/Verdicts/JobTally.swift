@@ -17,6 +17,14 @@ final class JobTally {
     var crashing = 0
     /// Those that run, but whose checks fail or whose services Consul refuses: the newest, and how many.
     var unserved: (newest: Allocation, count: Int)?
+    /// One that was restarted or replaces another, and whose checks have not passed yet.
+    var awaited: Allocation?
+    /// One whose checks have not passed in the time that a start usually takes.
+    var overdue: Allocation?
+    /// Those on disconnected nodes that were not replaced: one of them, and how many.
+    var unknown: (example: Allocation, count: Int)?
+    /// One that runs although a template names something absent or forbidden.
+    var incomplete: Allocation?
     /// Those of `running` that have the job's current version, and of whose health there is no doubt.
     var proven = 0
     /// The last kill for memory, a short while ago, of a task that runs again.
@@ -33,6 +41,9 @@ final class JobTally {
     var byNode: [RecordID<NodeProfile>?: (createIndex: UInt64, failed: Allocation?)] = [:]
 
     var live: Int { running + starting + crashing + (unserved?.count ?? 0) }
+
+    /// How many instances are lacking because their nodes are disconnected.
+    var outOfReach: Int { max(0, min(unknown?.count ?? 0, count.map { $0 - live - complete } ?? .max)) }
 
     /// The failed allocations that leave a gap. Older ones may have been made up for without a link to them.
     var gap: (newest: Allocation, count: Int)? {
@@ -70,6 +81,7 @@ final class JobTally {
   /// The allocations that changed last, newest first.
   private(set) var recent: [Allocation] = []
 
+  private static let startPatience = Interval.seconds(30)
   private static let maximumRecent = 4
   private static let maximumServices = 4, maximumAddresses = 3
   /// How long a rollback stays worth a verdict.
@@ -181,10 +193,14 @@ final class JobTally {
     groups[position].volumeUse?.add(allocation)
     if isLive {
       if status != .unknown { count(allocation, isInDoubt: isInDoubt, in: &groups[position]) }
-    } else if status == .complete, allocation.desiredStatus == .run, isCurrent(allocation) {
+      if status == .unknown, allocation.nextAllocation == nil {
+        groups[position].unknown = (allocation, (groups[position].unknown?.count ?? 0) + 1)
+      }
+    } else if status == .complete, allocation.desiredStatus == .run, isCurrent(allocation), !allocation.wasCutShort {
       groups[position].complete += 1
     }
-    let isFailure = status == .failed && allocation.desiredStatus == .run && allocation.nextAllocation == nil
+    let hasFailed = (status == .failed && allocation.desiredStatus == .run) || allocation.wasCutShort
+    let isFailure = hasFailed && allocation.nextAllocation == nil
     if job.type.runsEverywhere {
       guard allocation.createIndex >= groups[position].byNode[allocation.nodeID]?.createIndex ?? 0 else { return }
       let failed = isFailure && isCurrent(allocation) ? allocation : nil
@@ -220,17 +236,25 @@ final class JobTally {
     {
       group.memoryKill = kill
     }
+    if isRunning, group.incomplete == nil, allocation.templateTrouble != nil { group.incomplete = allocation }
     if isCrashing {
       group.crashing += 1
     } else if isRunning, allocation.serviceTrouble != nil {
       let earlier = group.unserved
       let newest = earlier.flatMap { $0.newest.createIndex > allocation.createIndex ? $0.newest : nil } ?? allocation
       group.unserved = (newest, (earlier?.count ?? 0) + 1)
-    } else if isRunning, troubles.isEmpty, allocation.failingChecks.first?.kind != .starting {
+    } else if isRunning, troubles.isEmpty, allocation.failingChecks.first?.kind != .starting,
+      group.hasOneTask || job.type.ends || allocation.unstartedMainTasks(allocation.taskStates()).isEmpty
+    {
       group.running += 1
       if !isInDoubt, isCurrent(allocation) { group.proven += 1 }
     } else {
       group.starting += 1
+      guard isRunning, troubles.isEmpty, let check = allocation.failingChecks.first else { return }
+      if group.awaited == nil, allocation.followsEarlierRun { group.awaited = allocation }
+      if group.overdue == nil, check.kind == .starting, now - check.since > Self.startPatience {
+        group.overdue = allocation
+      }
     }
   }
 
@@ -270,6 +294,7 @@ final class JobTally {
       row.starting += group.starting
       row.complete += job.type.ends ? group.complete : 0
       row.failing += job.isStopped ? 0 : group.crashing + (group.unserved?.count ?? 0) + (group.gap?.count ?? 0)
+      row.failing += job.isStopped || job.type.ends ? 0 : group.outOfReach
     }
     row.unplaced = unplaced?.groups.values.reduce(0) { $0 + $1.unplacedCount(of: job.type) } ?? 0
     let present = row.running + row.starting + row.complete + row.failing + row.unplaced
@@ -290,12 +315,15 @@ final class JobTally {
     return row.wanted == 0 && lastPlanned != nil && !job.type.runsEverywhere ? .stopped : .starting
   }
 
+  /// A run without a finished allocation reads as complete too, but has done no work.
+  var hasSucceeded: Bool { row.state == .complete && row.complete > 0 }
+
   /// The children, newest first.
   private(set) lazy var runs = children.sorted { $0.job.createIndex > $1.job.createIndex }
 
   /// The newest runs that have failed, back to the last that succeeded. Those without an outcome are passed over.
   var failedRuns: [JobTally] {
-    Array(runs.lazy.filter { $0.row.failing > 0 || $0.row.state == .complete }.prefix { $0.row.failing > 0 })
+    Array(runs.lazy.filter { $0.row.failing > 0 || $0.hasSucceeded }.prefix { $0.row.failing > 0 })
   }
 
   /// The run that goes on for unusually long and has made the leader skip launches, and how many, up to
@@ -355,6 +383,20 @@ extension Allocation {
 
   /// The check that fails and its problem, if that is the `serviceTrouble` and Consul has no part in it.
   var checkTrouble: String? { description(after: Self.checkTroublePrefix) }
+
+  /// What a template names in vain, if nothing worse is wrong.
+  var templateTrouble: String? { description(after: Self.templateTroublePrefix) }
+
+  /// The names of the tasks without a `lifecycle` that wait for their first start. `states` are those of its tasks.
+  func unstartedMainTasks(_ states: NameMap<TaskState>) -> [String] {
+    (group?.tasks ?? []).filter { task in
+      !task.has(\.lifecycle) && states[task.name].map { $0.state == .pending && $0.startedAt.isZero } == true
+    }.map(\.name)
+  }
+
+  fileprivate var followsEarlierRun: Bool {
+    previousAllocation != nil || taskStates().values.contains { $0.restarts > 0 }
+  }
 
   private func description(after prefix: String) -> String? {
     clientDescription.utf8.starts(with: prefix.utf8) ? String(clientDescription.dropFirst(prefix.count)) : nil

@@ -14,6 +14,7 @@ struct JobVerdicts {
     guard !job.isStopped else { return [] }
     if job.isParent { return [failedRuns, waitingRun ?? blockedRuns].compactMap { $0 } }
     var causes = unplaced + tally.groups.flatMap(troubles) + tally.groups.compactMap(unserved)
+    causes += tally.groups.compactMap(outOfReach)
     let deployments = DeploymentVerdicts(tally: tally, now: now)
     if let failure = deployments.failure(besides: causes) {
       causes.removeAll {
@@ -21,7 +22,7 @@ struct JobVerdicts {
       }
       causes.append(failure)
     }
-    let warnings = tally.groups.flatMap { [memoryKill(in: $0), changedVolume(of: $0)] }
+    let warnings = tally.groups.flatMap { [memoryKill(in: $0), changedVolume(of: $0), templateGap(in: $0)] }
     return causes + (warnings + [deployments.wait(isExplained: !causes.isEmpty)]).compactMap { $0 }
   }
 
@@ -38,8 +39,9 @@ struct JobVerdicts {
       (verdict.group, verdict.since) = (name, evaluation.createTime.unixMilliseconds)
       // The scheduler's sentence begins with the counts.
       verdict.cause = (metric.reason.after(" placed; ") ?? Self.cause(from: metric)).asSentence
-      verdict.remedy = Self.remedy(for: metric)
+      verdict.remedy = remedy(forOversized: name, metric) ?? Self.remedy(for: metric)
       verdict.actions = [verdict.edit]
+      if let node = nodes.unavailable(namedIn: metric.reason) { _ = recall(node, in: &verdict) }
       blameVolume(in: &verdict)
       return verdict
     }
@@ -61,10 +63,22 @@ struct JobVerdicts {
 
   /// Nomad's scheduler names no node and no amount.
   private static func cause(from metric: PlacementMetric) -> String {
-    guard metric.nodesEvaluated > 0 else { return "no machine of its datacenters and node pool is ready" }
-    let short = metric.dimensionExhausted.map { "\($0.name) is exhausted on \(counted($0.value, "machine"))" }
-    let ruled = metric.constraintFiltered.map { "\"\($0.name)\" rules out \(counted($0.value, "machine"))" }
+    guard metric.nodesEvaluated > 0 else { return "no node of its datacenters and node pool is ready" }
+    let short = metric.dimensionExhausted.map { "\($0.name) is exhausted on \(counted($0.value, "node"))" }
+    let ruled = metric.constraintFiltered.map { "\"\($0.name)\" rules out \(counted($0.value, "node"))" }
     return (short + ruled).joined(separator: "; ")
+  }
+
+  /// Stopping other jobs does not help a group that is larger than every node.
+  private func remedy(forOversized name: String, _ metric: PlacementMetric) -> String? {
+    guard !metric.dimensionExhausted.isEmpty, let largest = nodes.largest,
+      let tasks = job.details?.job.specification.group(name)?.tasks.filter({ !$0.has(\.lifecycle) })
+    else { return nil }
+    let memory = tasks.reduce(Int64(0)) { $0 &+ Int64($1.resources.memoryMB) }
+    let cpu = tasks.reduce(Int64(0)) { $0 &+ Int64($1.resources.cpu) }
+    guard memory > largest.memoryMB || cpu > largest.cpu else { return nil }
+    let limit = memory > largest.memoryMB ? "\(largest.memoryMB) MB of memory" : "\(largest.cpu) MHz"
+    return "No node has more than \(limit), even when it is empty. Ask for less, or add a larger node."
   }
 
   private static func remedy(for metric: PlacementMetric) -> String {
@@ -72,13 +86,13 @@ struct JobVerdicts {
     let amounts = ["memory", "cpu", "disk", "cores"].filter(short.contains)
     let remedy =
       if !amounts.isEmpty {
-        "Ask for less \(listed(amounts)), stop other jobs, or add a machine."
+        "Ask for less \(listed(amounts)), stop other jobs, or add a node."
       } else if short.contains(where: { $0.after("port") != nil }) {
-        "Use another port or a dynamic one, lower the count, or add a machine."
+        "Use another port or a dynamic one, lower the count, or add a node."
       } else if metric.nodesEvaluated == 0 {
-        "Bring up a machine that may take it, or change the job's datacenters or node pool."
+        "Bring up a node that may take it, or change the job's datacenters or node pool."
       } else {
-        "Change what the job asks for, or provide a machine that has it."
+        "Change what the job asks for, or provide a node that has it."
       }
     return remedy + " It is placed as soon as it fits."
   }
@@ -138,9 +152,12 @@ struct JobVerdicts {
       verdict.expect("Next try", at: time)
       // Only this form of a restart reaches a task that is not running.
       let restart = verdict.command("alloc restart -all-tasks", verdict.allocationID.shortID)
-      verdict.actions.append(Verdict.Action(.restart, "Try now", restart))
-    case .failed where trouble.allocation.nextAllocation == nil:
+      verdict.actions.append(Verdict.Action(.restart, "Retry", restart))
+    case .failed where trouble.allocation.nextAllocation == nil && !trouble.allocation.wasCutShort:
       verdict.expect("Next try", at: tally.nextAttempt)
+      if job.type == .system, trouble.ranAt != nil {
+        verdict.remedy += #" With restart { mode = "delay" }, a system job keeps trying."#
+      }
       verdict.actions.append(
         Verdict.Action(.reschedule, "Retry", verdict.command("job eval -force-reschedule", job.key.id)))
     case .failed, .probation, .waiting: break
@@ -169,6 +186,30 @@ struct JobVerdicts {
     return verdict
   }
 
+  private func outOfReach(in group: JobTally.Group) -> Verdict? {
+    guard group.outOfReach > 0, let allocation = group.unknown?.example else { return nil }
+    let summary = "The state of \(counted(group.outOfReach, "instance")) is unknown."
+    var verdict = tally.verdict(.instancesUnknown, group.running > 0 ? .warning : .error, summary)
+    verdict.name(allocation)
+    verdict.since = allocation.modifyTime.unixMilliseconds
+    verdict.cause = "The node \(allocation.nodeName) is disconnected, and the group's disconnect block waits for it."
+    let stop = verdict.command("alloc stop", verdict.allocationID.shortID)
+    verdict.remedy = "Bring the node back. If it is off for good, give the instance up: \(stop)"
+    return verdict
+  }
+
+  private func templateGap(in group: JobTally.Group) -> Verdict? {
+    guard let allocation = group.incomplete, let gap = allocation.templateTrouble else { return nil }
+    var verdict = tally.verdict(.templateIncomplete, .warning, gap.asSentence)
+    verdict.name(allocation)
+    verdict.cause = "The task runs without that value, or with an old one."
+    verdict.remedy =
+      "Correct the name, or provide what it names and let the job read it. If it may be absent, say so in the "
+      + "template with 'else', 'or' or 'nomadVarExists'."
+    verdict.actions = [verdict.edit]
+    return verdict
+  }
+
   /// What has been tried, and whether more will be.
   private func history(of trouble: TaskTrouble) -> String {
     let moves = trouble.allocation.rescheduleTracker?.events.count ?? 0
@@ -188,7 +229,9 @@ struct JobVerdicts {
   // MARK: Services
 
   private func unserved(in group: JobTally.Group) -> Verdict? {
-    guard let (allocation, count) = group.unserved, let trouble = allocation.serviceTrouble else { return nil }
+    guard let (allocation, count) = group.unserved, let trouble = allocation.serviceTrouble else {
+      return outage(of: group)
+    }
     let whose = tally.groups.count > 1 ? " of group \(group.name)" : ""
     let subject = group.live == 1 ? "The instance" : "\(count) of \(group.live) instances"
     if let check = allocation.checkTrouble {
@@ -204,6 +247,24 @@ struct JobVerdicts {
     verdict.remedy = "Correct the service or its check, or look at the Consul agent on that node and at its token."
     let events = Verdict.Action(.allocation, "Events", verdict.command("alloc status", verdict.allocationID.shortID))
     verdict.actions = [events, verdict.edit]
+    return verdict
+  }
+
+  /// Instances get time to start without a word, unless the group has served before and now has none that does.
+  private func outage(of group: JobTally.Group) -> Verdict? {
+    let isDown = group.running + group.crashing == 0
+    // A deployment that is held up has a verdict of its own.
+    let overdue = group.overdue.flatMap { isDeploying($0) ? nil : $0 }
+    guard let allocation = (isDown ? group.awaited : nil) ?? overdue, let check = allocation.failingChecks.first else {
+      return nil
+    }
+    let whose = tally.groups.count > 1 ? " of group \(group.name)" : ""
+    let problem = "\(check.check.quoted) of the service \(check.service.quoted): \(check.problem)"
+    let summary =
+      isDown ? "No instance\(whose) passes its checks yet." : "An instance\(whose) does not pass its checks yet."
+    var verdict = failingChecks(summary, problem, of: allocation, in: group)
+    verdict.severity = .warning
+    verdict.remedy = "It may still be starting. If not, its logs and the check's output say what it lacks."
     return verdict
   }
 

@@ -13,6 +13,11 @@ final class NodeDirectory {
     for (name, volume) in node.node.offeredVolumes { found[name, default: []].append((node, volume.id)) }
   }
 
+  /// The most of each resource that any node offers; nil without nodes.
+  private(set) lazy var largest: (cpu: Int64, memoryMB: Int64)? = nodes.map(\.row.total.cpu).max().map { cpu in
+    (cpu, nodes.map(\.row.total.memoryMB).max() ?? 0)
+  }
+
   /// `positions` are those in `nodes`.
   init(_ nodes: [NodeTally], positions: [RecordID<NodeProfile>: Int]) {
     self.nodes = nodes
@@ -20,6 +25,15 @@ final class NodeDirectory {
   }
 
   subscript(id: RecordID<NodeProfile>?) -> NodeTally? { id.flatMap { positions[$0] }.map { nodes[$0] } }
+
+  private lazy var withoutWork = Dictionary(nodes.filter { !$0.takesWork }.map { ($0.row.name, $0) }) { first, _ in
+    first
+  }
+
+  /// The node that the scheduler's sentence names as suitable, if that still takes no work.
+  func unavailable(namedIn reason: String) -> NodeTally? {
+    reason.after(" placed; the node ").flatMap { withoutWork[String($0.prefix { $0 != " " })] }
+  }
 
   /// The nodes that offer a host volume of this name. The ID of a static volume is empty.
   func holders(ofVolume name: String) -> [Holder] { volumes[name] ?? [] }

@@ -27,6 +27,9 @@ struct NodeTally {
     row.index = node.modifyIndex
     // A node whose resources cannot be read gets no work either, so it rightly shows none.
     guard let capacity = try? node.capacity.decoded() else { return }
+    if let cores = node.attribute("cpu.numcores").flatMap({ Int64($0) }), cores > 0 {
+      row.coreMHz = capacity.cpu / cores
+    }
     let kept = (try? node.reservation.decoded()) ?? NodeReservation()
     row.total = Overview.Amounts(cpu: capacity.cpu, memoryMB: capacity.memoryMB, diskMB: capacity.diskMB)
       .less(Overview.Amounts(cpu: kept.cpu, memoryMB: kept.memoryMB, diskMB: kept.diskMB))
@@ -37,6 +40,7 @@ struct NodeTally {
     let status = allocation.clientStatus
     if status == .unknown || (status == .lost && allocation.modifyIndex >= node.modifyIndex) { stranded += 1 }
     guard !allocation.isTerminal else { return }
+    if row.allocations == 0 { row.isSilent = node.silentSince != nil }
     row.allocations += 1
     row.reserved.add(allocation.claim)
   }
@@ -71,7 +75,8 @@ struct NodeTally {
     let all = nodes.filter { $0.row.status != Node.down || !ready.contains([$0.row.name, $0.row.address]) }
       .flatMap { [$0.verdict].compactMap(\.self) + $0.troubles }
     let kinds: [(Verdict.Kind, String)] = [
-      (.nodeDown, "are down"), (.nodeDraining, "are draining"), (.nodeIneligible, "take no new work"),
+      (.nodeDown, nodes.contains(where: \.row.isSilent) ? "are down or do not answer" : "are down"),
+      (.nodeDraining, "are draining"), (.nodeIneligible, "take no new work"),
       (.nodeAwaited, "have not found the restored cluster"), (.driverUnhealthy, "have an unhealthy driver"),
       (.diskFull, "have little or no disk left"), (.memoryFull, "have little memory left"),
     ]
@@ -137,6 +142,7 @@ struct NodeTally {
 
   private var verdict: Verdict? {
     let id = row.id.shortID
+    let revival = "Check that the machine at \(row.address) is on, that its agent runs, and that it reaches a server."
     var verdict: Verdict
     if row.status == Node.down || row.status == Node.disconnected {
       let isDown = row.status == Node.down
@@ -147,9 +153,16 @@ struct NodeTally {
       verdict.cause = sentences(
         "Its agent has stopped sending heartbeats.",
         stranded == 0 ? "" : isDown ? "\(were) lost with it." : "\(were) on it, and may still be running.")
-      verdict.remedy =
-        "Check that the machine at \(row.address) is on, that its agent runs, and that it reaches a server."
+      verdict.remedy = revival
       verdict.since = Interval.seconds(max(0, node.statusUpdatedAt)).nanoseconds / 1_000_000
+    } else if row.isSilent {
+      // One kind with a node that is down, so that a notification does not call the silence resolved.
+      verdict = Verdict(.nodeDown, .warning, row.name, "The node does not answer.")
+      verdict.cause =
+        "\(counted(row.allocations, "instance")) on it may be out of reach. It counts as down when its heartbeat "
+        + "expires."
+      verdict.remedy = revival
+      verdict.since = node.silentSince?.unixMilliseconds ?? 0
     } else if isAwaited {
       verdict = Verdict(.nodeAwaited, .warning, row.name, "The node has not found the restored cluster.")
       verdict.cause = "It gets no new work, and its instances count as lost if it stays away."
@@ -159,7 +172,8 @@ struct NodeTally {
     } else if row.isDraining {
       verdict = Verdict(.nodeDraining, .notice, row.name, "The node is draining.")
       verdict.cause = "\(counted(row.allocations, "instance")) \(row.allocations == 1 ? "is" : "are") still on it."
-      verdict.remedy = "Wait while they move, or stop the drain."
+      verdict.remedy =
+        "Wait while they move, or stop the drain. One whose siblings fail their checks stays until the deadline."
       if let drain = try? node.drainStrategy.decoded() {
         verdict.since = drain.startedAt.isZero ? 0 : drain.startedAt.wall.unixMilliseconds
         verdict.expect("Deadline", at: drain.forceDeadline.isZero ? nil : drain.forceDeadline.wall)

@@ -237,6 +237,10 @@ extension Overview {
     public var status = ""
     /// Whether a drain is under way, and whether the node takes new allocations.
     public var isDraining = false, isEligible = true
+    /// It is ready and has allocations, but does not answer the leader's pings.
+    public var isSilent = false
+    /// How much of `total.cpu` one core is, in MHz; 0 if the node does not say.
+    public var coreMHz: Int64 = 0
     /// Those that have not ended.
     public var allocations = 0
     /// What it offers to jobs, and what its allocations hold of that.
@@ -259,6 +263,8 @@ extension Overview {
       field("Status", &status)
       field("IsDraining", &isDraining)
       field("IsEligible", &isEligible)
+      field("IsSilent", &isSilent)
+      field("CoreMHz", &coreMHz)
       field("Allocations", &allocations)
       field("Total", &total)
       field("Reserved", &reserved)

@@ -7,6 +7,8 @@ public struct Pressure: Hashable, Sendable {
     /// Of the file system that holds the allocations' directories.
     case disk, inodes
     case memory
+    /// The space or the inodes of the fullest host volume.
+    case volume
   }
 
   /// How much of a resource is in use.
@@ -19,6 +21,8 @@ public struct Pressure: Hashable, Sendable {
   }
 
   private(set) var levels: [Resource: Level] = [:]
+  /// The volume that has led to the level of `volume`.
+  private var volumeName = ""
   /// Memory comes and goes quickly, so one high sample says nothing.
   private var wasMemoryHigh = false
 
@@ -31,6 +35,7 @@ public struct Pressure: Hashable, Sendable {
   /// From the attribute's value. What cannot be read, as from a later version, is left out.
   init(_ text: String) {
     for pair in text.split(separator: ",").prefix(16).map({ $0.split(separator: "=").map(String.init) }) {
+      if pair.count == 2, pair[0] == "name" { volumeName = pair[1].asClause }
       if pair.count == 2, let resource = Resource(rawValue: pair[0]) { levels[resource] = Level(rawValue: pair[1]) }
     }
   }
@@ -38,7 +43,16 @@ public struct Pressure: Hashable, Sendable {
   /// The attribute's value; empty if nothing is nearly full.
   public var text: String {
     Resource.allCases.compactMap { resource in levels[resource].map { "\(resource.rawValue)=\($0.rawValue)" } }
-      .joined(separator: ",")
+      .joined(separator: ",") + (levels[.volume] == nil ? "" : ",name=" + volumeName)
+  }
+
+  /// Takes how much of each host volume is in use, in percent.
+  public mutating func note(volumes: [(name: String, percent: Double)]) {
+    let fullest = volumes.max { $0.percent < $1.percent }
+    note(.volume, percent: fullest?.percent ?? 0)
+    // Volumes that share a file system must not take turns in the attribute, because each change is a write.
+    guard let level = levels[.volume] else { return }
+    volumeName = volumes.first { $0.percent >= level.threshold - Level.margin }?.name ?? ""
   }
 
   /// Takes a measurement of how much is in use.
@@ -68,6 +82,12 @@ public struct Pressure: Hashable, Sendable {
       verdict.remedy =
         "Delete files or unused images there, or enlarge the disk. 'nomad system gc' removes the directories of "
         + "allocations that have ended."
+      found.append(verdict)
+    } else if let level = levels[.volume] {
+      let summary = "The volume \(volumeName) is \(level == .full ? "full" : "nearly full")."
+      var verdict = Verdict(.diskFull, level == .full ? .error : .warning, name, summary)
+      verdict.cause = "Its file system has used \(Int(level.threshold)) % or more of its space or its inodes."
+      verdict.remedy = "Delete files there, or enlarge that file system."
       found.append(verdict)
     }
     if levels[.memory] != nil {

@@ -82,6 +82,7 @@ struct RecentActivity {
     NodeEvent.heartbeatMissed: "went down", NodeEvent.markedEligible: "was made eligible",
     NodeEvent.markedIneligible: "was made ineligible", NodeEvent.drainSet: "began to drain",
     NodeEvent.drainDisabled: "stopped draining", NodeEvent.drainComplete: "finished draining",
+    NodeEvent.stoppedAnswering: "stopped answering", NodeEvent.answersAgain: "answers again",
   ]
 
   private func entries(of tally: NodeTally) -> [Entry] {

@@ -9,11 +9,20 @@ struct TaskTrouble {
     case exit(TaskEvent)
     /// It was killed for a failing check, or for another reason that the client gives.
     case killed(String)
-    case cannotStart(String)
+    case cannotStart(String, Step)
     /// It has not started, and nothing has failed. Empty if the client has not said why.
     case waiting(String)
+    /// It is a prestart task, and the main tasks still wait for its end.
+    case blocking
+    /// Its `max_run_duration` or else a drain's deadline has ended it.
+    case cutShort(isExpired: Bool)
     /// A template lacks these data. Only a nomadd client tells why.
     case template(String, TemplateNeed?)
+  }
+
+  /// The step of a start that has failed.
+  enum Step {
+    case validation, artifact, image, driver, preparation
   }
 
   enum Phase {
@@ -37,21 +46,29 @@ struct TaskTrouble {
 
   /// A task that has failed must run this long, or twice as long as the last time, to count as well again.
   static let probation = Interval.seconds(10)
+  /// The same for a task with checks, which tell from then on whether it works.
+  private static let checkedProbation = Interval.seconds(3)
   static let longestProbation = Interval.minutes(5)
   /// Pulling an image may take this long without being worth a word. A template lacks its data at once.
   private static let patience = Interval.seconds(45), templatePatience = Interval.seconds(3)
 
-  private static let startFailures: Set<String> = [
-    "Driver Failure", "Failed Validation", "Setup Failure", "Task hook failed", "Failed Artifact Download",
+  private static let startFailures: [String: Step] = [
+    "Driver Failure": .driver, "Failed Validation": .validation, "Setup Failure": .preparation,
+    "Task hook failed": .preparation, "Failed Artifact Download": .artifact,
   ]
 
   /// The trouble of each task that has one. Tasks that were only stopped because another failed have none.
   static func all(in allocation: Allocation, at now: WallTime) -> [TaskTrouble] {
     let states = allocation.taskStates()
+    if allocation.wasCutShort {
+      let problem = Problem.cutShort(isExpired: allocation.transition.isNotReplaced != true)
+      let task = allocation.group?.tasks.first { !$0.has(\.lifecycle) }?.name ?? ""
+      return [TaskTrouble(allocation, task, problem, .failed, at: allocation.modifyTime)]
+    }
     let found = states.compactMap { TaskTrouble(failureOf: $0.name, $0.value, in: allocation, at: now) }
     guard found.isEmpty else { return found }
     if allocation.clientStatus == .failed {
-      let problem = Problem.cannotStart(allocation.clientDescription)
+      let problem = Problem.cannotStart(allocation.clientDescription, .preparation)
       return [TaskTrouble(allocation, states.names.first ?? "", problem, .failed, at: allocation.modifyTime)]
     }
     return allocation.isTerminal ? [] : wait(in: allocation, states, at: now).map { [$0] } ?? []
@@ -77,7 +94,13 @@ struct TaskTrouble {
 
   private init(_ allocation: Allocation, _ task: String, _ problem: Problem, _ phase: Phase, at time: WallTime) {
     (self.allocation, self.task, self.problem, self.phase) = (allocation, task, problem, phase)
-    (restarts, since, lastAt, ranAt) = (0, time, time, nil)
+    restarts = 0
+    since = time
+    lastAt = time
+    switch problem {
+    case .blocking, .cutShort: ranAt = time
+    default: ranAt = nil
+    }
   }
 
   private init?(failureOf task: String, _ state: TaskState, in allocation: Allocation, at now: WallTime) {
@@ -95,7 +118,12 @@ struct TaskTrouble {
       guard state.hasFailed || (allocation.desiredStatus != .run && wasWaiting) else { return nil }
       phase = .failed
     case .running:
-      let needed = failures.count > 1 ? min(max(Self.probation, last.ran * 2), Self.longestProbation) : Self.probation
+      let services = allocation.group.map { $0.services + $0.tasks.filter { $0.name == task }.flatMap(\.services) }
+      let isChecked = allocation.failingChecks.isEmpty && services?.contains { !$0.checks.isEmpty } == true
+      let least = isChecked ? Self.checkedProbation : Self.probation
+      // No probation would see the next failure of a task that fails this rarely.
+      let isRecurring = failures.count > 1 && last.ran < Self.longestProbation
+      let needed = isRecurring ? min(max(least, last.ran * 2), Self.longestProbation) : least
       let age = now - state.startedAt.wall
       guard age + Self.longestProbation >= .zero, startsSince <= 1, age < needed else { return nil }
       phase = .probation
@@ -131,7 +159,7 @@ struct TaskTrouble {
       case "Killing":
         isAsked = true
         guard event.details["fails_task"] == "true" else { continue }
-        add(startedAt == nil ? .cannotStart(event.message) : .killed(event.message), ran: ran)
+        add(startedAt == nil ? .cannotStart(event.message, .preparation) : .killed(event.message), ran: ran)
       case "Terminated" where !isAsked:
         // What followed tells, not the code: a service fails even with 0, and a task may declare others a success.
         let following = events.dropFirst(position + 1).first?.type
@@ -139,8 +167,11 @@ struct TaskTrouble {
         if isRepeated || (hasFailed && event.details["exit_code"] ?? "0" != "0") {
           add(.exit(event), ran: ran)
         }
-      case let type where startFailures.contains(type): add(.cannotStart(event.message), ran: .zero)
-      default: break
+      default:
+        guard let step = startFailures[event.type] else { continue }
+        // A driver reports progress only while it pulls an image.
+        let wasPulling = step == .driver && position > 0 && events[position - 1].type == "Driver"
+        add(.cannotStart(event.message, wasPulling ? .image : step), ran: .zero)
       }
     }
     if found.isEmpty, hasFailed, let last = events.last {
@@ -159,6 +190,16 @@ struct TaskTrouble {
         return TaskTrouble(allocation, name, .template(missing, TemplateNeed(event)), .waiting, at: event.time)
       }
       if event.time >= latest?.event.time ?? event.time { latest = (name, event) }
+    }
+    // The prestart task of batch work may be a large part of that work.
+    if allocation.clientStatus == .running, waited >= patience, allocation.job?.type.ends == false,
+      let main = allocation.unstartedMainTasks(states).first
+    {
+      let blocker = allocation.group?.tasks.first {
+        $0.lifecycle?.isSidecar == false && states[$0.name]?.state == .running
+      }
+      let problem = blocker == nil ? Problem.waiting(states[main]?.decodedEvents().last?.message ?? "") : .blocking
+      return TaskTrouble(allocation, blocker?.name ?? main, problem, .waiting, at: allocation.createTime)
     }
     guard allocation.clientStatus == .pending, waited >= patience, latest != nil || states.isEmpty else { return nil }
     let problem = Problem.waiting(latest?.event.message ?? "")
@@ -186,6 +227,8 @@ struct TaskTrouble {
     case .killed: return killed
     case .cannotStart: return isOngoing ? "cannot start" : "could not start"
     case .waiting: return "has not started"
+    case .blocking: return "has not finished"
+    case .cutShort: return "was stopped before it had finished"
     case .template: return "waits for a template's data"
     }
   }
@@ -209,7 +252,10 @@ struct TaskTrouble {
   /// What the client says, or what the exit code commonly means; may be empty.
   var detail: String {
     switch problem {
-    case .killed(let text), .cannotStart(let text): return text.asSentence
+    case .killed(let text), .cannotStart(let text, _): return text.withoutEngineNoise.asSentence
+    case .blocking: return "It is a prestart task, so the main tasks wait for it."
+    case .cutShort(let isExpired):
+      return isExpired ? "It has exceeded its max_run_duration." : "The drain of its node has reached its deadline."
     case .template(let text, nil): return "Missing: \(text.asClause)."
     case .template(_, let need?):
       let place = need.namespace == allocation.jobKey.namespace ? "" : " of the namespace \(need.namespace.asClause)"
@@ -239,9 +285,20 @@ struct TaskTrouble {
     case .exit(let event) where event.details["exit_code"] == "0":
       "Keep its program in the foreground, or make the job's type batch."
     case .exit, .killed: "Read its logs, and correct the job or what it depends on."
-    case .cannotStart: "Correct the job, or provide what it lacks on that node."
+    case .cannotStart(_, .validation): "Correct that setting of the task, and run the job again."
+    case .cannotStart(_, .artifact): "Check the artifact's source and checksum, and that the node reaches the source."
+    case .cannotStart(_, .image):
+      "Check the image's name, tag and command, and that the node reaches its registry. A private image needs an "
+        + "auth block."
+    case .cannotStart(_, .driver):
+      "Check the task's config: its command, user and mounts must exist in its image or on the node, and be allowed."
+    case .cannotStart(_, .preparation):
+      "The task's program has not run yet. Check the template, volume, network or secret that the message names."
     case .template(_, let need?): "The task starts by itself once it has its data. " + remedy(for: need)
     case .template: "Create what is missing, or let the job read it if it exists. The task then starts by itself."
+    case .blocking: "Read its logs to see what it waits for."
+    case .cutShort(isExpired: true): "Read its logs to see where it hung, or raise max_run_duration."
+    case .cutShort: "Run it again. A drain with a longer -deadline lets such work finish."
     case .waiting: "Look at its events, and at the agent's log on that node."
     }
   }

@@ -32,6 +32,8 @@ public struct Verdict: Record, Hashable, Sendable {
     case backupOld = "backup-old"
     case serviceUnhealthy = "service-unhealthy"
     case checksFailing = "checks-failing"
+    case templateIncomplete = "template-incomplete"
+    case instancesUnknown = "instances-unknown"
     case outOfMemory = "out-of-memory"
     case volumeChanged = "volume-changed"
     case runsFailed = "runs-failed"

@@ -79,6 +79,13 @@ extension JobVerdicts {
   }
 
   private func blame(_ node: NodeTally, forVolume volume: String, in verdict: inout Verdict) {
+    let state = recall(node, in: &verdict)
+    verdict.cause = "Its volume \(volume) is on \(node.row.name), which \(state)."
+    verdict.remedy += " A volume does not move with its job, and a new one of that name elsewhere would be empty."
+  }
+
+  /// Sets the remedy and the action that make the node take work again. Returns why it takes none.
+  func recall(_ node: NodeTally, in verdict: inout Verdict) -> String {
     let name = node.row.name
     let id = node.row.id.shortID
     verdict.nodeID = node.row.id
@@ -96,8 +103,7 @@ extension JobVerdicts {
       verdict.remedy = "Make \(name) eligible."
       verdict.actions = [Verdict.Action(.enable, "Make eligible", "nomad node eligibility -enable \(id)")]
     }
-    verdict.cause = "Its volume \(volume) is on \(name), which \(state)."
-    verdict.remedy += " A volume does not move with its job, and a new one of that name elsewhere would be empty."
+    return state
   }
 }
 

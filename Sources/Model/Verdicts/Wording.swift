@@ -43,6 +43,20 @@ extension String {
       + (".!?…".contains(last) ? "" : ".")
   }
 
+  /// A container engine's message with short IDs, and without the layers between its first and its last clauses.
+  var withoutEngineNoise: String {
+    let words: [String] = String(prefix(2000)).split(separator: " ").map { (word: Substring) in
+      word.prefix(while: \.isHexDigit).count == 64 ? "\(word.prefix(12))\(word.dropFirst(64))" : String(word)
+    }
+    let line: String = words.joined(separator: " ")
+    let ends = words.indices.filter { words[$0].hasSuffix(":") }
+    let keptClauses = 5
+    guard line.count > 200, ends.count > keptClauses else { return line }
+    var kept = words
+    kept.replaceSubrange((ends[0] + 1)...ends[ends.count - keptClauses], with: ["…"])
+    return kept.joined(separator: " ")
+  }
+
   /// In quotes if a shell would otherwise change it. A terminal acts on pasted control characters even between quotes,
   /// so those are written as escapes.
   public var forShell: String {

@@ -11,8 +11,10 @@ extension AgentShell {
     let serverCheck = serverStorage?.makeCheck()
     let clientCheck = clientStorage?.makeCheck()
     let lock = SetUpLock.path(for: configuration)
-    loop.submitWork { () -> (server: String?, client: String?, isWanted: Bool) in
-      (serverCheck?(), clientCheck?(), lock.map(SetUpLock.isHeld) ?? false)
+    let allocations = clientStorage.map(configuration.allocationsDirectory)
+    loop.submitWork { () -> (server: String?, client: String?, isWanted: Bool, disk: HostStatistics.Disk?) in
+      let disk = allocations.flatMap { HostStatistics.disk(device: "", mountPoint: $0) }
+      return (serverCheck?(), clientCheck?(), lock.map(SetUpLock.isHeld) ?? false, disk)
     } completion: { [unowned self] gone in
       directoriesCheckedNext = loop.now + Self.directoryCheckInterval
       if gone.isWanted, exitStatus == nil { return makeWayForSetUp() }
@@ -22,6 +24,7 @@ extension AgentShell {
             + "be lost, so it is shutting down. Restore the directory, or start it as a new server")
       }
       noteClientDirectory(gone.client)
+      noteFreeSpace(gone.disk)
       checkHost()
     }
   }

@@ -128,6 +128,31 @@ final class AgentShell: LoopDelegate {
   private func sampleHost(at now: Moment) {
     let before = host.pressure.text
     host.sample(directory: clientStorage.map(configuration.allocationsDirectory), at: now)
+    announcePressure(after: before, at: now)
+  }
+
+  /// Takes a measurement of the allocations' file system, and begins one of the host volumes.
+  func noteFreeSpace(_ disk: HostStatistics.Disk?) {
+    guard exitStatus == nil, let volumes = agent.client?.writableVolumes else { return }
+    let before = host.pressure.text
+    host.note(disk)
+    if volumes.isEmpty { host.pressure.note(volumes: []) }
+    announcePressure(after: before, at: loop.moment)
+    guard !volumes.isEmpty, !host.isMeasuringVolumes else { return }
+    host.isMeasuringVolumes = true
+    loop.submitWork { () -> [(name: String, percent: Double)] in
+      volumes.compactMap { name, path in
+        HostStatistics.disk(device: "", mountPoint: path).map { (name, max($0.usedPercent, $0.inodesUsedPercent)) }
+      }
+    } completion: { [unowned self] measured in
+      host.isMeasuringVolumes = false
+      let before = host.pressure.text
+      host.pressure.note(volumes: measured)
+      if exitStatus == nil { announcePressure(after: before, at: loop.moment) }
+    }
+  }
+
+  private func announcePressure(after before: String, at now: Moment) {
     let text = host.pressure.text
     guard text != before else { return }
     agent.setAttributes(text.isEmpty ? [] : [NodeAttribute(Pressure.attribute, text)], of: .pressure, at: now)

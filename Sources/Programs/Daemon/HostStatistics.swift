@@ -60,7 +60,9 @@ struct HostStatistics {
   private var shares: [Share] = []
   private var takenAt: Instant?
   private(set) var history = UsageHistory()
-  private(set) var pressure = Pressure()
+  var pressure = Pressure()
+  /// A measurement of the host volumes is under way. A file system that hangs thus holds one thread at most.
+  var isMeasuringVolumes = false
 
   /// Adds a sample to `history` and `pressure`. `directory` is where the agent's data is stored, if anywhere.
   mutating func sample(directory: String?, at now: Moment) {
@@ -71,11 +73,16 @@ struct HostStatistics {
     let used = Overview.Amounts(
       cpu: Int64(megahertz), memoryMB: Int64(bytes("Used") >> 20), diskMB: Int64((disk?.used ?? 0) >> 20))
     history.add(used, at: now)
-    pressure.note(.disk, percent: disk?.usedPercent ?? 0)
-    pressure.note(.inodes, percent: disk?.inodesUsedPercent ?? 0)
+    note(disk)
     // Both are 0 if the kernel's file cannot be read, as when the agent is out of descriptors.
     guard bytes("Available") > 0, bytes("Total") > 0 else { return }
     pressure.note(.memory, percent: 100 - Double(bytes("Available")) * 100 / Double(bytes("Total")))
+  }
+
+  /// Takes a measurement of the file system that holds the allocations.
+  mutating func note(_ disk: Disk?) {
+    pressure.note(.disk, percent: disk?.usedPercent ?? 0)
+    pressure.note(.inodes, percent: disk?.inodesUsedPercent ?? 0)
   }
 
   /// What all processors together have used.
