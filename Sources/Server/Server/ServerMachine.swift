@@ -31,6 +31,7 @@ public struct ServerMachine: ~Copyable {
   var acl = ACLService()
   var volumes = VolumeService()
   var backups = BackupService()
+  var pings = NodePingService()
   var alerts = AlertService()
   var backlog = Backlog()
   /// Reused for the events of each turn.

@@ -45,7 +45,12 @@ struct DiscoveryService {
     let request: ServiceQuery = try query.decoded()
     let name = ScopedName(request.name, in: query.namespace)
     var all = query.state.services(named: name)
-    if request.isPassingOnly { all.removeAll(where: isFailing) }
+    if request.isPassingOnly {
+      all.removeAll(where: isFailing)
+      // An instance on a disconnected node may still serve, which is worth a try only if there is no other.
+      let known = all.filter { $0.allocation.flatMap(query.state.allocation)?.clientStatus != .unknown }
+      if !known.isEmpty { all = known }
+    }
     let page = try Listing.services.page(all, query.options)
     var reply = EncodedFields("Services", try choose(request.choice, from: page.records), .neverNil)
     reply.append("NextToken", page.next, .sparse)

@@ -1,0 +1,96 @@
+import Base
+import RPC
+import Region
+import State
+import Verdicts
+import Wire
+import Workload
+
+/// Finds the nodes that have stopped answering long before their heartbeats expire, because requests to their
+/// instances fail at once. The finding is a node event, which only the overview reads: nothing is rescheduled for it.
+struct NodePingService: Service {
+  /// A node that has answered this leader. Any other may still be looking for a server.
+  private struct Contact {
+    /// The server through which the node answered last; nil for this one.
+    var server: SocketAddress?
+    var misses = 0
+  }
+
+  private var contacts: [NodeID: Contact] = [:]
+  private var pinging: Set<NodeID> = []
+  /// Where the next round begins; nil for the first node.
+  private var next: NodeID?
+  private var roundAt = Instant.start
+
+  private static let interval = Interval.seconds(2)
+  private static let missesUntilSilent = 3
+  /// Bounds the cost in a large region, whose nodes take turns.
+  private static let nodesPerRound = 32
+
+  func deadline(_ core: borrowing ServerCore) -> Instant? {
+    core.region.isEstablished && core.replica.state.allocationsIndex > 0 ? roundAt : nil
+  }
+
+  mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) { contacts = [:] }
+
+  mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+    roundAt = core.now.instant + Self.interval
+    // Nomad's servers do not ping the clients that are connected to them.
+    guard !core.region.directory.localAlive.contains(where: \.isNomad) else { return }
+    for id in chooseNodes(in: core.replica.state) where pinging.insert(id).inserted {
+      let isAsking = core.survey(id, for: .answering, &effects) { $0.pings.finish(id, $1, &$0.core, &$2) }
+      if !isAsking { finish(id, nil, &core, &effects) }
+    }
+  }
+
+  /// The nodes whose turn it is, and those that have just missed a ping.
+  private mutating func chooseNodes(in state: StateStore) -> [NodeID] {
+    if next == nil { contacts = contacts.filter { state.status(ofNode: $0.key) == Node.ready } }
+    let doubted = contacts.filter { (1..<Self.missesUntilSilent).contains($0.value.misses) }.keys
+    var chosen = Array(doubted.sorted().prefix(Self.nodesPerRound))
+    next = state.forEachNode(from: next ?? NodeID(high: 0, low: 0), limit: Self.nodesPerRound) { node in
+      // Nomad's clients would log an error for each ping.
+      guard node.status == Node.ready, node.attribute(ServersChanged.attribute.name) != nil, !chosen.contains(node.id)
+      else { return }
+      if state.allocations(on: node.id).contains(where: \.takesRequests) || node.silentSince != nil {
+        chosen.append(node.id)
+      }
+    }
+    return chosen
+  }
+
+  private mutating func finish(
+    _ id: NodeID, _ connection: ConnectionSurveys.Connection?, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    pinging.remove(id)
+    guard core.region.isEstablished, let node = core.replica.state.node(id), node.status == Node.ready else {
+      contacts[id] = nil
+      return
+    }
+    if let connection {
+      contacts[id] = Contact(server: connection.server)
+      if node.silentSince != nil { record(NodeEvent.answersAgain, of: id, &core, &effects) }
+      return
+    }
+    // A ping that could not be sent is no miss.
+    guard !core.surveys.isFull else { return }
+    contacts[id]?.misses += 1
+    guard let contact = contacts[id], contact.misses == Self.missesUntilSilent, node.silentSince == nil else { return }
+    // The silence of the node's server says nothing about the node, and has a verdict of its own.
+    let reachable = core.region.cluster.servers.filter(\.isReachable).map(\.address)
+    guard contact.server.map({ reachable.contains("\($0)") }) ?? true else { return }
+    record(NodeEvent.stoppedAnswering, of: id, &core, &effects)
+  }
+
+  private func record(_ message: String, of id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
+    let event = NodeEvent(message, at: core.now.wall)
+    core.proposeOwn(StateMessage.upsertNodeEvents([id: [event]], write: core.ownWrite), &effects)
+  }
+}
+
+extension Allocation {
+  fileprivate var takesRequests: Bool {
+    guard clientStatus == .running, let group else { return false }
+    return !group.networks.isEmpty || !group.services.isEmpty || group.tasks.contains { !$0.services.isEmpty }
+  }
+}
