@@ -277,6 +277,24 @@ import Workload
     #expect(server.state.job(key) == nil && server.state.evaluations(of: key).isEmpty)
   }
 
+  @Test func `the last run of a periodic job is not collected if it has failed`() throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    let web = JobKey(id: "web")
+    let job: JSONObject = ["Type": "batch", "Periodic": ["Specs": ["0 3 1 1 *"]]]
+    _ = try server.call(.jobRegister, registration("web", job, group: ["ReschedulePolicy": ["Attempts": 0]]))
+    for (status, kept) in [("failed", 1), ("failed", 1), ("complete", 0)] {
+      _ = try server.call(.periodicForce, ["JobID": "web"])
+      server.pass(.seconds(2))
+      let run = try #require(server.state.children(of: web).last)
+      try Self.report(server, #require(server.state.allocations(of: run.key).first).id, status)
+      server.pass(.seconds(2))
+      _ = try server.call(.systemGarbageCollect, [:])
+      server.pass(.seconds(2))
+      #expect(server.state.children(of: web).count == kept)
+    }
+  }
+
   @Test func `finished work of a running batch job is not collected and run again`() throws {
     let server = try LoneServer()
     try Self.register(server)

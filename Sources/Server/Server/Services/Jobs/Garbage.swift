@@ -47,11 +47,15 @@ public struct Garbage: Sendable {
     func age(_ type: JobType?) -> Interval { type?.ends == true ? retention.batchEvaluations : retention.evaluations }
 
     var busyJobs: Set<JobKey> = []
+    var failedJobs: Set<JobKey> = []
     var usedEvaluations: Set<EvaluationID?> = []
     var usedDeployments: Set<DeploymentID?> = []
     state.forEachAllocation { allocation in
       let job = state.job(allocation.jobKey)
       let hasEnded = allocation.clientStatus.hasEnded
+      if allocation.nextAllocation == nil, allocation.clientStatus == .failed || allocation.wasCutShort {
+        failedJobs.insert(allocation.jobKey)
+      }
       if !hasEnded { usedDeployments.insert(allocation.deploymentID) }
       if !hasEnded || !isOld(allocation.modifyTime, retention.jobs) { busyJobs.insert(allocation.jobKey) }
       if hasEnded, isOld(allocation.modifyTime, age(job?.type)), !Self.isNeeded(allocation, by: job),
@@ -65,6 +69,8 @@ public struct Garbage: Sendable {
     state.forEachEvaluation {
       if !$0.status.isFinal || !isOld($0.modifyTime, retention.jobs) { busyJobs.insert($0.jobKey) }
     }
+    // Without its last run, a periodic job whose runs fail would look well until the next one.
+    if !failedJobs.isEmpty { busyJobs.formUnion(failedJobs.intersection(Self.lastRuns(in: state))) }
     state.forEachJob { job in
       guard job.status == JobStatus.dead.rawValue, job.isStopped || job.type.ends, !busyJobs.contains(job.key),
         isOld(job.submitTime, retention.jobs), jobs.count < Self.limit,
@@ -93,6 +99,17 @@ public struct Garbage: Sendable {
       deployments.append(deployment.id)
     }
     if max(jobs.count, evaluations.count, allocations.count, deployments.count) >= Self.limit { isPartial = true }
+  }
+
+  /// Of each periodic job that is not stopped, the newest run that has ended by itself.
+  private static func lastRuns(in state: StateStore) -> [JobKey] {
+    var runs: [JobKey] = []
+    state.forEachJob { job in
+      guard job.isPeriodic, !job.isStopped else { return }
+      let ended = state.children(of: job.key).filter { $0.status == JobStatus.dead.rawValue && !$0.isStopped }
+      if let last = ended.max(by: { $0.createIndex < $1.createIndex }) { runs.append(last.key) }
+    }
+    return runs
   }
 
   /// Without a finished batch allocation the work would run again, and a failed one tracks reschedule attempts.

@@ -239,7 +239,7 @@ struct JobDrafter: Sendable {
       hasNodePool: { [state] in $0.isEmpty || state.nodePool($0) != nil }, zones: zones,
       regularExpressionError: { patternErrors[$0] })
     var verdict = admission.verdict(on: job, in: surroundings)
-    verdict.warnings += warnings
+    verdict.warnings += warnings + NamedVolumes.warnings(for: job)
     var errors = verdict.errors + PublicPorts.refusals(of: job)
     if let namespace = state.namespace(job.key.namespace), let capabilities = namespace.capabilities {
       errors += capabilities.violations(to: job, in: namespace.name)

@@ -1,0 +1,28 @@
+import Base
+import JSON
+import Workload
+
+/// `volumes = ["cache:/data"]` is a lasting volume to Compose, but a folder of the allocation to the container drivers.
+enum NamedVolumes {
+  private static let linesMax = 8
+
+  /// One sentence for each task with such an entry.
+  static func warnings(for job: JobDefinition) -> [String] {
+    var lines: [String] = []
+    for task in job.groups.flatMap({ $0.tasks }) where ["docker", "podman"].contains(task.driver) {
+      guard lines.count < linesMax, task.config["volume_driver"] == nil, let volumes = task.config["volumes"]?.array
+      else { continue }
+      let filled = task.templates.map(\.destination) + task.artifacts.map(\.destination)
+      let folders = filled.compactMap { $0.split(separator: "/").first { $0 != "." } }
+      let known = Set(folders + ["", "alloc", "local", "secrets", "tmp"])
+      let sources = volumes.compactMap { $0.string?.prefix { $0 != ":" } }
+      guard let name = sources.first(where: { !known.contains($0) && !$0.contains { "/.$~".contains($0) } }) else {
+        continue
+      }
+      lines.append(
+        "task \(task.name.quoted) mounts \(String(name).quoted), which is no named volume but a folder of the "
+          + "allocation, and is deleted with it; for data that must last, use a volume block and a volume_mount")
+    }
+    return lines
+  }
+}
