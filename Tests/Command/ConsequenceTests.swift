@@ -24,7 +24,7 @@ import Testing
     agent.answers["/v1/node/\(Self.cedar)/allocations"] = try json(
       """
       [{"Name": "db.main[1]", "JobID": "db", "TaskGroup": "main", "DesiredStatus": "run", "ClientStatus": "running",
-        "Job": {"Type": "service", "TaskGroups": [{"Name": "main", \(group)}]}}]
+        "Job": {"ID": "db", "Type": "service", "TaskGroups": [{"Name": "main", \(group)}]}}]
       """)
     agent.answers["/v1/nodes"] = try json(#"[{"ID": "a", "Name": "ash", "Status": "ready", \#(ash)}]"#)
   }
@@ -58,6 +58,13 @@ import Testing
     #expect(agent.errors.isEmpty && agent.writes.count == 1)
   }
 
+  @Test func `a drain asks the scheduler whether a group fits elsewhere`() throws {
+    try place(group: #""Count": 2"#, ash: Self.eligible)
+    agent.answers["/v1/job/db/plan"] = ["FailedTGAllocs": ["main": ["NodesFiltered": 2]]]
+    agent.run("node drain -enable -detach \(Self.cedar)", typed: "n")
+    #expect(agent.errors.contains("Job db cannot move: no other node meets") && agent.writes.isEmpty)
+  }
+
   @Test func `a second volume of one name is made only after a warning`() {
     #expect(agent.run("volume create -detach -", input: Self.file, typed: "n") == 0 && agent.errors.isEmpty)
     agent.answers[Self.twins] = [pgdata]
@@ -76,6 +83,8 @@ import Testing
 
   @Test func `deleting a volume names the jobs that need it`() {
     agent.answers["/v1/volume/host/\(Self.volume)"] = pgdata
+    #expect(agent.run("volume delete -type host \(Self.volume)", typed: "") == 1)
+    #expect(agent.errors.contains("The data of pgdata is deleted on cedar."))
     agent.answers[Self.users] = [["ID": "backup"], ["ID": "db"]]
     #expect(agent.run("volume delete -type host \(Self.volume)", typed: "") == 1 && agent.writes.isEmpty)
     #expect(agent.errors.contains("the jobs backup and db. Its data is deleted on cedar."))
@@ -87,11 +96,11 @@ import Testing
     agent.answers["/v1/job/web/deployments"] = [["JobVersion": 0, "Status": "failed"]]
     agent.answers["/v1/job/web/versions"] = try json(
       """
-      {"Versions": [{"Version": 1, "JobModifyIndex": 7, "TaskGroups": [{"Name": "app", "Count": 4}]},
+      {"Versions": [{"Version": 1, "JobModifyIndex": 7, "TaskGroups": [{"Name": "app", "Count": 4}, {"Name": "db"}]},
         {"ID": "web", "Version": 0, "TaskGroups": [{"Name": "app", "Count": 3, "Update": {"Canary": 1}}]}]}
       """)
     agent.run("job revert web 0")
-    for part in ["version 0 failed", "from 4 to 3", "until you run 'nomad job promote web'"] {
+    for part in ["version 0 failed", "from 4 to 3", "db is not in version 0", "until you run 'nomad job promote web'"] {
       #expect(agent.errors.contains(part))
     }
     agent.run("job revert -skip-canary web 0")

@@ -47,7 +47,9 @@ final class ScriptedAgent {
     let target = (request.target.replacing("+", with: " ").removingPercentEncoding ?? "")
       .replacing(#/[?&]namespace=default/#, with: "")
     if refused.contains(String(target.prefix { $0 != "?" })) { return response(403, "Permission denied") }
-    if request.method != "GET" { writes.append((target, (try? JSONValue(parsing: request.body ?? [])) ?? .null)) }
+    if request.method != "GET", !target.hasSuffix("/plan") {
+      writes.append((target, (try? JSONValue(parsing: request.body ?? [])) ?? .null))
+    }
     if let known = answers[target] { return response(200, known.text()) }
     if target.contains(#/^/v1/(nodes|allocations)\?prefix=.*[g-z]/#) { return response(500, "Invalid UUID") }
     return response(200, request.method == "GET" ? "[]" : "{}")

@@ -43,7 +43,9 @@ enum JobRestartCommand {
         call.console.print("No allocations to restart")
         return 0
       }
-      return JobRestart(match: match, call: call).run(selected)
+      // The last instance that works must not stop while others are broken.
+      let works = { (allocation: JSONValue) in allocation.rows("FailingChecks").isEmpty }
+      return JobRestart(match: match, call: call).run(selected.filter { !works($0) } + selected.filter(works))
     } catch {
       return call.fail("Error restarting job: \(error.text)")
     }
@@ -187,10 +189,32 @@ private struct JobRestart {
     while true {
       let status = try match.client.get("/v1/allocation/\(next.percentEncoded())").text("ClientStatus")
       switch status {
-      case "running", "complete": return detail("Allocation \"\(id(next))\" is \"\(status)\"")
+      case "running", "complete":
+        detail("Allocation \"\(id(next))\" is \"\(status)\"")
+        return try awaitHealth(of: next)
       case "pending": call.system.pause(1000)
       default: throw ClientError(text: "replacement \"\(id(next))\" is \"\(status)\"")
       }
+    }
+  }
+
+  /// Waits until the client has judged an instance of a service that has checks, which its `healthy_deadline` bounds.
+  private func awaitHealth(of name: String) throws(ClientError) {
+    var client = match.client
+    client.timeouts = Consequences.timeouts
+    while true {
+      let allocation = try client.get("/v1/allocation/\(name.percentEncoded())")
+      guard let job = allocation["Job"], job.text("Type") == "service",
+        let group = job.rows("TaskGroups").first(where: { $0.text("Name") == allocation.text("TaskGroup") }),
+        group["Update"]?.text("HealthCheck") != "manual"
+      else { return }
+      let services = ([group] + group.rows("Tasks")).flatMap { $0.rows("Services") }
+      let health = allocation["DeploymentStatus"] ?? .null
+      if health.flag("Healthy") || services.allSatisfy({ $0.rows("Checks").isEmpty }) { return }
+      guard health["Healthy"]?.isNull != false, ["running", "pending"].contains(allocation.text("ClientStatus")) else {
+        throw ClientError(text: "replacement \"\(id(name))\" has not become healthy")
+      }
+      call.system.pause(1000)
     }
   }
 

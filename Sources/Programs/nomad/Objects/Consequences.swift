@@ -46,17 +46,56 @@ struct Consequences {
   /// One sentence for each group on the node that does not simply move.
   func ofDraining(_ node: JSONValue) throws(ClientError) -> [String] {
     let path = "/v1/node/\(node.text("ID").percentEncoded())/allocations"
-    let moving = (try client.get(path).array ?? []).filter {
-      $0.isLiveAllocation && $0["Job"]?.text("Type") == "service"
-    }
+    let moving = (try client.get(path).array ?? []).filter(\.isLiveAllocation)
     guard !moving.isEmpty else { return [] }
     let others = (try client.get("/v1/nodes").array ?? []).filter {
       $0.text("ID") != node.text("ID") && $0.text("Status") == "ready" && $0.text("SchedulingEligibility") == "eligible"
     }
-    return Set(moving.compactMap { Self.fate(of: $0, on: node.text("Name"), others) }).sorted()
+    let name = node.text("Name")
+    let byJob = Dictionary(grouping: moving) { $0.text("Namespace") + "/" + $0.text("JobID") }
+    var sentences: Set<String> = []
+    for (position, (_, allocations)) in byJob.sorted(by: { $0.key < $1.key }).enumerated() {
+      let job = allocations[0]["Job"] ?? .null
+      let subject = "Job \(allocations[0].text("JobID"))"
+      switch job.text("Type") {
+      case "service":
+        let unfit = position < Self.plansMax && !others.isEmpty ? groupsThatFitOnly(on: node, of: job) : []
+        for allocation in allocations {
+          let group = allocation.text("TaskGroup")
+          let here = allocations.count { $0.text("TaskGroup") == group }
+          let fate = Self.fate(of: allocation, on: name, others, fitsElsewhere: !unfit.contains(group), here: here)
+          if let fate { sentences.insert(fate) }
+        }
+      case "system" where !call.flags.bool("ignore-system"):
+        guard job.rows("TaskGroups").contains(where: { !$0.rows("Networks").isEmpty }) else { continue }
+        sentences.insert("\(subject) is a system job and does not move, so its ports on \(name) close.")
+      case "batch":
+        sentences.insert("\(subject) is stopped if it has not finished by the deadline, and does not run again.")
+      default: break
+      }
+    }
+    return sentences.sorted()
   }
 
-  private static func fate(of allocation: JSONValue, on node: String, _ others: [JSONValue]) -> String? {
+  /// Each job is a dry run on the servers.
+  private static let plansMax = 20
+
+  /// Asks the scheduler to plan the job without the node. Empty for a token that may drain, but not plan.
+  private func groupsThatFitOnly(on node: JSONValue, of job: JSONValue) -> [String] {
+    guard var changed = job.object else { return [] }
+    let rule: JSONValue = ["LTarget": "${node.unique.id}", "Operand": "!=", "RTarget": .string(node.text("ID"))]
+    changed["Constraints"] = .array(job.rows("Constraints") + [rule])
+    var client = client
+    client.namespace = job.text("Namespace")
+    let path = "/v1/job/\(job.text("ID").percentEncoded())/plan"
+    let plan = try? client.json(client.put(path, [], ["Job": .object(changed)]))
+    return plan?.members("FailedTGAllocs").map { $0.name } ?? []
+  }
+
+  /// `here` is how many instances of its group the node has.
+  private static func fate(
+    of allocation: JSONValue, on node: String, _ others: [JSONValue], fitsElsewhere: Bool, here: Int
+  ) -> String? {
     let job = allocation["Job"] ?? .null
     let groups = job.rows("TaskGroups")
     guard let group = groups.first(where: { $0.text("Name") == allocation.text("TaskGroup") }) else { return nil }
@@ -80,6 +119,10 @@ struct Consequences {
       $0.text("LTarget").contains(".unique.") && ["=", "==", "is"].contains($0.text("Operand"))
     }
     if isPinned { return stranded("a constraint ties it to \(node)") }
+    if !fitsElsewhere { return stranded("no other node meets its constraints and has room") }
+    if change == nil, here > 1, here == group.integer("Count"), group["Migrate"]?.integer("MaxParallel") ?? 1 >= here {
+      return "\(subject) moves all its instances at once, as its migrate block allows, and is down meanwhile."
+    }
     return change ?? (group.integer("Count") == 1 ? "\(subject) has one instance, and is down while that moves." : nil)
   }
 
@@ -115,7 +158,9 @@ struct Consequences {
     let filter =
       "ParentID == \"\" and (any TaskGroups as g { any g.Volumes as _, v { v.Source == \(source.filterLiteral) } })"
     let jobs = (try client.get("/v1/jobs", [("filter", filter)]).array ?? []).map { $0.text("ID") }
-    guard !jobs.isEmpty else { return [] }
+    guard !jobs.isEmpty else {
+      return volume.text("PluginID").isEmpty ? [] : ["The data of \(name) is deleted on \(nodeName(of: volume))."]
+    }
     let twins = try VolumeKind.host.list(client, [Identifier(name).nameFilter]).filter { $0.text("ID") != id }
     let data = volume.text("PluginID").isEmpty ? "Its directory stays" : "Its data is deleted"
     let next =
@@ -147,6 +192,10 @@ struct Consequences {
     let deployments = try client.get(path + "/deployments").array ?? []
     if deployments.newestFirst.first(where: { $0.integer("JobVersion") == number })?.text("Status") == "failed" {
       sentences.append("The deployment of version \(number) failed.")
+    }
+    let kept = target.rows("TaskGroups").map { $0.text("Name") }
+    for name in current.rows("TaskGroups").map({ $0.text("Name") }) where !kept.contains(name) {
+      sentences.append("Group \(name) is not in version \(number), so its instances stop.")
     }
     for group in target.rows("TaskGroups") {
       let name = group.text("Name")
