@@ -67,6 +67,9 @@ static const struct page_file files[] = {
   {"parts/actions.js", (const unsigned char[]){
 #embed "Files/parts/actions.js" suffix(,)
   0}},
+  {"parts/admin.js", (const unsigned char[]){
+#embed "Files/parts/admin.js" suffix(,)
+  0}},
   {"parts/colours.js", (const unsigned char[]){
 #embed "Files/parts/colours.js" suffix(,)
   0}},
@@ -102,6 +105,9 @@ static const struct page_file files[] = {
   0}},
   {"parts/rows.js", (const unsigned char[]){
 #embed "Files/parts/rows.js" suffix(,)
+  0}},
+  {"parts/scope.js", (const unsigned char[]){
+#embed "Files/parts/scope.js" suffix(,)
   0}},
   {"parts/shell.js", (const unsigned char[]){
 #embed "Files/parts/shell.js" suffix(,)

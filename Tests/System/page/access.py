@@ -1,4 +1,5 @@
 """Signing in, and buttons that follow rights: with ACLs, and with an operator's token."""
+import gzip
 import pathlib
 import re
 import socket
@@ -37,6 +38,40 @@ def has_shell(browser, server, namespace):
     browser.sees("ended with code 7")
 
 
+def administer(browser, server, folder):
+    browser.go("settings/tokens")
+    browser.click("New token")
+    browser.fill("Name", "ada")
+    browser.fill("Expires after (hours; empty for never)", "2")
+    browser.click("Policy reader")
+    looks.show(browser, "new-token", folder)
+    browser.click("Create")
+    browser.sees("like a password", scope="dialog")
+    made = server.ask("acl/token/self", headers={"X-Nomad-Token": browser.text("dialog p code")})
+    expect((made["Name"], made["Policies"], bool(made["ExpirationTime"])), ("ada", ["reader"], True))
+    browser.go("servers")
+    browser.act("Download a snapshot", "nomad operator snapshot save state.snap")
+    archive = wait("the download", (browser.downloads / "state.snap").read_bytes)
+    expect(b"state.bin" in gzip.decompress(archive), True)
+    browser.go("clients")
+    browser.click("Add a node")
+    browser.sees("nomadd join-token client", "Waiting for a new node", scope="dialog")
+    looks.show(browser, "add-node", folder)
+
+
+def narrow(browser, server, folder):
+    browser.go("jobs/web@shop")
+    browser.click("Pin")
+    browser.go("")
+    browser.choose("Namespace", "shop")
+    browser.go("jobs")
+    browser.has("tbody tr", 2)
+    browser.sees("web", "pinned", scope="tbody tr:first-child")
+    looks.show(browser, "namespace", folder)
+    browser.act("Stop 2 jobs", "nomad job stop -namespace=shop typed && nomad job stop -namespace=shop web")
+    expect([job["ID"] for job in server.ask("jobs?namespace=*") if not job["Stop"]], ["secret"])
+
+
 def tokens(browser, cluster, folder):
     """With ACLs: a token or a one-time link signs in, buttons follow its rights, and its end loses no text"""
     server = start(cluster, "guarded", 21, 'acl { enabled = true }\nui { label { text = "Production" } }\n')
@@ -64,6 +99,7 @@ def tokens(browser, cluster, folder):
     expect("0 variables" in browser.text(), False)
     browser.go("servers")
     browser.sees("Hidden from your token")
+    browser.refuses("Download a snapshot", "management token")
     browser.go("services")
     browser.sees("No services that your token may see")
     browser.go("jobs")
@@ -73,6 +109,7 @@ def tokens(browser, cluster, folder):
     browser.click("reader")
     browser.sees("list-jobs")
     looks.show(browser, "rights", folder)
+    browser.refuses("New token", "management token")
     browser.click("Sign out")
     browser.sees("Sign in", scope="h1")
 
@@ -94,6 +131,8 @@ def tokens(browser, cluster, folder):
     browser.sees('job "typed"')
     browser.click("Run")
     browser.sees("Namespace shop", "1 of 1 running")
+    administer(browser, server, folder)
+    narrow(browser, server, folder)
 
     browser.script("sessionStorage.clear()")
     browser.open(server, link)

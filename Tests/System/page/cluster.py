@@ -33,6 +33,22 @@ PORT = """network {
       port     = "http"
       tags     = ["http", "public"]
     }"""
+HTTPD = "mkdir -p local/www; touch local/www/health; exec busybox httpd -f -p $NOMAD_PORT_http -h local/www"
+CHECKED = """network {
+  port "http" {}
+}
+service {
+  name = "%s"
+  port = "http"
+  %s
+  check {
+    name = "up"
+    type = "http"
+    path = "/health"
+    interval = "1s"
+    timeout = "20s"
+  }
+}"""
 
 
 def job_file(name, script=SERVES, count=1, memory=256, top="", group="", canaries=0):

@@ -4,7 +4,7 @@ import pathlib
 from harness import expect, expect_in, wait
 
 from . import looks
-from .cluster import NODE, SERVER, agent, job_file, run, running
+from .cluster import CHECKED, HTTPD, NODE, SERVER, agent, job_file, run, running
 
 VOLUME = 'volume "data" {\n type = "host"\n source = "pgdata"\n}'
 SPECIFICATION = 'type = "host"\nname = "pgdata"\nplugin_id = "mkdir"\nnode_id = "%s"\n'
@@ -175,6 +175,20 @@ def search(browser, cluster, folder):
     browser.sees("password")
 
 
+def life(browser, cluster, folder):
+    """A job's page has its checks and events, and a drain names a job that fits on no other node"""
+    ash = cluster.ash
+    tie = 'constraint {\n attribute = "${node.unique.name}"\n regexp = "^ced"\n}'
+    run(ash, job_file("shop", HTTPD, count=2, top=tie, group=CHECKED % ("shop", 'provider = "nomad"')))
+    wait("the deployment", lambda: (ash.ask("job/shop/deployment") or {}).get("Status") == "successful")
+    (cluster.cedar.data / "alloc" / running(ash, "shop")[0]["ID"] / "main/local/www/health").unlink()
+    browser.go("jobs/shop@default")
+    browser.sees("0 of 1", "1 of 1", scope="td[data-title=Checks]")
+    browser.sees("main on cedar", scope=".events")
+    looks.show(browser, "checks", folder)
+    drain_says(browser, cluster, "Job shop cannot move: no other node meets its constraints")
+
+
 def end(browser, cluster, folder):
     """A drain by name moves what can move"""
     browser.driver.get("about:blank")
@@ -184,4 +198,4 @@ def end(browser, cluster, folder):
         each.kill()
 
 
-CHECKS = [names, data, going_back, scaling, secrets, search, end]
+CHECKS = [names, data, going_back, scaling, secrets, search, life, end]

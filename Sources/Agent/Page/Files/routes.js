@@ -91,7 +91,7 @@ export function currentPage() {
   }
   return [
     heading({title: 'No such page'}),
-    empty('There is nothing at this address', h('p', 'Policies, roles and tokens are managed with nomad acl.'),
+    empty('There is nothing at this address', h('p', 'Policies and roles are managed with nomad acl.'),
       linkButton(link(), 'Go to the overview')),
   ];
 }

@@ -26,9 +26,10 @@ function address(path) {
 }
 
 /** Returns the response for a path below /v1/. Throws an Error with a sentence and `status`, 0 without an answer. */
-export async function request(path, {method = 'GET', body, secret = token()} = {}) {
+export async function request(path, {method = 'GET', body, secret = token(), patience = 60000} = {}) {
   const headers = secret ? {'X-Nomad-Token': secret} : {};
-  const options = {method, headers, body: JSON.stringify(body), cache: 'no-store', signal: AbortSignal.timeout(60000)};
+  const signal = AbortSignal.timeout(patience);
+  const options = {method, headers, body: JSON.stringify(body), cache: 'no-store', signal};
   const url = address(path);
   if (method === 'GET' && state.overview?.Cluster.State !== 'ready') url.searchParams.set('stale', '');
   const response = await fetch(url, options).catch(() => null);
@@ -42,7 +43,7 @@ export async function call(path, options) {
   return JSON.parse(await (await request(path, options)).text() || 'null');
 }
 
-export const post = (path, body = {}) => call(path, {method: 'POST', body});
+export const post = (path, body = {}, patience = undefined) => call(path, {method: 'POST', body, patience});
 export const remove = path => call(path, {method: 'DELETE'});
 
 /** Adds the namespace of a job, allocation, variable or volume to a path. */

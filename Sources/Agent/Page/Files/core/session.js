@@ -4,6 +4,7 @@ import {state} from './store.js';
 /** A need: one of these capabilities in the namespace of `thing`. */
 export const capability = (thing, ...any) => ({namespace: thing.Namespace, any});
 export const NODE_WRITE = {node: 'write'};
+export const MANAGEMENT = {any: []};
 
 export function has({namespace, any, node}) {
   const rights = state.overview.Rights;
@@ -34,6 +35,7 @@ export function obstacle(need) {
 /** What the token lacks for this need, or ''. */
 export function lack(need) {
   if (has(need)) return '';
+  if (need === MANAGEMENT) return 'This needs a management token.';
   const place = need.namespace === '*' ? '' : ` in the namespace ${need.namespace}`;
   return `Your token lacks ${need.node ? `node:${need.node}` : need.any[0] + place}.`;
 }

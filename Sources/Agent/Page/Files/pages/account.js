@@ -4,6 +4,8 @@ import {h} from '../core/dom.js';
 import {goLive} from '../core/live.js';
 import {go, link, root, segments, withQuery} from '../core/router.js';
 import {change, state, toast} from '../core/store.js';
+import {createToken} from '../parts/admin.js';
+import {actionButton} from '../parts/dialog.js';
 import {verdictList} from '../parts/verdicts.js';
 import {button, checkbox, command, facts, field, heading, notice, section, table, tag, when} from '../parts/widgets.js';
 
@@ -95,7 +97,9 @@ export function signIn() {
 export function account() {
   const {Identity, Name, ExpiresAt, IsManagement, Node, Agent, Operator, Namespaces} = state.overview.Rights;
   const {Access, IsOperator} = state.agent;
-  const top = heading({title: 'Access', actions: token() && button(signOut, 'Sign out')});
+  const top = heading({title: 'Access', actions: token() && [
+    Identity !== 'unchecked' && actionButton(createToken()), button(signOut, 'Sign out'),
+  ]});
   if (Identity === 'unknown') return [top, notice('warn', 'No server can check a token yet.')];
   if (Identity === 'unchecked') {
     return [top, notice(IsOperator ? 'good' : 'warn',

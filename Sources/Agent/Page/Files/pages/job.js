@@ -14,6 +14,7 @@ import {diffView} from '../parts/diff.js';
 import {instanceSection} from '../parts/instances.js';
 import {logView} from '../parts/logs.js';
 import {jobStatus} from '../parts/rows.js';
+import {isPinned, togglePin} from '../parts/scope.js';
 import {verdictList} from '../parts/verdicts.js';
 import {anchor, button, code, command, download, empty, facts, filterChoice, guarded, heading, loaded, notice, quiet,
   section, squares, status, table, tabs, tag, toggle, when} from '../parts/widgets.js';
@@ -244,9 +245,10 @@ function definition(job) {
 
 function buttons(job) {
   const edit = !job.ParentID && guarded(lack(actions.toPlan(job)), {href: jobLink(job, 'edit')}, 'Edit');
-  if (job.Stop) return [edit, actionButton(actions.purgeJob(job)), actionButton(actions.startJob(job), 'primary')];
+  const pin = !job.ParentID && button(() => togglePin(job), isPinned(job) ? 'Unpin' : 'Pin');
+  if (job.Stop) return [pin, edit, actionButton(actions.purgeJob(job)), actionButton(actions.startJob(job), 'primary')];
   return [
-    edit,
+    pin, edit,
     !isParent(job) && job.Status !== 'dead' && actionButton(actions.restartJob(job)),
     actionButton(actions.stopJob(job)),
     isParent(job) && actionButton((job.ParameterizedJob ? actions.dispatchJob : actions.runNow)(job), 'primary'),

@@ -1,14 +1,14 @@
 // One node: its resources over the last quarter of an hour, its allocations, drivers, events and attributes.
 import {every, load} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {byName, megahertz, plural, short} from '../core/format.js';
+import {byName, megahertz, short} from '../core/format.js';
 import {nodeRow} from '../core/live.js';
 import {link, path, withQuery} from '../core/router.js';
 import {state} from '../core/store.js';
 import * as actions from '../parts/actions.js';
 import {actionButton} from '../parts/dialog.js';
 import {instanceSection} from '../parts/instances.js';
-import {RESOURCES, nodeStatus} from '../parts/rows.js';
+import {RESOURCES, cpuFormat, nodeStatus} from '../parts/rows.js';
 import {verdictList} from '../parts/verdicts.js';
 import {command, empty, heading, loaded, section, status, table, when} from '../parts/widgets.js';
 
@@ -17,9 +17,7 @@ const SHORTEST_SPAN = 60000;
 
 /** The resources, with the processor in cores if the node says how many it has. */
 function resources(node) {
-  const {'cpu.numcores': cores, 'cpu.totalcompute': all} = node?.Attributes ?? {};
-  const inCores = amount => plural(Number((amount * cores / all).toFixed(amount * cores < all ? 2 : 1)), 'core');
-  return RESOURCES.map(([title, name, format]) => [title, name, name === 'CPU' && cores * all > 0 ? inCores : format]);
+  return RESOURCES.map(([title, name, format]) => [title, name, name === 'CPU' ? cpuFormat(node) : format]);
 }
 
 function chart(row, samples, [title, name, format]) {
@@ -90,7 +88,7 @@ export function node(id) {
       row.Version && `Works as Nomad ${row.Version}`,
     ]}),
     verdictList(state.overview.Verdicts.filter(verdict => verdict.NodeID === row.ID && !verdict.JobID)),
-    isUp && h('.tiles', resources(whole.data).map(resource => chart(row, samples, resource))),
+    isUp && h('.tiles', resources(row).map(resource => chart(row, samples, resource))),
     instanceSection('Instances', {
       member: 'NodeID', value: row.ID, namespace: '*', stamp: row.Index, count: row.Allocations,
       path: path`node/${row.ID}/allocations`,

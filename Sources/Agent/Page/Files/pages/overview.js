@@ -1,12 +1,15 @@
 // The first screen, and the lists of all jobs and all nodes. They need nothing but the overview.
 import {h} from '../core/dom.js';
-import {capital, number, plural, sum} from '../core/format.js';
+import {capital, cores, number, plural, sum} from '../core/format.js';
 import {allocationLink, jobLink, link, nodeLink, parameter} from '../core/router.js';
 import {capability, has, isLimited, lack, visible} from '../core/session.js';
 import {state} from '../core/store.js';
-import {toPlan} from '../parts/actions.js';
+import {startJobs, stopJobs, toPlan} from '../parts/actions.js';
+import {addNodeButton} from '../parts/admin.js';
+import {actionButton} from '../parts/dialog.js';
 import {icon} from '../parts/icons.js';
 import {RESOURCES, jobKind, jobState, jobTable, legend, meter, nodeTable, urgency} from '../parts/rows.js';
+import {inNamespace, namespaceMenu, pinnedFirst} from '../parts/scope.js';
 import {TONES, verdictList} from '../parts/verdicts.js';
 import {anchor, empty, filterChoice, filterField, filtered, guarded, heading, hidden, linkButton, notice, section,
   spoken, tag, when} from '../parts/widgets.js';
@@ -59,7 +62,8 @@ export function overview() {
         `${visible('Nothing')} needs your attention.`),
     (isReady || Index > 0) && h('.columns',
       h('.stack',
-        section('Jobs', null, Jobs.length ? jobTable(leading(Jobs), {size: FIRST_JOBS, isBrief: true}) : noJobs()),
+        section('Jobs', namespaceMenu(Jobs), Jobs.length
+          ? jobTable(pinnedFirst(leading(inNamespace(Jobs))), {size: FIRST_JOBS, isBrief: true}) : noJobs()),
         readsNodes && section('Nodes', legend(), nodeTable(Nodes, {size: 10, isBrief: true}))),
       section('Activity', null, Activity.length
         ? h('ol.card.timeline', Activity.slice(0, 12).map(activity)) : empty('Nothing has happened yet'))),
@@ -77,19 +81,30 @@ function facet(rows, name, all, pick) {
   };
 }
 
+/** No more than a table shows at once. */
+const BULK_JOBS = 50;
+
+/** The filters choose the jobs. */
+function bulkActions(rows) {
+  const stopped = rows.filter(job => job.State === 'stopped'), others = rows.filter(job => job.State !== 'stopped');
+  return rows.length <= BULK_JOBS && h('.actions',
+    stopped.length > 1 && actionButton(startJobs(stopped)), others.length > 1 && actionButton(stopJobs(others)));
+}
+
 export function jobs() {
   const {Jobs, Totals} = state.overview;
   const facets = [
     facet(Jobs, 'state', 'All states', job => jobState(job)[1]), facet(Jobs, 'type', 'All types', jobKind),
-    facet(Jobs, 'namespace', 'All namespaces', job => job.Namespace),
   ];
-  const rows = filtered(Jobs.filter(job => facets.every(({test}) => test(job))), job => `${job.Key} ${job.Name}`);
+  const rows = filtered(inNamespace(Jobs).filter(job => facets.every(({test}) => test(job))),
+    job => `${job.Key} ${job.Name}`);
   const counts = Map.groupBy([...Jobs].sort((a, b) => urgency(a) - urgency(b)), job => jobState(job)[1]);
   return [
     heading({title: 'Jobs', actions: runButton(),
       details: [...counts].map(([word, all]) => `${number(all.length)} ${word}`)}),
-    Totals.Jobs > 0 && h('.toolbar', filterField('Filter jobs'), facets.map(({menu}) => menu)),
-    Totals.Jobs > 0 ? jobTable(rows, {}) : noJobs(),
+    Totals.Jobs > 0 && h('.toolbar', filterField('Filter jobs'), facets.map(({menu}) => menu), namespaceMenu(Jobs),
+      rows.length < Jobs.length && bulkActions(rows)),
+    Totals.Jobs > 0 ? jobTable(pinnedFirst(rows), {}) : noJobs(),
   ];
 }
 
@@ -98,7 +113,9 @@ function capacity(nodes) {
   const all = {Total: added('Total'), Reserved: added('Reserved')};
   all.Used = nodes.every(node => node.Used) ? added('Used') : null;
   return h('.tiles', RESOURCES.map(resource => {
-    const [title, name, format] = resource;
+    const [title, name, usual] = resource;
+    const format = name === 'CPU' && nodes.every(node => node.CoreMHz)
+      ? amount => cores(amount / all.Total.CPU * sum(nodes, node => node.Total.CPU / node.CoreMHz)) : usual;
     return h('.card.tile', h('h2', title),
       h('p', h('strong', format(all.Reserved[name])), ` of ${format(all.Total[name])} reserved`), meter(all, resource));
   }));
@@ -115,7 +132,8 @@ export function nodes() {
     node => `${node.Name} ${node.Address} ${node.ID}`);
   const ready = rows.filter(node => node.Status === 'ready');
   return [
-    heading({title: 'Nodes', details: [readiness(state.overview), plural(Totals.Allocations, 'instance')]}),
+    heading({title: 'Nodes', actions: addNodeButton(),
+      details: [readiness(state.overview), plural(Totals.Allocations, 'instance')]}),
     verdictList(Verdicts.filter(verdict => /^(node-|no-nodes)/.test(verdict.Kind))),
     ready.length > 0 && capacity(ready),
     h('.toolbar', filterField('Filter nodes'), facets.map(({menu}) => menu), h('.actions', legend())),

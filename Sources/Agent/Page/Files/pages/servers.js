@@ -3,6 +3,8 @@ import {every, load} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {capital, number, plural} from '../core/format.js';
 import {state} from '../core/store.js';
+import {saveSnapshot} from '../parts/admin.js';
+import {actionButton} from '../parts/dialog.js';
 import {icon} from '../parts/icons.js';
 import {verdictList} from '../parts/verdicts.js';
 import {command, facts, heading, hidden, quiet, status, tag, when} from '../parts/widgets.js';
@@ -47,7 +49,7 @@ export function servers() {
       isForming ? `${cluster.Present} of ${cluster.Expected} have met`
         : cluster.Voters > 0 && `A quorum is ${cluster.Needed} of ${plural(cluster.Voters, 'voter')}`,
       tolerance(cluster),
-    ]}),
+    ], actions: actionButton(saveSnapshot())}),
     verdictList(Verdicts.filter(verdict => /^(no-leader|forming|unreachable|server-\w+)$/.test(verdict.Kind))),
     h('ul.tiles', {'aria-label': 'Servers'},
       cluster.Servers.map(server => seat(server, cluster, healths?.find(each => each.Address === server.Address))),

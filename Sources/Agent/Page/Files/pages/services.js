@@ -8,6 +8,7 @@ import {capability, has, visible} from '../core/session.js';
 import {state} from '../core/store.js';
 import {nomad, operand} from '../parts/actions.js';
 import {addressView, hostAndPort} from '../parts/rows.js';
+import {inNamespace, namespaceMenu} from '../parts/scope.js';
 import {anchor, command, filterField, filtered, heading, hidden, loaded, table, tag} from '../parts/widgets.js';
 
 const address = ({Address, Port, Tags}) => addressView(hostAndPort(Address, Port), Tags ?? []);
@@ -42,8 +43,8 @@ export function services() {
   const none = `${visible('No services')}. Those that are registered in Consul are not listed here.`;
   return [
     heading({title: 'Services', details: [result.data && visible(plural(all.length, 'service'))]}),
-    h('.toolbar', filterField('Filter services')),
-    loaded(result, () => table('Services', filtered(all, each => `${each.ServiceName} ${each.Tags}`), [
+    h('.toolbar', filterField('Filter services'), namespaceMenu(all)),
+    loaded(result, () => table('Services', filtered(inNamespace(all), each => `${each.ServiceName} ${each.Tags}`), [
       {title: 'Service', order: each => each.ServiceName, cell: each => [
         anchor(serviceLink(each.ServiceName, each.Namespace), each.ServiceName),
         each.Namespace !== 'default' && tag(each.Namespace),

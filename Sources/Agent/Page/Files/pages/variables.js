@@ -9,6 +9,7 @@ import {nomad, operand} from '../parts/actions.js';
 import {jobsOfVariable, ofPurging, ofSaving} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {users} from '../parts/rows.js';
+import {inNamespace, namespaceMenu} from '../parts/scope.js';
 import {anchor, button, command, copy, field, filterField, filtered, heading, hidden, iconButton, loaded, section,
   spoken, table, tag, toggle, when} from '../parts/widgets.js';
 
@@ -92,8 +93,8 @@ export function variables() {
   return [
     heading({title: 'Variables', details: [result.data && visible(plural(result.data.length, 'variable'))],
       actions: actionButton(save(), 'primary')}),
-    h('.toolbar', filterField('Filter variables')),
-    loaded(result, all => table('Variables', filtered(all ?? [], each => `${each.Path} ${each.Namespace}`), [
+    h('.toolbar', filterField('Filter variables'), namespaceMenu(result.data)),
+    loaded(result, all => table('Variables', filtered(inNamespace(all), each => `${each.Path} ${each.Namespace}`), [
       {title: 'Path', order: each => each.Path, cell: each => [
         anchor(variableLink(each), each.Path), each.Namespace !== 'default' && tag(each.Namespace),
         each.Lock && tag('locked', 'warn'),

@@ -11,6 +11,7 @@ import {jobsOfVolume, ofCreating, ofDeleting} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {allocationState} from '../parts/instances.js';
 import {users} from '../parts/rows.js';
+import {inNamespace, namespaceMenu} from '../parts/scope.js';
 import {anchor, choice, command, facts, field, filterField, filtered, heading, hidden, loaded, section, status, table,
   tag, when} from '../parts/widgets.js';
 
@@ -59,8 +60,8 @@ export function volumes() {
   return [
     heading({title: 'Volumes', details: [result.data && visible(plural(result.data.length, 'host volume'))],
       actions: actionButton(create(), 'primary')}),
-    h('.toolbar', filterField('Filter volumes')),
-    loaded(result, all => table('Volumes', filtered(all ?? [], each => `${each.Name} ${each.ID}`), [
+    h('.toolbar', filterField('Filter volumes'), namespaceMenu(result.data)),
+    loaded(result, all => table('Volumes', filtered(inNamespace(all), each => `${each.Name} ${each.ID}`), [
       {title: 'Volume', order: each => each.Name, cell: each => [
         anchor(volumeLink(each), each.Name), h('small.mono', short(each.ID)),
         each.Namespace !== 'default' && tag(each.Namespace),

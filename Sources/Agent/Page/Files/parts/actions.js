@@ -2,7 +2,7 @@
 // `actionButton` in dialog.js says what the members mean.
 import {call, post, remove, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {capital, commandLine, instanceName, plural, short, toBase64} from '../core/format.js';
+import {capital, commandLine, instanceName, listed, plural, short, toBase64} from '../core/format.js';
 import {go, jobLink, link, path} from '../core/router.js';
 import {NODE_WRITE, capability, has} from '../core/session.js';
 import {hasCanaries, ofDraining, ofRestarting, ofRestartingInPlace, ofReverting, versionsOf} from './consequences.js';
@@ -32,6 +32,25 @@ export const stopJob = job => ({
   command: () => nomad(job, 'job stop', operand(job.ID)),
   run: () => remove(jobPath(job)),
 });
+
+/** `action` for each of `jobs` in turn. The first failure ends it. */
+const forAll = (jobs, action, effect) => {
+  const all = jobs.map(action), {label, tone, values} = all[0], count = plural(jobs.length, 'job');
+  return {
+    label: `${label} ${count}`, title: `${label} ${count}`, done: `Done for ${count}.`, tone,
+    needs: (all.find(each => !has(each.needs)) ?? all[0]).needs,
+    effect: () => `${effect} ${listed(jobs.map(job => job.ID))}.`,
+    command: () => all.map(each => each.command(values)).join(' && '),
+    async run() {
+      for (const each of all) {
+        await each.run(values).catch(error => Promise.reject(new Error(`${each.title}: ${error.message}`)));
+      }
+    },
+  };
+};
+
+export const stopJobs = jobs => forAll(jobs, stopJob, 'This stops all instances of');
+export const startJobs = jobs => forAll(jobs, startJob, 'These run again as they are stored:');
 
 export const purgeJob = job => ({
   label: 'Purge', title: `Purge ${job.ID}`, done: `${job.ID} is gone.`, tone: 'danger', needs: submit(job, 'purge-job'),
@@ -201,7 +220,7 @@ export const drainNode = node => ({
   values: {minutes: 60},
   effect: () => 'Its instances are stopped, and replaced on other nodes where that is possible. It takes no new ones ' +
     'until you make it eligible again.',
-  warnings: () => ofDraining(node),
+  warnings: ({keepsSystem}) => ofDraining(node, keepsSystem),
   fields: values => h('.stack',
     field('Stop what is left after (minutes)', values, 'minutes', {type: 'number', min: 1, required: true}),
     checkbox('Leave system jobs running', values, 'keepsSystem')),

@@ -1,6 +1,6 @@
 // What a step will do to jobs and their data. The command says the same (`Consequences.swift`).
 // The functions that begin with `of` are for an action's `warnings`: they return sentences, or null while they read.
-import {literal, load, within} from '../core/api.js';
+import {literal, load, post, within} from '../core/api.js';
 import {instant, listed, plural, short} from '../core/format.js';
 import {nodeRow} from '../core/live.js';
 import {path} from '../core/router.js';
@@ -40,7 +40,15 @@ const allVolumes = () => load('volumes?type=host&namespace=*', state.overview.In
 const twinsOf = (volume, all) =>
   all.filter(each => each.Name === volume.Name && each.Namespace === volume.Namespace && each.ID !== volume.ID);
 
-function fate({Job: job, JobID, TaskGroup, Name}, node, others) {
+/** `plan` is that of the job without the node, if there is one, and `here` counts the group's instances on the node. */
+function fate({Job: job, JobID, TaskGroup, Name}, node, others, plan, here) {
+  if (job.Type === 'batch') {
+    return `Job ${JobID} is stopped if it has not finished by the deadline, and does not run again.`;
+  }
+  if (job.Type !== 'service') {
+    return job.Type === 'system' && job.TaskGroups.some(group => group.Networks?.length) &&
+      `Job ${JobID} is a system job and does not move, so its ports on ${node} close.`;
+  }
   const group = job.TaskGroups.find(each => each.Name === TaskGroup);
   if (!group) return null;
   const subject = `${job.TaskGroups.length > 1 ? `Group ${TaskGroup} of job` : 'Job'} ${JobID}`;
@@ -59,14 +67,36 @@ function fate({Job: job, JobID, TaskGroup, Name}, node, others) {
   const isPinned = [job, group, ...group.Tasks].flatMap(each => each.Constraints ?? [])
     .some(({LTarget, Operand}) => LTarget.includes('.unique.') && ['=', '==', 'is'].includes(Operand));
   if (isPinned) return stranded(`a constraint ties it to ${node}`);
+  if (Object.hasOwn(plan?.FailedTGAllocs ?? {}, TaskGroup)) {
+    return stranded('no other node meets its constraints and has room');
+  }
+  if (!change && here > 1 && here === group.Count && group.Migrate?.MaxParallel >= here) {
+    return `${subject} moves all its instances at once, as its migrate block allows, and is down meanwhile.`;
+  }
   return change ?? (group.Count === 1 && `${subject} has one instance, and is down while that moves.`);
 }
 
-export const ofDraining = node => foresee([load(path`node/${node.ID}/allocations`), load('nodes')], (all, nodes) => {
+/** Each job is a dry run on the servers. */
+const PLANS = 20;
+
+function planWithout(node, job) {
+  const Constraints = [...job.Constraints ?? [], {LTarget: '${node.unique.id}', Operand: '!=', RTarget: node.ID}];
+  return load(within(job, path`job/${job.ID}/plan`), '', address => post(address, {Job: {...job, Constraints}}));
+}
+
+export const ofDraining = (node, keepsSystem) => foresee([
+  load(path`node/${node.ID}/allocations`), load('nodes'),
+], (all, nodes) => {
   const others = nodes
     .filter(each => each.ID !== node.ID && each.Status === 'ready' && each.SchedulingEligibility === 'eligible');
-  const moving = all.filter(each => isLive(each) && each.Job?.Type === 'service');
-  const sentences = [...new Set(moving.map(each => fate(each, node.Name, others)).filter(Boolean))].sort();
+  const moving = all.filter(each => isLive(each) && each.Job && !(keepsSystem && each.Job.Type === 'system'));
+  const byJob = [...Map.groupBy(moving, each => `${each.Namespace}/${each.JobID}`).values()];
+  const plans = byJob.slice(0, PLANS).map(([{Job: job}]) =>
+    job.Type === 'service' && has(capability(job, 'submit-job', 'plan-job')) && planWithout(node, job));
+  if (plans.some(plan => plan && !plan.data && !plan.error)) return null;
+  const fates = byJob.flatMap((allocations, index) => allocations.map(each => fate(each, node.Name, others,
+    plans[index]?.data, allocations.filter(other => other.TaskGroup === each.TaskGroup).length)));
+  const sentences = [...new Set(fates.filter(Boolean))].sort();
   const unseen = 'Jobs that your token may not read may be affected too.';
   return isLimited() ? [...sentences, unseen] : sentences;
 });
@@ -114,7 +144,9 @@ export function ofReverting(job, version, skipsCanaries) {
     const [last] = deployments.filter(each => each.JobVersion === version)
       .sort((a, b) => b.CreateIndex - a.CreateIndex);
     const failure = last?.Status === 'failed' && `The deployment of v${version} failed.`;
-    return [failure, ...target.TaskGroups.flatMap(group => {
+    const dropped = Versions[0].TaskGroups.filter(({Name}) => !target.TaskGroups.some(each => each.Name === Name))
+      .map(({Name}) => `Group ${Name} is not in v${version}, so its instances stop.`);
+    return [failure, ...dropped, ...target.TaskGroups.flatMap(group => {
       const {Name, Count, Update, Volumes} = group;
       const now = Versions[0].TaskGroups.find(each => each.Name === Name)?.Count ?? Count;
       const written = Object.values(Volumes ?? {}).filter(each => !each.ReadOnly).map(each => each.Source);

@@ -1,12 +1,13 @@
 // The allocations of a job or a node. The worst state of an allocation's tasks is its own.
 import {every, literal, load, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {byName, bytes, capital, instanceName, megabytes, megahertz, number, short, sum} from '../core/format.js';
+import {byName, bytes, capital, instanceName, megabytes, number, short, sum} from '../core/format.js';
+import {nodeRow} from '../core/live.js';
 import {allocationLink, jobLink, nodeLink, parameter, path} from '../core/router.js';
 import {capability, has} from '../core/session.js';
 import {settled} from '../core/store.js';
 import {toReadLogs} from './actions.js';
-import {portView} from './rows.js';
+import {cpuFormat, portView} from './rows.js';
 import {anchor, filterChoice, filterField, filtered, loaded, section, spoken, status, table, tag, when}
   from './widgets.js';
 
@@ -33,7 +34,7 @@ export function allocationState(allocation) {
   const {ClientStatus, DesiredStatus, TaskStates, DeploymentStatus} = allocation;
   if (ClientStatus === 'complete') return ['idle', DesiredStatus === 'run' ? 'Complete' : 'Stopped'];
   if (hasEnded(allocation)) return ['bad', capital(ClientStatus)];
-  if (ClientStatus === 'unknown') return ['warn', 'Unknown'];
+  if (ClientStatus === 'unknown' || nodeRow(allocation.NodeID)?.IsSilent) return ['warn', 'Unknown'];
   if (DesiredStatus !== 'run') return ['busy', 'Stopping'];
   const worst = Object.values(TaskStates ?? {}).map(taskState).find(([tone]) => tone === 'bad');
   if (worst || ClientStatus === 'pending') return worst ?? ['busy', 'Starting'];
@@ -77,6 +78,19 @@ function boundedPath({member, value, namespace}, view) {
   return within({Namespace: namespace}, 'allocations', {filter, per_page: MANY, reverse: true});
 }
 
+function hasChecks(whole) {
+  const group = whole?.Job?.TaskGroups.find(each => each.Name === whole.TaskGroup);
+  return Boolean(group) && [group, ...group.Tasks].some(each => each.Services?.some(({Checks}) => Checks?.length));
+}
+
+/** The node's latest results. Those of checks that Consul runs are not among them. */
+function checks(allocation) {
+  const {data, error} = load(within(allocation, path`client/allocation/${allocation.ID}/checks`), every(5));
+  const all = Object.values(!error && data || {}), passing = all.filter(each => each.Status === 'success').length;
+  const tone = passing === all.length ? 'good' : all.some(each => each.Status === 'failure') ? 'bad' : 'busy';
+  return all.length > 0 && status(tone, `${passing} of ${all.length}`);
+}
+
 /** What a running instance uses of what it has reserved, and where it listens. */
 function liveColumns(rows) {
   const running = rows.filter(each => each.ClientStatus === 'running');
@@ -85,14 +99,17 @@ function liveColumns(rows) {
   const usage = (title, reserved, format, used) => ({title, class: 'number', cell(each) {
     const given = Object.values(whole.get(each.ID)?.AllocatedResources?.Tasks ?? {});
     const stats = given.length > 0 && load(within(each, path`client/allocation/${each.ID}/stats`), every(5));
-    return stats && [!stats.error && stats.data?.ResourceUsage && used(stats.data.ResourceUsage),
-      h('small', `${stats.error || !stats.data ? '' : 'of '}${format(sum(given, reserved))}`)];
+    return stats && [!stats.error && stats.data?.ResourceUsage && used(stats.data.ResourceUsage, each),
+      h('small.limit', `${stats.error || !stats.data ? '' : 'of '}${format(sum(given, reserved), each)}`)];
   }});
+  const cpu = (amount, each) => cpuFormat(nodeRow(each.NodeID))(amount);
   const ports = each => whole.get(each.ID)?.AllocatedResources?.Shared?.Ports ?? [];
   return [
     running.some(each => ports(each).length) && {title: 'Address', cell: each =>
       ports(each).slice(0, 2).map(port => h('div', portView({...whole.get(each.ID), ClientStatus: 'running'}, port)))},
-    usage('CPU', task => task.Cpu.CpuShares, megahertz, ({CpuStats}) => megahertz(CpuStats?.TotalTicks ?? 0)),
+    running.some(each => hasChecks(whole.get(each.ID))) &&
+      {title: 'Checks', cell: each => hasChecks(whole.get(each.ID)) && checks(each)},
+    usage('CPU', task => task.Cpu.CpuShares, cpu, ({CpuStats}, each) => cpu(CpuStats?.TotalTicks ?? 0, each)),
     usage('Memory', task => task.Memory.MemoryMB, megabytes,
       ({MemoryStats}) => bytes(MemoryStats?.RSS || MemoryStats?.Usage || 0)),
   ];
@@ -119,6 +136,18 @@ const columns = (isOfJob, rows) => [
   ]},
 ];
 
+const ROUTINE_EVENTS = ['Received', 'Task Setup'];
+
+function recentEvents(allocations) {
+  const events = allocations.flatMap(allocation => Object.entries(allocation.TaskStates ?? {}).flatMap(
+    ([task, {Events}]) => (Events ?? []).map(event => ({...event, allocation, task}))))
+    .filter(event => !ROUTINE_EVENTS.includes(event.Type)).sort((a, b) => b.Time - a.Time).slice(0, 6);
+  return events.length > 0 && h('.events', h('h3', 'Recent events'), h('ol.card.timeline', events.map(
+    ({allocation, task, Type, DisplayMessage, Time}) => h('li',
+      h('p', anchor(allocationLink(allocation.ID), `${task} on ${allocation.NodeName}`), ` ${DisplayMessage || Type}`),
+      when(Time)))));
+}
+
 /**
  * The section with the allocations whose `member` is `value`. `path` lists them all, and is used if `count` is small.
  */
@@ -138,6 +167,7 @@ export function instanceSection(title, source) {
       table(title, rows, columns(isOfJob, rows), {none: 'No instances'}),
       isLarge && all.length >= MANY &&
         h('p.note', `These are ${MANY} of about ${number(source.count)}. The filter searches all of them.`),
+      isOfJob && recentEvents(all ?? []),
     ];
   }));
 }

@@ -12,7 +12,7 @@ async function restart(allocation, progress) {
   const before = Object.entries((await read()).TaskStates ?? {}).filter(([, task]) => task.State === 'running');
   // It may have ended since the list was made.
   if (!before.length) return;
-  await post(within(allocation, path`client/allocation/${allocation.ID}/restart`));
+  await post(within(allocation, path`client/allocation/${allocation.ID}/restart`), {}, 2 * PATIENCE);
   for (const end = Date.now() + PATIENCE; !progress.isCancelled;) {
     // An election must not leave the job half restarted.
     const {TaskStates: tasks, ClientStatus} = await read().catch(error =>
@@ -44,7 +44,8 @@ export async function restartInTurn(job, batch) {
   if (isRestarting()) throw new Error(`This tab is still restarting ${state.restart.name}.`);
   const allocations = (await call(within(job, path`job/${job.ID}/allocations`)))
     .filter(each => each.ClientStatus === 'running' && each.DesiredStatus === 'run')
-    .sort((a, b) => byName(a.Name, b.Name));
+    // The last instance that works must not stop while others are broken.
+    .sort((a, b) => Boolean(b.FailingChecks) - Boolean(a.FailingChecks) || byName(a.Name, b.Name));
   if (!allocations.length) throw new Error('No instance is running.');
   state.restart = {name: job.ID, done: 0, total: allocations.length};
   proceed(allocations, batch, state.restart);

@@ -1,11 +1,12 @@
 // The overview's jobs and nodes as tables, for the first screen and for their own pages.
 import {h} from '../core/dom.js';
-import {capital, megabytes, megahertz, number, relative} from '../core/format.js';
+import {capital, cores, megabytes, megahertz, number, relative} from '../core/format.js';
 import {jobLink, nodeLink, serviceLink} from '../core/router.js';
 import {jobRow} from '../core/live.js';
 import {has} from '../core/session.js';
 import {state} from '../core/store.js';
 import {toReadLogs} from './actions.js';
+import {isPinned} from './scope.js';
 import {anchor, loaded, quiet, spoken, squares, status, table, tag} from './widgets.js';
 
 export const JOB_TONES = {
@@ -85,7 +86,7 @@ function instances(job) {
 export const jobTable = (jobs, {size, isBrief}) => table('Jobs', jobs, [
   {title: 'Job', order: job => job.ID, cell: job => [
     anchor(jobLink(job), job.ID), job.Namespace !== 'default' && tag(job.Namespace),
-    jobKind(job) !== 'service' && h('small', jobKind(job)),
+    isPinned(job) && tag('pinned'), jobKind(job) !== 'service' && h('small', jobKind(job)),
   ]},
   {title: 'State', order: urgency, cell: jobStatus},
   {title: 'Instances', order: job => job.Running, cell: instances},
@@ -110,12 +111,16 @@ export function nodeStatus(node) {
   // Only a leader notices that a node has gone.
   if (node.Status === 'ready' && state.overview.Cluster.State !== 'ready') return status('idle', 'Was ready');
   if (node.Status !== 'ready') return status(node.Status === 'down' ? 'bad' : 'warn', capital(node.Status));
+  if (node.IsSilent) return status('warn', 'Not answering');
   if (node.IsDraining) return status('busy', 'Draining');
   return node.IsEligible ? status('good', 'Ready') : status('idle', 'Ineligible');
 }
 
 /** Each is `[title, member of Amounts, format]`. */
 export const RESOURCES = [['CPU', 'CPU', megahertz], ['Memory', 'MemoryMB', megabytes], ['Disk', 'DiskMB', megabytes]];
+
+/** Shows MHz as cores of this node, if their speed is known. */
+export const cpuFormat = node => node?.CoreMHz ? amount => cores(amount / node.CoreMHz) : megahertz;
 
 /** One bar for a resource: the pale part is reserved by instances, and the solid line is in use on the whole node. */
 export function meter({Total, Reserved, Used}, [, name, format]) {

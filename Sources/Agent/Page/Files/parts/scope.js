@@ -1,0 +1,40 @@
+// What a person narrows the lists to: one namespace for this tab, and the jobs that this browser shows first.
+import {parameter, setParameters} from '../core/router.js';
+import {drawNow} from '../core/store.js';
+import {choice} from './widgets.js';
+
+const NAMESPACE = 'nomadd.namespace', PINS = 'nomadd.pins';
+
+/** A link's namespace comes before the tab's. Empty for all. */
+const chosen = () => (parameter('namespace') || sessionStorage.getItem(NAMESPACE) || '').replace('*', '');
+
+export function inNamespace(rows) {
+  const name = chosen();
+  return (rows ?? []).filter(row => !name || row.Namespace === name);
+}
+
+/** The menu of the namespaces of `rows`. It is there whenever a choice may hide something. */
+export function namespaceMenu(rows) {
+  const names = [...new Set([...(rows ?? []).map(row => row.Namespace), chosen()].filter(Boolean))].sort();
+  return (names.length > 1 || chosen() !== '') &&
+    choice('Namespace', chosen(), [['', 'All namespaces'], ...names.map(name => [name, name])], namespace => {
+      sessionStorage.setItem(NAMESPACE, namespace);
+      setParameters({namespace});
+    });
+}
+
+const pins = () => new Set(localStorage.getItem(PINS)?.split('\n'));
+const pinKey = job => `${job.ID}@${job.Namespace}`;
+export const isPinned = job => pins().has(pinKey(job));
+
+export function togglePin(job) {
+  const all = pins();
+  if (!all.delete(pinKey(job))) all.add(pinKey(job));
+  localStorage.setItem(PINS, [...all].join('\n'));
+  drawNow();
+}
+
+export function pinnedFirst(jobs) {
+  const all = pins();
+  return [...jobs].sort((a, b) => all.has(pinKey(b)) - all.has(pinKey(a)));
+}
