@@ -14,8 +14,7 @@ import urllib.parse
 
 from harness import eventually, expect, expect_in, fetch, processes, sandbox, wait
 from harness.secure import SecureServer
-from health import CHECKED, SERVES
-from page.cluster import NODE, agent, job_file, run, running
+from page.cluster import CHECKED, HTTPD, NODE, agent, job_file, run, running
 
 SECRET = "s3cr3t"
 MONITORING = sandbox.ROOT / "deploy/monitoring"
@@ -171,7 +170,7 @@ def monitoring(options):
     server = SecureServer(options.nomadd, "watched", "127.0.0.1", node + 'server { alerts { command = ["true"] } }')
     server.is_favoured = True
     server.start()
-    eventually(lambda: run(server, job_file("web", SERVES, group=CHECKED % ("web", 'provider = "nomad"'))))
+    eventually(lambda: run(server, job_file("web", HTTPD, group=CHECKED % ("web", 'provider = "nomad"'))))
     run(server, job_file("dump", "true", top='type = "batch"\nperiodic {\ncrons = ["@yearly"]\n}'))
     server.ask("job/dump/periodic/force", {})
     wait("the deployment", lambda: (server.ask("job/web/deployment") or {}).get("Status") == "successful", 90)

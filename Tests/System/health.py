@@ -1,10 +1,11 @@
-"""Troubles that the overview must name, and must forget once they are over, on one real agent."""
+"""Troubles that the overview must name, and must forget once they are over, on real agents."""
 import argparse
 import concurrent.futures
 import datetime
 import os
 import pathlib
 import re
+import signal
 import socket
 import struct
 import subprocess
@@ -12,25 +13,9 @@ import time
 
 from harness import eventually, expect, expect_in, sandbox, wait
 from harness.engines import Engine
-from page.cluster import NODE, SERVER, agent, job_file, run, running
+from page.cluster import CHECKED, HTTPD, NODE, SERVER, agent, job_file, run, running
 
 ALONE = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, "") + NODE % (8000, 8192)
-SERVES = "mkdir -p local/www; touch local/www/health; exec busybox httpd -f -p $NOMAD_PORT_http -h local/www"
-CHECKED = """network {
-  port "http" {}
-}
-service {
-  name = "%s"
-  port = "http"
-  %s
-  check {
-    name = "up"
-    type = "http"
-    path = "/health"
-    interval = "1s"
-    timeout = "20s"
-  }
-}"""
 
 
 def said(server, subject):
@@ -56,7 +41,7 @@ def in_dns(name):
 
 
 def checks(server, name, provider, listed):
-    run(server, job_file(name, SERVES, count=2, group=CHECKED % (name, provider)))
+    run(server, job_file(name, HTTPD, count=2, group=CHECKED % (name, provider)))
     wait("the deployment", lambda: (server.ask(f"job/{name}/deployment") or {}).get("Status") == "successful")
     eventually(lambda: expect(in_dns(name), 2))
     file = server.data / "alloc" / running(server, name)[0]["ID"] / "main/local/www/health"
@@ -83,7 +68,7 @@ def usual(server):
 
 def restart(server):
     """A restart never lists an instance that does not answer, and ends at one that does not come back"""
-    slow = f"test -e {sandbox.HOME}/broken && exit 1; sleep 3; {SERVES}"
+    slow = f"test -e {sandbox.HOME}/broken && exit 1; sleep 3; {HTTPD}"
     group = 'shutdown_delay = "3s"\nrestart {\n attempts = 0\n mode = "fail"\n}\n'
     group += "reschedule {\n attempts = 0\n unlimited = false\n}\n"
     run(server, job_file("shop", slow, count=2, group=group + CHECKED % ("shop", 'provider = "nomad"')))
@@ -164,12 +149,117 @@ def hung_run(server):
 
 
 def variable(server):
-    """A variable that is absent is named, until it exists"""
+    """A variable or an item that is absent is named until it exists, also while its task runs"""
     template = 'template {\n data = "{{ with nomadVar \\"nomad/jobs/db\\" }}{{ .a }}{{ end }}"\n destination = "t"\n}\n'
     run(server, job_file("db", "exec sleep 999").replace("resources {", template + "resources {"))
     says(server, "db", "The variable nomad/jobs/db does not exist.", "nomad var put")
     server.ask("var/nomad/jobs/db", {"Items": {"a": "b"}}, "PUT")
     is_green(server, "db")
+    wait("the task", lambda: running(server, "db"))
+    server.ask("var/nomad/jobs/db", method="DELETE")
+    says(server, "db", "reads the variable nomad/jobs/db, which does not exist.")
+    server.ask("var/nomad/jobs/db", {"Items": {"A": "b"}}, "PUT")
+    says(server, "db", "prints the item a, which does not exist.")
+    server.ask("var/nomad/jobs/db", {"Items": {"a": "b"}}, "PUT")
+    is_green(server, "db")
+
+
+def silent_node(server):
+    """A node's operator can take failing services out of the catalogue; a node that hangs is named before it is down"""
+    # Both nodes have one address, so their ports must differ.
+    own = 'node_pool = "far"\nwithdraw_failing_services = true\nmin_dynamic_port = 19000\nmax_dynamic_port = 19999'
+    node = agent(server.program[0], "two", 9, (NODE % (8000, 8192)).replace("client {", "client {\n" + own)).start()
+    wait("the pool", lambda: server.ask("node/pool/far"))
+    run(server, job_file("far", HTTPD, top='node_pool = "far"', group=CHECKED % ("far", 'provider = "nomad"')))
+    wait("the deployment", lambda: (server.ask("job/far/deployment") or {}).get("Status") == "successful")
+    allocation = running(server, "far")[0]
+    eventually(lambda: expect(len(server.ask("service/far")), 1), 60)
+    (node.data / "alloc" / allocation["ID"] / "main/local/www/health").unlink()
+    eventually(lambda: expect(server.ask("service/far"), []), 60)
+
+    def hang():
+        node.process.send_signal(signal.SIGSTOP)
+        try:
+            eventually(lambda: expect_in(said(server, "two"), "The node does not answer."), 15)
+        finally:
+            node.process.send_signal(signal.SIGCONT)
+
+    # The leader judges only a node that has answered one of its pings, and nothing tells when that was.
+    eventually(hang, 90, pause=5)
+    eventually(lambda: expect("not answer" in said(server, "two"), False), 60)
+    expect(running(server, "far")[0]["ID"], allocation["ID"])
+    node.kill()
+
+
+def broken_first(server):
+    """A restart, an update and a scaling take the instance that fails its checks before the one that serves"""
+    group = 'migrate { min_healthy_time = "1s" }\n' + CHECKED % ("pair", 'provider = "nomad"')
+
+    def deploy(script):
+        text = job_file("pair", script, count=2, memory=32, group=group)
+        run(server, text.replace("max_parallel = 3", "max_parallel = 1"))
+        wanted = (server.ask("job/pair")["Version"], "successful")
+        wait("the deployment", lambda: wanted in [(each["JobVersion"], each["Status"])
+                                                  for each in server.ask("job/pair/deployments") or []], 120)
+
+    def instances():
+        return sorted(running(server, "pair"), key=lambda each: each["Name"])
+
+    def spoil(index):
+        is_green(server, "pair")
+        victim = instances()[index]["ID"]
+        (server.data / "alloc" / victim / "main/local/www/health").unlink()
+        wait("the failure", lambda: instances()[index].get("FailingChecks"))
+        return victim
+
+    command = os.path.dirname(server.program[0]) + "/nomad"
+    deploy(HTTPD)
+    spoil(1)
+    deploy(f"true; {HTTPD}")
+    expect(instances()[1]["CreateIndex"] < instances()[0]["CreateIndex"], True)
+    victim = spoil(1)
+    expect_in(server.run(command, ["job", "restart", "-yes", "pair"]).splitlines()[1], victim[:8])
+    server.run(command, ["job", "restart", "-yes", "-reschedule", "pair"])
+    expect([(each["DeploymentStatus"] or {}).get("Healthy") for each in instances()], [True, True])
+    spoil(0)
+    server.ask("job/pair/scale", {"Count": 1, "Target": {"Group": "app"}})
+    eventually(lambda: expect([each["Name"] for each in instances()], ["pair.app[1]"]), 60)
+
+
+def prestart(server):
+    """A prestart task that does not end is named"""
+    task = """task "wait" {
+      driver = "raw_exec"
+      lifecycle { hook = "prestart" }
+      config {
+        command = "/bin/sleep"
+        args = ["999"]
+      }
+    }"""
+    run(server, job_file("late", memory=32, group=task))
+    eventually(lambda: expect_in(said(server, "late"), "Task wait has not finished", "prestart"), 120)
+
+
+def full_volume(server):
+    """A full host volume is named, until there is room"""
+    folder = pathlib.Path(sandbox.HOME, "pg")
+    own = f'node_pool = "store"\nhost_volume "pg" {{ path = "{folder}" }}'
+    node = agent(server.program[0], "three", 8, (NODE % (8000, 8192)).replace("client {", "client {\n" + own))
+    for place in (folder, node.data / "alloc"):
+        sandbox.shell(f"mkdir -p {place} && mount -t tmpfs -o size=4m small {place}")
+    (folder / "ballast").write_bytes(bytes(4 << 20))
+    node.start()
+    says(server, "three", "The volume pg is full.")
+    (folder / "ballast").unlink()
+    eventually(lambda: expect("volume" in said(server, "three"), False), 60)
+    node.kill()
+
+
+def named_volume(server):
+    """A volume that is written as for Compose gets a warning, and a folder of the task gets none"""
+    for volume, is_warned in (("cache:/data", True), ("local:/data", False), ("./cache:/data", False)):
+        text = in_container(job_file("compose", count=0)).replace("command =", f'volumes = ["{volume}"]\ncommand =')
+        expect((volume, "no named volume" in run(server, text)["Warnings"]), (volume, is_warned))
 
 
 def full_disk(server):
@@ -206,8 +296,9 @@ def stopped_engine(server):
     wait("its removal", lambda: not server.engine.containers(), 60)
 
 
-PARTS = {part.__name__: part
-         for part in (native, usual, restart, logs, hung_run, variable, full_disk, stopped_engine)}
+PARTS = {part.__name__: part for part in (
+    native, usual, restart, logs, hung_run, variable, silent_node, broken_first, prestart, full_volume, named_volume,
+    full_disk, stopped_engine)}
 
 
 def main():
