@@ -1,6 +1,15 @@
 import Base
 import Durable
 
+private struct DirectoryFindings: Sendable {
+  /// The path of a file that is no longer in its place.
+  let goneFromServer: String?
+  let goneFromClient: String?
+  let isWantedBySetUp: Bool
+  let serverFreeBytes: Int?
+  let allocationsDisk: HostStatistics.Disk?
+}
+
 /// Data directories that vanish under a running agent: removed, moved away, or their file system gone. Files that are
 /// open take writes all the same, so nothing else would notice before the next start, when a server would have
 /// forgotten its vote.
@@ -13,21 +22,26 @@ extension AgentShell {
     let clientCheck = clientStorage?.makeCheck()
     let lock = SetUpLock.path(for: configuration)
     let serverDirectory = configuration.isServer ? configuration.serverDirectory : nil
-    loop.submitWork { () -> (server: String?, client: String?, isWanted: Bool, serverFreeBytes: Int?) in
-      let free = serverDirectory.flatMap { FileDirectory($0).freeBytes }
-      return (serverCheck?(), clientCheck?(), lock.map(SetUpLock.isHeld) ?? false, free)
-    } completion: { [unowned self] gone in
+    let allocations = clientStorage.map(configuration.allocationsDirectory)
+    loop.submitWork {
+      DirectoryFindings(
+        goneFromServer: serverCheck?(), goneFromClient: clientCheck?(),
+        isWantedBySetUp: lock.map(SetUpLock.isHeld) ?? false,
+        serverFreeBytes: serverDirectory.flatMap { FileDirectory($0).freeBytes },
+        allocationsDisk: allocations.flatMap { HostStatistics.disk(device: "", mountPoint: $0) })
+    } completion: { [unowned self] found in
       directoriesCheckedNext = loop.now + Self.directoryCheckInterval
-      if gone.isWanted, exitStatus == nil { return makeWayForSetUp() }
-      if let path = gone.server, exitStatus == nil {
+      if found.isWantedBySetUp, exitStatus == nil { return makeWayForSetUp() }
+      if let path = found.goneFromServer, exitStatus == nil {
         agent.fail(
           "the data directory is gone: \(path) was removed or replaced while in use; further writes would "
             + "be lost, so it is shutting down. Restore the directory, or start it as a new server")
       }
-      noteClientDirectory(gone.client)
-      if let free = gone.serverFreeBytes, exitStatus == nil {
+      noteClientDirectory(found.goneFromClient)
+      if let free = found.serverFreeBytes, exitStatus == nil {
         agent.serverDiskMeasured(freeBytes: free, at: loop.moment)
       }
+      noteFreeSpace(found.allocationsDisk)
       checkHost()
     }
   }
