@@ -180,8 +180,8 @@ let package = Package(
   ]
 )
 
-// No request passes through these modules, so a release optimises them for size, which is also quicker to build.
-let coldModules = ["Configuration", "Flags", "Joining", "Templates", "nomad"]
+// No hot path leads through these modules, so a release optimises them for size, which is also quicker to build.
+let coldModules = ["Client", "Configuration", "Dashboard", "Flags", "Joining", "Templates", "nomad"]
 for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 }
