@@ -98,11 +98,20 @@ extension AgentShell {
   }
 
   func appendGossip(_ lines: [String]) {
-    guard let storage = serverStorage else { return }
-    do throws(DurableError) {
-      if try storage.appendGossip(lines) { try storage.compactGossip(agent.gossipSnapshot) }
-    } catch {
-      agent.effects.log.log(.warn, "nomad.serf", "cannot write the gossip snapshot", ["error": "\(error)"])
+    serverStorage?.queueGossip(lines) { agent.gossipSnapshot }
+    writeGossip()
+  }
+
+  /// Off the loop, because a server announces by gossip that its disk hangs, and that too adds lines.
+  private func writeGossip() {
+    guard !isWritingGossip, let write = serverStorage?.takeGossipWrite() else { return }
+    isWritingGossip = true
+    loop.submitWork(write) { [unowned self] error in
+      isWritingGossip = false
+      if let error {
+        agent.effects.log.log(.warn, "nomad.serf", "cannot write the gossip snapshot", ["error": "\(error)"])
+      }
+      writeGossip()
     }
   }
 

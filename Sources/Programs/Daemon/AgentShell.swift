@@ -46,6 +46,7 @@ final class AgentShell: LoopDelegate {
   /// Waits to be written as the recovery file.
   var committedConfiguration: RaftConfiguration?
   var isWritingPeers = false
+  var isWritingGossip = false
   var commitMarkSync = CommitMarkSync(allowedAt: .start)
   var host = HostStatistics()
   let taskMeter = TaskMeter()
@@ -200,7 +201,7 @@ final class AgentShell: LoopDelegate {
     agent.beginTurn()
     printer.print(&agent.effects.log, at: loop.wall, from: agent.settings.logLevel)
     // What must be sent before the end (answers, the leave message) was handed to the network above.
-    if exitStatus != nil, !isDiskBusy { loop.stop() }
+    if exitStatus != nil, !isDiskBusy, !isWritingGossip { loop.stop() }
   }
 
   /// Hands all pending Raft writes to the storage thread; later ones go in the next batch.

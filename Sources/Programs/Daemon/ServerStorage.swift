@@ -24,6 +24,8 @@ final class ServerStorage {
   /// The gossip snapshot is rewritten when this much has been appended.
   static let gossipCompactionBytes = 128 << 10
   private var gossipBytes = 0
+  private var unwrittenGossip: [UInt8] = []
+  private var replacesGossip = false
   private let ephemeral: EphemeralDirectory?
   private let lock: DirectoryLock
   private let markedSnapshot: UInt64
@@ -235,18 +237,32 @@ final class ServerStorage {
     return results
   }
 
-  /// Appends lines of the gossip snapshot. True when the file has grown enough to be rewritten with `compactGossip`.
-  func appendGossip(_ lines: [String]) throws(DurableError) -> Bool {
-    let bytes = Array(lines.map { $0 + "\n" }.joined().utf8)
-    try gossipFile.append(bytes)
+  /// Queues lines for the gossip snapshot. When the file has grown enough, `all` replaces it and the queue.
+  func queueGossip(_ lines: [String], all: () -> [String]) {
+    let bytes = lines.map { $0 + "\n" }.joined().utf8
+    unwrittenGossip += bytes
     gossipBytes += bytes.count
-    return gossipBytes > Self.gossipCompactionBytes
+    guard gossipBytes > Self.gossipCompactionBytes else { return }
+    unwrittenGossip = Array(all().map { $0 + "\n" }.joined().utf8)
+    gossipBytes = unwrittenGossip.count
+    replacesGossip = true
   }
 
-  func compactGossip(_ lines: [String]) throws(DurableError) {
-    let bytes = Array(lines.map { $0 + "\n" }.joined().utf8)
-    try gossipFile.replace(bytes)
-    gossipBytes = bytes.count
+  /// For the thread pool: writes what is queued. Nil if that is nothing.
+  func takeGossipWrite() -> (@Sendable () -> DurableError?)? {
+    guard !unwrittenGossip.isEmpty else { return nil }
+    defer {
+      unwrittenGossip = []
+      replacesGossip = false
+    }
+    return { [file = gossipFile, bytes = unwrittenGossip, replaces = replacesGossip] in
+      do throws(DurableError) {
+        if replaces { try file.replace(bytes) } else { try file.append(bytes) }
+        return nil
+      } catch {
+        return error
+      }
+    }
   }
 }
 
