@@ -234,6 +234,9 @@ def a_region_is_rebuilt_in_place():
     reverse = f"nomadd init --federate-with {west.token('server')}"
     first.run(f"{reverse} && {reverse}")
     first.ask("nomad var put -force -region west rebuilt a=b")
+    back_up(first, first)
+    first.wipe()
+    expect_in(first.run("nomadd init --from-backup backup.tar"), "copied their ACLs from this one: west")
 
 
 def a_stopped_server_is_mended():
@@ -284,10 +287,36 @@ def a_filling_disk_is_announced():
     eventually(lambda: expect(verdict in first.run("nomad status"), False))
 
 
+def a_recovery_is_withdrawn():
+    """One `join` brings back a server on which a recovery was prepared although the majority runs"""
+    cluster = form(3, 0)
+    first, _, hasty = cluster.servers
+    hasty.kill()
+    hasty.run("nomadd operator raft recover -data-dir /var/lib/nomadd -yes")
+    first.ask("nomad var put -force meanwhile a=b")
+    expect_in(hasty.join(first.token("server")), "is withdrawn")
+    cluster.check()
+
+
+def a_server_is_lost_during_a_rotation():
+    """A repeated `rotate-ca` does not keep a key that a server has which was removed meanwhile"""
+    first, _, lost = form(3, 0).servers
+    # The command removes its plan last, and a link to that is what an interruption just before would have left.
+    plan = "/var/lib/nomadd/server/ca-rotation"
+    first.run(f"nomadd rotate-ca --yes & until ln {plan} {plan}.kept 2>/dev/null; do kill -0 $! || exit 1; done\n"
+              f"wait $! && mv {plan}.kept {plan}")
+    lost.kill()
+    first.ask("nomad server remove server3")
+    expect_in(first.ask("nomadd rotate-ca --yes"), "another CA is made")
+    key = "openssl pkey -in /var/lib/nomadd/server/ca-key.pem -pubout"
+    expect(first.run(key) == lost.run(key), False)
+
+
 def main():
     return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
                                both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait,
                                another_region_follows_a_recovery, a_founder_has_the_same_term,
                                a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated,
                                a_region_is_rebuilt_in_place, a_stopped_server_is_mended, a_shut_out_server_is_told,
-                               a_foreign_backup_is_refused, a_filling_disk_is_announced])
+                               a_foreign_backup_is_refused, a_filling_disk_is_announced, a_recovery_is_withdrawn,
+                               a_server_is_lost_during_a_rotation])

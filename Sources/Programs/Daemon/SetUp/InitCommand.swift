@@ -141,6 +141,14 @@ struct InitCommand {
   /// go on honouring the tokens that the other one deletes.
   private mutating func checkReplication() throws {
     guard try !followsOtherRegion() else { return }
+    if seed != nil, federation == nil, let state, state.bootstrapIndex > 0,
+      case let regions = JoinService.replicatingRegions(in: state), !regions.isEmpty
+    {
+      printNote(
+        "Warning: these regions copied their ACLs from this one: \(regions.joined(separator: ", ")). Until `nomad "
+          + "server members` shows them, they honour tokens that you delete here. To reach them, repeat this command "
+          + "with --federate-with and a token for a server of theirs.")
+    }
     let mustRead = try state == nil && !wasComplete && !setUp.isAgentRunning()
     guard let state = mustRead ? try secrets.storedState() : state, state.bootstrapIndex == 0,
       state.access.tokens.count > 0

@@ -326,6 +326,23 @@ struct JoinCommand {
         + "and a name of this machine's own, or switch that server off if this one is to replace it")
   }
 
+  /// A recovery that was prepared and never started would make this server a cluster of its own.
+  private mutating func withdrawRecovery(_ secrets: ServerSecrets, before details: RegionDetails) throws {
+    let peers = SmallFile(secrets.directory + "/raft/peers.json")
+    guard let text = try peers.text() else { return }
+    guard details.hasLeader else {
+      // The answering server is part of the same recovery, and waits for this one.
+      if text.contains(details.serverID) { return }
+      throw StartFailure(
+        sentence: "\(peers.path) would recover this server without the others. Remove that file and repeat this "
+          + "command, or start this server and let the others join it")
+    }
+    try setUp.pauseAgent()
+    try Salvage.agreementFile(in: secrets.directory).remove()
+    try peers.remove()
+    printNote("The cluster has a leader, so the recovery that \(peers.path) had prepared is withdrawn.")
+  }
+
   /// Keeps the server's data if the cluster can use it, and otherwise sets it aside. Returns what it has found.
   private mutating func settleFormerData(
     _ secrets: ServerSecrets, _ admission: ReceivedGrant, _ credential: JoinDialer.Credential
@@ -334,6 +351,7 @@ struct JoinCommand {
       try setUp.setAside(secrets, because: "an earlier run of this command had begun to do so")
       return FormerServer(id: nil, log: .empty)
     }
+    if let details = admission.grant.details { try withdrawRecovery(secrets, before: details) }
     let given = try setUp.configuration()
     let identity = try given.serverIdentity()
     var former = FormerServer(id: identity.map(given.raftID), log: try secrets.storedLog().log)

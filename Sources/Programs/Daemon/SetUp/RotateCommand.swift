@@ -78,9 +78,15 @@ private struct RotateCommand {
   }
 
   func run() throws {
-    let earlier = try storedPlan()
+    var earlier = try storedPlan()
     if earlier != nil { say("==> Going on with the rotation that was begun on this server.") }
-    let list = try survey(excludedBefore: earlier?.excluded ?? [])
+    let before = earlier?.excluded ?? []
+    let list = try survey(excludedBefore: before)
+    let recipients = list.included.filter { $0.role == .server }.map(\.keyName)
+    if earlier?.recipients.allSatisfy(recipients.contains) == false {
+      say("==> A server that may have the interrupted run's key is no longer on the list, so another CA is made.")
+      earlier = nil
+    }
     say("==> These machines get the new CA: the servers its key, and the clients a certificate.")
     say(table(of: list.included))
     if !list.leftOut.isEmpty { say("==> These get nothing, and will be shut out.\n" + table(of: list.leftOut)) }
@@ -88,7 +94,7 @@ private struct RotateCommand {
     try confirm()
 
     var plan = try earlier ?? RotationPlan(after: current, at: Loop.wallNow())
-    let before = plan.excluded
+    if !flags.bool("prepare") { plan.recipients = recipients }
     // Until a key is handed out, a machine that is merely away loses nothing by returning.
     let absent = flags.bool("prepare") ? [] : list.leftOut.map(\.identifier)
     plan.excluded = Set(before + flags.strings("without") + absent).sorted()
@@ -112,6 +118,8 @@ private struct RotateCommand {
     try planFile.remove()
     let dropped = list.leftOut.filter { earlier != nil && !before.contains($0.identifier) }
     report(outcome, leftOutLate: dropped)
+    guard earlier != nil else { return }
+    say("==> If a machine or a backup was stolen since this rotation began, run `nomadd rotate-ca` once more.")
   }
 
   // MARK: Steps

@@ -13,6 +13,8 @@ public struct RotationPlan: Record, Sendable {
   private var predecessor: [UInt8] = []
   /// Words for `--without`. A machine that was left out once stays out, also if it is there the next time.
   public var excluded: [String] = []
+  /// The `keyName` of each server that may have got the new CA's key.
+  public var recipients: [String] = []
 
   public init() {}
 
@@ -26,6 +28,7 @@ public struct RotationPlan: Record, Sendable {
     field("Authority", &authority)
     field("Excluded", &excluded)
     field("Predecessor", &predecessor)
+    field("Recipients", &recipients)
   }
 
   /// The new CA. Throws if the plan is damaged.

@@ -135,6 +135,12 @@ private struct Findings {
         obstacles.append(
           "only \(votes) of the \(voters) voters of the region \(region.quoted) would take part, which is no quorum; "
             + "start the others, or remove them with `nomad server remove` or `nomadd operator raft recover`")
+        let barred = ofRegion.filter { $0.answer.report != nil && isExcluded($0.machine) }.map(\.machine.name)
+        if !barred.isEmpty {
+          obstacles.append(
+            "running, but left out by --without or by the interrupted run: \(barred.joined(separator: ", ")). If that "
+              + "is not wanted, recover nothing, and run the command there")
+        }
       } else if reports.contains(where: { $0.region == region && !$0.hasLeader }) || voters == 0 {
         passing.append("the region \(region.quoted) has no leader; `nomad operator quorum` says why")
       }

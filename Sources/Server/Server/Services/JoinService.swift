@@ -78,6 +78,12 @@ public enum JoinService {
 
   private static let replicationTokenPrefix = "Replication to region "
 
+  /// The regions that `init --federate-with` has given a token to copy these ACLs with, sorted.
+  public static func replicatingRegions(in state: borrowing StateStore) -> [String] {
+    let tokens = state.access.tokens.filter { $0.name.hasPrefix(replicationTokenPrefix) }
+    return Set(tokens.map { String($0.name.dropFirst(replicationTokenPrefix.count)) }).sorted()
+  }
+
   /// The management tokens that do not expire, in the order in which they are fit for a server's `management.token`:
   /// the oldest first, and those that replicate a region last. O(tokens).
   public static func managementTokens(in state: borrowing StateStore) -> [ManagementToken] {
