@@ -6,10 +6,9 @@ import Wire
 /// What `job plan` says about the addresses at which a job's ports will answer.
 @Suite struct PublicPortTests {
   /// The node offers `address` for ports, and maps those of the bridge on `alsoAt` too.
-  private func warnings(address: String, alsoAt: String?, mode: String, count: Int64 = 2, fits: Bool = true) throws
-    -> String
-  {
-    let server = try LoneServer()
+  private func addNode(
+    to server: LoneServer, id: JSONValue = LoneServer.nodeID, address: String, alsoAt: String?, diskMB: Int64 = 10000
+  ) throws {
     var attributes: JSONObject = ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "2.0.5"]
     attributes["plugins.cni.version.bridge"] = "1.5.0"
     for plugin in ["firewall", "host-local", "loopback", "portmap"] {
@@ -18,16 +17,23 @@ import Wire
     if let alsoAt { attributes[PublicAddress.attribute] = .string(alsoAt) }
     let offered: JSONValue = [["Family": "ipv4", "Alias": "default", "Address": .string(address)]]
     let resources: JSONValue = [
-      "Cpu": ["CpuShares": 4000], "Memory": ["MemoryMB": 4000], "Disk": ["DiskMB": 10000],
+      "Cpu": ["CpuShares": 4000], "Memory": ["MemoryMB": 4000], "Disk": ["DiskMB": .integer(diskMB)],
       "Networks": [["Mode": "host", "Device": "eth0", "IP": .string(address)], ["Mode": "bridge"]],
       "NodeNetworks": [["Mode": "host", "Device": "eth0", "Addresses": offered], ["Mode": "bridge"]],
     ]
     let node: JSONValue = [
-      "ID": LoneServer.nodeID, "SecretID": LoneServer.secret, "Name": "box", "Datacenter": "dc1", "Status": "ready",
+      "ID": id, "SecretID": id, "Name": "box", "Datacenter": "dc1", "Status": "ready",
       "Attributes": .object(attributes), "NodeResources": resources,
       "Drivers": ["raw_exec": ["Detected": true, "Healthy": true]],
     ]
     _ = try server.call(.nodeRegister, ["Node": node])
+  }
+
+  private func warnings(address: String, alsoAt: String?, mode: String, count: Int64 = 2, fits: Bool = true) throws
+    -> String
+  {
+    let server = try LoneServer()
+    try addNode(to: server, address: address, alsoAt: alsoAt)
     let group: JSONValue = [
       "Name": "g", "Count": .integer(count), "EphemeralDisk": ["SizeMB": fits ? 300 : 90_000],
       "Networks": [["Mode": .string(mode), "DynamicPorts": [["Label": "db"]]]],
@@ -36,6 +42,30 @@ import Wire
     let reply = try server.call(.jobPlan, ["Job": ["ID": "web", "TaskGroups": [group]]])
     #expect((reply["FailedTGAllocs"]?.object?.members.isEmpty != false) == fits)
     return reply["Warnings"]?.string ?? ""
+  }
+
+  @Test(arguments: [1, 2] as [Int64])
+  func `a plan speaks for the later steps of an update, and counts what it leaves out`(atOnce: Int64) throws {
+    func job(ports: Int) -> JSONObject {
+      let labels = (0..<ports).map { number -> JSONValue in ["Label": .string("p\(number)")] }
+      let group: JSONValue = [
+        "Name": "g", "Count": 2, "Networks": [["DynamicPorts": .array(labels)]],
+        "Update": [
+          "MaxParallel": .integer(atOnce), "HealthCheck": "checks", "Stagger": 1, "HealthyDeadline": 60_000_000_000,
+        ],
+        "Tasks": [["Name": "t", "Driver": "raw_exec", "Config": ["command": "/bin/true"]]],
+      ]
+      return ["Job": ["ID": "web", "TaskGroups": [group]]]
+    }
+    let server = try LoneServer()
+    try addNode(to: server, address: "10.0.0.7", alsoAt: nil)
+    // The first step cannot choose this node, and the plan does not try the others.
+    try addNode(to: server, id: "99999999-0000-0000-0000-000000000000", address: "203.0.113.7", alsoAt: nil, diskMB: 1)
+    _ = try server.call(.jobRegister, job(ports: 1))
+    server.pass(.seconds(1))
+    let said = try server.call(.jobPlan, job(ports: 10))["Warnings"]?.string ?? ""
+    #expect(said.contains(#"Port "p1" of group "g" may answer"#) == (atOnce == 1))
+    #expect(said.contains("Further ports that may answer on a public address: 2.") == (atOnce == 1))
   }
 
   @Test(

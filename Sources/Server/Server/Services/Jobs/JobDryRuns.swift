@@ -12,7 +12,7 @@ import Workload
 /// Dry runs of registrations (`nomad job plan`): planned like any evaluation, and never written.
 struct JobDryRuns {
   /// The replies hold what is known before the plan.
-  private var dryRuns: [UInt64: (caller: CallerID, job: Job, reply: JobPlanReply)] = [:]
+  private var dryRuns: [UInt64: (caller: CallerID, reply: JobPlanReply)] = [:]
   private static let countMax = 256
   /// They share their threads with real plans, so the others wait here.
   private static let runningMax = 2
@@ -41,7 +41,7 @@ struct JobDryRuns {
     reply.jobModifyIndex = stored?.jobModifyIndex ?? 0
     // Not counted, because the result of one from an earlier term may still come.
     let number = effects.random.next()
-    dryRuns[number] = (request.caller, job, reply)
+    dryRuns[number] = (request.caller, reply)
     let evaluation = EvaluationCauses.evaluation(
       of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
     let work = PlanningWork(
@@ -54,9 +54,9 @@ struct JobDryRuns {
     _ number: UInt64, _ plan: Plan, _ diff: JobDiff?, warnings: [String], _ core: inout ServerCore,
     _ effects: inout Effects
   ) {
-    guard case (let caller, let job, var reply)? = dryRuns.removeValue(forKey: number) else { return }
+    guard case (let caller, var reply)? = dryRuns.removeValue(forKey: number) else { return }
     if !waiting.isEmpty { waiting.removeFirst().begin(&core) }
-    var warnings = PublicPorts.warnings(for: plan, of: job, in: core.replica.state) + warnings
+    var warnings = warnings
     if plan.isCutShort { warnings.append("Only \(plan.placed.count) allocations were tried out.") }
     for line in warnings { reply.warnings += (reply.warnings.isEmpty ? "" : "\n") + line }
     var diff = diff

@@ -45,7 +45,7 @@ public struct PlanningWork: Sendable {
       let trial = DryRunSnapshot(base: snapshot, job: job)
       let plan = Scheduler.plan(evaluation, on: trial, at: now, slice: 16 * Scheduler.slice, using: &random)
       let diff = wantsDiff ? JobDiff(from: snapshot.state.job(job.key)?.definition, to: job.definition) : nil
-      let warnings = PublicPorts.warnings(forUnplacedIn: plan, of: job, in: snapshot.state)
+      let warnings = PublicPorts.warnings(for: plan, of: job, in: snapshot.state)
       return .dryRun(number, snapshot.addingClassEligibility(plan), diff, warnings: warnings)
     case .evaluations(let evaluations, let limit, let region):
       var batch = PlanBatch(unplanned: evaluations[...], limit: limit, request: WriteRequest(region: region))

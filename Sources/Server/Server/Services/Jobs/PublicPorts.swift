@@ -8,11 +8,22 @@ import Workload
 enum PublicPorts {
   private static let linesMax = 8
 
-  /// One sentence for each port of a group that the plan opens on a public address, with the first such address.
+  /// One sentence for each port of a group that will or may answer on a public address. This can read every node of
+  /// the job's pool, so it is too slow for the loop.
   static func warnings(for plan: Plan, of job: Job, in state: StateStore) -> [String] {
     var seen: Set<[String]> = []
+    var lines = warnings(forPlacedIn: plan, of: job, in: state, seen: &seen)
+    lines += warnings(forUnplacedIn: plan, of: job, in: state, seen: seen)
+    guard lines.count > linesMax else { return lines }
+    return lines.prefix(linesMax) + ["Further ports that may answer on a public address: \(lines.count - linesMax)."]
+  }
+
+  /// Names the first public address of each port, and adds its group and label to `seen`.
+  private static func warnings(forPlacedIn plan: Plan, of job: Job, in state: StateStore, seen: inout Set<[String]>)
+    -> [String]
+  {
     var lines: [String] = []
-    for allocation in plan.placed + plan.updated where lines.count < linesMax {
+    for allocation in plan.placed + plan.updated {
       guard let resources = allocation.resources(), let node = allocation.nodeID.flatMap({ state.node(NodeID($0)) })
       else { continue }
       let group = allocation.groupName
@@ -31,12 +42,16 @@ enum PublicPorts {
     return lines
   }
 
-  /// The same for the groups that get their allocations only later, by scaling or when there is room. This reads every
-  /// node of the job's pool, so it is too slow for the loop.
-  static func warnings(forUnplacedIn plan: Plan, of job: Job, in state: StateStore) -> [String] {
-    let placed = Set((plan.placed + plan.updated).map(\.groupName))
+  /// For the allocations that come only later: by scaling, when there is room, or in the next steps of an update.
+  private static func warnings(forUnplacedIn plan: Plan, of job: Job, in state: StateStore, seen: Set<[String]>)
+    -> [String]
+  {
+    let planned = Dictionary(grouping: plan.placed + plan.updated, by: \.groupName).mapValues(\.count)
+    let running = Dictionary(grouping: state.allocations(of: job.key).filter { !$0.isTerminal }, by: \.groupName)
     let groups = job.groups.filter { group in
-      !placed.contains(group.name) && (group.count == 0 || plan.evaluation.failedGroups[group.name] != nil)
+      if group.count == 0 || plan.evaluation.failedGroups[group.name] != nil { return true }
+      // The count of a system job says nothing about its number of allocations.
+      return planned[group.name].map { $0 < max(group.count, running[group.name]?.count ?? 0) } ?? false
     }
     guard !groups.isEmpty else { return [] }
     let offer = publicOffer(for: job.definition, in: state)
@@ -44,7 +59,7 @@ enum PublicPorts {
     for group in groups where !isCutOff(group) {
       let isMapped = !["", "host", "none"].contains(group.networks.first?.mode ?? "")
       let networks = group.networks + group.tasks.flatMap { $0.resources.networks }
-      for port in networks.flatMap({ $0.ports }) where lines.count < linesMax {
+      for port in networks.flatMap({ $0.ports }) where !seen.contains([group.name, port.label]) {
         let name = port.hostNetwork.isEmpty ? "default" : port.hostNetwork
         let isPublic = name.contains("${") ? !offer.networks.isEmpty : offer.networks.contains(name)
         // A node that maps ports on all its addresses has no other host network than the default one.
