@@ -219,6 +219,27 @@ def a_canary_has_its_own_tags_and_meta_until_it_is_promoted(site):
     eventually(lambda: expect(listed(), [(["live"], "live")]))
 
 
+def a_canary_fails_if_consul_would_refuse_its_promotion(site):
+    site.run("doomed", 'canary_meta { is = "new" }')
+    site.await_deployment("doomed")
+    job = site.ask("job/doomed")
+    job["TaskGroups"][0]["Update"].update(Canary=1, AutoPromote=True)
+    job["TaskGroups"][0]["Services"][0]["Meta"] = {"app.version": "2"}
+    job["TaskGroups"][0]["Tasks"][0]["Env"] = {"VERSION": "2"}
+    site.ask("jobs", {"Job": job})
+    site.await_deployment("doomed", "failed")
+    site.await_events("doomed", "Consul has refused", "app.version")
+    eventually(lambda: expect(len(site.consul.healthy("doomed")), 1))
+
+
+def a_script_check_cannot_count_its_results(site):
+    script = 'check {\ntype = "script"\ntask = "t"\ncommand = "/bin/true"\ninterval = "1s"\ntimeout = "1s"\n}'
+    site.run("uncounted", script, count=0)
+    job = site.ask("job/uncounted")
+    job["TaskGroups"][0]["Services"][0]["Checks"][0]["SuccessBeforePassing"] = 3
+    expect_in(site.ask("validate/job", {"Job": job})["Error"], "success_before_passing has no effect")
+
+
 def templates_have_the_aggregated_status_and_reachable_datacenters(site):
     site.consul.ask("agent/service/register", {"Name": "slow", "Check": {"TTL": "1h", "Status": "warning"}})
     source = '{{ range service "slow|any" }}{{ .Checks.AggregatedStatus }}{{ end }} {{ datacenters true }}'
@@ -250,6 +271,7 @@ def run(wanted):
         templates_have_the_aggregated_status_and_reachable_datacenters], site) + play([
             a_changed_or_added_check_takes_no_instance_out, a_name_is_split_from_its_port_and_a_missing_weight_is_one,
             a_partition_that_this_consul_lacks_keeps_a_job_from_the_node,
+            a_canary_fails_if_consul_would_refuse_its_promotion, a_script_check_cannot_count_its_results,
             the_overview_says_what_others_have_set_in_consul, a_requested_restart_ends_when_consul_passes_the_new_run,
             a_value_that_is_no_text_disturbs_only_the_templates_that_print_it], site)
 

@@ -277,6 +277,10 @@ public struct ConsulMachine: Sendable {
   /// successor stays until Consul has that, and so also if Consul refuses it.
   private mutating func nextChange(at now: Instant) -> (Step, Call)? {
     guard isAvailable, let announcement else { return nil }
+    // A promoted canary has to carry the usual tags before the instances that it replaces are gone.
+    for entry in entries.values where entry.hasNewTags && !withdrawn.contains(entry.service.id) {
+      if services[entry.service.id] != nil, let change = registration(of: entry, at: now) { return change }
+    }
     for (id, listed) in services where entries[id] == nil || withdrawn.contains(id) {
       guard announcement.owns(listed),
         !announcement.undecided.contains(where: { id.hasPrefix(OfferedService.idPrefix(of: $0)) }),

@@ -44,6 +44,11 @@ struct ConsulService: Hashable, Sendable {
     let isCanary = preparation.allocation.health?.isCanary == true && !block.canaryMeta.isEmpty
     var meta: JSONObject = ["external-source": "nomad"]
     for (key, value) in isCanary ? block.canaryMeta : block.meta { meta[text(key)] = .string(text(value)) }
+    // A refusal after the promotion would come too late to fail the deployment, so Consul judges such entries now.
+    for (key, value) in block.meta where isCanary {
+      let isDoubtful = block.meta.count > Self.metaKeysMax - 2 || !Self.isUsualMeta(text(key), text(value))
+      if isDoubtful { meta[text(key)] = .string(text(value)) }
+    }
     meta[Self.ownerKey] = .string(preparation.host.nodeID)
     if meta.members.count < Self.metaKeysMax, let mark = Self.installationMark(of: preparation.host) {
       meta[Self.installationKey] = .string(mark)
@@ -85,6 +90,12 @@ struct ConsulService: Hashable, Sendable {
     self.checks = checks
     self.resultDelays = resultDelays
     revision = Self.checksum(JSONValue.object(definition).text() + checks.names.joined())
+  }
+
+  /// Whether Consul 1.7.3 takes this entry.
+  private static func isUsualMeta(_ key: String, _ value: String) -> Bool {
+    (1...128).contains(key.utf8.count) && value.utf8.count <= 512 && !key.hasPrefix("consul-")
+      && key.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-" || $0 == "_") }
   }
 
   var tags: JSONValue? { definition["Tags"] }

@@ -165,6 +165,7 @@ final class DockerTask: DriverTask {
       }
     }
     guard getuid() == 0 else { return }
+    if isPodman { resetFlows() }
     var need = need
     need.isDocker = !isPodman
     ports.add(machine.container, need: need, wasMapped: record.wasMapped) { [weak self] finding in
@@ -173,6 +174,19 @@ final class DockerTask: DriverTask {
       case .mapped: record.noteMapped()
       case .lost: report(isPodman ? .network(.portsLost) : .message(ports.dockerLoss, details: [:]))
       }
+    }
+  }
+
+  /// With Podman 5.8.2, a UDP sender that began before the container never reaches it. Only a container that this
+  /// agent has started is `prepared`.
+  private func resetFlows() {
+    let numbers = prepared?.request.mappedPorts.compactMap { UInt16(exactly: $0.value) } ?? []
+    guard !numbers.isEmpty else { return }
+    loop.submitWork { () -> String? in
+      do throws(LoopError) { try TrackedFlows.deleteUDP(from: 0, orTo: numbers) } catch { return "\(error)" }
+      return nil
+    } completion: { [ports] failure in
+      if let failure { ports.warn(failure) }
     }
   }
 

@@ -103,7 +103,8 @@ struct RegistryCredentials: Hashable, Sendable {
   }
 
   private static func read(_ entry: JSONValue) throws(TaskFailure) -> RegistryCredentials {
-    let text = { (name: String) in entry[name]?.string ?? "" }
+    // Docker 20.10.24 reads these names in any case.
+    let text = { (name: String) in entry.object?.members.last { $0.name.lowercased() == name }?.value.string ?? "" }
     var result = RegistryCredentials(user: text("username"), password: text("password"), token: text("identitytoken"))
     result.registryToken = text("registrytoken")
     guard !text("auth").isEmpty else { return result }

@@ -115,6 +115,15 @@ extension Validation {
     }
     if type == "http", check.path.isEmpty { return "http type must have http path" }
     if type == "script", check.command.isEmpty { return "a check of type script needs a command" }
+    // Consul counts results only for the checks that it runs itself.
+    let counts = [
+      ("success_before_passing", check.successesBeforePassing),
+      ("failures_before_critical", check.failuresBeforeCritical),
+      ("failures_before_warning", check.failuresBeforeWarning),
+    ]
+    for (key, count) in counts where type == "script" && count > 0 {
+      return "\(key) has no effect on a check of type script; remove it, or count in the script"
+    }
     for (name, value) in [("Interval", check.interval), ("Timeout", check.timeout)] {
       let lower = name.lowercased()
       if value == .zero { return "missing required value \(lower). \(name) cannot be less than 1s" }
