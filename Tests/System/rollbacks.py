@@ -247,6 +247,9 @@ def a_stopped_server_is_mended():
     (server.config / "options.hcl").write_text("")
     expect_in(server.run("nomadd init"), "has lost its settings")
     server.ask("nomad var get kept")
+    server.kill()
+    server.run("rm -r /var/lib/nomadd/server/*")
+    expect_in(server.run("timeout 20 nomadd --config /etc/nomadd.d", 1), "--from-backup")
 
 
 def a_shut_out_server_is_told():
@@ -263,7 +266,8 @@ def a_shut_out_server_is_told():
 
 def a_foreign_backup_is_refused():
     """A cluster with jobs takes another one's backup only by force, and its own also after a recovery"""
-    server, stranger = form(1, 1).servers[0], Host("stranger")
+    cluster, stranger = form(1, 1), Host("stranger")
+    server, client = cluster.servers[0], cluster.clients[0]
     restore = "nomad operator snapshot restore"
     back_up(server, server)
     server.kill()
@@ -271,6 +275,9 @@ def a_foreign_backup_is_refused():
     server.start()
     server.ask(f"{restore} backup.tar")
     stranger.run("nomadd init")
+    back_up(stranger, client)
+    expect_in(client.run("nomadd init --from-backup backup.tar", 1), "another cluster", "--abandon-tasks")
+    cluster.check()
     back_up(stranger, server)
     expect_in(server.run(f"{restore} backup.tar", 1), "another cluster", "-force")
     server.run(f"nomad var get kept && {restore} -force backup.tar")

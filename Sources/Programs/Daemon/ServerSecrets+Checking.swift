@@ -14,6 +14,12 @@ extension ServerSecrets {
     {
       return text
     }
+    // With the key alone, `nomadd init` would found an empty cluster.
+    if text == nil, origin == nil, !hasCommitted {
+      throw StartFailure(
+        sentence: "\(authorityFile.path) is missing, and so is the server's state; name the right data_dir, or run "
+          + "`nomadd join` with a token for a server. If all servers are lost, run `nomadd init --from-backup`")
+    }
     throw StartFailure(
       sentence: "\(authorityFile.path) is \(text == nil ? "missing" : "damaged"); get it from the newest backup with "
         + "'tar -xf BACKUP -C \(directory) ca-key.pem' and then run `nomadd init`, or run `nomadd join` with a token "

@@ -46,11 +46,11 @@ struct BackupSeed {
     }
   }
 
-  /// How many nodes the cluster had. Decodes the whole state.
-  func nodeCount() throws -> Int {
+  /// Decodes the whole state.
+  func state() throws -> StateStore {
     var decoder = SnapshotDecoder(index: 1)
     _ = try SnapshotArchive.read(archive) { try decoder.feed($0) }
-    return try decoder.finish().nodeCount
+    return try decoder.finish()
   }
 
   /// Makes the snapshot the state of a cluster of this server alone, and returns that state. `beforeWriting` is called

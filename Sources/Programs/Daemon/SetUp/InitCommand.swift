@@ -59,6 +59,7 @@ struct InitCommand {
 
   /// Returns the exit status.
   mutating func run() throws -> Int32 {
+    try checkTasks()
     let authority = try chooseAuthority()
     let isNewAuthority = (try? secrets.authority())?.pem != authority.pem
     // A running server that has a log and nothing to change is not disturbed to read it.
@@ -97,6 +98,18 @@ struct InitCommand {
       if wasRestored { try Self.confirmLeader(given, authority) }
       try federation?.confirm(given)
     }
+  }
+
+  /// A client on this machine would follow its own server into the backup's cluster.
+  private func checkTasks() throws {
+    let given = try setUp.configuration()
+    guard let seed, !wasRestored, !flags.bool("abandon-tasks"), given.isClient, let directory = given.clientDirectory,
+      DiskFiles().names(in: directory + "/allocations")?.isEmpty == false,
+      let own = JoinCommand.clientState(given)?.cluster, !own.isEmpty, try seed.state().cluster?.clusterID != own
+    else { return }
+    throw StartFailure(
+      sentence: "\(directory) holds allocations of another cluster than the backup's, which would stop their tasks and "
+        + "delete their data. Use another machine, or save what you need and repeat this command with --abandon-tasks")
   }
 
   /// Without a leader the other servers may merely be off, and then the printed token brings them back. If they answer
@@ -382,7 +395,7 @@ struct InitCommand {
     let place =
       expected > 1 ? "each of the \(expected) other servers" : expected == 1 ? "the other server" : "a further server"
     text += "    Within an hour, run on \(place):\n" + (try line(.server, uses: max(1, expected)))
-    let clients = try state?.nodeCount ?? seed?.nodeCount() ?? 0
+    let clients = try state?.nodeCount ?? seed?.state().nodeCount ?? 0
     // A repeated command does not prolong the wait for the clients.
     let minutes = ((secrets.origin?.clientsAwaitedUntil ?? 0) - Loop.wallNow().unixSeconds + 59) / 60
     if seed != nil, minutes > 1 {

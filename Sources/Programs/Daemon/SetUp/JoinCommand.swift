@@ -402,7 +402,7 @@ struct JoinCommand {
   }
 
   /// Nil if the client has never started. The agent reports a file that it cannot read when it starts.
-  private static func clientState(_ given: AgentConfiguration) -> ClientPersistedState? {
+  static func clientState(_ given: AgentConfiguration) -> ClientPersistedState? {
     guard let directory = given.clientDirectory, let bytes = try? SmallFile(directory + "/client-state").readChecked()
     else { return nil }
     return try? ClientPersistedState(decoding: bytes.bytes)

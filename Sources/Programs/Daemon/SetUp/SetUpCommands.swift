@@ -45,6 +45,7 @@ extension Command {
         "federate-with", .string, "<token>",
         "Found a further region of the cluster that made this token for a server. - reads it from standard input."),
       Option("new-ca", help: "If the CA is not valid now, or its key is an old one, make a new CA and keep the state."),
+      Option("abandon-tasks", help: "With --from-backup: give up the tasks that another cluster has on this machine."),
     ] + settingUp)
 
   static let join = Command(
