@@ -93,6 +93,21 @@ private struct ContainerWorld {
 }
 
 @Suite struct ContainerMachineTests {
+  @Test func `signals wait for an engine that is away`() {
+    var world = ContainerWorld()
+    world.machine.start()
+    world.run()
+    world.faults = 1
+    world.machine.signal("SIGHUP")
+    world.machine.stop(signal: "SIGINT", within: .seconds(5), at: world.now)
+    world.run(steps: 60)
+    #expect(world.container == .running && !world.calls.contains(.stop(seconds: 0)))
+    #expect(world.calls.count { $0 == .signal("SIGHUP") } > 1 && world.calls.count { $0 == .interrupt("SIGINT") } > 1)
+    world.faults = 0
+    world.run()
+    #expect(world.container == nil)
+  }
+
   @Test func `a leftover container is replaced, and the exit is stored before the container goes`() {
     var world = ContainerWorld()
     world.container = .exited(1)

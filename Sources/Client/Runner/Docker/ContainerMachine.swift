@@ -83,7 +83,7 @@ struct ContainerMachine {
 
   /// Runs beside the state, because the engine may be down while the task stops.
   private enum Stop: Hashable {
-    /// Before the container runs.
+    /// Before the container runs, or while the engine is away.
     case wanted(signal: String, limit: Interval)
     /// The engine is asked to stop it at `dueAt`; nil: it has been.
     case enforcing(seconds: Int, dueAt: Instant?, failures: Int)
@@ -101,6 +101,9 @@ struct ContainerMachine {
   /// Until then the state's call is not made.
   private var pausedUntil: Instant?
   private var stop: Stop?
+  /// The signals that the engine has not answered, and when they and a wanted stop are sent again.
+  private var unsentSignals: [String] = []
+  private var resendsAt: Instant?
   /// When the container was first known to have ended, by its process or by the answer to a wait.
   private var endedAt: Instant?
   /// When `reinspect` is asked next.
@@ -126,6 +129,7 @@ struct ContainerMachine {
   )
   /// Podman 4.3.1 does not end a wait when the container is restarted, so an open wait is trusted only this long.
   private static let reinspectionPause = Interval.seconds(2)
+  private static let resendPause = Interval.seconds(1)
   private static let stopPauses: [Interval] = [.seconds(5), .seconds(20), .seconds(80), .seconds(120)]
 
   /// Call `start` or `recover` next. With `keepsExited`, a container that has run is not removed.
@@ -141,7 +145,7 @@ struct ContainerMachine {
   var isRunning: Bool { state == .running }
 
   var deadline: Instant? {
-    let due = earliest(earliest(pausedUntil, givesUpAt), isRunning ? reinspectsAt : nil)
+    let due = earliest(earliest(pausedUntil, givesUpAt), isRunning ? earliest(reinspectsAt, resendsAt) : nil)
     guard isRunning, case .enforcing(_, let dueAt, _) = stop else { return due }
     return earliest(due, dueAt)
   }
@@ -218,6 +222,12 @@ struct ContainerMachine {
   mutating func handleTimeout(at now: Instant) {
     if let due = givesUpAt, now >= due { return giveUp() }
     if let due = pausedUntil, now >= due { enter(state) }
+    if isRunning, let due = resendsAt, now >= due {
+      resendsAt = nil
+      directives += unsentSignals.map { .ask(.signal($0)) }
+      unsentSignals = []
+      beginStop(at: now)
+    }
     if isRunning, let due = reinspectsAt, now >= due {
       reinspectsAt = nil
       directives.append(.ask(.reinspect))
@@ -251,6 +261,14 @@ struct ContainerMachine {
     case (.unpause, .success):
       guard case .enforcing(let seconds, .some, let failures) = stop else { return }
       stop = .enforcing(seconds: seconds, dueAt: now, failures: failures)
+    // A container can outlive its engine, and must not miss a reload or its time to shut down for that.
+    case (.interrupt(let name), .failure(let failure)) where failure.isUnanswered && isRunning:
+      guard case .enforcing(_, let due?, 0) = stop else { return }
+      stop = .wanted(signal: name, limit: max(.zero, due - now))
+      resendsAt = now + Self.resendPause
+    case (.signal(let name), .failure(let failure)) where failure.isUnanswered && isRunning:
+      if !unsentSignals.contains(name) { unsentSignals.append(name) }
+      resendsAt = resendsAt ?? now + Self.resendPause
     case (.signal(let name), .failure(let failure)) where state != .ended:
       directives.append(.report(.message("Failed to send \(name): \(failure.text)", details: [:])))
     case (.stop, _), (.interrupt, _), (.signal, _), (.unpause, _): break
