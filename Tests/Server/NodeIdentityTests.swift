@@ -170,6 +170,11 @@ import Workload
     ]
     _ = try server.call(.serviceRegistrationUpsert, ["Services": [service], "AuthToken": LoneServer.secret])
     let identity = try #require(server.call(.nodeRegister, newNode(), as: "")["SignedIdentity"]?.string)
+    let report: JSONValue = [
+      "ID": allocation, "NodeID": LoneServer.nodeID, "ClientStatus": "running", "ClientDescription": "hush",
+      "TaskStates": ["t": ["State": "running", "Events": [["Type": "Driver", "DisplayMessage": "hush"]]]],
+    ]
+    _ = try server.call(.nodeUpdateAllocation, ["Alloc": [report], "AuthToken": LoneServer.secret])
     var twice: JSONObject = ["NodeID": Self.thiefID, "Status": "down"]
     twice.members.append(.init(name: "NodeID", value: LoneServer.nodeID))
     let attempts: [(RPCMethod, JSONObject)] = [

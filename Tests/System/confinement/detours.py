@@ -146,7 +146,7 @@ def rotated_logs_are_covered_too(cluster):
 
 
 def a_task_inherits_no_password_of_a_proxy(cluster):
-    expect(cluster.run("echo $FTP_PROXY $RSYNC_PROXY"), "proxy:1")
+    expect(cluster.run("echo $FTP_PROXY $VAULT_PROXY_ADDR $RSYNC_PROXY"), "proxy:1")
 
 
 BY_DEFAULT = [

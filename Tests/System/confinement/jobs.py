@@ -221,7 +221,8 @@ class Hardened(Cluster):
             ip route add 198.51.100.1 via 10.0.0.2""")
         self.agent = Agent([*inside, f"{options.bin}/nomadd"], "hardened", "10.0.0.2", HARDENING)
         self.agent.start(os.environ | {"BACKUP_KEY": "key", "BACKUP_PASSWORD": "password", "BACKUP_PLACE": "place",
-                                       "FTP_PROXY": "http://ada:hush@proxy", "RSYNC_PROXY": "proxy:1"})
+                                       "FTP_PROXY": "http://ada:hush@proxy", "RSYNC_PROXY": "proxy:1",
+                                       "VAULT_PROXY_ADDR": "http://ada:hush@127.0.0.1:1"})
         self.await_driver("exec")
 
 

@@ -143,7 +143,7 @@ struct TaskPreparation {
     if driver.runsOnHost {
       let withheld = TaskHost.privateVariables.union(host.rules.withheldVariables[task.driver] ?? [])
       for (name, value) in host.environment where list[name] == nil && !withheld.contains(name) {
-        let isProxyLogin = name.lowercased().hasSuffix("_proxy") && value.contains("@")
+        let isProxyLogin = name.lowercased().contains("proxy") && value.contains("@")
         if isProxyLogin, driver.fileSystem != .host { continue }
         list[name] = value
       }

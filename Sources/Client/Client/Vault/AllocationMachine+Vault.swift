@@ -172,8 +172,10 @@ extension TaskRun {
       return "[redacted, because the task has too many secrets to search this message for them]"
     }
     for value in values.sorted(by: { $0.utf8.count > $1.utf8.count }) {
-      for form in [value, String(value.quoted.dropFirst().dropLast()), value.percentEncoded()]
-      where text.contains(form) && !known.contains(value) {
+      // An engine quotes what its runtime has quoted before.
+      let inGo = String(value.goQuoted.dropFirst().dropLast())
+      let escaped = [inGo.goQuoted, value.goQuoted, value.quoted].map { String($0.dropFirst().dropLast()) }
+      for form in escaped + [value, value.percentEncoded()] where text.contains(form) && !known.contains(value) {
         text = text.replacing(form, with: "[redacted]")
       }
     }

@@ -22,7 +22,7 @@ enum AllocationReads {
   }
 
   /// `Alloc.GetAlloc`. A node waits with it for the end of an allocation that one of its own replaces. So it may see
-  /// how the others of its pool are doing, but not their jobs.
+  /// how the others of its pool are doing, but neither their jobs nor what their tasks and checks have said.
   static func allocation(_ request: AllocationRequest, _ query: StateQuery) throws -> Reading {
     let (state, id) = (query.state, AllocationID(request.allocation))
     let found = id.flatMap(state.allocation)
@@ -40,7 +40,12 @@ enum AllocationReads {
     let topic = id.map(WatchTopic.allocation) ?? .allocationList
     return Reading(topic, index: max(1, found?.modifyIndex ?? state.allocationsIndex)) { [showsJob] in
       var record = found
-      if !showsJob { record?.job = nil }
+      if !showsJob {
+        record?.job = nil
+        record?.encodedTaskStates = Encoded(NameMap<TaskState>())
+        record?.failingChecks = []
+        record?.clientDescription = ""
+      }
       return EncodedFields("Alloc", record?.forReaders)
     }
   }
