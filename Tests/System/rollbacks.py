@@ -319,6 +319,15 @@ def a_server_is_lost_during_a_rotation():
     expect(first.run(key) == lost.run(key), False)
 
 
+def a_rotation_began_under_a_wrong_clock():
+    """A `rotate-ca` that has failed for its clock succeeds once that is right"""
+    cluster = form(1, 1)
+    server = cluster.servers[0]
+    server.run("FAKETIME_DONT_FAKE_MONOTONIC=1 faketime -f +3d nomadd rotate-ca --yes --wait 2s", 1)
+    expect_in(server.run("nomadd rotate-ca --yes"), "another one is made")
+    cluster.check()
+
+
 def main():
     return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
                                both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait,
@@ -326,4 +335,4 @@ def main():
                                a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated,
                                a_region_is_rebuilt_in_place, a_stopped_server_is_mended, a_shut_out_server_is_told,
                                a_foreign_backup_is_refused, a_filling_disk_is_announced, a_recovery_is_withdrawn,
-                               a_server_is_lost_during_a_rotation])
+                               a_server_is_lost_during_a_rotation, a_rotation_began_under_a_wrong_clock])

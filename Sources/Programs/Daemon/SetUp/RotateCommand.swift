@@ -87,6 +87,12 @@ private struct RotateCommand {
       say("==> A server that may have the interrupted run's key is no longer on the list, so another CA is made.")
       earlier = nil
     }
+    if let planned = try earlier?.successor().certificate,
+      case let now = Loop.wallNow().unixSeconds, now < planned.notBefore || now >= planned.notAfter
+    {
+      say("==> By this machine's clock the interrupted run's CA is not valid now, so another one is made.")
+      earlier = nil
+    }
     say("==> These machines get the new CA: the servers its key, and the clients a certificate.")
     say(table(of: list.included))
     if !list.leftOut.isEmpty { say("==> These get nothing, and will be shut out.\n" + table(of: list.leftOut)) }
