@@ -254,7 +254,7 @@ struct ContainerMachine {
       }
     case (.stop, .failure(let failure)) where failure.status != 404:
       guard case .enforcing(let seconds, _, let failures) = stop else { return }
-      let pause = Self.stopPauses[min(failures, Self.stopPauses.count - 1)]
+      let pause = Self.stopPauses[failure.isUnanswered ? 0 : min(failures, Self.stopPauses.count - 1)]
       stop = .enforcing(seconds: seconds, dueAt: now + pause, failures: failures + 1)
       // Docker 20.10.24 stops a container that is paused. Podman 4.3.1 answers 500, as to most mistakes.
       if failure.status == 500 { directives.append(.ask(.unpause)) }

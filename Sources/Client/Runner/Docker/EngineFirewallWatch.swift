@@ -87,12 +87,20 @@ final class EngineFirewallWatch {
     } completion: { [self] (readings: [Reading]) in
       guard !isClosed else { return }
       finishComparison(of: containers, readings)
+      if entries.values.contains(where: \.wasMapped) { restoreForwarding() }
       isComparing = false
       guard entries.values.allSatisfy(\.wasMapped) else { return compare() }
       if !repair.subnets.isEmpty { hasSeenDockerRules = true }
       guard !entries.isEmpty || hasSeenDockerRules else { return }
       timer = DelayedCall(on: loop, after: Self.comparisonInterval) { [weak self] in self?.compare() }
     }
+  }
+
+  /// A reload of the host's sysctl settings can undo what the engine has turned on.
+  private func restoreForwarding() {
+    guard FileBytes.read(HostNetwork.forwardingSwitch) == "0\n" else { return }
+    let isDone = FileBytes.overwrite(HostNetwork.forwardingSwitch, with: Array("1".utf8))
+    warn("\(isDone ? "turned" : "cannot turn") net.ipv4.ip_forward on again, which the engine's networks need")
   }
 
   /// Rules count as lost when they are missing twice in a row. They are also gone for a moment while somebody reloads
