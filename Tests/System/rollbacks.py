@@ -157,7 +157,8 @@ def a_slow_clock_ends_no_wait():
     back_up(cluster.servers[0], new)
     cluster.servers[0].kill()
     (new.config / "short.hcl").write_text('server { failover_heartbeat_ttl = "2s" }\n')
-    new.run("faketime -f -30m nomadd init --from-backup backup.tar --no-start && systemctl start nomadd")
+    expect_in(new.run("faketime -f -30m nomadd init --from-backup backup.tar --no-start --dc other"), "--dc dc1")
+    new.run("systemctl start nomadd")
     index = eventually(lambda: new.api("/v1/nodes")[0]["ModifyIndex"])
     expect(new.api(f"'/v1/nodes?index={index}&wait=10s'")[0]["Status"], "initializing")
 

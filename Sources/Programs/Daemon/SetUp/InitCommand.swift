@@ -365,6 +365,12 @@ struct InitCommand {
     }
     try adoptFederationKey()
     setUp.hasChanged = true
+    var datacenters: Set<String> = []
+    state?.forEachNode { datacenters.insert($0.datacenter) }
+    guard let other = datacenters.min(), !datacenters.contains(given.datacenter) else { return }
+    printNote(
+      "Warning: this machine, and new ones that join it, are in the datacenter \(given.datacenter.quoted), which no "
+        + "node of the backup has. `nomadd init --dc \(other.forShell)` changes that.")
   }
 
   // MARK: What is printed
@@ -406,6 +412,9 @@ struct InitCommand {
       text += "    Within an hour, run on one client (`nomadd join-token client` prints more tokens):\n"
     }
     text += try line(.client, uses: max(1, clients))
+    if seed != nil {
+      text += "    For clients that are newer than the backup, `nomadd join-token client` prints more.\n"
+    }
     let page = "https://\(try ResolvedAddresses(given).advertiseHTTP)/ui/"
     if signsIn {
       text += "    This link signs in to the web page, once and within an hour (`nomad ui -authenticate` makes more):\n"
