@@ -262,6 +262,37 @@ import Wire
     #expect(try outcomes(of: global) == ["200"])
   }
 
+  @Test func `a restored snapshot brings no deleted global token back`() throws {
+    try start()
+    try awaitCopies()
+    let kept = try makeToken("kept", at: home)
+    let deleted = try makeToken("deleted", at: home)
+    let local = try makeToken("local", at: away[0])
+    func snapshot(_ method: String, _ body: [UInt8]) throws -> [UInt8] {
+      let headers = [HTTPHeader("X-Nomad-Token", Self.secret)]
+      let id = story.simulation.request(away[0], [(method, "/v1/operator/snapshot", body)], headers: headers)[0]
+      try story.wait("the snapshot") { away[0].responses[id] != nil }
+      #expect(away[0].responses[id]?.status == 200)
+      return away[0].responses[id]?.body ?? []
+    }
+    let backup = try snapshot("GET", [])
+    #expect(try call(home, .aclDeleteTokens, ACLDeletion<ACLToken>([deleted.accessorID])) == nil)
+    try awaitCopies()
+    story.simulation.isolate([0])
+    story.simulation.checker.forgetHistory()
+    _ = try snapshot("PUT", backup)
+    #expect(try !outcomes(of: deleted).contains("200"))
+    story.simulation.crash(try #require(story.simulation.agreedLeader(of: "away")))
+    story.run(.seconds(15))
+    #expect(try outcomes(of: deleted) == ["403 suspended"])
+    #expect(try outcomes(of: local) == ["200"])
+
+    story.simulation.heal()
+    story.run(.minutes(3))
+    #expect(try outcomes(of: kept) == ["200"])
+    #expect(try outcomes(of: deleted) == ["403"])
+  }
+
   @Test func `a follower that does not know a token yet asks its leader for a snapshot`() throws {
     try start()
     try awaitCopies()

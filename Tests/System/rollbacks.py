@@ -240,6 +240,29 @@ def a_region_is_rebuilt_in_place():
     expect_in(first.run("nomadd init --from-backup backup.tar"), "copied their ACLs from this one: west")
 
 
+def a_deleted_global_token_stays_deleted():
+    """Neither a restore nor a rebuild of a further region brings back a token that the first region has deleted"""
+    first, west = form(1, 0).servers[0], Host("west")
+    west.run(f"nomadd init --region west --federate-with {first.token('server')}")
+    create = "nomad acl token create -type management -global -t '{{.AccessorID}} {{.SecretID}}'"
+    accessor, secret = first.ask(create).split()
+    use = f"NOMAD_TOKEN={secret} nomad acl token list"
+    west.ask(use)
+    back_up(west, west)
+    first.run(f"nomad acl token delete {accessor}")
+    west.run("nomad operator snapshot restore backup.tar && nomad acl token list")
+    west.run(use, 1)
+
+    west.wipe()
+    west.run(f"nomadd init --from-backup backup.tar --federate-with {first.token('server')} --no-start")
+    first.kill()
+    west.start()
+    eventually(lambda: expect_in(west.attempt(use)[1], "restored from a backup"))
+    first.start()
+    eventually(lambda: west.run("nomad acl token list"), 180, 1)
+    west.run(use, 1)
+
+
 def a_stopped_server_is_mended():
     """`init` on a stopped server replaces an altered management token, and says that its options are lost"""
     server = form(1, 0).servers[0]
@@ -335,5 +358,6 @@ def main():
                                another_region_follows_a_recovery, a_founder_has_the_same_term,
                                a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated,
                                a_region_is_rebuilt_in_place, a_stopped_server_is_mended, a_shut_out_server_is_told,
+                               a_deleted_global_token_stays_deleted,
                                a_foreign_backup_is_refused, a_filling_disk_is_announced, a_recovery_is_withdrawn,
                                a_server_is_lost_during_a_rotation, a_rotation_began_under_a_wrong_clock])

@@ -36,6 +36,15 @@ extension StateStore {
     return !launches.isEmpty
   }
 
+  /// Adds a variable without items to a backup. It is not encrypted, because the backup may have no root key.
+  public mutating func addEmptyVariable(_ key: ScopedName, at now: WallTime) {
+    guard variable(key) == nil else { return }
+    var record = VariableRecord(key)
+    record.createTime = now
+    record.modifyTime = now
+    catalog.variables.store(record, at: lastIndex)
+  }
+
   /// Whether the periodic job may have been launched after `lastLaunch`, by servers whose state was lost.
   public func mayHaveLostLaunches(of job: JobKey) -> Bool { work.launches[job]?.isUncertain ?? false }
 }

@@ -77,6 +77,7 @@ struct BackupSeed {
     if state.canSnapshot {
       state.awaitNodes(in: given.region, at: Loop.wallNow())
       state.skipLaunches(until: Loop.wallNow())
+      state.suspendCopiedTokens(followsOtherRegion: given.acl.authoritativeRegion != given.region, at: Loop.wallNow())
       bytes = storage.snapshots.makeSpool()
       try state.writeSnapshot { piece in
         bytes.append(piece)

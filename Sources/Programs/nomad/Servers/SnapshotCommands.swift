@@ -155,14 +155,28 @@ enum SnapshotCommands {
     }
     call.console.print("Snapshot Restored")
     guard !client.token.isEmpty else { return 0 }
-    // Any management token may list the peers, with ACLs or without.
-    do throws(ClientError) { _ = try client.get("/v1/operator/raft/configuration") } catch {
+    var refusal = tokenRefusal(at: client)
+    // A region that copies its ACLs suspends global tokens until it has compared them, which takes about a second.
+    var isSuspended: Bool { refusal?.contains("are suspended") == true }
+    for _ in 0..<40 where isSuspended {
+      call.system.pause(250)
+      refusal = tokenRefusal(at: client)
+    }
+    if let refusal, isSuspended {
+      call.console.error("Your token is not accepted yet: \(refusal)")
+    } else if let refusal {
       call.console.error(
-        "Your token may not be valid in the restored state: \(error.text)\nThe tokens are those of the snapshot again. "
+        "Your token may not be valid in the restored state: \(refusal)\nThe tokens are those of the snapshot again. "
           + "On a server that 'nomadd init' or 'nomadd join' has set up, 'nomadd init' puts a valid one into "
           + "management.token.")
     }
     return 0
+  }
+
+  /// Nil if the client has a management token. Any of those may list the peers, with ACLs or without.
+  private static func tokenRefusal(at client: APIClient) -> String? {
+    do throws(ClientError) { _ = try client.get("/v1/operator/raft/configuration") } catch { return error.text }
+    return nil
   }
 
   /// The state of another region knows none of this one's allocations, so the clients would stop them all.

@@ -139,6 +139,7 @@ extension ServerCore {
     // A Nomad leader replicates without ever removing the record.
     if case .leader(let address) = route, region.directory.server(address: address)?.isNomad == true { return nil }
     if replica.state.variable(ReplicationStop.refused.variable) != nil { return .refused }
+    if replica.state.variable(ReplicationStop.restored.variable) != nil { return .restored }
     guard let since = replica.state.variable(ReplicationStop.interrupted.variable)?.createTime else { return nil }
     return now.wall - since >= configuration.acl.replicationMaxStale ? .interrupted : nil
   }

@@ -181,7 +181,8 @@ extension ServerMachine {
       details.authoritativeRegion = core.configuration.acl.authoritativeRegion
       details.replicationToken = core.configuration.acl.replicationToken
     }
-    let isSuspended = core.replicationSuspension != nil
+    // The suspension after a restore ends by itself, and the servers that join meanwhile need a token afterwards.
+    let isSuspended = core.replicationSuspension.map { $0 != .restored } ?? false
     // Strangers can make a server prepare this, so the tokens are read only for a joiner that has proved itself.
     return { [details, state = core.replica.state] in
       var details = details

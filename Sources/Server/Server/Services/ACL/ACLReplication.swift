@@ -47,7 +47,11 @@ struct ACLReplication {
   /// The replication token is missing, or was refused since the tokens were last listed.
   private var isRefused = false
   /// All changes of the last list of tokens have been proposed here, and no call for tokens has failed since.
-  private(set) var hasCurrentTokens = false
+  private var hasCurrentTokens = false
+
+  /// The tokens are current, and so are their policies and the auth methods. A table whose replication fails is not
+  /// waited for, since an older authoritative region may lack it.
+  var isCurrent: Bool { hasCurrentTokens && followers.allSatisfy { $0.index > 0 || $0.pause > Self.roundPause } }
 
   /// Nil while replication works, or has failed for less time than an election in the other region may take.
   func stop(at now: Instant) -> ReplicationStop? {

@@ -70,7 +70,7 @@ struct ACLService: Service {
   /// of its own has led to.
   static func hasLostAuthoritativeRegion(_ core: borrowing ServerCore) -> Bool {
     core.configuration.acl.isEnabled && core.configuration.initialManagementSecret != nil && ACLAuthority.isHere(core)
-      && core.replica.state.bootstrapIndex == 0 && core.replica.state.access.tokens.count > 0
+      && core.replica.state.hasCopiedTokens
   }
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
@@ -91,7 +91,7 @@ struct ACLService: Service {
     do {
       if let stop = hasLostRegion ? .interrupted : replication.stop(at: core.now.instant) {
         try stop.record(&core, &effects)
-      } else if ownsACLs || replication.hasCurrentTokens {
+      } else if ownsACLs || replication.isCurrent {
         try ReplicationStop.clear(&core, &effects)
       }
     } catch {

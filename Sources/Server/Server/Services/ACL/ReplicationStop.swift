@@ -13,6 +13,8 @@ enum ReplicationStop: String, CaseIterable {
   case refused
   /// Any other failure, such as an outage. It suspends global tokens after `acl.replication_max_stale`.
   case interrupted
+  /// The state comes from a backup, whose tokens may have been deleted since. It suspends global tokens at once.
+  case restored
 
   /// The time of the variable's creation is that of the stop.
   var variable: ScopedName { ScopedName("nomadd/replication/" + rawValue, in: "default") }
@@ -25,6 +27,7 @@ enum ReplicationStop: String, CaseIterable {
         "acl.replication_token is refused or missing; run 'nomadd init --federate-with' on a server of this region, "
           + "or set a valid token"
       case .interrupted: "connect the regions again, or raise acl.replication_max_stale on the servers of this one"
+      case .restored: "this region was restored from a backup, and has to copy them once; connect the regions, and wait"
       }
     return Denial(
       reason: "global tokens and logins are suspended, because the ACLs of the authoritative region are not being "
@@ -43,5 +46,20 @@ enum ReplicationStop: String, CaseIterable {
     for stop in allCases where core.replica.state.variable(stop.variable) != nil {
       core.proposeOwn(try VariableService.entry(.delete, of: VariableRecord(stop.variable), core), &effects)
     }
+  }
+}
+
+extension StateStore {
+  /// Whether the state has tokens that no bootstrap in its own region has led to.
+  var hasCopiedTokens: Bool { bootstrapIndex == 0 && access.tokens.count > 0 }
+
+  /// Prepares a backup for its restore: global tokens that are copies from another region count only when they have
+  /// been compared with that region's. The record is part of the state, so no server ever has the tokens without it.
+  /// False if the region owns its ACLs, and nothing was changed.
+  @discardableResult
+  public mutating func suspendCopiedTokens(followsOtherRegion: Bool, at now: WallTime) -> Bool {
+    guard followsOtherRegion || hasCopiedTokens else { return false }
+    addEmptyVariable(ReplicationStop.restored.variable, at: now)
+    return true
   }
 }

@@ -211,8 +211,14 @@ extension StreamService {
     isArchiving = true
     let empty = effects.makeSpool()
     let spare = effects.makeSpool()
+    let followsOtherRegion = core.configuration.acl.isEnabled && !ACLAuthority.isHere(core)
     core.offLoop("unpack") { [former = core.replica.state, now = core.now.wall] in
-      Result { try UnpackedSnapshot(archive, into: empty, spare: spare, replacing: former, at: now) }
+      Result {
+        try UnpackedSnapshot(archive, into: empty, spare: spare) { state in
+          let hasLaunches = state.skipLaunches(until: now, replacing: former)
+          return state.suspendCopiedTokens(followsOtherRegion: followsOtherRegion, at: now) || hasLaunches
+        }
+      }
     } then: { server, result, effects in
       server.streams.unpacked(result, for: id, &server.core, &effects)
     }
@@ -313,8 +319,8 @@ struct UnpackedSnapshot: Sendable {
 
   /// Everything that can be wrong with an archive is found here, before anything is touched. Blocks.
   ///
-  /// `spare` is an empty spool too, for a state that has to be written anew because it has periodic jobs.
-  init(_ archive: Spool, into empty: Spool, spare: Spool, replacing former: StateStore, at now: WallTime) throws {
+  /// `spare` is an empty spool too, for a state that has to be written anew because `prepare` returned true.
+  init(_ archive: Spool, into empty: Spool, spare: Spool, prepare: (inout StateStore) -> Bool) throws {
     var bytes = empty
     let metadata = try SnapshotArchive.read(archive) { piece in
       bytes.append(piece)
@@ -322,7 +328,7 @@ struct UnpackedSnapshot: Sendable {
     }
     var state = try StateStore(snapshot: bytes, index: metadata.index.value)
     // A state with records that only Nomad can write out again stays as it is.
-    if state.canSnapshot, state.skipLaunches(until: now, replacing: former) {
+    if state.canSnapshot, prepare(&state) {
       bytes = spare
       try state.writeSnapshot { piece in
         bytes.append(piece)
