@@ -23,6 +23,23 @@ import Testing
     #expect(throws: TaskFailure.self) { try ArtifactSource(Artifact(source: text, destination: "local")) }
   }
 
+  @Test(arguments: [
+    "git::https://u:hush/x@h/r", "git::https://u:hush#x@h/r", "git::https://u:x?hush@h/r", "git::ssh://u:hush@h/r",
+    "git::https://u:1/hush@h/r", "git::https://u:x@hush//x@h/r", "git::u:hush@h/r", "https://u:hush/x@h/a",
+  ])
+  func `a password that a tool would show is refused without being quoted`(text: String) {
+    let failure = #expect(throws: TaskFailure.self) { try ArtifactSource(Artifact(source: text, destination: "local")) }
+    #expect(failure?.text.contains("hush") == false)
+  }
+
+  @Test(arguments: [
+    "https://u:p@h:8443/@scope/a", "git::https://u:p@h:8443/r?ref=a@1", "git::ssh://git@h:22/r", "http://[::1]:8/a@1",
+    "git@h:u/r.git?ref=a@1", "git::https://h/r@v1",
+  ])
+  func `an at sign outside the login is accepted`(text: String) throws {
+    _ = try ArtifactSource(Artifact(source: text, destination: "local"))
+  }
+
   /// Downloads `a.tgz`, which the script has made, with a `curl` that only prints it. Returns the failure.
   private func download(_ host: RunnerHost, options: String = "", to destination: String = "local", _ script: String)
     throws -> String?

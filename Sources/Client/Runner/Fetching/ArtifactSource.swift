@@ -48,6 +48,7 @@ struct ArtifactSource {
     guard isGit || (["", "http", "https"].contains(getter) && ["http", "https"].contains(scheme)) else {
       throw TaskFailure(.setup, "this client downloads from http://, https:// and git:: sources only")
     }
+    try Self.checkLogin(in: artifact.source[(schemeEnd?.upperBound ?? address.startIndex)...], scheme, isGit: isGit)
     subdirectory = inner.joined(separator: "/")
     let lastPart = parts.last.map { percentDecoded($0, plusIsSpace: false) ?? String($0) } ?? ""
     name = lastPart.pathParts.last ?? ""
@@ -74,6 +75,25 @@ struct ArtifactSource {
       throw TaskFailure(.setup, "a git source has no option \(String(other.prefix { $0 != "=" }).quoted)")
     }
     url = base.replacing(" ", with: "%20") + (passed.isEmpty ? "" : "?" + passed.joined(separator: "&"))
+  }
+
+  /// Refuses a password that the tools would take for a host, a port or a path, and so show in their arguments and
+  /// errors. `location` is the source after its scheme.
+  private static func checkLogin(in location: Substring, _ scheme: String, isGit: Bool) throws(TaskFailure) {
+    let authority = location.prefix { !"/?#".contains($0) }
+    let login = authority[..<(authority.lastIndex(of: "@") ?? authority.startIndex)]
+    if login.contains(":"), !["http", "https"].contains(scheme) {
+      throw TaskFailure(.setup, "a git source can have a password only after http:// or https://; for SSH use sshkey")
+    }
+    let rest = location[authority.endIndex...]
+    let host = authority[login.endIndex...].drop { $0 == "@" }
+    let port = host.hasPrefix("[") ? "" : host.drop { $0 != ":" }
+    guard !scheme.isEmpty, rest.contains("@"), login.contains(":") || !port.isEmpty else { return }
+    // An `@` is common in the paths of package registries and in the names of tags, but not in those of repositories.
+    let repository = rest[..<(rest.firstRange(of: "ref=")?.lowerBound ?? rest.endIndex)]
+    guard isGit && repository.contains("@") || !port.isEmpty && UInt16(port.dropFirst()) == nil else { return }
+    throw TaskFailure(
+      .setup, "the source is ambiguous; write /, ? and # in a password as %2F, %3F and %23, and @ in a path as %40")
   }
 
   var packing: Packing {
