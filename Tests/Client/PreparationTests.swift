@@ -45,7 +45,7 @@ import Workload
     #expect(try TaskPreparation(machine, machine.tasks[0].task, Self.host).hasExposedPaths)
   }
 
-  @Test(arguments: ["CONSUL_HTTP_AUTH", "NOMAD_HTTP_AUTH", "BACKUP_KEY"])
+  @Test(arguments: ["CONSUL_HTTP_AUTH", "NOMAD_HTTP_AUTH", "CONSUL_HTTP_TOKEN_east", "BACKUP_KEY"])
   func `a variable that is kept from a task cannot be copied into another`(name: String) throws {
     var host = Self.host
     host.environment[name] = "secret"

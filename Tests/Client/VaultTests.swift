@@ -131,6 +131,14 @@ import Workload
     #expect(world.started.count == 1)
   }
 
+  @Test(arguments: [#"it's \"a\"\n#b "#, #"it's \\\"a\\\"\\n#b "#])
+  func `a secret that an engine has escaped once or twice is in no event`(escaped: String) throws {
+    var world = try VaultPlayer([password], more: [secret, ("Env", ["K": "${secret.s.k}"])])
+    world.run(for: .seconds(1))
+    world.player.report("main", .failed(TaskFailure(.driver, "cannot run <\(escaped)>", isFinal: false)))
+    #expect(world.messages.contains("cannot run <[redacted]>"))
+  }
+
   @Test func `secret blocks arrive byte for byte, outlive the agent, and are in no record or event`() throws {
     let value = "it's \"a\"\n#b "
     var world = try VaultPlayer([password], more: [secret, ("Env", ["K": "${secret.s.k}", "N": "${secret.s.n}"])])

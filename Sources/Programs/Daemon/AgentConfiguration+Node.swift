@@ -119,7 +119,7 @@ extension AgentConfiguration {
     runner.fetching = fetching
     let allowed = artifactVariables.map { $0.optionList + Self.fetcherVariables }
     for (name, value) in environmentForTasks
-    where !TaskHost.privateVariables.contains(name) && allowed?.contains(name) != false {
+    where !TaskHost.isPrivate(variable: name) && allowed?.contains(name) != false {
       runner.fetching.environment[name] = value
     }
     if !execPaths.isEmpty { runner.execPaths = Dictionary(execPaths.map { ($0.key, $0.value) }) { $1 } }

@@ -141,10 +141,11 @@ struct TaskPreparation {
     var list = given
     add(meta: [task.meta], to: &list)
     if driver.runsOnHost {
-      let withheld = TaskHost.privateVariables.union(host.rules.withheldVariables[task.driver] ?? [])
+      let withheld = host.rules.withheldVariables[task.driver] ?? []
       for (name, value) in host.environment where list[name] == nil && !withheld.contains(name) {
-        let isProxyLogin = name.lowercased().contains("proxy") && value.contains("@")
-        if isProxyLogin, driver.fileSystem != .host { continue }
+        if TaskHost.isPrivate(variable: name) { continue }
+        let isAddress = name.lowercased().contains("proxy") || name.hasSuffix("_ADDR")
+        if isAddress, value.contains("@"), driver.fileSystem != .host { continue }
         list[name] = value
       }
     }

@@ -127,12 +127,19 @@ public struct TaskHost: Hashable, Sendable {
 
   public init() {}
 
-  /// The agent's secrets and its systemd variables, which no task inherits.
-  public static let privateVariables: Set<String> = [
+  /// Whether a variable is one of the agent's secrets or of its systemd variables, which no task inherits. A suffix
+  /// changes nothing: `CONSUL_HTTP_TOKEN_east` is the token for a further cluster.
+  public static func isPrivate(variable name: String) -> Bool {
+    privateVariables.contains(name)
+      || name.indices.contains { name[$0] == "_" && privateVariables.contains(String(name[..<$0])) }
+  }
+
+  private static let privateVariables: Set<String> = [
     "CONSUL_TOKEN", "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE", "NOMAD_TOKEN", "VAULT_TOKEN", "BAO_TOKEN",
     "NOMAD_CLIENT_INTRO_TOKEN", "CONSUL_HTTP_AUTH", "NOMAD_HTTP_AUTH", "NOMAD_INVITATION", "DOCKER_AUTH_CONFIG",
     "CONSUL_LICENSE", "CONSUL_LICENSE_PATH", "NOMAD_LICENSE", "NOMAD_LICENSE_PATH", "VAULT_LICENSE",
     "VAULT_LICENSE_PATH", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_METADATA_URL",
     "GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_OAUTH_ACCESS_TOKEN", "NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC",
+    "VAULT_MFA", "VAULT_HEADERS", "AWS_SECURITY_TOKEN", "AWS_SECRET_KEY", "AWS_CONTAINER_AUTHORIZATION_TOKEN",
   ]
 }
