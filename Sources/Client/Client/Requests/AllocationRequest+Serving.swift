@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 import Wire
@@ -94,7 +95,7 @@ extension AllocationRequest {
 
   private func execution(in machine: AllocationMachine, _ core: ClientCore) throws(FileFailure) -> ExecRequest {
     guard core.configuration.rules.allowsExec else {
-      throw FileFailure(403, "Permission denied: this node has disable_remote_exec")
+      throw FileFailure(403, Denial(reason: "this node has disable_remote_exec").text)
     }
     let command = try command(in: machine)
     if task.isEmpty { throw FileFailure(400, "task name is not present") }
