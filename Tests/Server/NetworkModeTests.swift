@@ -84,6 +84,14 @@ import Workload
     #expect(isRefused ? text.contains("forbids the host's network") : text.isEmpty, "\(text)")
   }
 
+  @Test func `to disable one driver of the engine disables the other, unless that is enabled by name`() throws {
+    #expect(try isRefused(["DisabledTaskDrivers": ["docker"]], "podman", block: nil))
+    #expect(try isRefused(["DisabledTaskDrivers": ["podman"]], "docker", block: nil))
+    #expect(try !isRefused(["DisabledTaskDrivers": ["docker"]], "exec", block: nil))
+    #expect(
+      try !isRefused(["DisabledTaskDrivers": ["podman"], "EnabledTaskDrivers": ["docker"]], "docker", block: nil))
+  }
+
   @Test func `an engine's network counts by its name`() throws {
     #expect(try isRefused(["EnabledNetworkModes": ["cni/a"]], "docker", block: nil))
     #expect(try isRefused(["EnabledNetworkModes": ["cni/a"]], "docker", block: "cni/a", ["network_mode": "backend"]))

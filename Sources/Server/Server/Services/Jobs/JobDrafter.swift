@@ -243,6 +243,7 @@ struct JobDrafter: Sendable {
     var errors = verdict.errors + PublicPorts.refusals(of: job)
     if let namespace = state.namespace(job.key.namespace), let capabilities = namespace.capabilities {
       errors += capabilities.violations(to: job, in: namespace.name)
+      errors += capabilities.violations(byContainersOf: job, in: namespace.name)
       errors += capabilities.violations(byTasksOf: job, in: namespace.name)
     }
     // A gateway of Connect has no task of its own, and to hear that one is missing would not help.

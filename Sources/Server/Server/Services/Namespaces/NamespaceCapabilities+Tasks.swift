@@ -122,3 +122,16 @@ extension NamespaceCapabilities {
     return allows(judged) ? nil : "its network_mode \(mode.quoted) counts as the mode \(judged.quoted); remove that key"
   }
 }
+
+extension NamespaceCapabilities {
+  /// On nomadd's clients `docker` and `podman` lead to one engine. So to disable one disables the other, unless the
+  /// namespace lists the drivers that it enables.
+  func violations(byContainersOf job: JobDefinition, in namespace: String) -> [String] {
+    let used = Set(job.groups.flatMap(\.tasks).map(\.driver)).subtracting(disabledDrivers)
+    return [("docker", "podman"), ("podman", "docker")].compactMap { driver, other -> String? in
+      guard enabledDrivers.isEmpty, used.contains(driver), disabledDrivers.contains(other) else { return nil }
+      return "used task driver \(driver.quoted) is not allowed in namespace \(namespace.quoted), which disables "
+        + "\(other.quoted): both use the same engine; to allow only one, name it in enabled_task_drivers"
+    }
+  }
+}
