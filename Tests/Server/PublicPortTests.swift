@@ -44,6 +44,21 @@ import Wire
     return reply["Warnings"]?.string ?? ""
   }
 
+  @Test(arguments: ["203.0.113.7", "10.0.0.7"])
+  func `a plan without changes names the public ports that stay`(address: String) throws {
+    let server = try LoneServer()
+    try addNode(to: server, address: address, alsoAt: nil)
+    let group: JSONValue = [
+      "Name": "g", "Count": 1, "Networks": [["DynamicPorts": [["Label": "db"]]]],
+      "Tasks": [["Name": "t", "Driver": "raw_exec", "Config": ["command": "/bin/true"]]],
+    ]
+    let job: JSONObject = ["Job": ["ID": "web", "TaskGroups": [group]]]
+    _ = try server.call(.jobRegister, job)
+    server.pass(.seconds(1))
+    let said = try server.call(.jobPlan, job)["Warnings"]?.string ?? ""
+    #expect(said.contains("will answer on the public address") == (address == "203.0.113.7"))
+  }
+
   @Test(arguments: [1, 2] as [Int64])
   func `a plan speaks for the later steps of an update, and counts what it leaves out`(atOnce: Int64) throws {
     func job(ports: Int) -> JSONObject {

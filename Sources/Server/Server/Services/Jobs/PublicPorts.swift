@@ -23,7 +23,7 @@ enum PublicPorts {
     -> [String]
   {
     var lines: [String] = []
-    for allocation in plan.placed + plan.updated {
+    for allocation in plan.placed + plan.updated + unchanged(by: plan, of: job, in: state) {
       guard let resources = allocation.resources(), let node = allocation.nodeID.flatMap({ state.node(NodeID($0)) })
       else { continue }
       let group = allocation.groupName
@@ -40,6 +40,15 @@ enum PublicPorts {
       }
     }
     return lines
+  }
+
+  /// The allocations that go on running in the groups for which the plan places and updates nothing.
+  private static func unchanged(by plan: Plan, of job: Job, in state: StateStore) -> [Allocation] {
+    let changed = Set((plan.placed + plan.updated).map(\.groupName))
+    let stopped = Set(plan.stopped.map(\.id))
+    return state.allocations(of: job.key).filter {
+      !$0.isTerminal && !changed.contains($0.groupName) && !stopped.contains($0.id)
+    }
   }
 
   /// For the allocations that come only later: by scaling, when there is room, or in the next steps of an update.
