@@ -11,6 +11,7 @@ import Testing
   /// For each key that the table refuses, a value that asks for the protection, and one that does not.
   private static let examples: [String: (asking: String, harmless: String?)] = [
     "keyring": ("\"awskms\" { }", "\"aead\" { }"),
+    "ui.content_security_policy": ("{ img_src = [\"'none'\"] }", "{ img_src = [\"'self'\", \"data:\"] }"),
     "client.cgroup_parent": ("= \"limited.slice\"", "= \"nomad.slice\""),
     "client.nomad_service_discovery": ("= false", "= true"),
     "client.artifact.disable_filesystem_isolation": ("= false", "= true"),
@@ -37,6 +38,15 @@ import Testing
       #expect(refusal(file(path, example.asking), both)?.contains("\(path) asks for a protection") == true, "\(path)")
       if let harmless = example.harmless { _ = try accepted(file(path, harmless), both) }
     }
+  }
+
+  @Test(arguments: ["driver.denylist", "driver.blacklist", "user.checked_drivers"])
+  func `a misspelt driver stops the start, and a foreign one is named`(key: String) {
+    func options(_ names: String) -> String { file("client.options", "= { \"\(key)\" = \"\(names)\" }") }
+    for name in ["dokcer", "Docker", "raw-exec"] {
+      #expect(refusal(options("java," + name), both)?.contains("unknown driver \"\(name)\"") == true)
+    }
+    #expect(resolve(both, hcl: options("exec2, docker,lxc")).warnings.filter { $0.contains(key) }.count == 1)
   }
 
   @Test func `no option is ignored whose setting is enforced or refused`() {

@@ -76,6 +76,9 @@ extension Settings {
       }
       if DriverOption.unusedKeyFiles.contains(option.key) { unusedKeyFiles.append(option.value) }
       if row?.help == nil { warn("ignored: \(option.key.quoted) in client.options: nomadd does not use this setting") }
+      if ["driver.denylist", "driver.allowlist", "user.checked_drivers"].contains(row?.names.first ?? "") {
+        try checkDriverNames(in: option)
+      }
       guard row?.names.first == "fingerprint.denylist" else { continue }
       let names = option.value.split { $0 == "," || $0.isWhitespace }.filter { !$0.hasPrefix("env_") }
       if !names.isEmpty {
@@ -97,6 +100,19 @@ extension Settings {
     case (true?, false):
       warn("ignored: volumes.enabled of plugin \"nomad-driver-podman\": set it in plugin \"docker\", for both drivers")
     default: break
+    }
+  }
+
+  /// A misspelt name would leave the driver that was meant without its restriction.
+  private mutating func checkDriverNames(in option: KeyValue) throws(ConfigurationError) {
+    let builtIn = ["docker", "podman", "exec", "raw_exec"]
+    let names = option.value.split { $0 == "," || $0.isWhitespace }.map(String.init)
+    for name in names where !(builtIn + ["exec2", "java", "qemu"]).contains(name) {
+      // Short names of other drivers, such as `lxc` and `ecs`, are only alike.
+      if name.count > 3, let meant = Spelling.nearest(to: name, among: builtIn) {
+        throw refused("unknown driver \(name.quoted) in \(option.key): did you mean \(meant)?", "client.options")
+      }
+      warn("ignored: \(name.quoted) in \(option.key): nomadd has only \(builtIn.joined(separator: ", "))")
     }
   }
 

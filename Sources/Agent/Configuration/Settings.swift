@@ -77,6 +77,9 @@ struct Settings: Sendable {
       seen[key.name] = item.place
       switch key.use {
       case .silent: continue
+      case .refused(let reason, .stricterPagePolicy) where !Setting.Demand.stricterPagePolicy.isMade(by: item):
+        warn("ignored: \(inner) (\(item.place)): nomadd \(reason)")
+        continue
       case .refused(let reason, let demand):
         guard demand.isMade(by: item) else { continue }
         throw ConfigurationError(

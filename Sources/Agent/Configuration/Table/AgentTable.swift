@@ -89,7 +89,10 @@ extension SettingBlock {
       Setting("show_cli_hints", .choice, \.agent.api.page.showsHints, "Commands print links to it.")
         .shown(as: "ShowCLIHints"),
       Setting("label", pageLabel, "Shown on every page, to tell clusters apart."),
-    ], ignored: ["content_security_policy", "consul", "vault"])
+      Setting(
+        "content_security_policy", refused: .stricterPagePolicy,
+        "has a fixed policy, with `'self'` for scripts, styles, images and connections, and `'none'` for the rest"),
+    ], ignored: ["consul", "vault"])
 
   private static let pageLabel = SettingBlock([
     Setting("text", .text, \.agent.api.page.label, "Such as `Production`."),

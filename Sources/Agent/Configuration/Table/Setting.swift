@@ -29,6 +29,8 @@ struct Setting: Sendable {
     case except([String])
     /// A block with a label other than this.
     case labelExcept(String)
+    /// A content security policy that withholds from the web page one of the agent's own resources.
+    case stricterPagePolicy
 
     func isMade(by item: Block.Item) -> Bool {
       switch self {
@@ -38,7 +40,18 @@ struct Setting: Sendable {
       // JSON has no labels: there the names are keys.
       case .labelExcept(let label):
         (item.labels.first.map { [$0.text] } ?? item.value.asBlock?.items.map(\.key) ?? []).contains { $0 != label }
+      case .stricterPagePolicy: item.value.asBlock?.items.contains(where: Self.excludesOwnOrigin) ?? false
       }
+    }
+
+    /// The page's own policy has `'self'` for these four directives, and `'none'` for all others.
+    private static func excludesOwnOrigin(_ directive: Block.Item) -> Bool {
+      guard ["connect_src", "img_src", "script_src", "style_src"].contains(directive.key.lowercased()) else {
+        return false
+      }
+      var sources = [directive.value]
+      if case .list(let values) = directive.value.kind { sources = values }
+      return !sources.isEmpty && !sources.contains { ["'self'", "*"].contains($0.scalarText ?? "") }
     }
   }
 
