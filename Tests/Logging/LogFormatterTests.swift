@@ -45,6 +45,11 @@ import Testing
         + #"name="a\n2026 [ERROR] \"b\\" plain=a\b"# + "\n")
   }
 
+  @Test(arguments: [LogFormatter.Form.text, .json])
+  func `controls beyond ASCII are escaped, and letters are not`(form: LogFormatter.Form) {
+    #expect(format(form) { $0.log(.info, "", "\u{9B}\u{85}Û£€") }.contains(#"\u009b\u0085Û£€"#))
+  }
+
   @Test func `JSON lines use hclog's keys`() {
     let text = format(.json) { $0.log(.info, "nomad.raft", "say \"hi\"", ["peer": "ü\n"]) }
     #expect(

@@ -75,7 +75,10 @@ public struct LogFormatter: Sendable {
       case UInt8(ascii: "\""), UInt8(ascii: "\\"):
         if quotes { bytes.append(UInt8(ascii: "\\")) }
         bytes.append(byte)
-      case 0..<0x20, 0x7F:
+      case 0..<0x20, 0x7F,
+        0x80..<0xA0 where bytes.last == 0xC2:
+        // UTF-8 writes a C1 control, which terminals obey too, as 0xC2 and its number.
+        if byte >= 0x80 { bytes.removeLast() }
         bytes += "\\u00".utf8
         bytes.append(hexDigits[Int(byte >> 4)])
         bytes.append(hexDigits[Int(byte & 15)])
