@@ -86,10 +86,24 @@ long csystem_network_read(const char *path, const char *file, void *buffer, long
   return error ? -error : reading.result;
 }
 
-int csystem_route_add(int device, unsigned address, int prefix_length) {
-  if (prefix_length < 1 || prefix_length > 32) return -EINVAL;
+/// Sends a netlink request that asks for an acknowledgement. Returns 0 or a negative errno.
+static int change_network(const void *request, size_t size) {
   int handle = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
   if (handle < 0) return -errno;
+  struct {
+    struct nlmsghdr head;
+    struct nlmsgerr outcome;
+  } answer;
+  ssize_t count = send(handle, request, size, 0);
+  if (count >= 0) count = recv(handle, &answer, sizeof answer, 0);
+  int error = errno;
+  close(handle);
+  if (count < 0) return -error;
+  return count == (ssize_t)sizeof answer && answer.head.nlmsg_type == NLMSG_ERROR ? answer.outcome.error : -EPROTO;
+}
+
+int csystem_route_add(int device, unsigned address, int prefix_length) {
+  if (prefix_length < 1 || prefix_length > 32) return -EINVAL;
   struct {
     struct nlmsghdr head;
     struct rtmsg route;
@@ -110,16 +124,36 @@ int csystem_route_add(int device, unsigned address, int prefix_length) {
       .attributes = {{{RTA_LENGTH(4), RTA_DST}, htonl(address & (~0u << (32 - prefix_length)))},
                      {{RTA_LENGTH(4), RTA_PREFSRC}, htonl(address)},
                      {{RTA_LENGTH(4), RTA_OIF}, (uint32_t)device}}};
+  return change_network(&request, sizeof request);
+}
+
+int csystem_address_add(int device, unsigned address, int prefix_length) {
+  if (prefix_length < 1 || prefix_length > 32) return -EINVAL;
   struct {
     struct nlmsghdr head;
-    struct nlmsgerr outcome;
-  } answer;
-  ssize_t count = send(handle, &request, sizeof request, 0);
-  if (count >= 0) count = recv(handle, &answer, sizeof answer, 0);
-  int error = errno;
-  close(handle);
-  if (count < 0) return -error;
-  return count == (ssize_t)sizeof answer && answer.head.nlmsg_type == NLMSG_ERROR ? answer.outcome.error : -EPROTO;
+    struct ifaddrmsg address;
+    struct {
+      struct rtattr head;
+      uint32_t value;
+    } attributes[2];
+  } request = {
+      .head = {.nlmsg_len = sizeof request,
+               .nlmsg_type = RTM_NEWADDR,
+               .nlmsg_flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL},
+      .address = {.ifa_family = AF_INET, .ifa_prefixlen = (unsigned char)prefix_length, .ifa_index = (unsigned)device},
+      .attributes = {{{RTA_LENGTH(4), IFA_LOCAL}, htonl(address)},
+                     {{RTA_LENGTH(4), IFA_BROADCAST}, prefix_length > 30 ? 0 : htonl(address | ~0u >> prefix_length)}}};
+  return change_network(&request, sizeof request);
+}
+
+int csystem_link_up(int device) {
+  struct {
+    struct nlmsghdr head;
+    struct ifinfomsg device;
+  } request = {
+      .head = {.nlmsg_len = sizeof request, .nlmsg_type = RTM_SETLINK, .nlmsg_flags = NLM_F_REQUEST | NLM_F_ACK},
+      .device = {.ifi_index = device, .ifi_flags = IFF_UP, .ifi_change = IFF_UP}};
+  return change_network(&request, sizeof request);
 }
 
 // sysfs has the same facts, but shows the devices of the namespace in which it was mounted.
@@ -147,6 +181,34 @@ int csystem_link_find(const char *name, struct csystem_link *link) {
   int left = (int)count - (int)NLMSG_LENGTH(sizeof message.device);
   for (struct rtattr *each = (struct rtattr *)message.attributes; RTA_OK(each, left); each = RTA_NEXT(each, left)) {
     if (each->rta_type == IFLA_MASTER) link->master = *(int *)RTA_DATA(each);
+    if (each->rta_type == IFLA_LINK) link->peer = *(int *)RTA_DATA(each);
   }
   return 0;
+}
+
+struct lookup {
+  const char *path, *name;
+  struct csystem_link link;
+  int result;
+};
+
+/// Runs on its own thread, which ends in the namespace.
+static void *find_in_namespace(void *argument) {
+  struct lookup *lookup = argument;
+  lookup->result = csystem_network_enter(lookup->path);
+  if (lookup->result == 0) lookup->result = csystem_link_find(lookup->name, &lookup->link);
+  return NULL;
+}
+
+int csystem_link_find_peer(const char *path, const char *name, struct csystem_link *link) {
+  struct lookup inner = {.path = path, .name = name};
+  pthread_t thread;
+  int error = pthread_create(&thread, NULL, find_in_namespace, &inner);
+  if (!error) error = pthread_join(thread, NULL);
+  if (error || inner.result) return error ? -error : inner.result;
+  char outer[IF_NAMESIZE];
+  if (!if_indextoname((unsigned)inner.link.peer, outer)) return errno == ENXIO ? -ENODEV : -errno;
+  int result = csystem_link_find(outer, link);
+  // A macvlan device names its parent in the same way, but only the ends of a pair name each other.
+  return result == 0 && link->peer != inner.link.index ? -ENODEV : result;
 }

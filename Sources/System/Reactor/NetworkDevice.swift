@@ -19,6 +19,28 @@ public struct NetworkDevice: Hashable, Sendable {
     return NetworkDevice(index: Int(link.index), master: Int(link.master), isUp: link.is_up != 0)
   }
 
+  /// The host's end of the veth pair whose other end is `name` in the network namespace at `path`. Nil if there is no
+  /// such pair. Throws if the namespace cannot be entered.
+  public static func peer(of name: String, in path: String) throws(LoopError) -> NetworkDevice? {
+    var link = csystem_link()
+    let code = unsafe csystem_link_find_peer(path, name, &link)
+    if code == -ENODEV { return nil }
+    guard code == 0 else { throw LoopError(code, "cannot look up the network device \(name) in \(path)") }
+    return NetworkDevice(index: Int(link.index), master: Int(link.master), isUp: link.is_up != 0)
+  }
+
+  /// Switches the device on, and throws if the kernel refuses.
+  public func bringUp() throws(LoopError) {
+    let code = csystem_link_up(Int32(clamping: index))
+    guard code == 0 else { throw LoopError(code, "cannot bring a device up") }
+  }
+
+  /// Gives the device an IPv4 address unless it has that one, and throws if the kernel refuses.
+  public func add(address: UInt32, prefixLength: Int) throws(LoopError) {
+    let code = csystem_address_add(Int32(clamping: index), address, Int32(clamping: prefixLength))
+    guard code == 0 || code == -EEXIST else { throw LoopError(code, "cannot add an address") }
+  }
+
   /// Adds the route to the subnet of one of the device's IPv4 addresses, unless the host has one. Returns whether it
   /// has done so, and throws if the kernel refuses.
   public func restoreRoute(from address: UInt32, prefixLength: Int) throws(LoopError) -> Bool {

@@ -118,6 +118,9 @@ extension AllocationMachine {
     case .portsLost:
       let reason = "The firewall has lost Podman's rules for the container"
       noteUnreachable(task, reason: reason, remedy: "podman network reload --all", at: now)
+    case .detached:
+      let reason = "The container's device on the host is down or has left its bridge"
+      noteUnreachable(task, reason: reason, remedy: nil, at: now)
     case .disconnected:
       let reason = "The container was disconnected from its network"
       noteUnreachable(task, reason: reason, remedy: "docker network connect", at: now)
@@ -149,10 +152,10 @@ extension AllocationMachine {
   }
 
   /// Only a new container gets new rules. Work that runs once would lose its progress that way, so it is only told.
-  private mutating func noteUnreachable(_ name: String, reason: String, remedy: String, at now: Moment) {
+  private mutating func noteUnreachable(_ name: String, reason: String, remedy: String?, at now: Moment) {
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), tasks[index].phase == .running else { return }
     guard !tasks[index].repeats(in: job.type) else { return network.unreachableTasks[name] = reason }
-    let text = "\(reason). Restart the task, or run \(remedy.quoted) on its node"
+    let text = "\(reason). Restart the task" + (remedy.map { ", or run \($0.quoted) on its node" } ?? "")
     tasks[index].note("Network Changed", text, ["message": text], at: now)
   }
 

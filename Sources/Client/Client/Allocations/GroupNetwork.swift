@@ -72,6 +72,8 @@ public enum NetworkReport: Hashable, Sendable {
   case container(ContainerAddress)
   /// The firewall has lost the rules by which the engine connects the task's running container to other hosts.
   case portsLost
+  /// The host's end of a container's link to an engine's bridge is down, or is on no bridge.
+  case detached
   /// Somebody has taken the task's running container out of all networks of its engine.
   case disconnected
 }

@@ -28,7 +28,7 @@ extension ContainerProcess {
 
 /// Calls back once when the first process of a container has ended.
 final class ContainerProcessWatch {
-  private let process: ContainerProcess
+  let process: ContainerProcess
   private let loop: Loop
   private let ended: () -> Void
   private var watch: ProcessWatch?

@@ -101,6 +101,7 @@ final class DockerTask: DriverTask {
     machine.leave()
     wait?.cancel()
     ports.remove(machine.container)
+    ports.bridges.remove(machine.container)
     images.sweeper.disconnections[machine.container] = nil
     processWatch?.close()
     timer?.cancel()
@@ -166,6 +167,7 @@ final class DockerTask: DriverTask {
     }
     guard getuid() == 0 else { return }
     if isPodman { resetFlows() }
+    watchBridges(for: need)
     var need = need
     need.isDocker = !isPodman
     ports.add(machine.container, need: need, wasMapped: record.wasMapped) { [weak self] finding in
@@ -174,6 +176,21 @@ final class DockerTask: DriverTask {
       case .mapped: record.noteMapped()
       case .lost: report(isPodman ? .network(.portsLost) : .message(ports.dockerLoss, details: [:]))
       }
+    }
+  }
+
+  /// A new container gets a new device. Podman also makes a missing bridge for it, but Docker does not.
+  private func watchBridges(for need: EngineRules.Need) {
+    let container = EngineBridges.Container(need: need, process: processWatch?.process)
+    ports.bridges.add(machine.container, container) { [weak self] fault in
+      guard let self, machine.isRunning else { return }
+      guard let problem = fault.bridgeProblem, !(isPodman && fault.isDetached) else {
+        return report(.network(.detached))
+      }
+      let remedy = isPodman ? "Run \"podman network reload --all\"" : "Restart Docker"
+      let text = "The container is cut off from its network: \(problem). \(remedy) on its node"
+      ports.warn("the container \(machine.container) is cut off from its network: \(problem)")
+      report(.message(text, details: [:]))
     }
   }
 

@@ -28,8 +28,12 @@ final class EngineFirewallWatch {
 
   var warn: (String) -> Void {
     get { repair.warn }
-    set { repair.warn = newValue }
+    set {
+      repair.warn = newValue
+      bridges.warn = newValue
+    }
   }
+  let bridges: EngineBridgeWatch
   private let repair: DockerFirewallRepair
   private let loop: Loop
   /// By the container's ID.
@@ -48,6 +52,7 @@ final class EngineFirewallWatch {
   init(_ settings: RunnerSettings, on loop: Loop) {
     self.loop = loop
     repair = DockerFirewallRepair(settings, on: loop)
+    bridges = EngineBridgeWatch(settings, on: loop)
   }
 
   /// The text of the event for `lost` on Docker.
@@ -64,6 +69,7 @@ final class EngineFirewallWatch {
 
   func close() {
     isClosed = true
+    bridges.close()
     timer?.cancel()
   }
 
@@ -87,6 +93,7 @@ final class EngineFirewallWatch {
     } completion: { [self] (readings: [Reading]) in
       guard !isClosed else { return }
       finishComparison(of: containers, readings)
+      bridges.dockerSubnets = repair.subnets
       if entries.values.contains(where: \.wasMapped) { restoreForwarding() }
       isComparing = false
       guard entries.values.allSatisfy(\.wasMapped) else { return compare() }

@@ -27,6 +27,8 @@ struct EngineRules: Sendable {
     let address: IPAddress?
     let hasPorts: Bool
     var isDocker = false
+    /// Those of all its networks.
+    var gateways: [IPAddress] = []
   }
 
   /// Contains the IDs, or else the addresses, of the containers to which ports lead.
@@ -94,6 +96,7 @@ extension EngineRules.Need {
     let networks = description["NetworkSettings"]?["Networks"]?.object?.sorted.members ?? []
     address = networks.compactMap { IPAddress($0.value["IPAddress"]?.string ?? "") }.first
     hasPorts = description["HostConfig"]?["PortBindings"]?.object?.members.isEmpty == false
+    gateways = networks.compactMap { IPAddress($0.value["Gateway"]?.string ?? "") }
     if address == nil, !hasPorts { return nil }
   }
 }

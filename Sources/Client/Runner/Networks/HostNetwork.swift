@@ -6,6 +6,13 @@ import Workload
 
 /// The parts of the host's network that all agents on it share. Blocks.
 enum HostNetwork {
+  /// An IPv4 address of one of the host's devices.
+  struct Address: Equatable, Sendable {
+    let device: String
+    let host: UInt32
+    let prefixLength: Int
+  }
+
   /// Where `ip netns` looks.
   static let namespaces = "/var/run/netns"
   static let forwardingSwitch = "/proc/sys/net/ipv4/ip_forward"
@@ -58,17 +65,26 @@ enum HostNetwork {
 
   /// Whether the host has this IPv4 address. True if that cannot be found out.
   static func has(_ address: String) -> Bool {
+    ownAddresses?.contains { IPAddress.v4($0.host) == IPAddress(address) } ?? true
+  }
+
+  /// Includes those of devices that are down. Nil if the kernel cannot be asked.
+  static var ownAddresses: [Address]? {
+    var found: [Address] = []
     var list: UnsafeMutablePointer<ifaddrs>?
-    guard unsafe getifaddrs(&list) == 0 else { return true }
+    guard unsafe getifaddrs(&list) == 0 else { return nil }
     defer { unsafe freeifaddrs(list) }
     var next = unsafe list
     while let entry = unsafe next?.pointee {
       unsafe next = entry.ifa_next
       guard let own = unsafe entry.ifa_addr, unsafe Int32(own.pointee.sa_family) == AF_INET else { continue }
       let number = unsafe UnsafeRawPointer(own).loadUnaligned(as: sockaddr_in.self).sin_addr.s_addr
-      if IPAddress.v4(UInt32(bigEndian: number)) == IPAddress(address) { return true }
+      guard let netmask = unsafe entry.ifa_netmask else { continue }
+      let mask = unsafe UnsafeRawPointer(netmask).loadUnaligned(as: sockaddr_in.self).sin_addr.s_addr
+      let device = unsafe String(cString: entry.ifa_name)
+      found.append(Address(device: device, host: UInt32(bigEndian: number), prefixLength: mask.nonzeroBitCount))
     }
-    return false
+    return found
   }
 
   /// The MTU of the device that has the host's preferred default route for IPv4; nil if there is none.

@@ -18,6 +18,12 @@ long csystem_network_read(const char *path, const char *file, void *buffer, long
 /// negative errno, which is -EEXIST if the main table has a route to that subnet.
 int csystem_route_add(int device, unsigned address, int prefix_length);
 
+/// Gives a device an IPv4 address, which is in host byte order. Returns 0 or a negative errno.
+int csystem_address_add(int device, unsigned address, int prefix_length);
+
+/// Switches a device on. Returns 0 or a negative errno.
+int csystem_link_up(int device);
+
 /// Deletes the kernel's entries for IPv4 UDP flows that were begun from `source`, or to one of `ports`. All are in host
 /// byte order. Returns 0 or a negative errno.
 int csystem_udp_flows_delete(unsigned source, const unsigned short *ports, long port_count);
@@ -28,9 +34,15 @@ struct csystem_link {
   /// The index of the bridge that it is a port of, or 0.
   int master;
   int is_up;
+  /// The index of the other end of a veth pair, in the namespace of that end.
+  int peer;
 };
 
 /// Returns 0 or a negative errno, which is -ENODEV if there is no such device.
 int csystem_link_find(const char *name, struct csystem_link *link);
+
+/// Finds our end of the veth pair whose other end is `name` in the namespace at `path`. Returns 0 or a negative errno,
+/// which is -ENODEV if there is no such pair.
+int csystem_link_find_peer(const char *path, const char *name, struct csystem_link *link);
 
 #endif
