@@ -211,6 +211,9 @@ struct ContainerMachine {
     reinspectsAt = now + Self.reinspectionPause
   }
 
+  /// The engine's monitor of the container has ended before the container.
+  mutating func handleMonitorEnd() { if isRunning { enter(.draining(Self.unmonitoredExit)) } }
+
   mutating func handleLogsDrained() { if case .draining(let exit) = state { enter(.storing(exit)) } }
 
   /// If it could not be stored, the container keeps it, and is left to the sweeper or to the next run.
@@ -299,6 +302,9 @@ struct ContainerMachine {
       enter(.inspecting(code: body["StatusCode"]?.integer.map { Int($0) }))
     // Podman 4.3.1 can answer a wait with 0 for a container that somebody is removing, which is no success.
     case .inspecting(0) where ["removing", "stopping"].contains(status): enter(.draining(Self.exit(code: nil, .none)))
+    // Podman 5.8.2 answers a wait with 0 when the monitor is killed, and the same run goes on.
+    case .inspecting(0) where status == "running" && startedAt != nil && !isLaterRun(body):
+      enter(.draining(Self.unmonitoredExit))
     case .inspecting(let code): enter(.draining(exit(code: code, describedBy: body)))
     case .removing(let outcome): end(outcome)
     case .preparing, .draining, .storing, .ended: break
@@ -455,6 +461,12 @@ struct ContainerMachine {
   private func isLaterRun(_ description: JSONValue) -> Bool {
     guard let startedAt, let latest = description["State"]?["StartedAt"]?.string else { return false }
     return latest != startedAt
+  }
+
+  private static var unmonitoredExit: TaskExit {
+    var exit = TaskExit(code: -1)
+    exit.message = "the container's monitor (conmon) has ended, so its further output and its exit code are lost"
+    return exit
   }
 
   private func exit(code: Int?, describedBy description: JSONValue) -> TaskExit {

@@ -32,6 +32,8 @@ final class DockerEngine {
   /// Timeout for requests that the engine answers by itself.
   static let limit = Interval.minutes(5)
 
+  private var connectionErrorPrefix: String { "the container engine does not answer at \(socket): " }
+
   /// Sends a request. `stream` receives parts of the body as they arrive. A nil `limit` means no timeout.
   @discardableResult func ask(
     _ method: String, _ path: String, _ body: JSONValue? = nil, archive: [UInt8] = [], headers: [HTTPHeader] = [],
@@ -46,6 +48,7 @@ final class DockerEngine {
       headers.append(HTTPHeader("Content-Type", "application/json"))
     }
     let request = EngineRequest(on: loop, stream: stream, completion: completion)
+    request.connectionErrorPrefix = connectionErrorPrefix
     request.begin(
       socket, HTTPClient.request(method, path, host: "docker", headers: headers, body: content), within: limit)
     return request
@@ -65,6 +68,7 @@ final class DockerEngine {
     let headers = ["Host: docker", "Connection: close", "Content-Type: application/x-tar", "Content-Length: \(size)"]
     let head = (["POST \(path) HTTP/1.1"] + headers + ["", ""]).joined(separator: "\r\n")
     let request = EngineRequest(on: loop, stream: nil, completion: completion)
+    request.connectionErrorPrefix = connectionErrorPrefix
     // A second for each megabyte is enough for a memory card.
     request.begin(socket, Array(head.utf8), within: Self.limit + .seconds(min(size >> 20, 86_400)))
     request.send(file, 0..<size)
@@ -75,6 +79,8 @@ final class DockerEngine {
 final class EngineRequest {
   /// For callers that need the headers of an error.
   var acceptsAnyStatus = false
+  /// Names the peer, which the words of the system for a failed connection do not.
+  var connectionErrorPrefix = ""
   /// The `CONNECT` that asks a proxy for a tunnel, before TLS begins. Set it before `begin`.
   var tunnelRequest: [UInt8]?
   /// The proxy's answer so far; nil once the tunnel is open, and without one.
@@ -196,7 +202,7 @@ final class EngineRequest {
   }
 
   private func ended(_ error: String?) {
-    guard error == nil else { return finish(.failure(EngineFailure(status: 0, text: error ?? ""))) }
+    if let error { return finish(.failure(EngineFailure(status: 0, text: connectionErrorPrefix + error))) }
     do throws(HTTPClient.Failure) { deliver(try parser.finish()) } catch {
       finish(.failure(EngineFailure(status: 0, text: "EOF")))
     }

@@ -35,6 +35,7 @@ final class DockerTask: DriverTask {
   private var isPodman = false
   private var timer: DelayedCall?
   private var processWatch: ContainerProcessWatch?
+  private var monitorWatch: ContainerProcessWatch?
 
   init(
     _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, standby: StandbyLogger,
@@ -104,6 +105,7 @@ final class DockerTask: DriverTask {
     ports.bridges.remove(machine.container)
     images.sweeper.disconnections[machine.container] = nil
     processWatch?.close()
+    monitorWatch?.close()
     timer?.cancel()
   }
 
@@ -138,6 +140,7 @@ final class DockerTask: DriverTask {
       guard let process = ContainerProcess(id, of: machine.container) else { return }
       record.note(process, of: machine.container)
       watch(process)
+      if isPodman { watchMonitor(of: process) }
     case .watchFirewall(let need): watchFirewall(for: need)
     case .noteVolumes(let names): images.sweeper.adopt(volumes: names.filter(isAnonymous(volume:)))
     case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
@@ -156,6 +159,20 @@ final class DockerTask: DriverTask {
     processWatch = ContainerProcessWatch(process, on: loop) { [weak self] in
       if let self { step { $0.handleProcessEnd(at: self.now) } }
     }
+  }
+
+  /// The parent of a container's first process is `conmon`, without which its output and its exit code are lost. Podman
+  /// 4.3.1 goes on calling such a container running.
+  private func watchMonitor(of process: ContainerProcess) {
+    let ended = { [weak self] in
+      if let self, process.isAlive { step { $0.handleMonitorEnd() } }
+    }
+    guard let parent = ProcessStatus(of: process.id)?.parent, let start = ProcessStatus(of: parent)?.start else {
+      return
+    }
+    // The monitor has ended while the agent was down.
+    if parent == 1 { return ended() }
+    monitorWatch = ContainerProcessWatch(ContainerProcess(id: parent, start: start), on: loop, ended: ended)
   }
 
   private func watchFirewall(for need: EngineRules.Need) {
