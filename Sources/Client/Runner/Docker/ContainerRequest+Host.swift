@@ -268,7 +268,10 @@ extension ContainerRequest {
     let isSettled = dropped.contains("all") || added.contains("all")
     let defaults = isSettled ? [] : capabilitiesThatPodmanLacks.filter { !dropped.contains($0) }
     host.add("CapAdd", names(added + defaults))
-    host.add("CapDrop", names(dropped.contains("all") ? ["all"] : dropped))
+    if dropped.contains("all") { dropped = ["all"] }
+    // Docker 20.10.24 gives a capability that is in both lists. Podman 4.3.1 and 5.8.2 would refuse the container.
+    if isPodman { dropped.removeAll { added.contains("all") ? $0 == "all" : added.contains($0) } }
+    host.add("CapDrop", names(dropped))
   }
 
   /// Docker 20.10.24 expects the contents of a seccomp profile, and Podman 4.3.1 and 5.8.2 its path.

@@ -17,7 +17,10 @@ extension ContainerRequest {
   /// The task's part of the group's `/etc/hosts`. The engine's file would lack the address that CNI assigned.
   func hosts() throws(TaskFailure) -> GroupHosts? {
     guard let network = groupNetwork else { return nil }
-    var hosts = GroupHosts(own: "\(network.address.isEmpty ? "127.0.0.1" : network.address) \(network.hostname)")
+    let address = network.address.isEmpty ? "127.0.0.1" : network.address
+    var hosts = GroupHosts(own: "\(address) \(network.hostname)")
+    // Only Podman lets a container in another's network have a name of its own.
+    if isPodman, let hostname, hostname != network.hostname { hosts.extra.append("\(address) \(hostname)") }
     for entry in config.extraHosts {
       let parts = entry.split(separator: ":", maxSplits: 1).map(String.init)
       guard parts.count == 2, IPAddress(parts[1]) != nil else {

@@ -18,6 +18,10 @@ extension ContainerRequest {
       groupNetwork != nil || mode == "host" || ["container:", "ns:", "task:"].contains(where: mode.hasPrefix)
     var result = config.sysctls
     if isPodman, !joinsAnother, result[Self.lowestPortSysctl] == nil { result[Self.lowestPortSysctl] = "0" }
+    let hasHostUsers = ["", "host"].contains(config.texts["userns_mode"] ?? "")
+    if needsPingSysctl, hasHostUsers, !joinsAnother, result[PingSysctl.name] == nil {
+      result[PingSysctl.name] = PingSysctl.allGroups
+    }
     return result
   }
 

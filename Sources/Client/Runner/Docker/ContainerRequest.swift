@@ -21,6 +21,8 @@ struct ContainerRequest {
   var reachesStore = false
   /// The image's `USER`; empty if it has none.
   var imageUser = ""
+  /// Whether the engine is a Podman that the `PingSysctl` suits.
+  var needsPingSysctl = false
 
   var isPodman: Bool { podmanVersion != nil }
   var isOldPodman: Bool { podmanVersion.map { $0 < 5 } ?? false }

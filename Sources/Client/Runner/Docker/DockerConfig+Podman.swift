@@ -56,6 +56,7 @@ extension DockerConfig {
     }
     try self.init(config)
     hostArchive = archive
+    expectsShortNames = true
     unusedKeys += unused
     securityOptions += security
     for (name, size) in sizes { numbers[name] = size }

@@ -62,6 +62,8 @@ struct DockerConfig {
   var pullTimeout: Interval?
   /// Podman's `docker-archive:PATH`: the file that has the image, which is named only once it is loaded.
   var hostArchive = ""
+  /// The job was written for Podman, whose own command looks up an image without a registry in `registries.conf`.
+  var expectsShortNames = false
   /// Keys that the job sets and that nomadd has no use for.
   var unusedKeys: [String] = []
 

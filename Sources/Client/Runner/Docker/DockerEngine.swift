@@ -19,7 +19,7 @@ struct EngineFailure: Error {
 /// others.
 final class DockerEngine {
   let loop: Loop
-  private let socket: String
+  let socket: String
 
   init(on loop: Loop, socket: String) {
     self.loop = loop

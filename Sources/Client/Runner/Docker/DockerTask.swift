@@ -345,8 +345,8 @@ final class DockerTask: DriverTask {
           specification: specification, config: config, settings: settings, directory: directory,
           readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },
           isMissing: { FoundFile(onHost: $0) == nil && errno == ENOENT }, podmanVersion: images.podmanVersion,
-          reachesStore: store.directory != nil,
-          imageUser: image.user)
+          reachesStore: store.directory != nil, imageUser: image.user,
+          needsPingSysctl: images.podmanVersion != nil && PingSysctl.suitsPodman(at: settings.socket))
         prepared = (request, image.id)
         if machine.isPreparing { images.sweeper.heldImages[specification.id] = image.id }
         if machine.isPreparing, let warning = request.warning { report(.message(warning, details: [:])) }

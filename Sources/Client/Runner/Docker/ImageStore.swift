@@ -113,6 +113,12 @@ final class ImageStore {
       if case .failure(let failure) = result, !config.flags.contains("auth_soft_fail") {
         return fail("Failed to find docker auth for repo \"\(image.repository)\": \(failure.text)")
       }
+      // Through Docker's API, Podman 4.3.1 and 5.8.2 resolve no short names, and the login is that for Docker Hub.
+      if config.expectsShortNames, !image.name.hasPrefix(image.repository) {
+        note(
+          "The image \(image.name.quoted) names no registry, so it is pulled as \(image.repository). "
+            + "The aliases and search registries of registries.conf do not apply; write the full name")
+      }
       note("Downloading image")
       let key = ImagePull.Key(image: image, credentials: (try? result.get()) ?? own)
       let pull = pulls[key] ?? ImagePull(on: loop)

@@ -73,23 +73,30 @@ struct PauseContainer {
   }
 
   private func create(from image: String, hostname: String, mayImport: Bool, _ completion: @escaping Completion) {
-    let body: JSONValue = [
-      "Image": .string(image), "Cmd": ["/pause"], "Hostname": .string(hostname), "StopSignal": "SIGKILL",
-      "Labels": [ContainerRequest.label: .string("\(allocation)"), Self.ownerLabel: .string(allocations)],
-      "HostConfig": [
-        "NetworkMode": "none", "CapDrop": ["ALL"],
-        "Sysctls": .object(Members.object([ContainerRequest.lowestPortSysctl: "0"])),
-      ],
-    ]
-    engine.ask("POST", "/containers/create?name=\(name)", body) { result in
-      if result.failure?.status == 404, mayImport {
-        importImage(hostname: hostname, completion)
-      } else if let failure = result.failure {
-        completion(.failure(failure))
-      } else {
-        start(completion)
+    engine.ask("GET", "/_ping") { result in
+      if let failure = result.failure { return completion(.failure(failure)) }
+      let body = creation(from: image, hostname: hostname, isPodman: result.podmanVersion != nil)
+      engine.ask("POST", "/containers/create?name=\(name)", body) { result in
+        if result.failure?.status == 404, mayImport {
+          importImage(hostname: hostname, completion)
+        } else if let failure = result.failure {
+          completion(.failure(failure))
+        } else {
+          start(completion)
+        }
       }
     }
+  }
+
+  /// The body of `POST /containers/create`.
+  private func creation(from image: String, hostname: String, isPodman: Bool) -> JSONValue {
+    var sysctls: NameMap<String> = [ContainerRequest.lowestPortSysctl: "0"]
+    if isPodman, PingSysctl.suitsPodman(at: engine.socket) { sysctls[PingSysctl.name] = PingSysctl.allGroups }
+    return [
+      "Image": .string(image), "Cmd": ["/pause"], "Hostname": .string(hostname), "StopSignal": "SIGKILL",
+      "Labels": [ContainerRequest.label: .string("\(allocation)"), Self.ownerLabel: .string(allocations)],
+      "HostConfig": ["NetworkMode": "none", "CapDrop": ["ALL"], "Sysctls": .object(Members.object(sysctls))],
+    ]
   }
 
   private func start(_ completion: @escaping Completion) {

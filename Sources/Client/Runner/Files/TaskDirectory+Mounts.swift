@@ -6,7 +6,7 @@ import Glibc
 struct GroupHosts {
   /// The line with the group's address and host name.
   var own: String
-  /// The lines for the task's `extra_hosts`.
+  /// The lines for the task's `hostname` and `extra_hosts`.
   var extra: [String] = []
 
   /// The file is directly in the allocation's directory, where no task can replace it.
