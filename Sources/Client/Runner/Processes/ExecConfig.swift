@@ -96,8 +96,9 @@ struct ExecConfig {
     let isPath = command.unicodeScalars.contains("/")
     let searched = ["/usr/local/bin", "/usr/bin", "/bin"] + (path ?? "").fields(separatedBy: ":").prefix(64)
     let parents = ["/local", "/"] + (isPath ? [] : searched.filter(\.isAbsolutePath))
-    for parent in parents where !command.pathParts.contains("..") {
-      let candidate = "\(parent)/\(command)".canonicalPath
+    for parent in parents {
+      // A `..` stays in the path, since it may follow a link. Neither the tree nor the kernel lets it leave the root.
+      let candidate = "/" + "\(parent)/\(command)".pathParts.joined(separator: "/")
       guard let place = tree.resolve(candidate), place.file?.kind == S_IFREG else { continue }
       // This opens the path in the task's own directory, so it changes nothing that is mounted there.
       directory.makeExecutable(place.path)

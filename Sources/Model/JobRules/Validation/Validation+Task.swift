@@ -15,6 +15,9 @@ extension Validation {
     list.add("Task cannot be named \(name.quoted)", if: name == "." || name == "..")
     list.add("Task name cannot include null characters", if: name.utf8.contains(0))
     list.add("Task cannot be named \"alloc\"", if: name == "alloc")
+    list.add(
+      "Task name cannot include a colon, because the container engine could not mount the task's directory",
+      if: ["docker", "podman"].contains(task.driver) && name.utf8.contains(UInt8(ascii: ":")))
     list.add("Missing task driver", if: task.driver.isEmpty)
     list.add("KillTimeout must be a positive value", if: task.killTimeout < .zero)
     list.add("ShutdownDelay must be a positive value", if: task.shutdownDelay < .zero)
