@@ -54,10 +54,10 @@ extension AllocationMachine {
   var mustStop: Bool { isForgotten || allocation.desiredStatus != .run }
 
   /// `-no-shutdown-delay`, which also cuts short a delay that has begun.
-  private var skipsDelays: Bool { allocation.transition.skipsShutdownDelay == true }
+  var skipsDelays: Bool { allocation.transition.skipsShutdownDelay == true }
 
   private mutating func findCause(at now: Moment) {
-    guard ending == nil else { return }
+    guard !awaitsPromotedCanaries(at: now.instant), ending == nil else { return }
     defer {
       // The last agent had begun to stop the tasks, so the delay is over; or its reason no longer holds.
       for index in tasks.indices where tasks[index].signalledAt != nil {

@@ -31,6 +31,8 @@ struct ConsulService: Hashable, Sendable {
   /// The `Meta` key with a checksum of the job's tags, where others may override those. It shows whether the job has
   /// changed them since the registration, also to an agent that has restarted.
   static let tagsKey = "nomadd-tags"
+  /// The `Meta` key for the logo in Consul's web UI. It gives way, so that a job can have as many keys as with Nomad.
+  private static let sourceKey = "external-source"
   /// Consul 1.7.3 refuses a service with more keys.
   private static let metaKeysMax = 64
   /// Consul 1.7.3 sets these tagged addresses to the service's own, unless the registration has them.
@@ -42,14 +44,15 @@ struct ConsulService: Hashable, Sendable {
     id = service.id
     allocation = service.owner.allocation
     let isCanary = preparation.allocation.health?.isCanary == true && !block.canaryMeta.isEmpty
-    var meta: JSONObject = ["external-source": "nomad"]
+    var meta: JSONObject = [Self.sourceKey: "nomad"]
     for (key, value) in isCanary ? block.canaryMeta : block.meta { meta[text(key)] = .string(text(value)) }
     // A refusal after the promotion would come too late to fail the deployment, so Consul judges such entries now.
     for (key, value) in block.meta where isCanary {
-      let isDoubtful = block.meta.count > Self.metaKeysMax - 2 || !Self.isUsualMeta(text(key), text(value))
+      let isDoubtful = block.meta.count > Self.metaKeysMax - 1 || !Self.isUsualMeta(text(key), text(value))
       if isDoubtful { meta[text(key)] = .string(text(value)) }
     }
     meta[Self.ownerKey] = .string(preparation.host.nodeID)
+    if meta.members.count > Self.metaKeysMax, meta[Self.sourceKey] == "nomad" { meta[Self.sourceKey] = .none }
     if meta.members.count < Self.metaKeysMax, let mark = Self.installationMark(of: preparation.host) {
       meta[Self.installationKey] = .string(mark)
     }

@@ -26,6 +26,12 @@ struct AllocationServices: Sendable {
   var checkRoom = Int.max
   /// The client's `withdraw_failing_services`.
   var withdrawsNative = false
+  /// Set while the allocation goes on serving for the `promotionOverlap`.
+  var overlapEndsAt: Instant?
+
+  /// A promotion retags the canaries and stops the former allocations at once, and no message of the protocol tells one
+  /// node that another has done its part. The former allocations therefore serve for this much longer.
+  static let promotionOverlap = Interval.seconds(2)
 
   /// Of services, and of checks.
   static let maximumCount = 1024
@@ -74,7 +80,8 @@ struct AllocationServices: Sendable {
 
   /// Without room, the end of another check is the next event.
   var deadline: Instant? {
-    checks.reduce(consul.troubleChangesAt) { earliest($0, checkRoom > 0 || !$1.isRunByClient ? $1.nextAt : nil) }
+    let due = earliest(consul.troubleChangesAt, overlapEndsAt)
+    return checks.reduce(due) { earliest($0, checkRoom > 0 || !$1.isRunByClient ? $1.nextAt : nil) }
   }
 
   /// Why the allocation is not healthy.
@@ -188,6 +195,21 @@ extension AllocationMachine {
         && tasks.contains { $0.kind != .poststop && $0.phase != .waiting && !$0.isDead }
     }
     return run.state.state == .running && run.stop == nil && (ending == nil || run.kind == .poststop)
+  }
+
+  /// Whether a stop has to wait for the `promotionOverlap`. A client cannot tell a promotion from another stop, so this
+  /// holds for every serving allocation of a group whose canaries have tags of their own.
+  mutating func awaitsPromotedCanaries(at now: Instant) -> Bool {
+    let endsAt = services.overlapEndsAt ?? now + AllocationServices.promotionOverlap
+    services.overlapEndsAt = nil
+    guard allocation.desiredStatus == .stop, ending == nil, now < endsAt, !skipsDelays,
+      allocation.health?.isCanary != true, !services.offered.isEmpty,
+      tasks.allSatisfy({ $0.kind != .main || $0.phase == .running })
+    else { return false }
+    let blocks = Array(group.services) + tasks.flatMap { Array($0.task.services) }
+    guard blocks.contains(where: { !$0.canaryTags.isEmpty }) else { return false }
+    services.overlapEndsAt = endsAt
+    return true
   }
 
   /// Delays stopping until the services are deregistered; `shutdown_delay` counts from then.
