@@ -166,6 +166,31 @@ private struct ConsulPlayer {
     #expect(world.player.take() == (restarts ? ["stop main 5s"] : []))
   }
 
+  @Test func `a promoted canary gets its tags before the former instance is removed`() throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.services["former"] = ["Meta": [ConsulService.ownerKey: ""]]
+    try world.player.update(ConsulPlayer.allocation(tag: "live"))
+    world.exchange()
+    #expect(world.consul.writes.dropFirst() == ["service register", "service deregister"])
+  }
+
+  @Test(arguments: [true, false])
+  func `a stopped instance serves on while canaries on other nodes may lack its tags`(hasCanaryTags: Bool) throws {
+    let tags: Tree = hasCanaryTags ? ["new"] : []
+    let service: Tree = ["Name": "web", "Provider": "consul", "Tags": ["live"], "CanaryTags": tags]
+    var allocation = TestAllocation(tasks: [("main", [("Services", [service])])])
+    var player = try AllocationPlayer(allocation)
+    player.report("main", .started)
+    _ = player.take()
+    allocation.desiredStatus = "stop"
+    try player.update(allocation)
+    player.wait(.seconds(1))
+    #expect(player.machine.services.offered.isEmpty != hasCanaryTags)
+    player.wait(.seconds(1))
+    #expect(player.machine.services.offered.isEmpty && player.take() == ["stop main 5s"])
+  }
+
   @Test func `a restarted client sends nothing that Consul has, and an update keeps what others have set`() throws {
     var world = try ConsulPlayer()
     world.run(seconds: 2)

@@ -108,6 +108,19 @@ private struct ContainerWorld {
     #expect(world.container == nil)
   }
 
+  @Test func `a stop is repeated every five seconds, however long the engine is away`() {
+    var world = ContainerWorld()
+    world.machine.start()
+    world.run()
+    world.machine.stop(signal: "", within: .seconds(5), at: world.now)
+    for _ in 0..<5 {
+      #expect(world.machine.nextDirective() == .ask(.stop(seconds: 5)))
+      world.machine.handle(.failure(EngineFailure(status: 0, text: "EOF")), to: .stop(seconds: 5), at: world.now)
+      world.now += .seconds(5)
+      world.machine.handleTimeout(at: world.now)
+    }
+  }
+
   @Test func `a leftover container is replaced, and the exit is stored before the container goes`() {
     var world = ContainerWorld()
     world.container = .exited(1)

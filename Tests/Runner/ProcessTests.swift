@@ -31,6 +31,9 @@ import Workload
     let tree = try TaskTree(directory)
     #expect(try ExecConfig(["command": .text("own")]).program(in: directory, tree) == "/local/own")
     #expect(throws: TaskFailure.self) { try ExecConfig(["command": .text("link")]).program(in: directory, tree) }
+    #expect(throws: TaskFailure.self) {
+      try ExecConfig(["command": .text("../../../outside")]).program(in: directory, tree)
+    }
     #expect(FileManager.default.isExecutableFile(atPath: directory.task + "/local/own"))
     #expect(!FileManager.default.isExecutableFile(atPath: outside))
   }

@@ -75,6 +75,7 @@ import Testing
   /// The command of Docker 20.10.24 sends `a:b` for each of these files.
   @Test(arguments: [
     #"{"auths": {"r.test": {"auth": "YTpi"}}, "credsStore": "locked"}"#,
+    #"{"auths": {"r.test": {"Username": "a", "PASSWORD": "b"}}}"#,
     #"{"auths": {"r.test": {"auth": "YT\npi\n"}}}"#,
     #"{"auths": {"r.test/a": {"auth": "YTph"}, "r.test": {"auth": "YTpi"}}}"#,
   ])

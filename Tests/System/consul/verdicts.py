@@ -232,6 +232,13 @@ def a_canary_fails_if_consul_would_refuse_its_promotion(site):
     eventually(lambda: expect(len(site.consul.healthy("doomed")), 1))
 
 
+def a_service_can_have_as_many_meta_keys_as_with_nomad(site):
+    for count, status in ((63, "successful"), (64, "failed")):
+        site.run(f"keys{count}", "meta {\n%s}" % "".join(f'k{number} = "v"\n' for number in range(count)))
+        site.await_deployment(f"keys{count}", status)
+    expect_in(site.consul.healthy("keys63")[0]["Service"]["Meta"], *(f"k{number}" for number in range(63)))
+
+
 def a_script_check_cannot_count_its_results(site):
     script = 'check {\ntype = "script"\ntask = "t"\ncommand = "/bin/true"\ninterval = "1s"\ntimeout = "1s"\n}'
     site.run("uncounted", script, count=0)
@@ -271,6 +278,7 @@ def run(wanted):
         templates_have_the_aggregated_status_and_reachable_datacenters], site) + play([
             a_changed_or_added_check_takes_no_instance_out, a_name_is_split_from_its_port_and_a_missing_weight_is_one,
             a_partition_that_this_consul_lacks_keeps_a_job_from_the_node,
+            a_service_can_have_as_many_meta_keys_as_with_nomad,
             a_canary_fails_if_consul_would_refuse_its_promotion, a_script_check_cannot_count_its_results,
             the_overview_says_what_others_have_set_in_consul, a_requested_restart_ends_when_consul_passes_the_new_run,
             a_value_that_is_no_text_disturbs_only_the_templates_that_print_it], site)

@@ -11,12 +11,13 @@ import time
 
 from harness import Failure, sandbox
 
-from . import accidents, confined, keys, leftovers, logins, output, surroundings
+from . import accidents, bridges, confined, keys, leftovers, logins, output, surroundings
 from .site import Site
 
 # These keep to their own jobs. The others kill programs or count what the engine has.
 SIDE_BY_SIDE = output.SIDE_BY_SIDE + surroundings.ALL + confined.ALL + accidents.ALL
-ALONE = surroundings.ALONE + leftovers.ALL + output.ALONE + accidents.ALONE
+ALONE = surroundings.ALONE + leftovers.ALL + output.ALONE + accidents.ALONE + bridges.ALONE
+LONG_ALONE = accidents.LONG_ALONE + bridges.LONG_ALONE
 # These run side by side too, and start more containers than all the others together.
 LONG = keys.ALL + logins.ALL
 
@@ -52,6 +53,6 @@ def main():
     optional = [output.an_upgrade_keeps_the_output] * bool(options.former) + [output.rates] * bool(options.nomad)
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         results = list(pool.map(play, chosen(SIDE_BY_SIDE + ([] if options.short else LONG))))
-    results += [play(check) for check in chosen(ALONE + ([] if options.short else accidents.LONG_ALONE) + optional)]
+    results += [play(check) for check in chosen(ALONE + ([] if options.short else LONG_ALONE) + optional)]
     print(f"{sum(results)} of {len(results)} checks passed")
     return 0 if results and all(results) else 1

@@ -1,8 +1,9 @@
 """Somebody ends or restarts a container, ends the engine or flushes the firewall behind the agent's back."""
+import os
 import re
 import signal
 
-from harness import eventually, expect, expect_in, fetch, shell, wait
+from harness import eventually, expect, expect_in, fetch, processes, shell, wait
 
 from .leftovers import RESTARTS, containers_of
 from .output import await_standby, kill_standby
@@ -33,6 +34,16 @@ def a_restart_that_no_wait_has_seen_is_noticed(site):
     eventually(lambda: expect_in(job.events(), "the container was restarted through its engine"))
     eventually(lambda: expect(containers_of(site, job.end("failed")), []))
     site.await_driver(job.agent)
+
+
+def a_container_ends_with_its_monitor(site):
+    if not site.engine.is_podman:
+        return
+    job = site.start(HOLD).reach().await_start()
+    state = site.engine.ask(f"/v4.0.0/libpod/containers/{job.container}/json")["State"]
+    os.kill(state["ConmonPid"], signal.SIGKILL)
+    eventually(lambda: expect_in(job.events(), "monitor (conmon) has ended"))
+    eventually(lambda: expect([containers_of(site, job.end("failed")), state["Pid"] in processes()], [[], False]))
 
 
 def siblings_follow_a_task_into_a_new_network(site):
@@ -70,8 +81,12 @@ def a_container_that_somebody_disconnects_is_replaced(site):
 def work_that_ends_while_the_engine_is_away_runs_once(site):
     jobs = [site.start(f"echo ran >>/alloc/data/runs; {HOLD}; exit {code}", group=group).reach().await_start()
             for code, group in ((0, RESTARTS), (3, {}))]
+    first = container_task(HOLD, "first", "exec", image=None) | {"Lifecycle": {"Hook": "prestart"}}
+    late = site.start("true", beside=[first]).reach()
     site.engine.kill()
     try:
+        late.signal("go")
+        expect_in(late.end("failed").events(), "the container engine does not answer at /")
         for job in jobs:
             job.signal("go")
         for job in jobs:
@@ -199,7 +214,7 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
 
 
 ALL = [a_container_that_somebody_restarts_has_not_succeeded, siblings_follow_a_task_into_a_new_network,
-       a_container_that_somebody_disconnects_is_replaced]
+       a_container_that_somebody_disconnects_is_replaced, a_container_ends_with_its_monitor]
 ALONE = [a_restart_that_no_wait_has_seen_is_noticed, work_that_ends_while_the_engine_is_away_runs_once,
          work_that_is_pruned_while_the_agent_is_away_runs_once, ports_come_back_after_a_reload_of_the_firewall]
 LONG_ALONE = [dockers_rules_wait_for_those_of_the_operator]

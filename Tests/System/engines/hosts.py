@@ -96,7 +96,8 @@ def root_has_dockers_capabilities_and_other_users_have_none(site):
     script = "grep CapEff /proc/self/status | cut -f 2"
     # The first is Docker's 14 without net_raw, and the second lacks mknod too.
     cases = [({}, 0xa80405fb), ({"cap_drop": ["mknod"]}, 0xa00405fb), ({"cap_drop": ["all"]}, 0),
-             ({"task": {"User": "1234"}}, 0), ({"image": "unprivileged:1"}, 0)]
+             ({"task": {"User": "1234"}}, 0), ({"image": "unprivileged:1"}, 0),
+             ({"cap_add": ["chown"], "cap_drop": ["chown", "mknod"]}, 0xa00405fb)]
     expect([site.run(script, **more) for more, _ in cases], [f"{mask:016x}" for _, mask in cases])
 
 

@@ -42,7 +42,8 @@ def the_file_of_logins_is_read_by_dockers_rules(site):
     working = {
         "stored": stored(PASSWORD), "own": stored("old") | {"credHelpers": {PRIVATE: "ours"}},
         "store": stored("old") | {"credsStore": "ours"}, "failing-store": stored(PASSWORD) | {"credsStore": "broken"},
-        "line-break": stored(PASSWORD, gap="\n"), "url": stored(PASSWORD, f"https://{PRIVATE}/v1/")}
+        "line-break": stored(PASSWORD, gap="\n"), "url": stored(PASSWORD, f"https://{PRIVATE}/v1/"),
+        "capitals": {"auths": {PRIVATE: {"Username": USER, "PASSWORD": PASSWORD}}}}
     failing = {"old": stored("old"), "inexact-helper": {"credHelpers": {f"https://{PRIVATE}": "ours"}}}
     for name, logins in (working | failing).items():
         file.write_text(json.dumps(logins))
@@ -76,6 +77,13 @@ def a_tag_is_pulled_again_only_on_request(site):
     expect([edition(), edition(force_pull=True)], ["1", "2"])
 
 
+def a_job_for_podman_is_told_where_a_short_name_leads(site):
+    if not site.engine.is_podman:
+        return
+    for image, is_told in (("absent:1", True), (f"{PRIVATE}/private/absent:1", False)):
+        expect("registries.conf do not apply" in site.refusal(driver="podman", image=image), is_told)
+
+
 def a_forced_pull_that_is_refused_does_not_start_the_local_image(site):
     image = f"{PRIVATE}/private/forced:1"
     expect(pull(site, "private/forced", "open", auth=[{"username": USER, "password": PASSWORD}]), "private/forced 1")
@@ -101,4 +109,4 @@ def a_pull_that_stalls_is_given_up(site):
 
 ALL = [a_login_of_the_job_or_of_a_helper_is_used, the_file_of_logins_is_read_by_dockers_rules,
        a_tag_is_pulled_again_only_on_request, a_pull_that_stalls_is_given_up,
-       a_forced_pull_that_is_refused_does_not_start_the_local_image]
+       a_forced_pull_that_is_refused_does_not_start_the_local_image, a_job_for_podman_is_told_where_a_short_name_leads]

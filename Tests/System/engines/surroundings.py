@@ -16,6 +16,24 @@ def containers_of_a_group_have_a_name_server_and_one_host_name(site):
     expect(output.splitlines(), ["nameserver 192.0.2.53", "search lan.example", "together", "1"])
 
 
+def a_tasks_own_host_name_in_a_group_resolves_or_is_refused(site):
+    if site.engine.is_podman:
+        expect_in(site.run("hostname; hostname -i", group=BRIDGE, hostname="own"), "own\n172.26.")
+    else:
+        expect_in(site.refusal(group=BRIDGE, hostname="own"), "hostname and the network mode")
+
+
+def a_colon_in_the_name_of_a_container_task_is_refused(site):
+    for driver, config in (("docker", {}), ("podman", {}), ("exec", {"image": None})):
+        job = {"ID": "colon", "TaskGroups": [{"Name": "g", "Tasks": [container_task("true", "a:b", driver, **config)]}]}
+        expect("a colon" in site.agent().ask("validate/job", {"Job": job})["Error"], driver != "exec")
+
+
+def the_command_of_an_exec_task_may_lead_through_a_parent(site):
+    script = {"DestPath": "../alloc/hello", "EmbeddedTmpl": "#!/bin/sh\necho hello", "Perms": "755"}
+    expect(site.run("", driver="exec", image=None, command="../alloc/hello", task={"Templates": [script]}), "hello")
+
+
 @shows("dns_servers", "dns_search_domains", "dns_options")
 def the_tasks_name_servers_count_in_any_network(site):
     keys = {"dns_servers": ["192.0.2.1"], "dns_search_domains": ["svc.example"], "dns_options": ["ndots:2"]}
@@ -78,9 +96,10 @@ def a_tmpfs_may_end_with_a_slash(site):
         expect(site.run("touch /tmp/f; grep -c ' /tmp ' /proc/mounts", agent, readonly_rootfs=True, mount=[mount]), "1")
 
 
-def any_user_can_bind_a_low_port_in_a_network_of_its_own(site):
+def any_user_can_ping_and_bind_a_low_port_in_a_network_of_its_own(site):
     for group in ({}, BRIDGE):
-        expect(site.run("httpd -p 80 && echo bound", task={"User": "1234"}, group=group), "bound")
+        output = site.run("httpd -p 80 && cat /proc/sys/net/ipv4/ping_group_range", task={"User": "1234"}, group=group)
+        expect(output, "0\t2147483647")
     site.run("true", "open", network_mode="host")
 
 
@@ -144,7 +163,9 @@ ALONE = [containers_of_a_group_find_the_servers_behind_dnsmasq, a_group_has_the_
 ALL = [containers_of_a_group_have_a_name_server_and_one_host_name, the_tasks_name_servers_count_in_any_network,
        containers_of_a_group_share_their_hosts_file, a_file_that_is_mounted_by_itself_follows_its_template,
        a_tmpfs_is_open_to_any_user, a_sibling_cannot_turn_a_mount_into_a_path_of_the_host,
-       a_tmpfs_may_end_with_a_slash, any_user_can_bind_a_low_port_in_a_network_of_its_own,
+       a_tmpfs_may_end_with_a_slash, any_user_can_ping_and_bind_a_low_port_in_a_network_of_its_own,
        a_tag_for_the_log_does_not_keep_a_container_from_starting,
        the_jobs_own_resolver_and_hosts_files_count_in_a_group,
+       a_tasks_own_host_name_in_a_group_resolves_or_is_refused, a_colon_in_the_name_of_a_container_task_is_refused,
+       the_command_of_an_exec_task_may_lead_through_a_parent,
        an_http_check_names_its_sender_and_encodes_its_path, *hosts.ALL]
