@@ -68,6 +68,22 @@ import Workload
     #expect(player.take() == ["start main"])
   }
 
+  @Test(arguments: [("secrets/key", true), ("${NOMAD_SECRETS_DIR}", true), ("local", false)])
+  func `after a reboot only the artifacts in secrets are fetched again`(destination: String, isLost: Bool) throws {
+    let artifact: Tree = ["GetterSource": "http://x/a", "RelativeDest": .text(destination)]
+    var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Artifacts", [artifact])])]))
+    player.report("main", .hook(.downloaded(failure: nil)))
+    player.report("main", .started)
+    player.machine.bootID = "first"
+    var host = TaskHost()
+    host.attributes[NodeIDTaken.bootAttribute] = "second"
+    player = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now, host: host)
+    player.report("main", .lost)
+    player.wait(AllocationMachine.resumeDelay)
+    if isLost { player.report("main", .hook(.downloaded(failure: nil))) }
+    #expect(player.take() == (isLost ? ["recover main", "download", "start main"] : ["recover main", "start main"]))
+  }
+
   @Test func `restarting all tasks repeats the prestart task`() throws {
     var player = try AllocationPlayer(
       TestAllocation(tasks: [("main", []), ("pre", [("Lifecycle", ["Hook": "prestart"])])]))

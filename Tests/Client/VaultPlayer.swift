@@ -87,12 +87,12 @@ struct VaultPlayer {
 
   init(
     _ templates: [Tree] = [], block: Tree = ["Cluster": "default", "Env": true, "ChangeMode": "restart"],
-    more: [(String, Tree)] = [], vault: SimulatedVault = SimulatedVault()
+    more: [(String, Tree)] = [], vault: SimulatedVault = SimulatedVault(), restart: Tree = TestAllocation().restart
   ) throws {
     let members: [(String, Tree)] = [
       ("Templates", .list(templates)), ("Vault", block), ("Identities", [["Name": "vault_default"]]),
     ]
-    player = try AllocationPlayer(TestAllocation(tasks: [("main", members + more)]))
+    player = try AllocationPlayer(TestAllocation(tasks: [("main", members + more)], restart: restart))
     self.vault = vault
   }
 

@@ -22,6 +22,18 @@ import Workload
     #expect(world.vault.isValid(world.token, at: world.now))
   }
 
+  @Test(arguments: [false, true])
+  func `render_templates asks Vault again, and does without if that is sealed`(isSealed: Bool) throws {
+    let policy: Tree = ["Attempts": 2, "Interval": .seconds(60), "Delay": .seconds(2), "RenderTemplates": true]
+    var world = try VaultPlayer([password], restart: policy)
+    world.run(for: .seconds(1))
+    let first = try #require(world.files["f"])
+    world.vault.isSealed = isSealed
+    world.player.exit("main", 1)
+    world.run(for: .seconds(30))
+    #expect(world.started.count == 2 && (world.files["f"] == first) == isSealed)
+  }
+
   @Test func `a task waits for a sealed Vault, says so once, and logs in with a fresh identity`() throws {
     var world = try VaultPlayer(vault: SimulatedVault(isSealed: true))
     world.run(for: .minutes(10))

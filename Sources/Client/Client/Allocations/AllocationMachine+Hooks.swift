@@ -28,7 +28,13 @@ extension AllocationMachine {
         tasks.allSatisfy({ $0.phase == .waiting })
       else { break }
       if context.isPreviousHere {
-        out.append(.moveData(from: previous, to: id, tasks: tasks.map(\.task.name)))
+        // A move replaces only empty directories, so the data of the oldest holder stays.
+        for holder in context.diskHolders.dropLast() + [previous] {
+          out.append(.moveData(from: holder, to: id, tasks: tasks.map(\.task.name)))
+        }
+        if context.isDiskMissing, let holder = context.diskHolders.first {
+          noteDisk("The ephemeral disk may be empty: this node does not have allocation \(holder)", at: now)
+        }
       } else if group.disk.migrates {
         disk = .awaitingEnd
         noteDisk("Waiting for the ephemeral disk of allocation \(previous)", at: now)
@@ -74,6 +80,22 @@ extension AllocationMachine {
     tasks[index].isDownloading = true
     out.append(hook(.download(artifact), of: index))
     return false
+  }
+
+  /// `secrets/` is in memory, so a reboot takes the artifacts in it. The others stay as their task has left them.
+  mutating func requeueSecretArtifacts(_ host: TaskHost) {
+    for index in tasks.indices where !tasks[index].isDead && tasks[index].artifacts.isEmpty {
+      let task = tasks[index].task
+      // A task that cannot be prepared fails with that reason when it starts.
+      guard !task.artifacts.isEmpty, let preparation = try? TaskPreparation(self, task, host, WorkMeter()) else {
+        continue
+      }
+      let lost = task.artifacts.filter { block in
+        let path = "/\(task.name)/\(preparation.artifact(block).destination)".canonicalPath
+        return path.pathParts.starts(with: [task.name, "secrets"])
+      }
+      tasks[index].artifacts = lost[...]
+    }
   }
 
   /// Whether the task has its Vault token and the values of its `secret` blocks, which an artifact may need.

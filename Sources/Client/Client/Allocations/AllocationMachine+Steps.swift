@@ -239,6 +239,7 @@ extension AllocationMachine {
     if hasRebooted { resumeInOrder(at: now.instant) }
     var host = context.host
     host.isFingerprinted = false
+    if hasRebooted { requeueSecretArtifacts(host) }
     for index in tasks.indices where tasks[index].phase == .recovering {
       do throws(TaskFailure) {
         out.append(.recover(try specification(of: tasks[index], host)))

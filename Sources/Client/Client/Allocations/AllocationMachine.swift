@@ -28,6 +28,10 @@ struct AllocationMachine: Sendable {
     var isHostShuttingDown = false
     /// Another allocation holds a port that this one has yet to take.
     var portConflict: PortConflict?
+    /// The allocations on this node that may have its sticky disk, the oldest first.
+    var diskHolders: [AllocationID] = []
+    /// Garbage collection has removed the allocation that had its sticky disk, or that one is on another node.
+    var isDiskMissing = false
   }
 
   /// Why all tasks must stop.

@@ -1,8 +1,26 @@
+import Base
 import Workload
 
 /// A sticky disk moves from an allocation to its replacement. When a restore undoes that replacement, the disk has to
 /// move back before the replacement's directory is removed, because it holds the only copy of the data.
 extension AllocationTable {
+  /// The predecessors that may have the disk that an allocation has yet to take, the oldest first. One that was
+  /// replaced before it ran may have left the disk with its own predecessor.
+  func diskHolders(for machine: AllocationMachine) -> [AllocationID] {
+    guard machine.disk == .undecided, machine.allocation.previousAllocation != nil, machine.hasStickyDisk else {
+      return []
+    }
+    var holders: [AllocationID] = []
+    var next = machine.allocation.previousAllocation
+    while let id = next, !holders.contains(id) {
+      holders.insert(id, at: 0)
+      next = machines[id].flatMap { $0.hasBuiltDirectories ? nil : $0.allocation.previousAllocation }
+    }
+    return holders
+  }
+
+  func isDiskMissing(among holders: [AllocationID]) -> Bool { holders.first.map { machines[$0] == nil } ?? false }
+
   /// Whether the allocation must not start yet, because a later one that is being removed may have its disk.
   func awaitsReturnedDisk(_ machine: AllocationMachine) -> Bool {
     machine.canTakeDisk && machines.values.contains { $0.mayHaveDisk(of: machine.allocation) }
@@ -22,7 +40,19 @@ extension AllocationTable {
 }
 
 extension AllocationMachine {
-  private var hasStickyDisk: Bool { group.disk.isSticky || group.disk.migrates }
+  /// Whether it has failed, and a replacement that needs its disk may still be waiting for the delay of `reschedule`.
+  func keepsDiskForReplacement(endedAt end: WallTime, at now: WallTime) -> Bool {
+    guard hasStickyDisk, !mustStop, status.0 == .failed, let policy = group.reschedulePolicy, policy.isEnabled
+    else { return false }
+    return now < end + max(policy.delay, policy.maxDelay).bounded + AllocationTable.minimumRetention
+  }
+
+  /// Whether a task has got beyond the point at which an allocation takes its disk.
+  fileprivate var hasBuiltDirectories: Bool {
+    tasks.contains { $0.kind != .poststop && (!$0.state.startedAt.isZero || $0.state.restarts > 0) }
+  }
+
+  fileprivate var hasStickyDisk: Bool { group.disk.isSticky || group.disk.migrates }
 
   fileprivate var hasInheritedDisk: Bool { !isForeign && allocation.previousAllocation != nil && hasStickyDisk }
 

@@ -243,7 +243,7 @@ struct AllocationTable: Sendable {
         machine.isChanged = false
         if !restored.unconfirmed.contains(id) { unreported.insert(id) }
         // The record says that the data has moved, and moving it twice does no harm.
-        if case .moveData? = directives.first { outputs.append(.task(directives.removeFirst())) }
+        while case .moveData? = directives.first { outputs.append(.task(directives.removeFirst())) }
         outputs.append(.store(id, machine.encoded()))
       }
       outputs += directives.map { .task($0) }
@@ -283,7 +283,9 @@ struct AllocationTable: Sendable {
   }
 
   private func context(of machine: AllocationMachine) -> AllocationMachine.Context {
-    let former = [machine.allocation.previousAllocation].compactMap(\.self) + machine.allocation.preemptedAllocations
+    let holders = diskHolders(for: machine)
+    let previous = [machine.allocation.previousAllocation].compactMap(\.self)
+    let former = previous + holders + machine.allocation.preemptedAllocations
     // A change that is listed but not yet fetched may be a stop, so a lost task must wait for it before restarting.
     let isCurrent =
       listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex && !restored.unconfirmed.contains(machine.id)
@@ -294,7 +296,7 @@ struct AllocationTable: Sendable {
       isPreviousHere: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
       isInCatalogue: inCatalogue.contains(machine.id), nextContact: nextContact,
       isIdentityInDoubt: isIdentityInDoubt, isDisplaced: isDisplaced, isHostShuttingDown: isHostShuttingDown,
-      portConflict: portConflict(of: machine))
+      portConflict: portConflict(of: machine), diskHolders: holders, isDiskMissing: isDiskMissing(among: holders))
   }
 
   /// After a job is stopped or purged, the servers reassign its ports while its tasks are still shutting down. The

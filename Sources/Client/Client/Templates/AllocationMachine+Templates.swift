@@ -38,6 +38,7 @@ extension AllocationMachine {
         refresh(&state, of: index, at: now.instant)
         // Its own services may be among what it reads. A new task waits for every answer anyway.
         if state.work == nil, state.changed?.isEmpty != true, !services.isStale,
+          state.stale.isEmpty || !tasks[index].vault.isRefetching,
           tasks[index].state.restarts > 0 || tasks[index].phase != .rendering || !state.awaitsFirstAnswers
         {
           let work = TemplateWork(
@@ -127,6 +128,7 @@ extension AllocationMachine {
       (state.run, state.work, state.changed) = (run.state.restarts, nil, nil)
       state.stale = Set(state.list.indices.filter { !state.list[$0].definition.isPrerequisite })
       for position in state.stale { state.list[position].forgetSource() }
+      tasks[index].vault.refetchSecrets(at: now)
       state.staleUntil = now + TaskTemplates.refreshTimeout
     }
     guard !state.stale.isEmpty, now >= state.staleUntil else { return }

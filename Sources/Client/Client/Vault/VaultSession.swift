@@ -39,9 +39,12 @@ struct VaultSession: Hashable, Sendable {
     room > 0 ? secrets.reduce(token?.deadline) { earliest($0, $1.schedule.dueAt) } : token?.deadline
   }
 
+  /// Whether Vault has yet to answer for a secret since `refetchSecrets`.
+  var isRefetching: Bool { secrets.contains(where: \.isOutdated) }
+
   /// A new token is held back until its secrets have come too, so that the task is disturbed only once.
   var answers: [(query: TemplateQuery, answer: Result<JSONValue, TaskFailure>)] {
-    guard !secrets.contains(where: \.isOutdated) else { return [] }
+    guard !isRefetching else { return [] }
     var list: [(query: TemplateQuery, answer: Result<JSONValue, TaskFailure>)] = []
     if let text = token?.secret { list.append((Self.tokenQuery, .success(.string(text)))) }
     for secret in secrets {
@@ -60,6 +63,11 @@ struct VaultSession: Hashable, Sendable {
     secrets.removeAll { !queries.contains($0.query) && !(keepsAll && $0.value != nil) }
     let new = queries.filter { $0.isVault && $0 != Self.tokenQuery }.subtracting(secrets.map(\.query))
     if !new.isEmpty { secrets = (secrets + new.map { VaultSecret($0, settings) }).sorted { $0.query < $1.query } }
+  }
+
+  /// Asks for all secrets again, except for certificates without a lease.
+  mutating func refetchSecrets(at now: Instant) {
+    for index in secrets.indices { secrets[index].followToken(at: now) }
   }
 
   /// The task has finished, so nobody would get a replacement. Only what can still be renewed is kept. Call it again
@@ -88,7 +96,7 @@ struct VaultSession: Hashable, Sendable {
       case .delayed(let text): return News(notice: "Vault: \(text)")
       case .refused(let text): return News(failure: "Vault: failed to derive vault token: \(text)")
       case .loggedIn:
-        for index in secrets.indices { secrets[index].followToken(at: now.instant) }
+        refetchSecrets(at: now.instant)
         return News(isChanged: true, dueBy: now.instant)
       }
     }

@@ -29,6 +29,8 @@ final class CheckProbe {
   private var timer: DelayedCall?
   private var cancelScript: (() -> Void)?
   private var answer: [UInt8] = []
+  /// The further addresses of a name, which are tried until one takes the connection.
+  private var otherHosts: ArraySlice<IPAddress> = []
 
   private static let maximumAnswerBytes = 64 << 10
 
@@ -52,6 +54,7 @@ final class CheckProbe {
     } else {
       loop.resolve(request.host) { [weak self] in
         if case .success(let hosts) = $0, let host = hosts.first {
+          self?.otherHosts = hosts.dropFirst()
           self?.connect(to: host)
         } else {
           self?.end("no such host")
@@ -76,13 +79,16 @@ final class CheckProbe {
     let connection = PipeEndpoint(on: loop, isTCP: true) {
       self.received($0)
     } ended: {
-      self.end($0 ?? "closed without an answer")
+      guard let next = self.otherHosts.popFirst() else { return self.end($0 ?? "closed without an answer") }
+      self.connection?.close()
+      self.connect(to: next)
     }
     self.connection = connection
     connection.connect(to: SocketAddress(host, port: request.port)) { self.ask() }
   }
 
   private func ask() {
+    otherHosts = []
     guard request.kind != .tcp else { return finish(.connected) }
     let bytes = request.kind == .grpc ? GRPCHealth.encode(request) : httpRequest
     guard request.usesTLS else {
