@@ -1,4 +1,5 @@
 """Somebody changes the engine's own bridge or the host's forwarding. Each repair takes up to ten seconds."""
+import contextlib
 import pathlib
 import socket
 
@@ -96,7 +97,9 @@ def a_udp_sender_that_began_first_reaches_a_new_container(site):
                          group=group, ports=["udp"])
 
         def has_arrived():
-            sender.sendto(b"again", target)
+            # Podman 5.8.2 removes its bridge when the container has ended, and the flow then has no route.
+            with contextlib.suppress(OSError):
+                sender.sendto(b"again", target)
             return job.allocation()["ClientStatus"] == "complete"
         wait("a datagram in the container", has_arrived, 120, 0.5)
     shell(f"iptables -D {tracking}")
