@@ -139,6 +139,19 @@ import Testing
     #expect(player.machine.services.listed.count == 1)
   }
 
+  @Test(arguments: [true, false])
+  func `a moved service is listed once it responds, or when its time to start is over`(responds: Bool) throws {
+    var allocation = allocation()
+    allocation.previous = "11111111-474b-6b28-1f65-17cab3dfe365"
+    var player = try AllocationPlayer(allocation)
+    player.report("main", .started)
+    player.report("main", .checked(number: 1, .failed("refused")))
+    #expect(player.machine.services.listed.isEmpty)
+    if !responds { player.wait(CheckHistory.startGrace) }
+    player.report("main", .checked(number: 1, responds ? .connected : .failed("refused")))
+    #expect(player.machine.services.listed.count == 1)
+  }
+
   @Test func `a Consul service is also in the catalogue, and its script results reach Consul`() throws {
     let service: Tree = ["Name": "web", "Provider": "consul", "Checks": [["Type": "script", "Command": "x"]]]
     var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Services", [service])])]))

@@ -65,6 +65,25 @@ import Testing
     #expect(agent.errors.contains("Job db cannot move: no other node meets") && agent.writes.isEmpty)
   }
 
+  @Test(arguments: [
+    ("a", "unhealthy", "-deadline=1h", "the drain stops it by the deadline"),
+    ("a", "starting", "-no-deadline", "the drain may never end"),
+    (cedar, "unready", "-force", "Job db works only on cedar, so it is down"),
+    (cedar, "unready", "-deadline=1h", ""), ("a", "unready", "-force", ""),
+  ])
+  func `a drain warns if it stops the last instances that work`(
+    node: String, check: String, option: String, sentence: String
+  ) throws {
+    try place(group: #""Count": 2"#, ash: Self.eligible)
+    let runs = #""TaskGroup": "main", "DesiredStatus": "run", "ClientStatus": "running""#
+    agent.answers["/v1/job/db/allocations"] = try json(
+      """
+      [{\(runs), "NodeID": "\(Self.cedar)"}, {\(runs), "NodeID": "\(node)", "FailingChecks": [{"Kind": "\(check)"}]}]
+      """)
+    #expect(agent.run("node drain -enable -detach \(option) \(Self.cedar)") == 0)
+    #expect(sentence.isEmpty ? agent.errors.isEmpty : agent.errors.contains(sentence))
+  }
+
   @Test func `a second volume of one name is made only after a warning`() {
     #expect(agent.run("volume create -detach -", input: Self.file, typed: "n") == 0 && agent.errors.isEmpty)
     agent.answers[Self.twins] = [pgdata]

@@ -15,7 +15,7 @@ from harness import eventually, expect, expect_in, sandbox, wait
 from harness.engines import Engine
 from page.cluster import CHECKED, HTTPD, NODE, SERVER, agent, job_file, run, running
 
-ALONE = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, "") + NODE % (8000, 8192)
+ALONE = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, "") + NODE % (16000, 8192)
 
 
 def said(server, subject):
@@ -31,12 +31,12 @@ def is_green(server, subject):
     eventually(lambda: expect(said(server, subject), ""), 60)
 
 
-def in_dns(name):
+def in_dns(name, host="127.0.0.1"):
     """The number of SRV records."""
     labels = b"".join(bytes([len(label)]) + label.encode() for label in (name, "service", "nomad", ""))
     with socket.socket(type=socket.SOCK_DGRAM) as asker:
         asker.settimeout(20)
-        asker.sendto(struct.pack("!6H", 1, 0, 1, 0, 0, 0) + labels + struct.pack("!2H", 33, 1), ("127.0.0.1", 4653))
+        asker.sendto(struct.pack("!6H", 1, 0, 1, 0, 0, 0) + labels + struct.pack("!2H", 33, 1), (host, 4653))
         return struct.unpack("!6H", asker.recv(512)[:12])[3]
 
 
@@ -81,10 +81,7 @@ def restart(server):
     with concurrent.futures.ThreadPoolExecutor() as pool:
         outcome = pool.submit(command)
         while not outcome.done():
-            listed = server.ask("service/shop")
-            expect(bool(listed), True)
-            for each in listed:
-                socket.create_connection((each["Address"], each["Port"]), 20).close()
+            expect(answer(server, "shop") > 0, True)
             time.sleep(0.05)
     expect((outcome.result().returncode, len(server.ask("service/shop"))), (0, 2))
     eventually(lambda: expect([each["TaskStates"]["main"]["Restarts"] for each in running(server, "shop")], [1, 1]))
@@ -146,6 +143,78 @@ def hung_run(server):
     child = next(each["ChildID"] for each in server.ask("overview")["Verdicts"] if each["Subject"] == "backup")
     server.ask(f"job/{child}", method="DELETE")
     is_green(server, "backup")
+
+
+def overlapping_run(server):
+    """A run that hangs is named although later ones may start"""
+    top = 'type = "batch"\nperiodic { crons = ["*/10 * * * * * *"] }'
+    run(server, job_file("sync", f"mkdir {sandbox.HOME}/syncs && exec sleep 999; true", top=top))
+    eventually(lambda: expect_in(said(server, "sync"), "A run is still going", "launches later"), 120)
+    child = next(each["ChildID"] for each in server.ask("overview")["Verdicts"] if each["Subject"] == "sync")
+    server.ask(f"job/{child}", method="DELETE")
+    is_green(server, "sync")
+
+
+def answer(server, name):
+    """Connects to each listed instance of a service, and returns their number."""
+    listed = server.ask(f"service/{name}")
+    for each in listed:
+        socket.create_connection((each["Address"], each["Port"]), 20).close()
+    return len(listed)
+
+
+def newcomers(server):
+    """Scaling up, a move and a new secret list only instances that answer"""
+    def watch(is_done):
+        end = time.monotonic() + 120
+        while (count := answer(server, "cart")) < 2 or not is_done():
+            expect((count > 0, time.monotonic() < end), (True, True))
+            time.sleep(0.2)
+
+    def deployed():
+        deployment = server.ask("job/cart/deployment")
+        return (deployment["JobVersion"], deployment["Status"]) == (server.ask("job/cart")["Version"], "successful")
+
+    template = ('template {\n data = "{{ with nomadVar \\"nomad/jobs/cart\\" }}{{ .a }}{{ end }}"\n'
+                ' destination = "t"\n splay = "0s"\n}\n')
+    group = 'shutdown_delay = "3s"\n' + CHECKED % ("cart", 'provider = "nomad"')
+    text = job_file("cart", f"sleep 3; {HTTPD}", group=group).replace("max_parallel = 3", "")
+    server.ask("var/nomad/jobs/cart", {"Items": {"a": "old"}}, "PUT")
+    run(server, text.replace("resources {", template + "resources {"))
+    wait("the deployment", deployed)
+    server.ask("job/cart/scale", {"Count": 2, "Target": {"Group": "app"}})
+    watch(deployed)
+    moved = running(server, "cart")[0]["ID"]
+    server.ask(f"allocation/{moved}/stop", {})
+    watch(lambda: [each["AllocID"] == moved for each in server.ask("service/cart")] == [False, False])
+    server.ask("var/nomad/jobs/cart", {"Items": {"a": "new"}}, "PUT")
+    watch(lambda: [each["TaskStates"]["main"]["Restarts"] for each in running(server, "cart")] == [1, 1])
+    server.ask("job/cart", method="DELETE")
+
+
+def rescheduled(server):
+    """`job restart -reschedule` replaces the instances of system and batch jobs, and waits for their checks"""
+    command = os.path.dirname(server.program[0]) + "/nomad"
+    update = 'update {\n min_healthy_time = "1s"\n healthy_deadline = "20s"\n}'
+    for name, top in (("edge", f'type = "system"\n{update}'), ("import", 'type = "batch"')):
+        script = f"test -e {sandbox.HOME}/{name}.hangs && exec sleep 999; sleep 3; {HTTPD}"
+        run(server, job_file(name, script, top=top, group=CHECKED % (name, 'provider = "nomad"')))
+        wait("the instance", lambda: answer(server, name))
+        wait("the deployment", lambda: (server.ask(f"job/{name}/deployment") or {}).get("Status") != "running")
+        server.run(command, ["job", "restart", "-yes", "-reschedule", name])
+        expect(answer(server, name), 1)
+    pathlib.Path(sandbox.HOME, "edge.hangs").touch()
+    expect_in(server.run(command, ["job", "restart", "-yes", "-reschedule", "edge"], status=1), "not become healthy")
+
+
+def nowhere(server):
+    """A system job without any instance is named, and the remedy brings it back"""
+    run(server, job_file("agent", top='type = "system"\nupdate { max_parallel = 0 }'))
+    allocation = wait("the instance", lambda: running(server, "agent"))[0]
+    server.ask(f"allocation/{allocation['ID']}/stop", {})
+    says(server, "agent", "It runs on no node.")
+    server.ask("job/agent/evaluate", {"JobID": "agent", "EvalOptions": {"ForceReschedule": True}})
+    is_green(server, "agent")
 
 
 def variable(server):
@@ -227,21 +296,25 @@ def broken_first(server):
 
 
 def prestart(server):
-    """A prestart task that does not end is named"""
+    """A prestart task that does not end is named, also when it runs for the second time"""
     task = """task "wait" {
       driver = "raw_exec"
       lifecycle { hook = "prestart" }
       config {
-        command = "/bin/sleep"
-        args = ["999"]
+        command = "/bin/sh"
+        args = ["-c", "[ $NOMAD_JOB_ID = again ] && mkdir local/once || exec sleep 999"]
       }
     }"""
-    run(server, job_file("late", memory=32, group=task))
-    eventually(lambda: expect_in(said(server, "late"), "Task wait has not finished", "prestart"), 120)
+    for name in ("late", "again"):
+        run(server, job_file(name, memory=32, group=task))
+    wait("the first start", lambda: server.ask("job/again/deployment")["Status"] == "successful")
+    server.begin(os.path.dirname(server.program[0]) + "/nomad", ["alloc", "restart", "-all-tasks", "again"])
+    for name in ("late", "again"):
+        eventually(lambda: expect_in(said(server, name), "Task wait has not finished", "prestart"), 120)
 
 
 def full_volume(server):
-    """A full host volume is named, until there is room"""
+    """A full host volume is named until there is room, and so is a disk that has become read-only"""
     folder = pathlib.Path(sandbox.HOME, "pg")
     own = f'node_pool = "store"\nhost_volume "pg" {{ path = "{folder}" }}'
     node = agent(server.program[0], "three", 8, (NODE % (8000, 8192)).replace("client {", "client {\n" + own))
@@ -252,6 +325,8 @@ def full_volume(server):
     says(server, "three", "The volume pg is full.")
     (folder / "ballast").unlink()
     eventually(lambda: expect("volume" in said(server, "three"), False), 60)
+    sandbox.shell(f"mount -o remount,ro {node.data}/alloc")
+    says(server, "three", "The node's disk is read-only.")
     node.kill()
 
 
@@ -298,7 +373,7 @@ def stopped_engine(server):
 
 PARTS = {part.__name__: part for part in (
     native, usual, restart, logs, hung_run, variable, silent_node, broken_first, prestart, full_volume, named_volume,
-    full_disk, stopped_engine)}
+    full_disk, stopped_engine, overlapping_run, newcomers, rescheduled, nowhere)}
 
 
 def main():
@@ -312,7 +387,7 @@ def main():
         print("skipped stopped_engine: Docker needs root")
         names = [name for name in names if name != "stopped_engine"]
     server = agent(os.path.abspath(f"{options.bin}/nomadd"), "one", 1, ALONE)
-    sandbox.shell(f"mkdir -p {server.data}/alloc && mount -t tmpfs -o size=4g alloc {server.data}/alloc")
+    sandbox.shell(f"mkdir -p {server.data}/alloc && mount -t tmpfs -o size=16g alloc {server.data}/alloc")
     server.engine = Engine() if "stopped_engine" in names else None
     server.start()
     wait("the node", lambda: [node["Status"] for node in server.ask("nodes")] == ["ready"])

@@ -69,6 +69,13 @@ def last_index(server):
     return int(server.ask("agent/self")["stats"]["raft"]["last_log_index"])
 
 
+def step(what, condition):
+    """Waits for one part of the set-up, and says how long that took."""
+    began = time.monotonic()
+    wait(what, condition, 300, pause=1)
+    print(f"waited {time.monotonic() - began:.0f} s for {what}")
+
+
 def main():
     parser = argparse.ArgumentParser(prog="many-checks", description=__doc__)
     parser.add_argument("--bin", default=".build/dist", help="the folder with nomadd")
@@ -85,15 +92,15 @@ def main():
     for each in (server, *nodes):
         each.is_favoured = each in watched
         each.start()
-    wait("the nodes", lambda: [node["Status"] for node in server.ask("nodes")] == ["ready"] * len(nodes))
+    step("the nodes", lambda: [node["Status"] for node in server.ask("nodes")] == ["ready"] * len(nodes))
     server.ask("jobs", job(options.allocations, options.checks))
-    wait("the services", lambda: len(server.ask("service/web0")) == options.allocations, 300)
+    step("the services", lambda: len(server.ask("service/web0")) == options.allocations)
     ports = {each["Port"] for each in server.ask("service/web0")}
     listener = multiprocessing.Process(target=listen, args=[ports], daemon=True)
     listener.start()
-    wait("the deployment", lambda: server.ask("job/web/deployment")["Status"] == "successful", 300)
+    step("the deployment", lambda: server.ask("job/web/deployment")["Status"] == "successful")
     # The evaluations that follow a deployment are no writes of checks.
-    wait("the evaluations", lambda: all(each["Status"] != "pending" for each in server.ask("job/web/evaluations")))
+    step("the evaluations", lambda: all(each["Status"] != "pending" for each in server.ask("job/web/evaluations")))
 
     before = last_index(server)
     time.sleep(3 * INTERVAL)

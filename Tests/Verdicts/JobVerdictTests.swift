@@ -108,6 +108,41 @@ import Workload
     #expect(scene.overview().verdicts.map(\.kind) == [.checksFailing])
   }
 
+  @Test(arguments: ["Deployment marked as failed", "Failed due to progress deadline"])
+  mutating func `a failed deployment does not hide a later outage`(description: String) throws {
+    try scene.job("api", count: 2, version: 1)
+    scene.deployment(.failed, description)
+    for isHealthy in [true, false] {
+      scene.allocation(.running) {
+        $0.health = AllocationHealth()
+        $0.health?.isHealthy = isHealthy
+        $0.clientDescription = Allocation.checkTroublePrefix + "up"
+      }
+    }
+    #expect(Set(scene.overview().verdicts.map(\.kind)) == [.checksFailing, .deploymentFailed])
+  }
+
+  @Test(arguments: [(Int64(60), true), (2400, false)])
+  mutating func `a run that may overlap is named if it takes twice as long as others`(usual: Int64, isNamed: Bool)
+    throws
+  {
+    try scene.job("backup", #""Type":"batch","Periodic":{"Enabled":true,"Spec":"*/5 * * * *","SpecType":"cron"},"#)
+    try scene.job("backup/periodic-1", #""Type":"batch","ParentID":"backup","#)
+    scene.allocation(.complete, [.started(3590), .exited(3600 - usual, 0)])
+    try scene.job("backup/periodic-2", #""Type":"batch","ParentID":"backup","#)
+    scene.allocation(.running)
+    #expect(scene.overview().verdicts.map(\.kind) == (isNamed ? [.runOverdue] : []))
+  }
+
+  @Test(arguments: [
+    ("disk=high,volume=full,name=pg", "The volume pg is full."), ("disk=full,engine=full", "The node's disk is full."),
+    ("disk=high,engine=full", "Docker's disk is full."), ("disk=high,writes=full", "The node's disk is read-only."),
+  ])
+  mutating func `the gravest trouble of a node's disks is named`(pressure: String, summary: String) throws {
+    try scene.node("pi2") { $0.attributes = Encoded([Pressure.attribute: pressure]) }
+    #expect(scene.overview().verdicts.map(\.summary) == [summary])
+  }
+
   @Test mutating func `equal problems are one verdict`() throws {
     for name in ["a", "b", "c"] {
       try scene.job(name)

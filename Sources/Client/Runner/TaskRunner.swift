@@ -149,6 +149,12 @@ public final class TaskRunner {
     cores.processes = { [weak self] in self?.processes(of: $0) }
   }
 
+  /// Finds a directory in Docker's data root, if that is known. It reads a file, so it is meant for another thread.
+  public var findEngineDirectory: @Sendable () -> String? {
+    let store = DockerStore(settings)
+    return { store.directory }
+  }
+
   /// `warn` receives failures that do not belong to a task.
   public func watchFailures(_ warn: @escaping (String) -> Void) {
     (networks.warn, records.warn, removal.warn, cores.warn) = (warn, warn, warn, warn)

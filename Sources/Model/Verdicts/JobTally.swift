@@ -64,11 +64,15 @@ final class JobTally {
   private(set) var index: UInt64
   var children: [JobTally] = []
   var claims: [VolumeClaim] = []
+  /// One of its instances is on a node that does not answer. The verdict for that is the node's.
+  var isOnSilentNode = false
   private var services: [Overview.JobRow.Service] = []
   /// The IDs of the registrations that have a failing check.
   private var failingServices: Set<String> = []
   /// A canary of the current deployment crashes or fails its checks.
   private(set) var hasTroubledCanary = false
+  /// An instance that was once healthy crashes or fails its checks, which no failed deployment explains.
+  private(set) var hasRelapse = false
 
   /// The two that were created last, newest first.
   private(set) var deployments: [Deployment] = []
@@ -82,6 +86,7 @@ final class JobTally {
   private(set) var recent: [Allocation] = []
 
   private static let startPatience = Interval.seconds(30)
+  private static let placementPatience = Interval.seconds(5)
   private static let maximumRecent = 4
   private static let maximumServices = 4, maximumAddresses = 3
   /// How long a rollback stays worth a verdict.
@@ -201,6 +206,7 @@ final class JobTally {
     }
     let hasFailed = (status == .failed && allocation.desiredStatus == .run) || allocation.wasCutShort
     let isFailure = hasFailed && allocation.nextAllocation == nil
+    if isFailure, allocation.health?.isHealthy == true { hasRelapse = true }
     if job.type.runsEverywhere {
       guard allocation.createIndex >= groups[position].byNode[allocation.nodeID]?.createIndex ?? 0 else { return }
       let failed = isFailure && isCurrent(allocation) ? allocation : nil
@@ -230,7 +236,10 @@ final class JobTally {
       group.troubles[trouble.task] = (keepsEarlier ? earlier?.newest ?? trouble : trouble, (earlier?.count ?? 0) + 1)
     }
     let isCrashing = troubles.contains { !$0.isWaiting }
-    if allocation.health?.isCanary == true, isCrashing || allocation.serviceTrouble != nil { hasTroubledCanary = true }
+    if isCrashing || allocation.serviceTrouble != nil {
+      if allocation.health?.isCanary == true { hasTroubledCanary = true }
+      if allocation.health?.isHealthy == true { hasRelapse = true }
+    }
     if isRunning, !isSettled, troubles.isEmpty, let kill = TaskTrouble.recentMemoryKill(in: allocation, at: now),
       group.memoryKill.map({ $0.lastAt < kill.lastAt }) ?? true
     {
@@ -308,11 +317,22 @@ final class JobTally {
   private func state(of row: Overview.JobRow) -> Overview.JobRow.State {
     if job.isStopped { return .stopped }
     if row.failing + row.unplaced > 0 { return row.running + row.complete > 0 ? .degraded : .failing }
+    if nowhereSince != nil { return .failing }
+    if isOnSilentNode, !job.type.ends { return .degraded }
     if let deployment, !deployment.status.isFinal { return .deploying }
     if row.starting > 0 { return .starting }
     if row.running > 0 { return deployment?.status == .failed && !hasRecovered ? .degraded : .running }
     if job.type.ends, row.complete > 0 || (lastPlanned != nil && nextAttempt == nil) { return .complete }
     return row.wanted == 0 && lastPlanned != nil && !job.type.runsEverywhere ? .stopped : .starting
+  }
+
+  /// Since when a system job has had no instance on any node, unless that may be the moment between two of them.
+  var nowhereSince: WallTime? {
+    guard job.type == .system, !isLive, job.details?.job.groups.contains(where: { $0.count > 0 }) == true else {
+      return nil
+    }
+    let since = max(job.submitTime, recent.first?.modifyTime ?? job.submitTime)
+    return now - since > Self.placementPatience ? since : nil
   }
 
   /// A run without a finished allocation reads as complete too, but has done no work.
@@ -326,27 +346,30 @@ final class JobTally {
     Array(runs.lazy.filter { $0.row.failing > 0 || $0.hasSucceeded }.prefix { $0.row.failing > 0 })
   }
 
-  /// The run that goes on for unusually long and has made the leader skip launches, and how many, up to
-  /// `maximumSkipped`.
-  private(set) lazy var blockingRun: (run: JobTally, skipped: Int)? = {
-    guard let schedule = job.details?.exclusiveSchedule,
-      let run = runs.last(where: { $0.groups.contains { $0.live > 0 } })
-    else { return nil }
-    // Some jobs are meant to skip a launch now and then.
+  /// The oldest run that goes on for unusually long, and how many launches have come due meanwhile, up to
+  /// `maximumLaunches`. With `prohibit_overlap` the leader has skipped them.
+  private(set) lazy var overdueRun: (run: JobTally, launches: Int)? = {
+    guard let schedule = job.details?.schedule, let run = runs.last(where: \.isLive) else { return nil }
+    // Some jobs are meant to outlast a launch now and then.
     let usual = runs.filter { $0.row.state == .complete }.compactMap { earlier in
       earlier.recent.first.map { $0.modifyTime - earlier.job.submitTime }
     }
-    guard now - run.job.submitTime > (usual.max() ?? .zero) * 2 else { return nil }
-    var time = max(run.job.submitTime, job.submitTime)
-    var skipped = 0
-    while skipped < Self.maximumSkipped, let launch = schedule.next(after: time)?.time, launch <= now {
+    let age = now - run.job.submitTime
+    guard age > (usual.max() ?? .zero) * 2 else { return nil }
+    var time = job.prohibitsOverlap ? max(run.job.submitTime, job.submitTime) : run.job.submitTime
+    var launches = 0
+    while launches < Self.maximumLaunches, let launch = schedule.next(after: time)?.time, launch <= now {
       time = launch
-      skipped += 1
+      launches += 1
     }
-    return skipped > 0 ? (run, skipped) : nil
+    // Where runs may overlap, a long one holds nothing up, and a forced one may begin just before a launch.
+    let patience: Interval = job.prohibitsOverlap ? .zero : launches > 1 ? .seconds(30) : .hours(1)
+    return launches > 0 && age > patience ? (run, launches) : nil
   }()
 
-  static let maximumSkipped = 100
+  static let maximumLaunches = 100
+
+  var isLive: Bool { groups.contains { $0.live > 0 } }
 
   private func addRuns(to row: inout Overview.JobRow) {
     for child in children {
@@ -365,7 +388,7 @@ final class JobTally {
     }
     guard !job.isStopped else { return }
     row.state = !failedRuns.isEmpty || row.unplaced > 0 ? .failing : row.wanted > 0 ? .running : .waiting
-    if row.state == .running, blockingRun != nil { row.state = .degraded }
+    if row.state == .running, overdueRun != nil { row.state = .degraded }
   }
 }
 
@@ -387,11 +410,9 @@ extension Allocation {
   /// What a template names in vain, if nothing worse is wrong.
   var templateTrouble: String? { description(after: Self.templateTroublePrefix) }
 
-  /// The names of the tasks without a `lifecycle` that wait for their first start. `states` are those of its tasks.
+  /// The names of the tasks without a `lifecycle` that wait for a start. `states` are those of its tasks.
   func unstartedMainTasks(_ states: NameMap<TaskState>) -> [String] {
-    (group?.tasks ?? []).filter { task in
-      !task.has(\.lifecycle) && states[task.name].map { $0.state == .pending && $0.startedAt.isZero } == true
-    }.map(\.name)
+    (group?.tasks ?? []).filter { !$0.has(\.lifecycle) && states[$0.name]?.state == .pending }.map(\.name)
   }
 
   fileprivate var followsEarlierRun: Bool {

@@ -12,16 +12,19 @@ struct JobVerdicts {
 
   var all: [Verdict] {
     guard !job.isStopped else { return [] }
-    if job.isParent { return [failedRuns, waitingRun ?? blockedRuns].compactMap { $0 } }
+    if job.isParent { return [failedRuns, waitingRun ?? overdueRun].compactMap { $0 } }
     var causes = unplaced + tally.groups.flatMap(troubles) + tally.groups.compactMap(unserved)
     causes += tally.groups.compactMap(outOfReach)
     let deployments = DeploymentVerdicts(tally: tally, now: now)
     if let failure = deployments.failure(besides: causes) {
-      causes.removeAll {
-        [.crashing, .serviceUnhealthy, .checksFailing].contains($0.kind) && $0.deploymentID == failure.deploymentID
+      if !failure.allocationID.isEmpty, !tally.hasRelapse {
+        causes.removeAll {
+          [.crashing, .serviceUnhealthy, .checksFailing].contains($0.kind) && $0.deploymentID == failure.deploymentID
+        }
       }
       causes.append(failure)
     }
+    if causes.isEmpty, let nowhere { causes = [nowhere] }
     let warnings = tally.groups.flatMap { [memoryKill(in: $0), changedVolume(of: $0), templateGap(in: $0)] }
     return causes + (warnings + [deployments.wait(isExplained: !causes.isEmpty)]).compactMap { $0 }
   }
@@ -45,6 +48,18 @@ struct JobVerdicts {
       blameVolume(in: &verdict)
       return verdict
     }
+  }
+
+  /// The scheduler records no failure for a system job that has lost its last node, or whose instance was stopped.
+  private var nowhere: Verdict? {
+    guard let since = tally.nowhereSince else { return nil }
+    var verdict = tally.verdict(.unplaced, .error, "It runs on no node.")
+    verdict.since = since.unixMilliseconds
+    verdict.cause = "No node that takes work suits it, or its instances were stopped by hand."
+    verdict.remedy = "Retry places it, or says what the nodes lack."
+    let retry = Verdict.Action(.reschedule, "Retry", verdict.command("job eval -force-reschedule", job.key.id))
+    verdict.actions = [retry, verdict.edit]
+    return verdict
   }
 
   /// `areAdded`: the group has all its instances, and these are canaries or replacements.
@@ -304,17 +319,25 @@ struct JobVerdicts {
 
   // MARK: Children
 
-  /// With `prohibit_overlap`, a run that hangs ends all later ones.
-  private var blockedRuns: Verdict? {
-    guard let (run, skipped) = tally.blockingRun else { return nil }
-    let launches =
-      skipped == 1 ? "1 launch was" : "\(skipped)\(skipped == JobTally.maximumSkipped ? " or more" : "") launches were"
-    var verdict = tally.verdict(
-      .runsBlocked, skipped > 2 ? .error : .warning, "A run is still going, so \(launches) skipped.")
+  /// With `prohibit_overlap`, a run that hangs ends all later ones. Without it, runs that hang pile up.
+  private var overdueRun: Verdict? {
+    guard let (run, count) = tally.overdueRun else { return nil }
+    let launches = count == 1 ? "1 launch" : "\(count)\(count == JobTally.maximumLaunches ? " or more" : "") launches"
+    var verdict: Verdict
+    if job.prohibitsOverlap {
+      let summary = "A run is still going, so \(launches) \(count == 1 ? "was" : "were") skipped."
+      verdict = tally.verdict(.runsBlocked, count > 2 ? .error : .warning, summary)
+      verdict.cause = "The job has prohibit_overlap, and \(run.job.key.id) has not ended."
+      verdict.remedy = "If the run hangs, stop it; the next launch then takes place. max_run_duration limits every run."
+    } else {
+      let live = tally.runs.count(where: \.isLive)
+      verdict = tally.verdict(.runOverdue, .warning, "A run is still going, \(launches) later.")
+      verdict.cause = sentences(
+        "The run \(run.job.key.id) has not ended.", live > 1 ? "\(live) runs are going at once." : "")
+      verdict.remedy = "If the run hangs, stop it. max_run_duration limits every run."
+    }
     verdict.childID = run.job.key.id
     verdict.since = run.job.submitTime.unixMilliseconds
-    verdict.cause = "The job has prohibit_overlap, and \(run.job.key.id) has not ended."
-    verdict.remedy = "If the run hangs, stop it; the next launch then takes place. max_run_duration limits every run."
     if let allocation = run.recent.first(where: { !$0.isTerminal }), let task = allocation.group?.tasks.first?.name {
       verdict.name(allocation)
       let logs = verdict.command("alloc logs -stderr", verdict.allocationID.shortID, task)

@@ -173,7 +173,8 @@ struct NodeTally {
       verdict = Verdict(.nodeDraining, .notice, row.name, "The node is draining.")
       verdict.cause = "\(counted(row.allocations, "instance")) \(row.allocations == 1 ? "is" : "are") still on it."
       verdict.remedy =
-        "Wait while they move, or stop the drain. One whose siblings fail their checks stays until the deadline."
+        "Wait while they move, or stop the drain. One whose siblings fail their checks stays until the deadline, "
+        + "which stops it even if no other serves."
       if let drain = try? node.drainStrategy.decoded() {
         verdict.since = drain.startedAt.isZero ? 0 : drain.startedAt.wall.unixMilliseconds
         verdict.expect("Deadline", at: drain.forceDeadline.isZero ? nil : drain.forceDeadline.wall)

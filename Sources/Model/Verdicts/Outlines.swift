@@ -9,8 +9,8 @@ public struct JobOutline: Record, Sendable {
   struct Details: Sendable {
     let job: Job
     let nextLaunch: WallTime?
-    /// Nil unless a launch is skipped while an earlier run goes on.
-    let exclusiveSchedule: PeriodicSchedule?
+    /// Nil unless the leader launches runs of the job.
+    let schedule: PeriodicSchedule?
     /// The newest earlier version that has been deployed with success.
     let stableVersion: UInt64?
   }
@@ -33,19 +33,20 @@ public struct JobOutline: Record, Sendable {
     isParameterized = job.isParameterized && !job.isDispatched
     (submitTime, createIndex, modifyIndex) = (job.submitTime, job.createIndex, job.modifyIndex)
     var next: WallTime?
-    var exclusive: PeriodicSchedule?
+    var active: PeriodicSchedule?
     if let periodic = job.periodic, periodic.isEnabled, !isStopped, !isParameterized,
       let schedule = PeriodicSchedule(periodic, zones: zones), let launch = schedule.next(after: now)
     {
       next = launch.time
-      if periodic.prohibitsOverlap { exclusive = schedule }
+      active = schedule
     }
     // The version before a rolling restart runs the same, so going back to it would mend nothing.
     let stable = job.isRestart ? nil : versions.first { $0.isStable && !$0.isStopped && $0.version < job.version }
-    details = Details(job: job, nextLaunch: next, exclusiveSchedule: exclusive, stableVersion: stable?.version)
+    details = Details(job: job, nextLaunch: next, schedule: active, stableVersion: stable?.version)
   }
 
   var isParent: Bool { isPeriodic || isParameterized }
+  var prohibitsOverlap: Bool { details?.job.periodic?.prohibitsOverlap == true }
 
   public mutating func declare(_ field: inout Fields) {
     field("CreateIndex", &createIndex)

@@ -9,6 +9,10 @@ public struct Pressure: Hashable, Sendable {
     case memory
     /// The space or the inodes of the fullest host volume.
     case volume
+    /// The same for the file system that holds Docker's images and containers.
+    case engine
+    /// Counts as full while the file system of the allocations is read-only.
+    case writes
   }
 
   /// How much of a resource is in use.
@@ -72,6 +76,12 @@ public struct Pressure: Hashable, Sendable {
   /// One for the disk and one for memory at most. They name no node yet.
   func verdicts(on name: String) -> [Verdict] {
     var found: [Verdict] = []
+    if levels[.writes] != nil {
+      var verdict = Verdict(.diskFull, .error, name, "The node's disk is read-only.")
+      verdict.cause = "Tasks can neither write nor start. The kernel does this to a file system that has errors."
+      verdict.remedy = "Read the kernel's log on that machine, repair the file system, and mount it writable again."
+      found.append(verdict)
+    }
     let isOfInodes = levels[.disk] == nil || (levels[.disk] == .high && levels[.inodes] == .full)
     if let level = levels[isOfInodes ? .inodes : .disk] {
       let summary = level == .full ? "The node's disk is full." : "The node's disk is nearly full."
@@ -83,13 +93,23 @@ public struct Pressure: Hashable, Sendable {
         "Delete files or unused images there, or enlarge the disk. 'nomad system gc' removes the directories of "
         + "allocations that have ended."
       found.append(verdict)
-    } else if let level = levels[.volume] {
+    }
+    if let level = levels[.volume] {
       let summary = "The volume \(volumeName) is \(level == .full ? "full" : "nearly full")."
       var verdict = Verdict(.diskFull, level == .full ? .error : .warning, name, summary)
       verdict.cause = "Its file system has used \(Int(level.threshold)) % or more of its space or its inodes."
       verdict.remedy = "Delete files there, or enlarge that file system."
       found.append(verdict)
     }
+    if let level = levels[.engine] {
+      let summary = "Docker's disk is \(level == .full ? "full" : "nearly full")."
+      var verdict = Verdict(.diskFull, level == .full ? .error : .warning, name, summary)
+      verdict.cause = "Its data root has used \(Int(level.threshold)) % or more of its space or its inodes."
+      verdict.remedy = "Delete unused images, as with 'docker image prune -a', or enlarge that file system."
+      found.append(verdict)
+    }
+    // All of these are often one file system, so the first of the gravest stands for them.
+    if let gravest = found.min(by: { $0.severity.rank < $1.severity.rank }) { found = [gravest] }
     if levels[.memory] != nil {
       var verdict = Verdict(.memoryFull, .warning, name, "The node's memory is nearly full.")
       verdict.cause = "90 % or more is in use. When it runs out, the kernel kills processes."

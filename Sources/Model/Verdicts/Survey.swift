@@ -76,6 +76,7 @@ public struct Survey {
     // Nomad's clients say nothing more about an allocation that once was unhealthy.
     let isInDoubt = allocation.health?.isHealthy == false && allocation.nodeID.map(reportingNodes.contains) != true
     tally.add(allocation, isInDoubt: isInDoubt)
+    if let position, nodes[position].row.isSilent, !allocation.isTerminal { tally.isOnSilentNode = true }
     if !allocation.failingChecks.isEmpty, !allocation.isTerminal, isReadable() {
       tally.addFailingServices(of: allocation)
     }

@@ -181,10 +181,13 @@ struct TaskTrouble {
   }
 
   private static func wait(in allocation: Allocation, _ states: NameMap<TaskState>, at now: WallTime) -> TaskTrouble? {
-    let waited = now - allocation.createTime
+    // A task that has run before waits since its last event.
+    let restarts = states.values.filter { $0.state == .pending && !$0.startedAt.isZero }
+    let since = restarts.compactMap { $0.decodedEvents().last?.time }.max() ?? allocation.createTime
+    let waited = now - since
     guard waited >= templatePatience else { return nil }
     var latest: (task: String, event: TaskEvent)?
-    for (name, state) in states where state.state == .pending && state.startedAt.isZero {
+    for (name, state) in states where state.state == .pending {
       guard let event = state.decodedEvents().last else { continue }
       if event.type == "Template", let missing = event.message.after("Missing: ") {
         return TaskTrouble(allocation, name, .template(missing, TemplateNeed(event)), .waiting, at: event.time)
@@ -199,11 +202,11 @@ struct TaskTrouble {
         $0.lifecycle?.isSidecar == false && states[$0.name]?.state == .running
       }
       let problem = blocker == nil ? Problem.waiting(states[main]?.decodedEvents().last?.message ?? "") : .blocking
-      return TaskTrouble(allocation, blocker?.name ?? main, problem, .waiting, at: allocation.createTime)
+      return TaskTrouble(allocation, blocker?.name ?? main, problem, .waiting, at: since)
     }
     guard allocation.clientStatus == .pending, waited >= patience, latest != nil || states.isEmpty else { return nil }
     let problem = Problem.waiting(latest?.event.message ?? "")
-    return TaskTrouble(allocation, latest?.task ?? "", problem, .waiting, at: allocation.createTime)
+    return TaskTrouble(allocation, latest?.task ?? "", problem, .waiting, at: since)
   }
 
   // MARK: Words

@@ -39,6 +39,7 @@ public struct Verdict: Record, Hashable, Sendable {
     case volumeChanged = "volume-changed"
     case runsFailed = "runs-failed"
     case runsBlocked = "runs-blocked"
+    case runOverdue = "run-overdue"
     case deploymentFailed = "deployment-failed"
     case deploymentStuck = "deployment-stuck"
     case deploymentPaused = "deployment-paused"

@@ -46,7 +46,7 @@ extension AgentShell {
   func publishServices(at host: IPAddress) throws(StartFailure) {
     guard agent.client != nil else { return }
     runner?.watchFailures { [unowned self] in agent.effects.log.log(.warn, "client", $0) }
-    names = NameServer(on: loop) { [unowned self] service, namespace in
+    names = NameServer(on: loop, seed: agent.effects.random.next()) { [unowned self] service, namespace in
       // With ACLs, a node's signed identity may read the catalogue.
       let token = agent.client?.ownToken ?? ""
       let body = DNSQuery.request(for: service, namespace: namespace, region: configuration.region, token: token)

@@ -132,23 +132,29 @@ final class AgentShell: LoopDelegate {
     announcePressure(after: before, at: now)
   }
 
-  /// Takes a measurement of the allocations' file system, and begins one of the host volumes.
+  /// Takes a measurement of the allocations' file system, and begins one of the host volumes and of Docker's.
   func noteFreeSpace(_ disk: HostStatistics.Disk?) {
     guard exitStatus == nil, let volumes = agent.client?.writableVolumes else { return }
     let before = host.pressure.text
     host.note(disk)
     if volumes.isEmpty { host.pressure.note(volumes: []) }
     announcePressure(after: before, at: loop.moment)
-    guard !volumes.isEmpty, !host.isMeasuringVolumes else { return }
+    guard !host.isMeasuringVolumes else { return }
     host.isMeasuringVolumes = true
-    loop.submitWork { () -> [(name: String, percent: Double)] in
-      volumes.compactMap { name, path in
-        HostStatistics.disk(device: "", mountPoint: path).map { (name, max($0.usedPercent, $0.inodesUsedPercent)) }
+    let findEngine = runner?.findEngineDirectory
+    loop.submitWork { () -> (volumes: [(name: String, percent: Double)], engine: Double?) in
+      func percent(at path: String) -> Double? {
+        HostStatistics.disk(device: "", mountPoint: path).map { max($0.usedPercent, $0.inodesUsedPercent) }
       }
+      let used: [(name: String, percent: Double)] = volumes.compactMap { name, path in
+        percent(at: path).map { (name, $0) }
+      }
+      return (used, findEngine?().flatMap(percent))
     } completion: { [unowned self] measured in
       host.isMeasuringVolumes = false
       let before = host.pressure.text
-      host.pressure.note(volumes: measured)
+      host.pressure.note(volumes: measured.volumes)
+      host.pressure.note(.engine, percent: measured.engine ?? 0)
       if exitStatus == nil { announcePressure(after: before, at: loop.moment) }
     }
   }
@@ -267,7 +273,7 @@ final class AgentShell: LoopDelegate {
       host.pack(directory: clientStorage.map(configuration.allocationsDirectory), at: loop.moment, into: &reply)
       agent.answerStatistics(query, reply, at: loop.moment)
     case .newIdentityNeeded: takeNewIdentity()
-    case .answered(let call, let result): names?.finish(call, try? result.get(), using: &agent.effects.random)
+    case .answered(let call, let result): names?.finish(call, try? result.get())
     case .reload(let call):
       reloadCallers.append(call)
       reloadDue = max(loop.now, reloadAllowedNext)

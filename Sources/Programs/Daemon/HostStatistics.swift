@@ -43,6 +43,7 @@ struct HostStatistics {
     var used: UInt64 = 0
     var available: UInt64 = 0
     var inodesUsedPercent = 0.0
+    var isReadOnly = false
     var usedPercent: Double { used + available == 0 ? 0 : Double(used) * 100 / Double(used + available) }
 
     mutating func declare(_ field: inout Fields) {
@@ -83,6 +84,7 @@ struct HostStatistics {
   mutating func note(_ disk: Disk?) {
     pressure.note(.disk, percent: disk?.usedPercent ?? 0)
     pressure.note(.inodes, percent: disk?.inodesUsedPercent ?? 0)
+    pressure.note(.writes, percent: disk?.isReadOnly == true ? 100 : 0)
   }
 
   /// What all processors together have used.
@@ -201,7 +203,7 @@ struct HostStatistics {
     return Disk(
       device: device, mountPoint: mountPoint, size: UInt64(facts.f_blocks) &* unit,
       used: UInt64(facts.f_blocks - facts.f_bfree) &* unit, available: UInt64(facts.f_bavail) &* unit,
-      inodesUsedPercent: inodes)
+      inodesUsedPercent: inodes, isReadOnly: UInt64(facts.f_flag) & UInt64(ST_RDONLY) != 0)
   }
 
   /// The contents of a kernel file; empty if it is missing.

@@ -14,10 +14,22 @@ final class NameServer {
     func send(_ answer: [UInt8]) { socket.send(answer, to: address) }
   }
 
+  /// A call to the servers that is under way.
+  private struct Lookup {
+    let key: [String]
+    /// Nil once it has been answered from `lastReplies`.
+    var asker: Asker?
+    let timer: DelayedCall
+  }
+
   private let loop: Loop
   private let lookUp: (_ service: String, _ namespace: String) -> LocalCallID
   private var sockets: [SocketAddress: DatagramSocket] = [:]
-  private var waiting: [LocalCallID: Asker] = [:]
+  private var waiting: [LocalCallID: Lookup] = [:]
+  /// The last reply for each service and namespace. As in RFC 8767, it is used only while no server answers.
+  private var lastReplies: [[String]: [UInt8]] = [:]
+  /// Only orders the instances of an answer.
+  private var random: RandomSource
   private var relays: [ObjectIdentifier: (socket: DatagramSocket, timer: DelayedCall)] = [:]
   /// Moves on when a name server of the host stays silent.
   private var upstreamIndex = 0
@@ -25,8 +37,11 @@ final class NameServer {
   /// For each of the two kinds of queries.
   private static let maximumWaiting = 128
   private static let relayTimeout = Interval.seconds(4)
+  private static let serverPatience = Interval.milliseconds(500)
+  private static let maximumReplies = 256, maximumReplyBytes = 64 << 10
 
-  init(on loop: Loop, lookUp: @escaping (String, String) -> LocalCallID) {
+  init(on loop: Loop, seed: UInt64, lookUp: @escaping (String, String) -> LocalCallID) {
+    random = RandomSource(seed: seed)
     self.loop = loop
     self.lookUp = lookUp
   }
@@ -39,13 +54,25 @@ final class NameServer {
   }
 
   /// `reply` is nil if the call has failed.
-  func finish(_ call: LocalCallID, _ reply: [UInt8]?, using random: inout RandomSource) {
-    guard let asker = waiting.removeValue(forKey: call) else { return }
+  func finish(_ call: LocalCallID, _ reply: [UInt8]?) {
+    guard let lookup = waiting.removeValue(forKey: call) else { return }
+    lookup.timer.cancel()
+    if let reply {
+      lastReplies[lookup.key] = reply.count <= Self.maximumReplyBytes ? reply : nil
+      if lastReplies.count > Self.maximumReplies, let evicted = lastReplies.keys.randomElement(using: &random) {
+        lastReplies[evicted] = nil
+      }
+    }
+    if let asker = lookup.asker { answer(asker, from: reply ?? lastReplies[lookup.key]) }
+  }
+
+  private func answer(_ asker: Asker, from reply: [UInt8]?) {
     asker.send(reply.map { asker.question.answer(from: $0, using: &random) } ?? asker.question.answer(.failure))
   }
 
   func close() {
     for socket in sockets.values { socket.close() }
+    for lookup in waiting.values { lookup.timer.cancel() }
     for relay in relays.values { endRelay(relay.socket) }
   }
 
@@ -56,8 +83,15 @@ final class NameServer {
     }
     switch asker.question.subject {
     case .service(let name, _, let namespace):
-      guard waiting.count < Self.maximumWaiting else { return asker.send(asker.question.answer(.failure)) }
-      waiting[lookUp(name, namespace)] = asker
+      let key = [name, namespace]
+      guard waiting.count < Self.maximumWaiting else { return answer(asker, from: lastReplies[key]) }
+      let call = lookUp(name, namespace)
+      let timer = DelayedCall(on: loop, after: Self.serverPatience) { [weak self] in
+        guard let self, let reply = lastReplies[key] else { return }
+        waiting[call]?.asker = nil
+        answer(asker, from: reply)
+      }
+      waiting[call] = Lookup(key: key, asker: asker, timer: timer)
     case .local: asker.send(asker.question.localAnswer)
     case .foreign: relay(query, for: asker)
     }

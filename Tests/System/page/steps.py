@@ -189,6 +189,18 @@ def life(browser, cluster, folder):
     drain_says(browser, cluster, "Job shop cannot move: no other node meets its constraints")
 
 
+def last_instance(browser, cluster, folder):
+    """A drain names a job whose other instances fail their checks"""
+    ash = cluster.ash
+    spread = 'spread { attribute = "${node.unique.name}" }'
+    run(ash, job_file("cart", HTTPD, count=2, memory=32, top=spread, group=CHECKED % ("cart", 'provider = "nomad"')))
+    wait("the deployment", lambda: (ash.ask("job/cart/deployment") or {}).get("Status") == "successful")
+    other = next(each for each in running(ash, "cart") if each["NodeName"] == "ash")
+    (ash.data / "alloc" / other["ID"] / "main/local/www/health").unlink()
+    wait("the failure", lambda: any(each.get("FailingChecks") for each in running(ash, "cart")))
+    drain_says(browser, cluster, "Job cart works only on cedar: its other instances fail their checks")
+
+
 def end(browser, cluster, folder):
     """A drain by name moves what can move"""
     browser.driver.get("about:blank")
@@ -198,4 +210,4 @@ def end(browser, cluster, folder):
         each.kill()
 
 
-CHECKS = [names, data, going_back, scaling, secrets, search, life, end]
+CHECKS = [names, data, going_back, scaling, secrets, search, life, last_instance, end]

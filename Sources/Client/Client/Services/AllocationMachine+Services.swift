@@ -18,9 +18,9 @@ struct AllocationServices: Sendable {
   var histories: NameMap<CheckHistory> = [:]
   var nextNumber = 0
   var consul = AllocationConsul()
-  /// During an update, other allocations serve while this one starts, so it must get no traffic until it is ready.
+  /// Other allocations serve while this one starts, so it must get no traffic until it is ready.
   var isOnProbation = true
-  /// Set by a restart that a user has asked for.
+  /// Set by a restart that a user has asked for, or that a new secret causes.
   var restartProbation: RestartProbation?
   /// How many more checks of its job may run on this node. Each holds a descriptor or a process.
   var checkRoom = Int.max
@@ -142,10 +142,7 @@ extension AllocationMachine {
   }
 
   mutating func offerServices(at now: Instant, into out: inout [TaskDirective]) {
-    let isSuccessor = allocation.previousAllocation != nil || allocation.health?.isCanary == true
-    if !isSuccessor || allocation.deploymentID == nil || allocation.health?.isHealthy == true {
-      services.isOnProbation = false
-    }
+    if services.isOnProbation { services.isOnProbation = needsProbation(at: now) }
     if let probation = services.restartProbation, now >= probation.endsAt { services.restartProbation = nil }
     let offered = services.defined.filter { isOffering($0.owner.task) }
     let isJudgedByConsul = services.consul.isUsed && offered.contains { $0.consul != nil }
@@ -182,6 +179,17 @@ extension AllocationMachine {
       services.checks[index].nextAt = nil
       out.append(.check(TaskID(allocation: id, task: run.check.scriptTask), number: run.number, run.check.request))
     }
+  }
+
+  /// An update's allocations wait for their checks however long that takes. One that is moved, rescheduled or added
+  /// waits only while it starts, because members of a cluster may have to find each other before any of them passes.
+  private func needsProbation(at now: Instant) -> Bool {
+    guard allocation.health?.isHealthy != true else { return false }
+    let isSuccessor = allocation.previousAllocation != nil || allocation.health?.isCanary == true
+    if isSuccessor, allocation.deploymentID != nil { return true }
+    let isAdded = job.version > 0 && allocation.index ?? 0 > 0
+    guard isSuccessor || isAdded, health != nil else { return false }
+    return tasks.contains(where: \.isBeforeFirstStart) || services.histories.values.contains { $0.isInGrace(at: now) }
   }
 
   private func isOffering(_ task: String) -> Bool {

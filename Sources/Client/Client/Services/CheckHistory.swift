@@ -170,5 +170,5 @@ extension AllocationMachine {
 }
 
 extension TaskRun {
-  fileprivate var isBeforeFirstStart: Bool { kind == .main && state.startedAt.isZero }
+  var isBeforeFirstStart: Bool { kind == .main && state.startedAt.isZero }
 }

@@ -272,6 +272,12 @@ extension AllocationMachine {
   ) {
     let (name, changed) = (tasks[index].task.name, batch.map { state.list[$0] })
     if let template = changed.first(where: { $0.action == .restart }) {
+      // A changed service must not withdraw this one: jobs that read each other's would restart in turn for ever.
+      if state.hasNewSecret, case .taken = turn {
+        services.restartProbation = RestartProbation(of: services, stopping: stoppingTimeMax, at: now.instant)
+        if group.shutdownDelay ?? .zero > .zero { isRestartingAll = true }
+      }
+      state.hasNewSecret = false
       _ = restart(
         name, reason: template.definition.token?.reason ?? "Template with change_mode restart re-rendered", at: now,
         into: &out)

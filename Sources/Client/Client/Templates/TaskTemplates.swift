@@ -30,6 +30,8 @@ struct TaskTemplates: Sendable {
   var actsAt: Instant?
   /// That time has passed, and the allocation is waiting for its turn to restart.
   var isQueued = false
+  /// A variable or a secret of Vault has changed since a template last restarted the task.
+  var hasNewSecret = false
   /// A secret from Vault has been replaced, and its files must not wait beyond this time.
   var dueBy: Instant?
   /// The identity that the task's `VaultToken` needs.
@@ -113,7 +115,9 @@ struct TaskTemplates: Sendable {
     case .failure(let error): errors[query] = String(error.text.prefix(200))
     case .success(let value):
       errors[query] = nil
+      let isFirst = !answers.keys.contains(query)
       guard answers.updateValue(value, forKey: query) != .some(value) else { return }
+      if !isFirst, query.kind == .variable || query.isVault { hasNewSecret = true }
       changed?.insert(query)
       answerBytes[query] = value.bytesInMemory
       guard answerBytes.values.reduce(0, +) > limits.inputBytes else { return }

@@ -35,7 +35,9 @@ enum JobRestartCommand {
     if let error = usageError(call) { return call.misuse(error) }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     do throws(ClientError) {
-      _ = try match.client.get(match.path)
+      if try match.client.get(match.path).text("Type") == "sysbatch", call.flags.bool("reschedule") {
+        return call.fail("The allocations of a sysbatch job are never replaced. Leave out -reschedule.")
+      }
       let versions = try match.client.get(match.path + "/versions", [("diffs", "false")]).rows("Versions")
       let all = try match.client.get(match.path + "/allocations", [("all", "true")]).array ?? []
       let selected = all.newestFirst.filter { isSelected($0, versions, call.flags) }
@@ -184,6 +186,10 @@ private struct JobRestart {
     detail("Rescheduling allocation \"\(id(name))\" for group \"\(allocation.text("TaskGroup"))\"")
     let query = call.flags.bool("no-shutdown-delay") ? [("no_shutdown_delay", "true")] : []
     let stop = try match.client.put("/v1/allocation/\(name.percentEncoded())/stop", query)
+    // Stopping an allocation of a system job leaves its node without one until the job's next evaluation.
+    if allocation.text("JobType") == "system" {
+      try match.client.put(match.path + "/evaluate", [], ["JobID": .string(match.id)])
+    }
     let next = try replacement(of: name, after: match.client.index(stop))
     detail("Allocation \"\(id(name))\" replaced by \"\(id(next))\", waiting for \"\(id(next))\" to start running")
     while true {
@@ -198,36 +204,72 @@ private struct JobRestart {
     }
   }
 
-  /// Waits until the client has judged an instance of a service that has checks, which its `healthy_deadline` bounds.
+  /// Waits until an instance that has checks is healthy, which its `healthy_deadline` bounds. Where clients may never
+  /// judge it, as in a batch job or with `health_check = "manual"`, its checks must pass for `min_healthy_time`.
   private func awaitHealth(of name: String) throws(ClientError) {
     var client = match.client
     client.timeouts = Consequences.timeouts
+    let failure = ClientError(text: "replacement \"\(id(name))\" has not become healthy")
+    let began = call.system.now()
+    var failedAt = began
     while true {
       let allocation = try client.get("/v1/allocation/\(name.percentEncoded())")
-      guard let job = allocation["Job"], job.text("Type") == "service",
-        let group = job.rows("TaskGroups").first(where: { $0.text("Name") == allocation.text("TaskGroup") }),
-        group["Update"]?.text("HealthCheck") != "manual"
+      guard let job = allocation["Job"],
+        let group = job.rows("TaskGroups").first(where: { $0.text("Name") == allocation.text("TaskGroup") })
       else { return }
       let services = ([group] + group.rows("Tasks")).flatMap { $0.rows("Services") }
       let health = allocation["DeploymentStatus"] ?? .null
+      let status = allocation.text("ClientStatus")
       if health.flag("Healthy") || services.allSatisfy({ $0.rows("Checks").isEmpty }) { return }
-      guard health["Healthy"]?.isNull != false, ["running", "pending"].contains(allocation.text("ClientStatus")) else {
-        throw ClientError(text: "replacement \"\(id(name))\" has not become healthy")
+      if status == "complete", job.text("Type").hasSuffix("batch") { return }
+      guard health["Healthy"]?.isNull != false, ["running", "pending"].contains(status) else { throw failure }
+      let update = group["Update"] ?? .null
+      if job.text("Type") != "service" || update.text("HealthCheck") == "manual" {
+        let now = call.system.now()
+        if try passesChecks(allocation, client) {
+          if now - failedAt >= update["MinHealthyTime"]?.integer ?? Self.minimumHealthyTime.nanoseconds { return }
+        } else {
+          failedAt = now
+          if now - began > update["HealthyDeadline"]?.integer ?? Self.healthyDeadline.nanoseconds { throw failure }
+        }
       }
       call.system.pause(1000)
     }
   }
 
+  /// The defaults of an `update` block, for a group that has none.
+  private static let minimumHealthyTime = Interval.seconds(10), healthyDeadline = Interval.minutes(5)
+
+  /// The node has the latest results of its own checks. Those that Consul runs are only among `FailingChecks`.
+  private func passesChecks(_ allocation: JSONValue, _ client: APIClient) throws(ClientError) -> Bool {
+    guard allocation.text("ClientStatus") == "running",
+      allocation.rows("FailingChecks").allSatisfy({ $0.text("Kind") == "unready" })
+    else { return false }
+    let results = try client.get("/v1/client/allocation/\(allocation.text("ID").percentEncoded())/checks")
+    let checks = (results.object?.members ?? []).map(\.value)
+    return checks.allSatisfy { $0.text("Mode") == "readiness" || $0.text("Status") == "success" }
+  }
+
+  /// After so many seconds in which an allocation has ended and the scheduler has nothing to do, nothing replaces it.
+  private static let maximumIdlePolls = 10
+
   /// Waits for the allocation that replaces a stopped one.
   private func replacement(of name: String, after index: UInt64) throws(ClientError) -> String {
+    var idlePolls = 0
     while true {
-      let next = try match.client.get("/v1/allocation/\(name.percentEncoded())").text("NextAllocation")
+      let stopped = try match.client.get("/v1/allocation/\(name.percentEncoded())")
+      let next = stopped.text("NextAllocation")
       if !next.isEmpty { return next }
       let evaluations = try match.client.get(match.path + "/evaluations").array ?? []
       let isBlocked = evaluations.contains {
         $0.text("Status") == "blocked" && ($0["CreateIndex"]?.unsigned ?? 0) > index
       }
-      if isBlocked { throw ClientError(text: "its replacement could not be placed") }
+      // A system job gets no blocked evaluation for a node that takes no work.
+      let hasEnded = !["running", "pending"].contains(stopped.text("ClientStatus"))
+      idlePolls = hasEnded && !evaluations.contains { $0.text("Status") == "pending" } ? idlePolls + 1 : 0
+      if isBlocked || idlePolls > Self.maximumIdlePolls {
+        throw ClientError(text: "its replacement could not be placed")
+      }
       call.system.pause(1000)
     }
   }

@@ -60,11 +60,12 @@ struct Consequences {
       switch job.text("Type") {
       case "service":
         let unfit = position < Self.plansMax && !others.isEmpty ? groupsThatFitOnly(on: node, of: job) : []
+        let siblings = try instances(of: job)
         for allocation in allocations {
           let group = allocation.text("TaskGroup")
           let here = allocations.count { $0.text("TaskGroup") == group }
           let fate = Self.fate(of: allocation, on: name, others, fitsElsewhere: !unfit.contains(group), here: here)
-          if let fate { sentences.insert(fate) }
+          if let sentence = fate ?? outage(of: allocation, on: node, siblings) { sentences.insert(sentence) }
         }
       case "system" where !call.flags.bool("ignore-system"):
         guard job.rows("TaskGroups").contains(where: { !$0.rows("Networks").isEmpty }) else { continue }
@@ -75,6 +76,35 @@ struct Consequences {
       }
     }
     return sentences.sorted()
+  }
+
+  /// The job's allocations on all nodes. They are not read if no group has more than one.
+  private func instances(of job: JSONValue) throws(ClientError) -> [JSONValue] {
+    guard job.rows("TaskGroups").contains(where: { $0.integer("Count") > 1 }) else { return [] }
+    var client = client
+    client.namespace = job.text("Namespace")
+    return try client.get("/v1/job/\(job.text("ID").percentEncoded())/allocations").array ?? []
+  }
+
+  /// Warns if the node has all working instances of the allocation's group, and they cannot move in turn.
+  private func outage(of allocation: JSONValue, on node: JSONValue, _ siblings: [JSONValue]) -> String? {
+    let name = allocation.text("TaskGroup")
+    let working = siblings.filter { sibling in
+      sibling.text("TaskGroup") == name && sibling.isLiveAllocation && sibling.text("ClientStatus") == "running"
+        && sibling.rows("FailingChecks").allSatisfy { $0.text("Kind") == "unready" }
+    }
+    guard !working.isEmpty, working.allSatisfy({ $0.text("NodeID") == node.text("ID") }) else { return nil }
+    let start = "\(Self.subject(of: allocation)) works only on \(node.text("Name"))"
+    if call.flags.bool("force") { return "\(start), so it is down until a replacement is ready." }
+    let group = allocation["Job"]?.rows("TaskGroups").first { $0.text("Name") == name }
+    guard let group, working.count < group.integer("Count") else { return nil }
+    let end = call.flags.bool("no-deadline") ? "the drain may never end" : "the drain stops it by the deadline"
+    return "\(start): its other instances fail their checks or do not run. Unless they recover, \(end)."
+  }
+
+  private static func subject(of allocation: JSONValue) -> String {
+    let hasGroups = allocation["Job"]?.rows("TaskGroups").count ?? 0 > 1
+    return (hasGroups ? "Group \(allocation.text("TaskGroup")) of job " : "Job ") + allocation.text("JobID")
   }
 
   /// Each job is a dry run on the servers.
@@ -99,7 +129,7 @@ struct Consequences {
     let job = allocation["Job"] ?? .null
     let groups = job.rows("TaskGroups")
     guard let group = groups.first(where: { $0.text("Name") == allocation.text("TaskGroup") }) else { return nil }
-    let subject = (groups.count > 1 ? "Group \(group.text("Name")) of job " : "Job ") + allocation.text("JobID")
+    let subject = Self.subject(of: allocation)
     func stranded(_ reason: String) -> String {
       "\(subject) cannot move: \(reason). What it runs there stays down until \(node) is eligible again."
     }

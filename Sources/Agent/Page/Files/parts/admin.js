@@ -16,6 +16,7 @@ export function addNodeButton() {
       return h('form',
         h('p', 'In a cluster that nomadd init has made, run this on a server:'), command('nomadd join-token client'),
         h('p', 'Install nomadd on the new machine, and run there what that has printed:'), command('nomadd join TOKEN'),
+        h('p.quiet', 'This page cannot make the token, so that a stolen sign-in lets no machine into the cluster.'),
         h('p.quiet', 'In any other cluster, start an agent whose client block names the servers.'),
         h('p', {role: 'status'}, joined ? `${joined.Name} has joined.` : 'Waiting for a new node…'));
     });

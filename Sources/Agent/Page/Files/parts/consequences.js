@@ -2,7 +2,7 @@
 // The functions that begin with `of` are for an action's `warnings`: they return sentences, or null while they read.
 import {literal, load, post, within} from '../core/api.js';
 import {instant, listed, plural, short} from '../core/format.js';
-import {nodeRow} from '../core/live.js';
+import {jobStamp, nodeRow} from '../core/live.js';
 import {path} from '../core/router.js';
 import {capability, has, isLimited} from '../core/session.js';
 import {state} from '../core/store.js';
@@ -40,6 +40,21 @@ const allVolumes = () => load('volumes?type=host&namespace=*', state.overview.In
 const twinsOf = (volume, all) =>
   all.filter(each => each.Name === volume.Name && each.Namespace === volume.Namespace && each.ID !== volume.ID);
 
+const subjectOf = (job, group) => `${job.TaskGroups.length > 1 ? `Group ${group} of job` : 'Job'} ${job.ID}`;
+
+/** Warns if the node has all working instances of a group that lacks some. `siblings` are the job's allocations. */
+function outage({Job: job, TaskGroup}, node, siblings) {
+  const working = siblings.filter(each => each.TaskGroup === TaskGroup && isLive(each) &&
+    each.ClientStatus === 'running' && (each.FailingChecks ?? []).every(check => check.Kind === 'unready'));
+  const count = job.TaskGroups.find(each => each.Name === TaskGroup)?.Count;
+  return working.length > 0 && working.length < count && working.every(each => each.NodeID === node.ID) &&
+    `${subjectOf(job, TaskGroup)} works only on ${node.Name}: its other instances fail their checks or do not run. ` +
+    'Unless they recover, the drain stops it by the deadline.';
+}
+
+const siblingsIn = job => job.Type === 'service' && job.TaskGroups.some(group => group.Count > 1)
+  ? load(within(job, path`job/${job.ID}/allocations`), jobStamp(job)) : {data: []};
+
 /** `plan` is that of the job without the node, if there is one, and `here` counts the group's instances on the node. */
 function fate({Job: job, JobID, TaskGroup, Name}, node, others, plan, here) {
   if (job.Type === 'batch') {
@@ -51,7 +66,7 @@ function fate({Job: job, JobID, TaskGroup, Name}, node, others, plan, here) {
   }
   const group = job.TaskGroups.find(each => each.Name === TaskGroup);
   if (!group) return null;
-  const subject = `${job.TaskGroups.length > 1 ? `Group ${TaskGroup} of job` : 'Job'} ${JobID}`;
+  const subject = subjectOf(job, TaskGroup);
   const stranded = reason =>
     `${subject} cannot move: ${reason}. What it runs there stays down until ${node} is eligible again.`;
   if (!others.length) return stranded('no other node takes work');
@@ -93,9 +108,12 @@ export const ofDraining = (node, keepsSystem) => foresee([
   const byJob = [...Map.groupBy(moving, each => `${each.Namespace}/${each.JobID}`).values()];
   const plans = byJob.slice(0, PLANS).map(([{Job: job}]) =>
     job.Type === 'service' && has(capability(job, 'submit-job', 'plan-job')) && planWithout(node, job));
-  if (plans.some(plan => plan && !plan.data && !plan.error)) return null;
-  const fates = byJob.flatMap((allocations, index) => allocations.map(each => fate(each, node.Name, others,
-    plans[index]?.data, allocations.filter(other => other.TaskGroup === each.TaskGroup).length)));
+  const fates = foresee(byJob.map(([{Job}]) => siblingsIn(Job)), (...siblings) =>
+    byJob.flatMap((allocations, index) => allocations.map(each => {
+      const here = allocations.filter(other => other.TaskGroup === each.TaskGroup).length;
+      return fate(each, node.Name, others, plans[index]?.data, here) || outage(each, node, siblings[index]);
+    })));
+  if (!fates || plans.some(plan => plan && !plan.data && !plan.error)) return null;
   const sentences = [...new Set(fates.filter(Boolean))].sort();
   const unseen = 'Jobs that your token may not read may be affected too.';
   return isLimited() ? [...sentences, unseen] : sentences;

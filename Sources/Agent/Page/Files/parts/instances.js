@@ -2,7 +2,7 @@
 import {every, literal, load, within} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {byName, bytes, capital, instanceName, megabytes, number, short, sum} from '../core/format.js';
-import {nodeRow} from '../core/live.js';
+import {jobRow, nodeRow} from '../core/live.js';
 import {allocationLink, jobLink, nodeLink, parameter, path} from '../core/router.js';
 import {capability, has} from '../core/session.js';
 import {settled} from '../core/store.js';
@@ -40,7 +40,9 @@ export function allocationState(allocation) {
   if (worst || ClientStatus === 'pending') return worst ?? ['busy', 'Starting'];
   if (allocation.ClientDescription?.startsWith('Tasks are running, but ')) return ['bad', 'Unhealthy'];
   if (allocation.FailingChecks?.[0].Kind === 'starting') return ['busy', 'Starting'];
-  return DeploymentStatus?.Healthy === false ? ['warn', 'Unhealthy'] : ['good', 'Running'];
+  // A deployment's judgement is never revised, but the overview knows whether the job has recovered since.
+  const hasRecovered = () => jobRow({ID: allocation.JobID, Namespace: allocation.Namespace})?.State === 'running';
+  return DeploymentStatus?.Healthy === false && !hasRecovered() ? ['warn', 'Unhealthy'] : ['good', 'Running'];
 }
 
 function tasks(allocation) {

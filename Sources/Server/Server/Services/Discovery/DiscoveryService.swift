@@ -45,12 +45,7 @@ struct DiscoveryService {
     let request: ServiceQuery = try query.decoded()
     let name = ScopedName(request.name, in: query.namespace)
     var all = query.state.services(named: name)
-    if request.isPassingOnly {
-      all.removeAll(where: isFailing)
-      // An instance on a disconnected node may still serve, which is worth a try only if there is no other.
-      let known = all.filter { $0.allocation.flatMap(query.state.allocation)?.clientStatus != .unknown }
-      if !known.isEmpty { all = known }
-    }
+    if request.isPassingOnly { all = preferringReachable(all.filter { !isFailing($0) }) }
     let page = try Listing.services.page(all, query.options)
     var reply = EncodedFields("Services", try choose(request.choice, from: page.records), .neverNil)
     reply.append("NextToken", page.next, .sparse)
@@ -60,6 +55,20 @@ struct DiscoveryService {
   private func isFailing(_ instance: ServiceRegistration) -> Bool {
     let failing = instance.allocation.flatMap(query.state.allocation)?.failingChecks ?? []
     return failing.contains { $0.serviceID == instance.key.name }
+  }
+
+  /// An instance on a silent or disconnected node may still serve, which is worth a try only if there is no other.
+  /// Clients select by tag afterwards, so such an instance also stays if no reachable one has one of its tags.
+  private func preferringReachable(_ all: [ServiceRegistration]) -> [ServiceRegistration] {
+    guard all.count > 1 else { return all }
+    let silent = Set(all.map(\.nodeID)).filter { (try? NodeID($0)).flatMap(query.state.node)?.silentSince != nil }
+    func isReachable(_ instance: ServiceRegistration) -> Bool {
+      !silent.contains(instance.nodeID) && instance.allocation.flatMap(query.state.allocation)?.clientStatus != .unknown
+    }
+    let reachable = all.filter(isReachable)
+    guard !reachable.isEmpty, reachable.count < all.count else { return all }
+    let tags = Set(reachable.flatMap(\.tags))
+    return all.filter { isReachable($0) || !tags.isSuperset(of: $0.tags) }
   }
 
   /// Rendezvous hashing as in Nomad 2.0 (1.11 uses MD5), so that a template gets the same choice from every server.

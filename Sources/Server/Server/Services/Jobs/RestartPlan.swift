@@ -66,6 +66,12 @@ struct RestartPlan: Record, Sendable {
     var warnings: [String] = []
     for group in job.groups {
       guard let allocations = running[group.name] else { continue }
+      let nodes = allocations.lazy.compactMap { $0.nodeID.flatMap { state.node(NodeID($0)) } }
+      if let closed = nodes.first(where: { $0.eligibility == Node.ineligible }), job.type == .service {
+        warnings.append(
+          "Group \(group.name) has an instance on \(closed.name), which takes no new work. It stays down unless "
+            + "another node has room for it\(group.volumes.isEmpty ? "" : ", and its volumes").")
+      }
       if let outage = outage(of: group, job.type, running: allocations) { warnings.append(outage) }
       for (_, volume) in group.volumes
       where job.type == .service && !volume.isSticky && nodeCounts[volume.source, default: 0] > 1 {
@@ -90,12 +96,13 @@ struct RestartPlan: Record, Sendable {
     }
     let services = group.services + group.tasks.flatMap(\.services)
     if services.isEmpty { return nil }
-    if services.allSatisfy(\.checks.isEmpty) || group.update?.healthCheck == "task_states" {
+    if services.flatMap(\.checks).allSatisfy({ $0.onUpdate == "ignore" }) || group.update?.healthCheck == "task_states"
+    {
       return "\(subject) waits for no check, so the restart goes on whether or not a new instance answers."
     }
-    guard (group.shutdownDelay ?? .zero) == .zero, group.tasks.allSatisfy({ $0.shutdownDelay == .zero }) else {
-      return nil
-    }
+    // The delay of a sidecar does not keep the task that answers alive.
+    let serving = group.tasks.filter { !$0.services.isEmpty || (!group.services.isEmpty && !$0.has(\.lifecycle)) }
+    guard (group.shutdownDelay ?? .zero) == .zero, serving.allSatisfy({ $0.shutdownDelay == .zero }) else { return nil }
     return "\(subject) has no shutdown_delay, so a proxy may send requests to an instance that has just stopped."
   }
 }

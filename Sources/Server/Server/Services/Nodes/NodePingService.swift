@@ -7,13 +7,16 @@ import Wire
 import Workload
 
 /// Finds the nodes that have stopped answering long before their heartbeats expire, because requests to their
-/// instances fail at once. The finding is a node event, which only the overview reads: nothing is rescheduled for it.
+/// instances fail at once. The finding is a node event, for the overview and DNS: nothing is rescheduled for it.
 struct NodePingService: Service {
-  /// A node that has answered this leader. Any other may still be looking for a server.
+  /// What this leader's pings have found out about a node.
   private struct Contact {
+    var hasAnswered = false
     /// The server through which the node answered last; nil for this one.
     var server: SocketAddress?
     var misses = 0
+    /// The time of the last answer, or else of the first miss.
+    let since: Instant
   }
 
   private var contacts: [NodeID: Contact] = [:]
@@ -24,6 +27,8 @@ struct NodePingService: Service {
 
   private static let interval = Interval.seconds(2)
   private static let missesUntilSilent = 3
+  /// How long a node may take to find another server once its heartbeat has failed.
+  private static let searchTime = Interval.seconds(5)
   /// Bounds the cost in a large region, whose nodes take turns.
   private static let nodesPerRound = 32
 
@@ -68,18 +73,28 @@ struct NodePingService: Service {
       return
     }
     if let connection {
-      contacts[id] = Contact(server: connection.server)
+      contacts[id] = Contact(hasAnswered: true, server: connection.server, since: core.now.instant)
       if node.silentSince != nil { record(NodeEvent.answersAgain, of: id, &core, &effects) }
       return
     }
     // A ping that could not be sent is no miss.
     guard !core.surveys.isFull else { return }
-    contacts[id]?.misses += 1
-    guard let contact = contacts[id], contact.misses == Self.missesUntilSilent, node.silentSince == nil else { return }
-    // The silence of the node's server says nothing about the node, and has a verdict of its own.
-    let reachable = core.region.cluster.servers.filter(\.isReachable).map(\.address)
-    guard contact.server.map({ reachable.contains("\($0)") }) ?? true else { return }
-    record(NodeEvent.stoppedAnswering, of: id, &core, &effects)
+    var contact = contacts[id] ?? Contact(since: core.now.instant)
+    contact.misses += 1
+    contacts[id] = contact
+    guard contact.misses >= Self.missesUntilSilent, node.silentSince == nil else { return }
+    if !mayBeLookingForServer(node, contact, core) { record(NodeEvent.stoppedAnswering, of: id, &core, &effects) }
+  }
+
+  /// A healthy node misses pings too if its server is lost, until its next heartbeat takes it to another one.
+  private func mayBeLookingForServer(_ node: Node, _ contact: Contact, _ core: borrowing ServerCore) -> Bool {
+    let servers = core.region.cluster.servers
+    // An agent that is both server and client has one name for both, and loses both at once.
+    if servers.contains(where: { $0.name == node.name && !$0.isReachable }) { return false }
+    let reachable = servers.filter(\.isReachable).map(\.address)
+    if contact.hasAnswered, contact.server.map({ reachable.contains("\($0)") }) ?? true { return false }
+    let longestTTL = NodeService.baseTTL(nodes: core.replica.state.nodeCount, core.configuration) * 2
+    return core.now.instant - contact.since < longestTTL + Self.searchTime
   }
 
   private func record(_ message: String, of id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {

@@ -1,0 +1,64 @@
+"""Three machines that are both server and node: what the overview and DNS say when one of them hangs."""
+import argparse
+import contextlib
+import os
+import signal
+import time
+
+from harness import eventually, expect, sandbox, wait
+from health import in_dns, is_green, said, says
+from page.cluster import NODE, PORT, SERVER, agent, job_file, run
+
+# No heartbeat expires during the test, so whatever is found is found by the leader's pings.
+PATIENT = ' heartbeat_grace = "10m"\n'
+
+
+@contextlib.contextmanager
+def frozen(*agents):
+    for each in agents:
+        each.process.send_signal(signal.SIGSTOP)
+    yield
+    for each in agents:
+        each.process.send_signal(signal.SIGCONT)
+
+
+def lose(machines, is_leader):
+    leader = wait("a leader", lambda: machines[0].ask("status/leader"))
+    victim = next(each for each in machines if (f"{each.address}:4647" == leader) == is_leader)
+    witness, other = (each for each in machines if each is not victim)
+    with frozen(victim):
+        began = time.monotonic()
+        says(witness, victim.name, "The node does not answer.")
+        print(f"ok  The node of a lost {'leader' if is_leader else 'follower'} is named "
+              f"({time.monotonic() - began:.1f} s)")
+        eventually(lambda: expect(in_dns("web", witness.address), 2), 20)
+        expect([each["State"] for each in witness.ask("overview")["Jobs"]], ["degraded"])
+        expect(["answer" in said(witness, each.name) for each in (witness, other)], [False, False])
+    eventually(lambda: expect(in_dns("web", witness.address), 3))
+    is_green(witness, "Cluster")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd")
+    program = os.path.abspath(f"{parser.parse_args().bin}/nomadd")
+    sandbox.enter()
+    machines = [agent(program, name, number, SERVER % (3, PATIENT) + NODE % (1000, 1024))
+                for number, name in enumerate(("ash", "birch", "cedar"), 1)]
+    for each in machines:
+        each.is_favoured = True
+        each.start()
+    first = machines[0]
+    wait("the nodes", lambda: [node["Status"] for node in first.ask("nodes")] == ["ready"] * 3)
+    first.await_root_key()
+    run(first, job_file("web", count=3, top="constraint { distinct_hosts = true }", group=PORT % "web"))
+    wait("the deployment", lambda: first.ask("job/web/deployment")["Status"] == "successful")
+    for is_leader in (True, False):
+        lose(machines, is_leader)
+
+    node = agent(program, "node", 11, NODE % (1000, 1024)).start()
+    wait("the node", lambda: len(node.ask("nodes")) == 4)
+    eventually(lambda: expect(in_dns("web", node.address), 3))
+    with frozen(*machines):
+        expect(in_dns("web", node.address), 3)
+    print("ok  DNS gives its last answer while no server answers")
