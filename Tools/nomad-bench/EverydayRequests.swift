@@ -16,15 +16,27 @@ struct EverydayRequests {
   private static let timeForEach = Interval.milliseconds(700)
   private static let roundsMin = 3
 
+  /// Adds the variables that the requests read.
+  func addVariables() throws { try api.ask((0..<Self.variableCount).map { variable($0, value: 0) }) }
+
+  /// Repeats a request for this long, and returns the server's processor time for one, in milliseconds.
+  func cost(of request: HTTPLoad.Request, during time: Interval) throws -> Double {
+    let before = server?.processorTime
+    let count = try repeatedly(during: time) { _ in request }.count
+    guard let before, let after = server?.processorTime else { throw LoadFailure.refused("the server has ended") }
+    try api.meanwhile()
+    return (after - before).milliseconds / Double(count)
+  }
+
   /// Returns the median latency and the server's processor time for each request, and the geometric means of both.
   func measure() throws -> [(figure: Figure, value: Double)] {
-    try api.ask((0..<Self.variableCount).map { variable($0, value: 0) })
     var latencies: [(figure: Figure, value: Double)] = []
     var costs: [(figure: Figure, value: Double)] = []
-    let constant = try reads().map { name, request in (name, { (_: Int) in request }) }
+    let reads = try Array(boundedReads()) + Array(wholeTableReads) + Array(dryRuns)
+    let constant = reads.map { name, request in (name, { (_: Int) in request }) }
     for (name, request) in try constant + writes() {
       let before = server?.processorTime
-      let times = try repeatedly(request)
+      let times = try repeatedly(during: Self.timeForEach, request)
       latencies.append((Figure(name: name, unit: "ms"), times.sorted()[times.count / 2].milliseconds))
       if let before, let after = server?.processorTime {
         let each = (after - before).milliseconds / Double(times.count)
@@ -43,10 +55,10 @@ struct EverydayRequests {
     return [(Figure(name: "\(name): geometric mean", unit: "ms"), mean)]
   }
 
-  private func repeatedly(_ request: (Int) -> HTTPLoad.Request) throws -> [Interval] {
+  private func repeatedly(during time: Interval, _ request: (Int) -> HTTPLoad.Request) throws -> [Interval] {
     let caller = try api.makeCaller()
     caller.sink = { _ in }
-    let end = MonotonicClock.now() + Self.timeForEach
+    let end = MonotonicClock.now() + time
     var times: [Interval] = []
     while times.count < Self.roundsMin || MonotonicClock.now() < end {
       times.append(try api.time(request(times.count), on: caller))
@@ -54,11 +66,11 @@ struct EverydayRequests {
     return times
   }
 
-  private func reads() throws -> KeyValuePairs<String, HTTPLoad.Request> {
+  /// The reads whose answers do not grow with the state.
+  func boundedReads() throws -> KeyValuePairs<String, HTTPLoad.Request> {
     guard let allocation = try api.ask([.init("/v1/job/\(jobID)/allocations")])[0].elements.first,
       let id = allocation["ID"].text, let node = allocation["NodeID"].text
     else { throw LoadFailure.refused("the job \(jobID) has no allocation") }
-    let file = #"job \"a\" {\n group \"g\" {\n task \"t\" {\n driver = \"raw_exec\"\n }\n }\n}"#
     return [
       "fuzzy search": .init("/v1/search/fuzzy", posting: #"{"Text": "b[1", "Context": "all"}"#),
       "prefix search": .init("/v1/search", posting: #"{"Prefix": "\#(id.prefix(4))", "Context": "all"}"#),
@@ -75,6 +87,11 @@ struct EverydayRequests {
       "one node": .init("/v1/node/\(node)"),
       "one variable": .init("/v1/var/\(jobID)/0"),
       "one allocation": .init("/v1/allocation/\(id)"),
+    ]
+  }
+
+  var wholeTableReads: KeyValuePairs<String, HTTPLoad.Request> {
+    [
       "metrics": .init("/v1/metrics"),
       "all deployments": .init("/v1/deployments"),
       "all nodes": .init("/v1/nodes"),
@@ -84,6 +101,12 @@ struct EverydayRequests {
       "all evaluations": .init("/v1/evaluations"),
       "all allocations": .init("/v1/allocations"),
       "filtered allocations": .init("/v1/allocations?filter=JobID%3D%3D%22\(jobID)%22"),
+    ]
+  }
+
+  private var dryRuns: KeyValuePairs<String, HTTPLoad.Request> {
+    let file = #"job \"a\" {\n group \"g\" {\n task \"t\" {\n driver = \"raw_exec\"\n }\n }\n}"#
+    return [
       "parse a job": .init("/v1/jobs/parse", posting: #"{"JobHCL": "\#(file)", "Canonicalize": true}"#),
       "plan a job": .init("/v1/job/planned/plan", method: "POST", body: registration("planned").body),
     ]

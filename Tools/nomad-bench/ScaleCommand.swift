@@ -40,6 +40,9 @@ struct ScaleCommand {
       Option("spread", .string, "<attribute>", "Spread the allocations over this attribute, such as node.unique.name."),
       Option("readers", .integer(1...10_000), "<n>", default: "1000", "Readers of the event stream."),
       Option("queries", .integer(1...100_000), "<n>", default: "10000", "Blocking queries."),
+      Option(
+        "growth", .integer(4...100), "<factor>",
+        "Instead of the steps: exit 1 if a page, look-up or search costs twice as much with so many times the jobs."),
       Option("curve", .string, "<path>", "Measure from 1,000 allocations on, in steps of ten, and draw an SVG file."),
       Option("up-to", .integer(1000...10_000_000), "<n>", default: "1000000", "Where the curve ends."),
       Option("beside-up-to", .integer(1000...10_000_000), "<n>", default: "10000", "The same for -beside."),
@@ -55,13 +58,17 @@ struct ScaleCommand {
 
   func run() throws {
     _ = HostSystem.raiseDescriptorLimit()
-    if flags.isGiven("address"), let other = ["agent", "beside", "curve"].first(where: flags.isGiven) {
+    if flags.isGiven("address"), let other = ["agent", "beside", "curve", "growth"].first(where: flags.isGiven) {
       throw FlagError.misuse("-\(other) starts servers, so it does not go with -address")
     }
     var commands: [String?] = [flags.isGiven("address") ? nil : try agentProgram(flags)]
     if flags.isGiven("beside") { commands.append(flags.string("beside")) }
+    if flags.isGiven("growth"), let other = ["beside", "curve", "steps"].first(where: flags.isGiven) {
+      throw FlagError.misuse("-growth compares one agent with itself, so it does not go with -\(other)")
+    }
     guard flags.isGiven("curve") else {
       let size = ScaleSize(nodes: flags.integer("nodes"), jobs: flags.integer("jobs"), count: flags.integer("count"))
+      if flags.isGiven("growth") { return try checkGrowth(of: commands[0], from: size) }
       _ = try measure(commands, size)
       return
     }
@@ -73,6 +80,19 @@ struct ScaleCommand {
       allocations *= 10
     }
     try FileText.write(curve.svg, to: flags.string("curve"))
+  }
+
+  private func checkGrowth(of command: String?, from size: ScaleSize) throws {
+    let jobs = size.jobs * flags.integer("growth")
+    // As for -curve, there is a node for each hundred allocations.
+    let larger = ScaleSize(nodes: max(size.nodes, jobs * size.count / 100), jobs: jobs, count: size.count)
+    let large = try ScaleRun(command, larger, [], flags)
+    defer { large.end() }
+    _ = try large.measure()
+    let small = try ScaleRun(command, size, [], flags)
+    defer { small.end() }
+    _ = try small.measure()
+    try GrowthCheck(small: (size, small.prepareRequests()), large: (larger, large.prepareRequests())).run()
   }
 
   /// One agent after the other, and their table.

@@ -72,14 +72,20 @@ final class ScaleRun {
     return figures + [(.stall, stalls.map(\.value).max() ?? 0)] + stalls
   }
 
+  /// Adds the small jobs and the variables of the step `requests`. Precondition: the large jobs are placed.
+  func prepareRequests() throws -> EverydayRequests {
+    try place((0..<1000).map { "small-\(name)-\($0)" }, count: 1)
+    let requests = EverydayRequests(api: api, server: server, jobID: jobIDs[0]) { self.job($0, count: 1) }
+    try requests.addVariables()
+    return requests
+  }
+
   private func take(_ step: ScaleStep) throws {
     switch step {
     case .deliver: break
     case .list: try list()
     case .reads: try read()
-    case .requests:
-      try place((0..<1000).map { "small-\(name)-\($0)" }, count: 1)
-      figures += try EverydayRequests(api: api, server: server, jobID: jobIDs[0]) { self.job($0, count: 1) }.measure()
+    case .requests: figures += try prepareRequests().measure()
     case .events: try followEvents()
     case .queries: try wakeQueries()
     case .snapshot: note(.snapshot, try watch("snapshot", awaitSnapshot))
