@@ -18,6 +18,32 @@ import Wire
     #expect(list.first?["TaskStates"]?["t"]?["Events"]?.array?.map { $0["Time"] } == [0, 0])
   }
 
+  @Test func `a reply that ends anywhere is an error`() {
+    let long = JSONValue.string(String(repeating: "x", count: 40))
+    let record: JSONValue = [
+      "ID": long, "Name": "a", "CreateTime": .integer(1 << 60), "Other": [long, 300, false, nil],
+    ]
+    let bytes = record.packed
+    for shape in [Shapes.allocationStub, Shapes.job, .any] {
+      for end in 0..<bytes.count {
+        #expect(throws: WireError.truncated, "after \(end) bytes") {
+          var converter = ReplyConverter(pretty: false, reserving: 0)
+          try converter.convert(bytes.bytes(0..<end), at: 0, as: shape)
+        }
+      }
+    }
+  }
+
+  @Test func `integers of every length keep their digits`() {
+    var random = RandomSource(seed: 1)
+    let powers = sequence(first: UInt64(1)) { $0 < .max / 10 ? $0 * 10 : nil }
+    var numbers = powers.flatMap { [$0 - 1, $0, $0 + 1] } + [UInt64.max]
+    numbers += (0..<10000).map { UInt64($0) * 10001 }
+    numbers += (0..<6400).map { random.next() >> UInt64($0 % 64) }
+    #expect(numbers.filter { JSONValue.unsigned($0).text() != String($0) } == [])
+    #expect(JSONValue.integer(.min).text() == String(Int64.min))
+  }
+
   @Test func `fields come out sorted and complete, whatever their order and however many are unknown`() throws {
     let inner = Shape.fields(["Y": .string, "X": .bool])
     let record: JSONValue = ["Z": 1, "D": ["Y": "\u{1}\"é"], "C": 2, "A": nil, "B": -7]

@@ -70,6 +70,19 @@ import Wire
     #expect(try server.call(.jobGetJobVersions, ["JobID": "web", "Diffs": true])["Diffs"]?.array?.count == 1)
   }
 
+  @Test func `a fuzzy search says when limit_query has ended it`() throws {
+    let server = try LoneServer { $0.search.objectsMax = 2 }
+    func search(after path: JSONValue) throws -> JSONObject {
+      _ = try server.call(.variablesApply, ["Op": "set", "Var": ["Path": path, "Items": ["key": "value"]]])
+      return try server.call(.searchFuzzySearch, ["Text": "db", "Context": "vars"])
+    }
+    _ = try search(after: "a/db")
+    #expect(try search(after: "b/db")["Truncations"]?["vars"] == false)
+    let cut = try search(after: "c/db")
+    #expect(cut["Truncations"]?["vars"] == true)
+    #expect(cut["Matches"]?["vars"]?.array?.compactMap { $0["ID"]?.string } == ["a/db", "b/db"])
+  }
+
   @Test func `jobs are searched, filtered and paged`() throws {
     for id: JSONValue in ["api", "web", "worker"] { try register(id) }
     #expect(

@@ -272,10 +272,10 @@ public struct APIMachine: Sendable {
 
   /// Redirects as Go's multiplexer and Nomad's registered redirects do before any endpoint.
   private func redirect(_ request: HTTPRequest) -> HTTPResponse? {
-    let suffix = request.query.text.isEmpty ? "" : "?" + request.query.text
+    var suffix: String { request.query.text.isEmpty ? "" : "?" + request.query.text }
     let cleaned = request.path.cleanedPath
     // Escaped dots and slashes are part of a name.
-    let written = String(request.target.prefix { $0 != "?" })
+    var written: String { String(request.target.prefix { $0 != "?" }) }
     if request.path != cleaned, written != written.cleanedPath, request.method != .connect, request.path != "*" {
       return Self.moved(to: cleaned.percentEncoded(isPath: true) + suffix)
     }
@@ -316,17 +316,11 @@ extension String {
 private func offset(of name: StaticString, in bytes: RawSpan) throws(WireError) -> Int? {
   var reader = MessagePackReader(bytes)
   guard try reader.peekKind() == .map else { return nil }
-  let wanted = name.description
-  var found: Int?
   for _ in 0..<(try reader.readMapHeader()) {
-    if try reader.readString() == wanted {
-      let start = reader.offset
-      var probe = MessagePackReader(bytes, at: start)
-      found = try probe.readNil() ? nil : start
-    }
+    if try reader.readRaw().equals(name) { return try reader.peekKind() == .nil ? nil : reader.offset }
     try reader.skip()
   }
-  return found
+  return nil
 }
 
 private func isEmptyList(_ bytes: RawSpan, at offset: Int) throws(WireError) -> Bool {

@@ -5,7 +5,7 @@ import Wire
 /// One row of the route table: verbs and a path, who answers, and one line for `docs/reference/api.md`.
 ///
 /// A new endpoint is one row and one function, side by side in a file of `Routes`.
-struct Route: Sendable {
+final class Route: Sendable {
   /// A method of `APIRequest`, which reads the request and says what to do.
   typealias Handler = @Sendable (APIRequest) -> () throws(APIFailure) -> RouteAction
 
@@ -83,7 +83,7 @@ struct Route: Sendable {
     self.otherVerbs = otherVerbs
   }
 
-  init(refusing path: String, _ verbs: Verbs = .any, with failure: APIFailure) {
+  convenience init(refusing path: String, _ verbs: Verbs = .any, with failure: APIFailure) {
     self.init(verbs, path, .refusal(failure), "")
   }
 }
@@ -109,11 +109,18 @@ struct PathPattern: Sendable {
   let segments: [String]
   private let parameter: (name: String, value: String?)?
   private let wildcard: Int?
+  /// The positions of the segments that stand for themselves.
+  private let literals: [Int]
+  private let names: [(name: String, position: Int)]
 
   init(_ text: String) {
     self.text = text
     let halves = text.split(separator: "?")
-    segments = Self.segments(of: String(halves[0]))
+    let segments = Self.segments(of: String(halves[0]))
+    let named = segments.indices.filter { segments[$0].hasPrefix("*") || segments[$0].hasPrefix(":") }
+    self.segments = segments
+    literals = segments.indices.filter { !named.contains($0) }
+    names = named.map { (String(segments[$0].dropFirst()), $0) }
     wildcard = segments.firstIndex { $0.hasPrefix("*") }
     parameter = halves.dropFirst().first.map { condition in
       let sides = condition.split(separator: "=").map(String.init)
@@ -123,27 +130,36 @@ struct PathPattern: Sendable {
 
   /// Split by bytes: as characters, a slash and a combining mark after it would be one.
   static func segments(of path: String) -> [String] {
-    path.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).dropFirst().map {
-      String(decoding: $0, as: UTF8.self)
+    path.withBytes { bytes in
+      var segments: [String] = []
+      segments.reserveCapacity(6)
+      var start: Int?
+      for end in 0...bytes.byteCount {
+        if end < bytes.byteCount, bytes.byte(at: end) != UInt8(ascii: "/") { continue }
+        if let start { segments.append(bytes.extracting(start..<end).text()) }
+        start = end + 1
+      }
+      return segments
     }
+  }
+
+  private func matches(_ path: [String]) -> Bool {
+    guard path.count == segments.count || (path.count > segments.count && wildcard != nil) else { return false }
+    // The paths of one noun mostly differ in their last segment.
+    return literals.reversed().allSatisfy { segments[$0] == path[place(ofSegment: $0, in: path)] }
   }
 
   /// What the names stand for; nil if the path is another one.
   func captures(in path: [String]) -> Captures? {
-    let surplus = path.count - segments.count
-    guard surplus == 0 || (surplus > 0 && wildcard != nil) else { return nil }
-    var captures: Captures = []
-    for (position, segment) in segments.enumerated() {
-      let start = position > wildcard ?? .max ? position + surplus : position
-      if position == wildcard {
-        captures.append((String(segment.dropFirst()), path[start...(start + surplus)].joined(separator: "/")))
-      } else if segment.utf8.first == UInt8(ascii: ":") {
-        captures.append((String(segment.dropFirst()), path[start]))
-      } else if segment != path[start] {
-        return nil
-      }
+    guard matches(path) else { return nil }
+    return names.map { name, position in
+      let range = place(ofSegment: position, in: path)..<place(ofSegment: position + 1, in: path)
+      return (name, range.count == 1 ? path[range.lowerBound] : path[range].joined(separator: "/"))
     }
-    return captures
+  }
+
+  private func place(ofSegment position: Int, in path: [String]) -> Int {
+    position > wildcard ?? .max ? position + path.count - segments.count : position
   }
 
   func accepts(_ query: HTTPQuery) -> Bool {

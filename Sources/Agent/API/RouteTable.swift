@@ -36,9 +36,9 @@ enum RouteTable {
   static func find(_ request: HTTPRequest) throws(APIFailure) -> (route: Route, captures: PathPattern.Captures)? {
     let path = PathPattern.segments(of: request.path)
     guard path.count > 1, let candidates = byNoun[path[1]] else { return nil }
-    for first in candidates {
+    for (position, first) in candidates.enumerated() {
       guard let captures = first.path.captures(in: path) else { continue }
-      let route = candidates.first {
+      let route = candidates[position...].first {
         $0.path.segments == first.path.segments && $0.verbs.contains(Route.Verbs(request.method))
           && $0.path.accepts(request.query)
       }

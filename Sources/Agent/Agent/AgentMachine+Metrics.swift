@@ -94,7 +94,7 @@ extension AgentMachine {
       reportWork?(&metrics)
       metrics.filter(by: options.prefixFilter, keepingOthers: options.filterDefault)
       for index in metrics.entries.indices where metrics.entries[index].name.hasPrefix("nomad.") {
-        metrics.entries[index].labels += options.labels
+        metrics.entries[index].labels.insert(contentsOf: options.labels, at: 0)
       }
       return ScrapeQueue.Format.allCases.flatMap { format -> [(LocalCallID, APIAnswer)] in
         let calls = query.scrapes.filter { $0.format == format }.map(\.call)
@@ -109,7 +109,7 @@ extension AgentMachine {
   private static func answer(with metrics: Metrics, as format: ScrapeQueue.Format, at now: WallTime) -> APIAnswer {
     format == .prometheus
       ? .text(Array(metrics.prometheusText().utf8), contentType: "text/plain; version=0.0.4; charset=utf-8")
-      : .text(Array(metrics.json(at: now).text(pretty: format == .prettyJSON).utf8), contentType: "application/json")
+      : .text(metrics.json(at: now, pretty: format == .prettyJSON), contentType: "application/json")
   }
 
   /// Gossip health. Counters are cumulative since agent startup.

@@ -5,39 +5,78 @@ import Wire
 
 extension Metrics {
   /// Nomad's own format. Counters and samples cover the last finished interval, and are left out if it had none.
-  func json(at time: WallTime) -> JSONValue {
-    var (gauges, counters, samples): ([JSONValue], [JSONValue], [JSONValue]) = ([], [], [])
-    for entry in entries.sorted(by: { $0.name < $1.name }) where entry.name.hasPrefix("nomad.") {
-      let labels = JSONObject(members: entry.labels.map { .init(name: $0.key, value: .string($0.value)) })
-      let head: JSONObject = ["Labels": .object(labels.sorted), "Name": .string(entry.name)]
-      switch entry.value {
-      case .gauge(let value): gauges.append(Self.row(head, ["Value": value]))
-      case .counter(_, let interval): counters += Self.rows(head, interval)
-      case .sample(let series): samples += Self.rows(head, series.last(at: now))
+  func json(at time: WallTime, pretty: Bool) -> [UInt8] {
+    let families = families.filter { $0.name.hasPrefix("nomad.") }
+    var json = JSONWriter(pretty: pretty, reserving: 160 * entries.count)
+    func section(_ name: String, _ row: ((Entry, inout JSONWriter) -> Void)? = nil) {
+      json.name(name)
+      json.beginArray()
+      for family in families where row != nil {
+        for position in family.positions { row?(entries[position], &json) }
       }
+      json.endArray()
+    }
+    json.beginObject()
+    section("Counters") { entry, json in
+      if case .counter(_, let interval) = entry.value { json.write(interval, of: entry) }
+    }
+    section("Gauges") { entry, json in
+      if case .gauge(let value) = entry.value { json.write(gauge: value, of: entry) }
+    }
+    section("Points")
+    section("PrecisionGauges")
+    section("Samples") { entry, json in
+      if case .sample(let series) = entry.value { json.write(series.last(at: now), of: entry) }
     }
     let stamp = GoTime(time).text ?? ""
-    return [
-      "Counters": .array(counters), "Gauges": .array(gauges), "Points": [], "PrecisionGauges": [],
-      "Samples": .array(samples),
-      "Timestamp": .string("\(stamp.prefix(10)) \(stamp.dropFirst(11).prefix(8)) +0000 UTC"),
-    ]
+    json.name("Timestamp")
+    json.write("\(stamp.prefix(10)) \(stamp.dropFirst(11).prefix(8)) +0000 UTC")
+    json.endObject()
+    return json.finish()
+  }
+}
+
+/// The members of a row are in the order of their names.
+extension JSONWriter {
+  fileprivate mutating func write(gauge value: Double, of entry: Metrics.Entry) {
+    beginObject()
+    write(labels: entry.labels)
+    name("Name")
+    write(entry.name)
+    name("Value")
+    write(value)
+    endObject()
   }
 
-  private static func rows(_ head: JSONObject, _ summary: Summary) -> [JSONValue] {
-    guard summary.count > 0 else { return [] }
-    var head = head
-    head["Count"] = .integer(Int64(summary.count))
-    let numbers: KeyValuePairs<String, Double> = [
-      "Max": summary.maximum, "Mean": summary.mean, "Min": summary.minimum,
+  fileprivate mutating func write(_ summary: Summary, of entry: Metrics.Entry) {
+    guard summary.count > 0 else { return }
+    beginObject()
+    name("Count")
+    write(summary.count)
+    write(labels: entry.labels)
+    write(members: ["Max": summary.maximum, "Mean": summary.mean, "Min": summary.minimum])
+    name("Name")
+    write(entry.name)
+    write(members: [
       "Rate": summary.sum / Series.interval.seconds, "Stddev": summary.standardDeviation, "Sum": summary.sum,
-    ]
-    return [row(head, numbers)]
+    ])
+    endObject()
   }
 
-  private static func row(_ head: JSONObject, _ numbers: KeyValuePairs<String, Double>) -> JSONValue {
-    var object = head
-    for (name, number) in numbers { object[name] = .number(number) }
-    return .object(object.sorted)
+  private mutating func write(labels: Metrics.Labels) {
+    name("Labels")
+    beginObject()
+    for label in Metrics.sorted(labels) {
+      name(label.key)
+      write(label.value)
+    }
+    endObject()
+  }
+
+  private mutating func write(members: KeyValuePairs<String, Double>) {
+    for (key, number) in members {
+      name(key)
+      write(number)
+    }
   }
 }

@@ -48,17 +48,7 @@ public struct NodeID: Hashable, Comparable, Sendable, CustomStringConvertible {
   public static func < (a: NodeID, b: NodeID) -> Bool { a.high != b.high ? a.high < b.high : a.low < b.low }
 
   /// Canonical lower-case form with hyphens.
-  public var description: String {
-    var bytes: [UInt8] = []
-    bytes.reserveCapacity(Self.textLength)
-    for position in 0..<32 {
-      if position == 8 || position == 12 || position == 16 || position == 20 { bytes.append(UInt8(ascii: "-")) }
-      let word = position < 16 ? high : low
-      let nibble = UInt8(truncatingIfNeeded: word >> UInt64(60 - 4 * (position & 15))) & 15
-      bytes.append(nibble < 10 ? 48 + nibble : 87 + nibble)
-    }
-    return String(decoding: bytes, as: UTF8.self)
-  }
+  public var description: String { RecordID<NodeID>(high: high, low: low).description }
 }
 
 /// Why a string is not a node ID; `text` is what Nomad answers.

@@ -76,11 +76,13 @@ private struct WorkMetrics: Sendable {
       let ofJob = Metrics.labels(job: job.key.id, namespace: job.key.namespace, parent: job.parentID)
       for (group, counts) in summary.groups {
         let labels = ofJob + [("task_group", group)]
-        let values: KeyValuePairs = [
-          "queued": counts.queued, "starting": counts.starting, "running": counts.running, "complete": counts.complete,
-          "failed": counts.failed, "lost": counts.lost, "unknown": counts.unknown,
-        ]
-        for (name, count) in values { metrics.gauge("nomad.nomad.job_summary." + name, count, labels) }
+        metrics.gauge("nomad.nomad.job_summary.queued", counts.queued, labels)
+        metrics.gauge("nomad.nomad.job_summary.starting", counts.starting, labels)
+        metrics.gauge("nomad.nomad.job_summary.running", counts.running, labels)
+        metrics.gauge("nomad.nomad.job_summary.complete", counts.complete, labels)
+        metrics.gauge("nomad.nomad.job_summary.failed", counts.failed, labels)
+        metrics.gauge("nomad.nomad.job_summary.lost", counts.lost, labels)
+        metrics.gauge("nomad.nomad.job_summary.unknown", counts.unknown, labels)
       }
     }
     for name in ["pending", "running", "dead"] { metrics.gauge("nomad.nomad.job_status." + name, statuses[name] ?? 0) }

@@ -1,32 +1,34 @@
 import Wire
 
 /// A stored record. It is immutable, so copies of a table and its indexes share it.
-final class RecordBox<Record: Hashable & Sendable>: Hashable, Sendable {
-  let record: Record
+@usableFromInline final class RecordBox<Record: Hashable & Sendable>: Hashable, Sendable {
+  @usableFromInline let record: Record
   init(_ record: Record) { self.record = record }
 
-  static func == (a: RecordBox, b: RecordBox) -> Bool { a === b || a.record == b.record }
-  func hash(into hasher: inout Hasher) { hasher.combine(record) }
+  @usableFromInline static func == (a: RecordBox, b: RecordBox) -> Bool { a === b || a.record == b.record }
+  @usableFromInline func hash(into hasher: inout Hasher) { hasher.combine(record) }
 }
 
 /// Records in some order, as they were when the list was made. Reading one is O(log n), so a page of a huge table costs
 /// only what it shows.
 public struct RecordList<Record: Hashable & Sendable>: RandomAccessCollection, Sendable {
   public let endIndex: Int
-  fileprivate let box: @Sendable (Int) -> RecordBox<Record>
+  @usableFromInline let box: @Sendable (Int) -> RecordBox<Record>
 
   init(count: Int, box: @escaping @Sendable (Int) -> RecordBox<Record>) {
     endIndex = count
     self.box = box
   }
 
-  public var startIndex: Int { 0 }
+  @inlinable public var startIndex: Int { 0 }
 
   /// A copy of the record. Precondition: `position` is inside `indices`.
-  public subscript(position: Int) -> Record { box(position).record }
+  @inlinable public subscript(position: Int) -> Record { box(position).record }
 
   /// Lends a record, which saves counting the references that it holds.
-  public func read<Part>(at position: Int, _ part: (Record) -> Part) -> Part { part(box(position).record) }
+  @inlinable public func read<Part>(at position: Int, _ part: (Record) throws -> Part) rethrows -> Part {
+    try part(box(position).record)
+  }
 }
 
 /// A record that the API lists in another order than that of its table.

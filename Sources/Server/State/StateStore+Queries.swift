@@ -53,9 +53,12 @@ extension StateStore {
       meta.nextToken = nodes[at: end].id.description
       positions = positions.lowerBound..<end
     }
+    let listed = nodes.list([positions])
     Fields.write(into: &out) { field in
       field.embed(&meta)
-      field.derived("Nodes", each: positions) { NodeStub(nodes[at: $0], fields) }
+      field.derived("Nodes", count: listed.count) { position, out in
+        listed.read(at: position) { NodeStub.pack($0, fields, into: &out) }
+      }
     }
   }
 

@@ -187,7 +187,7 @@ struct WorkTables: Hashable, Sendable {
 extension Job {
   /// The periodic or parameterized job that created this one.
   public var parentKey: JobKey? {
-    specification.parentID.isEmpty ? nil : JobKey(namespace: key.namespace, id: specification.parentID)
+    parentID.isEmpty ? nil : JobKey(namespace: key.namespace, id: parentID)
   }
 }
 

@@ -43,19 +43,22 @@ extension RawSpan {
   @inlinable
   static func areEqual(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Bool {
     let count = left.count
+    @inline(__always) func areEqual<Word: BitwiseCopyable & Equatable>(_ word: Word.Type, at offset: Int) -> Bool {
+      unsafe left.loadUnaligned(fromByteOffset: offset, as: word)
+        == right.loadUnaligned(fromByteOffset: offset, as: word)
+    }
+    // The last word overlaps the one before it, so that no single bytes remain.
+    guard count >= 8 else {
+      if count >= 4 { return areEqual(UInt32.self, at: 0) && areEqual(UInt32.self, at: count &- 4) }
+      if count >= 2 { return areEqual(UInt16.self, at: 0) && areEqual(UInt16.self, at: count &- 2) }
+      return count == 0 || areEqual(UInt8.self, at: 0)
+    }
     var offset = 0
-    while count - offset >= 8 {
-      guard
-        unsafe left.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-          == right.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-      else { return false }
-      offset += 8
+    while offset < count &- 8 {
+      guard areEqual(UInt64.self, at: offset) else { return false }
+      offset &+= 8
     }
-    while offset < count {
-      guard unsafe left[offset] == right[offset] else { return false }
-      offset += 1
-    }
-    return true
+    return areEqual(UInt64.self, at: count &- 8)
   }
 
   /// Whether both have the same length and the same bytes.
@@ -86,6 +89,15 @@ extension Array where Element == UInt8 {
   /// Appends the integer in network byte order.
   @inlinable public mutating func append<T: FixedWidthInteger>(bigEndian value: T) {
     unsafe Swift.withUnsafeBytes(of: value.bigEndian) { unsafe append(contentsOf: $0) }
+  }
+
+  /// Appends some of the bytes of these words, each in network byte order. One append of forty bytes costs about as
+  /// much as one of a single byte. Precondition: the range lies inside the words.
+  @inlinable @inline(__always)
+  public mutating func append<let count: Int>(_ range: Range<Int>, ofBigEndian words: InlineArray<count, UInt64>) {
+    var swapped = words
+    for position in swapped.indices { swapped[position] = words[position].bigEndian }
+    unsafe append(contentsOf: swapped.span.bytes.extracting(range))
   }
 
   /// Overwrites the bytes at `offset` with the integer in network byte order.
@@ -124,70 +136,68 @@ extension String {
   }
 }
 
-/// Collects bytes that come a few at a time. An array checks at each append that it is unshared and has room; this does
-/// so once for a group of them, which halves the time for JSON.
-public struct ByteWriter: Sendable {
-  /// What `ByteWriter.write` has made room for. To put more than that into it traps.
-  @safe public struct Room: ~Copyable {
-    @usableFromInline let buffer: UnsafeMutableRawBufferPointer
-    @usableFromInline var used: Int
-
-    @inlinable init(_ buffer: UnsafeMutableRawBufferPointer, used: Int) {
-      unsafe self.buffer = buffer
-      self.used = used
-    }
-
-    /// Adds one byte.
-    @inlinable @inline(__always) public mutating func put(_ byte: UInt8) {
-      precondition(unsafe used < buffer.count)
-      unsafe buffer[used] = byte
-      used &+= 1
-    }
-
-    /// Adds borrowed bytes.
-    @inlinable @inline(__always) public mutating func put(_ bytes: RawSpan) {
-      precondition(unsafe bytes.byteCount <= buffer.count &- used)
-      unsafe bytes.withUnsafeBytes { source in
-        guard let from = source.baseAddress, let to = unsafe buffer.baseAddress else { return }
-        unsafe (to + used).copyMemory(from: from, byteCount: source.count)
-      }
-      used &+= bytes.byteCount
-    }
-
-    /// Adds the UTF-8 of a literal.
-    @inlinable @inline(__always) public mutating func put(_ text: StaticString) {
-      text.withUTF8Buffer { unsafe put(RawSpan(_unsafeElements: $0)) }
-    }
-  }
-
-  /// The written bytes, and then the room for more.
-  @usableFromInline var storage: [UInt8] = []
+/// Collects bytes that come a few at a time. An array calls into the runtime at each append, to check that it is not
+/// shared. This buffer has one owner, so an append is a comparison and a store.
+@safe public struct ByteWriter: ~Copyable {
+  @usableFromInline var start: UnsafeMutableRawPointer
+  @usableFromInline var capacity: Int
   @usableFromInline var used = 0
 
-  public init() {}
+  /// `capacity` is in bytes and is no limit.
+  public init(capacity: Int) {
+    self.capacity = max(1, capacity)
+    unsafe start = .allocate(byteCount: max(1, capacity), alignment: 1)
+  }
+
+  deinit { unsafe start.deallocate() }
 
   /// The number of bytes written.
   @inlinable public var count: Int { used }
 
-  /// Makes room for this many bytes in all.
-  public mutating func reserve(_ capacity: Int) {
-    if capacity > storage.count { storage.append(contentsOf: repeatElement(0, count: capacity - storage.count)) }
+  /// Adds one byte.
+  @inlinable @inline(__always) public mutating func put(_ byte: UInt8) {
+    unsafe extend(by: 1).storeBytes(of: byte, as: UInt8.self)
   }
 
-  /// Adds what `body` puts, which is at most `limit` bytes.
-  @inlinable @inline(__always) public mutating func write(atMost limit: Int, _ body: (inout Room) -> Void) {
-    if limit > storage.count &- used { reserve(used + limit + used / 2) }
-    used = unsafe storage.withUnsafeMutableBytes { [used] in
-      var room = unsafe Room($0, used: used)
-      body(&room)
-      return room.used
+  /// Adds borrowed bytes.
+  @inlinable @inline(__always) public mutating func put(_ bytes: RawSpan) {
+    let target = unsafe extend(by: bytes.byteCount)
+    unsafe bytes.withUnsafeBytes { source in
+      if let first = source.baseAddress { unsafe target.copyMemory(from: first, byteCount: source.count) }
     }
+  }
+
+  /// Adds the UTF-8 of a string literal.
+  @inlinable @inline(__always) public mutating func put(_ text: StaticString) {
+    unsafe extend(by: text.utf8CodeUnitCount).copyMemory(from: text.utf8Start, byteCount: text.utf8CodeUnitCount)
+  }
+
+  /// Adds the last `count` bytes of the word, in network byte order. Precondition: `count` is inside `1 ... 8`.
+  @inlinable @inline(__always) public mutating func put(last count: Int, of word: UInt64) {
+    precondition(count >= 1 && count <= 8)
+    let unused = 8 - count
+    unsafe extend(by: 8).storeBytes(of: (word &<< UInt64(8 * unused)).bigEndian, as: UInt64.self)
+    used &-= unused
   }
 
   /// Removes and returns the bytes.
   public mutating func take() -> [UInt8] {
-    storage.removeLast(storage.count - used)
-    defer { self = ByteWriter() }
-    return storage
+    defer { used = 0 }
+    return unsafe [UInt8](UnsafeRawBufferPointer(start: start, count: used))
+  }
+
+  /// Returns the place of `count` further bytes, all of which the caller must write.
+  @inlinable @inline(__always) mutating func extend(by count: Int) -> UnsafeMutableRawPointer {
+    if count > capacity &- used { grow(by: count) }
+    defer { used &+= count }
+    return unsafe start + used
+  }
+
+  @usableFromInline @inline(never) mutating func grow(by count: Int) {
+    capacity = max(2 * capacity, used + count)
+    let larger = UnsafeMutableRawPointer.allocate(byteCount: capacity, alignment: 1)
+    unsafe larger.copyMemory(from: start, byteCount: used)
+    unsafe start.deallocate()
+    unsafe start = larger
   }
 }

@@ -24,7 +24,7 @@ public enum JSONValue: Hashable, Sendable {
   /// Nil for any other kind of value; nothing is converted.
   public var object: JSONObject? { if case .object(let object) = self { object } else { nil } }
   /// True only for JSON's `null`, not for empty values.
-  public var isNull: Bool { self == .null }
+  public var isNull: Bool { if case .null = self { true } else { false } }
 
   /// `nil` unless the value is an integer that fits.
   public var integer: Int64? {

@@ -3,34 +3,33 @@ import Base
 /// Writes JSON text. The caller is responsible for the structure; this type adds commas, indentation and escapes.
 ///
 /// As in Nomad's output, `<`, `>` and `&` are not escaped, and floats always have a decimal point.
-public struct JSONWriter: Sendable {
-  private var output = ByteWriter()
+public struct JSONWriter: ~Copyable {
+  @usableFromInline var output: ByteWriter
   /// Indents with 4 spaces per level and writes `": "` between name and value.
-  private let isPretty: Bool
+  @usableFromInline let isPretty: Bool
   private var depth = 0
-  private var isFirst = true
-  private var followsName = false
+  @usableFromInline var last = Token.opening
+
+  /// What was written last, which decides about the comma and the indentation of what follows.
+  @usableFromInline enum Token { case opening, name, value }
 
   /// `pretty` adds line breaks and indentation. `capacity` is in bytes and is no limit.
   public init(pretty: Bool = false, reserving capacity: Int = 256) {
     isPretty = pretty
-    output.reserve(capacity)
+    output = ByteWriter(capacity: capacity)
   }
 
   /// The length of the text so far, in bytes.
   public var byteCount: Int { output.count }
 
   /// The finished text in UTF-8; pretty text ends with a newline.
-  public consuming func finish() -> [UInt8] {
-    if isPretty { put(0x0A) }
+  public mutating func finish() -> [UInt8] {
+    if isPretty { output.put(0x0A) }
     return output.take()
   }
 
   /// Removes and returns the text so far, for a document that is sent in pieces.
   public mutating func takeBytes() -> [UInt8] { output.take() }
-
-  /// Makes room for this many bytes in all.
-  public mutating func reserve(_ capacity: Int) { output.reserve(capacity) }
 
   // MARK: Structure
 
@@ -43,48 +42,51 @@ public struct JSONWriter: Sendable {
   /// Writes the `]` of the innermost open array.
   public mutating func endArray() { end(0x5D) }
 
+  /// Goes on with an array whose `[` another writer has written, and unless `isEmpty` also some elements.
+  public mutating func resumeArray(isEmpty: Bool) {
+    depth += 1
+    last = isEmpty ? .opening : .value
+  }
+
   /// The name of the next value; only inside an object.
   public mutating func name(_ text: String) { text.withBytes { name(utf8: $0) } }
 
   /// The same from UTF-8, in which malformed sequences become U+FFFD.
   public mutating func name(utf8 text: RawSpan) {
-    if Self.isPlain(text) { return name(plain: text) }
     write(utf8: text)
-    put(0x3A)
-    if isPretty { put(0x20) }
-    followsName = true
+    output.put(0x3A)
+    last = .name
   }
 
-  /// The same for a text that needs no escapes.
-  public mutating func name(plain text: RawSpan) {
-    token(atMost: text.byteCount + 4) { [isPretty] in
-      $0.put(0x22)
-      $0.put(text)
-      $0.put(0x22)
-      $0.put(0x3A)
-      if isPretty { $0.put(0x20) }
-    }
-    followsName = true
+  /// The same for a name that already has its quotes, its escapes and its colon.
+  @inlinable @inline(__always) public mutating func name(encoded text: RawSpan) {
+    separate()
+    output.put(text)
+    last = .name
   }
 
   // MARK: Values
 
   /// Writes `null` as the next value.
-  public mutating func null() { literal("null") }
+  @inlinable public mutating func null() { write(encoded: "null") }
   /// Writes `true` or `false` as the next value.
-  public mutating func write(_ flag: Bool) { literal(flag ? "true" : "false") }
+  public mutating func write(_ flag: Bool) { if flag { write(encoded: "true") } else { write(encoded: "false") } }
+
+  /// Writes a scalar that is JSON already.
+  @inlinable @inline(__always) public mutating func write(encoded text: StaticString) {
+    separate()
+    output.put(text)
+  }
 
   /// Writes a string, quoted and escaped.
-  public mutating func write(_ text: some StringProtocol) { String(text).withBytes { write(utf8: $0) } }
+  public mutating func write(_ text: String) { text.withBytes { write(utf8: $0) } }
 
   /// The same from UTF-8, in which malformed sequences become U+FFFD.
   public mutating func write(utf8 text: RawSpan) {
-    guard Self.isPlain(text) else { return text.text().withBytes { writeEscaped($0) } }
-    token(atMost: text.byteCount + 2) {
-      $0.put(0x22)
-      $0.put(text)
-      $0.put(0x22)
-    }
+    separate()
+    output.put(0x22)
+    if Self.isPlain(text) { output.put(text) } else { putEscaped(text) }
+    output.put(0x22)
   }
 
   /// Writes an integer in decimal, with all its digits. Precondition: it has at most 64 bits.
@@ -93,21 +95,15 @@ public struct JSONWriter: Sendable {
   }
 
   @usableFromInline mutating func write(magnitude: UInt64, isNegative: Bool) {
-    var (digits, first, rest) = (InlineArray<20, UInt8>(repeating: 0), 20, magnitude)
-    repeat {
-      first -= 1
-      digits[first] = 0x30 + UInt8(rest % 10)
-      rest /= 10
-    } while rest > 0
-    token(atMost: 21) { room in
-      if isNegative { room.put(0x2D) }
-      for position in first..<20 { room.put(digits[position]) }
-    }
+    separate()
+    if isNegative { output.put(0x2D) }
+    putDigits(magnitude)
   }
 
   /// NaN and infinities, which JSON cannot express, become `0.0`.
   public mutating func write(_ value: Double) {
-    (value.isFinite ? value : 0).description.withBytes { text in token(atMost: text.byteCount) { $0.put(text) } }
+    separate()
+    (value.isFinite ? value : 0).description.withBytes { output.put($0) }
   }
 
   /// Writes a whole tree, with the members of objects in their order.
@@ -135,49 +131,52 @@ public struct JSONWriter: Sendable {
 
   // MARK: Helpers
 
-  /// Writes a name or a value, after the comma and the indentation that it needs.
-  @inline(__always) private mutating func token(atMost limit: Int, _ body: (inout ByteWriter.Room) -> Void) {
-    var needsComma = !isFirst && !followsName
-    if isPretty, !followsName {
-      if needsComma { put(0x2C) }
-      if depth > 0 { newLine() }
-      needsComma = false
-    }
-    (isFirst, followsName) = (false, false)
-    output.write(atMost: limit + 1) { room in
-      if needsComma { room.put(0x2C) }
-      body(&room)
-    }
+  /// Writes the comma and the white space that come before a name or a value.
+  @inlinable @inline(__always) mutating func separate() {
+    if case .value = last { output.put(0x2C) }
+    if isPretty { indent() }
+    last = .value
   }
 
-  private mutating func put(_ byte: UInt8) { output.write(atMost: 1) { $0.put(byte) } }
-
-  @inline(__always) private mutating func literal(_ text: StaticString) {
-    token(atMost: text.utf8CodeUnitCount) { $0.put(text) }
+  @usableFromInline @inline(never) mutating func indent() {
+    if last == .name { output.put(0x20) } else if depth > 0 { newLine() }
   }
 
   private mutating func begin(_ bracket: UInt8) {
-    token(atMost: 1) { $0.put(bracket) }
+    separate()
+    output.put(bracket)
     depth += 1
-    isFirst = true
+    last = .opening
   }
 
   private mutating func end(_ bracket: UInt8) {
     depth -= 1
-    if isPretty, !isFirst { newLine() }
-    put(bracket)
-    isFirst = false
+    if isPretty, last != .opening { newLine() }
+    output.put(bracket)
+    last = .value
   }
 
   private mutating func newLine() {
-    output.write(atMost: 1 + 4 * depth) { [depth] in
-      $0.put(0x0A)
-      for _ in 0..<depth { $0.put("    ") }
-    }
+    output.put(0x0A)
+    for _ in 0..<depth { output.put("    ") }
+  }
+
+  /// Most records have times of nineteen digits, so eight digits are made at once, each in one byte of a word.
+  private mutating func putDigits(_ number: UInt64) {
+    let (upper, lower) = number.quotientAndRemainder(dividingBy: 100_000_000)
+    if upper > 0 { putDigits(upper) }
+    // The multiplications and shifts divide each part of the word by 100, and then by 10.
+    let fours: UInt64 = (lower / 10000) << 32 | lower % 10000
+    let hundreds: UInt64 = (fours &* 10486) >> 20 & 0x0000_007F_0000_007F
+    let twos: UInt64 = hundreds << 16 | (fours &- hundreds &* 100)
+    let tens: UInt64 = (twos &* 103) >> 10 & 0x000F_000F_000F_000F
+    let digits: UInt64 = tens << 8 | (twos &- tens &* 10)
+    let count = upper > 0 ? 8 : 8 - (digits | 1).leadingZeroBitCount / 8
+    output.put(last: count, of: digits | 0x3030_3030_3030_3030)
   }
 
   /// Whether it is ASCII that needs no escapes. Lists are mostly this, so it looks at eight bytes at a time.
-  private static func isPlain(_ text: RawSpan) -> Bool {
+  @inline(__always) private static func isPlain(_ text: RawSpan) -> Bool {
     let (count, ones) = (text.byteCount, UInt64(0x0101_0101_0101_0101))
     /// A high bit is set if a byte is below a space, a quote, a backslash, or not ASCII.
     func flaws(_ word: UInt64) -> UInt64 {
@@ -190,6 +189,8 @@ public struct JSONWriter: Sendable {
         offset += 8
       }
       found |= flaws(text.uint64(at: count - 8))
+    } else if count >= 4 {
+      found = flaws(UInt64(text.uint32(at: 0)) << 32 | UInt64(text.uint32(at: count - 4)))
     } else {
       var word = ones &* 0x41
       for position in 0..<count { word = word << 8 | UInt64(text.byte(at: position)) }
@@ -198,29 +199,23 @@ public struct JSONWriter: Sendable {
     return found & (ones &* 0x80) == 0
   }
 
-  /// Precondition: the text is valid UTF-8.
-  private mutating func writeEscaped(_ text: RawSpan) {
-    token(atMost: 1) { $0.put(0x22) }
-    for start in stride(from: 0, to: text.byteCount, by: 256) {
-      let end = min(start + 256, text.byteCount)
-      output.write(atMost: 6 * (end - start)) { room in
-        for position in start..<end {
-          switch text.byte(at: position) {
-          case 0x22: room.put("\\\"")
-          case 0x5C: room.put("\\\\")
-          case 0x0A: room.put("\\n")
-          case 0x0D: room.put("\\r")
-          case 0x09: room.put("\\t")
-          case let byte where byte < 0x20:
-            room.put("\\u00")
-            room.put(byte < 0x10 ? 0x30 : 0x31)
-            room.put(byte & 15 < 10 ? 0x30 + byte & 15 : 0x57 + byte & 15)
-          case let byte: room.put(byte)
-          }
+  @inline(never) private mutating func putEscaped(_ text: RawSpan) {
+    text.text().withBytes { valid in
+      for position in 0..<valid.byteCount {
+        switch valid.byte(at: position) {
+        case 0x22: output.put("\\\"")
+        case 0x5C: output.put("\\\\")
+        case 0x0A: output.put("\\n")
+        case 0x0D: output.put("\\r")
+        case 0x09: output.put("\\t")
+        case let byte where byte < 0x20:
+          output.put("\\u00")
+          output.put(byte < 0x10 ? 0x30 : 0x31)
+          output.put(byte & 15 < 10 ? 0x30 + byte & 15 : 0x57 + byte & 15)
+        case let byte: output.put(byte)
         }
       }
     }
-    put(0x22)
   }
 }
 

@@ -38,6 +38,7 @@ extension String {
 
   /// The path without empty, `.` and `..` segments, the form Go's request multiplexer redirects to.
   public var cleanedPath: String {
+    if isPlainPath { return self }
     var kept: [Substring] = []
     let segments = split(separator: "/", omittingEmptySubsequences: true)
     for segment in segments {
@@ -49,5 +50,16 @@ extension String {
     }
     let body = kept.joined(separator: "/")
     return body.isEmpty ? "/" : "/" + body + (hasSuffix("/") ? "/" : "")
+  }
+
+  /// Whether it is an absolute path in ASCII, none of whose segments is empty or begins with a dot.
+  private var isPlainPath: Bool {
+    let slash = UInt8(ascii: "/")
+    var previous: UInt8 = 0
+    for byte in utf8 {
+      if byte >= 0x80 || previous == slash && (byte == slash || byte == UInt8(ascii: ".")) { return false }
+      previous = byte
+    }
+    return utf8.first == slash
   }
 }

@@ -8,7 +8,7 @@ extension MessagePackReader {
     init(_ value: Int64) { self = value < 0 ? .negative(value) : .unsigned(UInt64(value)) }
   }
 
-  mutating func readInteger() throws(WireError) -> Integer {
+  @inline(__always) mutating func readInteger() throws(WireError) -> Integer {
     let start = input
     do throws(WireError) {
       let lead = try u8()
@@ -58,8 +58,10 @@ extension MessagePackReader {
       // Most skipped values are small numbers and short strings.
       if lead & 0xE0 == 0xA0 {
         offset &+= Int(lead & 0x1F)
-      } else if lead >= 0x80, lead != 0xC0, case let children = try Self.stepOver(lead, bytes, at: &offset),
-        children > 0
+      } else if (0xCC...0xD3).contains(lead) {
+        offset &+= 1 &<< Int(lead & 3)
+      } else if lead >= 0x80, lead != 0xC0, lead & 0xFE != 0xC2,
+        case let children = try Self.stepOver(lead, bytes, at: &offset), children > 0
       {
         guard depth + 1 < depthMax else { throw .tooDeep }
         // No input has the bytes for that many, so it ends as truncated either way.

@@ -22,10 +22,10 @@ public struct MessagePackReader: ~Escapable {
 
   /// Starts reading `offset` bytes into the input.
   @_lifetime(copy bytes)
-  public init(_ bytes: RawSpan, at offset: Int) { input = ByteReader(bytes, at: offset) }
+  @inlinable public init(_ bytes: RawSpan, at offset: Int) { input = ByteReader(bytes, at: offset) }
 
   /// The position of the next byte, counted from the start of the input.
-  public var offset: Int { input.offset }
+  @inlinable public var offset: Int { input.offset }
   /// Number of bytes not read yet.
   public var remaining: Int { input.remaining }
   /// Whether every byte has been read.

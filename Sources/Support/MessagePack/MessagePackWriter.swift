@@ -91,9 +91,12 @@ extension [UInt8] {
   }
 
   /// Starts a raw string; the caller appends exactly `count` bytes.
-  public mutating func packRawHeader(_ count: Int) {
+  @inline(__always) public mutating func packRawHeader(_ count: Int) {
+    if (0...31).contains(count) { append(0xA0 | UInt8(count)) } else { packLongRawHeader(count) }
+  }
+
+  @inline(never) private mutating func packLongRawHeader(_ count: Int) {
     switch count {
-    case 0...31: append(0xA0 | UInt8(count))
     case 0...0xFFFF:
       append(0xDA)
       append(bigEndian: UInt16(count))

@@ -3,24 +3,24 @@ import Base
 extension Metrics {
   /// The metrics in Prometheus' text format (version 0.0.4), sorted by name, so that equal states produce equal texts.
   public func prometheusText() -> String {
-    var text = ""
-    for (dotted, family) in Dictionary(grouping: entries, by: \.name).sorted(by: { $0.key < $1.key }) {
+    var text = ByteWriter(capacity: 128 * entries.count)
+    for (dotted, positions) in families {
       let name = Self.prometheusName(dotted)
-      text += "# HELP \(name) \(name)\n# TYPE \(name) \(family[0].value.prometheusType)\n"
-      for entry in family {
-        let labels = Self.text(entry.labels)
-        switch entry.value {
-        case .counter(let value, _), .gauge(let value): text += "\(name)\(labels) \(Self.number(value))\n"
+      text.put(string: "# HELP \(name) \(name)\n# TYPE \(name) \(entries[positions[0]].value.prometheusType)\n")
+      for position in positions {
+        let labels = entries[position].labels
+        switch entries[position].value {
+        case .counter(let value, _), .gauge(let value): text.putLine(name, labels, value)
         case .sample(let series):
           for share in [0.5, 0.9, 0.99] {
-            let value = Self.number(series.quantile(share, at: now))
-            text += "\(name)\(Self.text(entry.labels + [("quantile", String(share))])) \(value)\n"
+            text.putLine(name, labels + [("quantile", String(share))], series.quantile(share, at: now))
           }
-          text += "\(name)_sum\(labels) \(Self.number(series.sum))\n\(name)_count\(labels) \(series.count)\n"
+          text.putLine(name + "_sum", labels, series.sum)
+          text.putLine(name + "_count", labels, Double(series.count))
         }
       }
     }
-    return text
+    return String(decoding: text.take(), as: UTF8.self)
   }
 
   /// Letters, digits and underscores; everything else becomes an underscore.
@@ -37,22 +37,31 @@ extension Metrics {
     guard value.isFinite else { return value.isNaN ? "NaN" : value > 0 ? "+Inf" : "-Inf" }
     return value == value.rounded() && value.magnitude < 1e15 ? String(Int64(value)) : String(value)
   }
+}
 
-  private static func text(_ labels: Labels) -> String {
-    var text = ""
-    for label in labels.sorted(by: { $0.key < $1.key }) {
-      text += (text.isEmpty ? "{" : ",") + label.key + "=\""
-      for scalar in label.value.unicodeScalars {
-        switch scalar {
-        case "\\": text += "\\\\"
-        case "\"": text += "\\\""
-        case "\n": text += "\\n"
-        default: text.unicodeScalars.append(scalar)
+extension ByteWriter {
+  fileprivate mutating func put(string: String) { string.withBytes { put($0) } }
+
+  fileprivate mutating func putLine(_ name: String, _ labels: Metrics.Labels, _ value: Double) {
+    put(string: name)
+    for (position, label) in Metrics.sorted(labels).enumerated() {
+      put(UInt8(ascii: position == 0 ? "{" : ","))
+      put(string: label.key)
+      put(#"=""#)
+      for byte in label.value.utf8 {
+        switch byte {
+        case UInt8(ascii: "\\"): put(#"\\"#)
+        case UInt8(ascii: "\""): put(#"\""#)
+        case UInt8(ascii: "\n"): put(#"\n"#)
+        default: put(byte)
         }
       }
-      text += "\""
+      put(UInt8(ascii: "\""))
     }
-    return text.isEmpty ? "" : text + "}"
+    if !labels.isEmpty { put(UInt8(ascii: "}")) }
+    put(UInt8(ascii: " "))
+    put(string: Metrics.number(value))
+    put(UInt8(ascii: "\n"))
   }
 }
 

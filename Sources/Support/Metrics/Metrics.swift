@@ -10,7 +10,7 @@ public struct Metrics: Sendable {
   public enum Value: Sendable {
     case gauge(Double)
     case counter(total: Double, interval: Summary)
-    case sample(Series)
+    indirect case sample(Series)
   }
 
   /// One metric with one set of labels.
@@ -36,7 +36,7 @@ public struct Metrics: Sendable {
   }
 
   /// Adds an entry for a count as it is now, converted to `Double`.
-  public mutating func gauge(_ name: String, _ value: some BinaryInteger, _ labels: Labels = []) {
+  @inlinable public mutating func gauge(_ name: String, _ value: some BinaryInteger, _ labels: Labels = []) {
     gauge(name, Double(value), labels)
   }
 
@@ -64,6 +64,7 @@ public struct Metrics: Sendable {
 
   /// Applies `prefix_filter`: each rule is `+` or `-` and a prefix, and the longest one that fits decides.
   public mutating func filter(by rules: [String], keepingOthers: Bool) {
+    if rules.isEmpty, keepingOthers { return }
     entries.removeAll { entry in
       let rule = rules.filter { entry.name.hasPrefix($0.dropFirst()) }.max { ($0.count, $0) < ($1.count, $1) }
       return rule?.hasPrefix("-") ?? !keepingOthers
@@ -72,6 +73,17 @@ public struct Metrics: Sendable {
 }
 
 extension Metrics {
+  /// The names in ascending order, each with the positions of its entries.
+  public var families: [(name: String, positions: [Int])] {
+    Dictionary(grouping: entries.indices) { entries[$0].name }.map { ($0.key, $0.value) }.sorted { $0.0 < $1.0 }
+  }
+
+  /// The labels in the order of their keys. Most are made in that order, and then need no copy.
+  public static func sorted(_ labels: Labels) -> Labels {
+    let isSorted = labels.indices.dropFirst().allSatisfy { labels[$0 - 1].key < labels[$0].key }
+    return isSorted ? labels : labels.sorted { $0.key < $1.key }
+  }
+
   /// The labels of a job. A child of a periodic or parameterized job also names its parent.
   public static func labels(job: String, namespace: String, parent: String) -> Labels {
     var labels: Labels = [("job", job), ("namespace", namespace)]

@@ -32,6 +32,8 @@ public struct Fields: ~Escapable, ~Copyable {
 
   /// Writing: the output. Reading: the pairs that nobody took.
   @usableFromInline var bytes: [UInt8] = []
+  /// Writing: fields that are not among these are left out.
+  public var selection = FieldSelection.all
   private var described: [Shape.Field] = []
 
   @_lifetime(copy reader)
@@ -64,7 +66,7 @@ public struct Fields: ~Escapable, ~Copyable {
     switch mode {
     case .read: if isNext(name) { dropValue() }
     case .keep: break
-    case .write: write(name, value(), options)
+    case .write: if selection.mayContain(name) { write(name, value(), options) }
     case .describe: describe(name, json() ?? Value.shape, options)
     }
   }
@@ -79,6 +81,15 @@ public struct Fields: ~Escapable, ~Copyable {
     bytes.packArrayHeader(source.count)
     for one in source { element(one).pack(into: &bytes) }
     pairs &+= 1
+  }
+
+  /// A list of a reply, which is only written. `pack` appends the element at a position.
+  public mutating func derived(_ name: StaticString, count: Int, _ pack: (Int, inout [UInt8]) -> Void) {
+    guard mode == .write else { return derived(name, [Untyped](), .neverNil) }
+    bytes.pack(name)
+    bytes.packArrayHeader(count)
+    for position in 0..<count { pack(position, &bytes) }
+    pairs += 1
   }
 
   /// A field that has another type here than on the wire: `value` is written, and `take` gets what was read.
@@ -157,7 +168,7 @@ public struct Fields: ~Escapable, ~Copyable {
   /// Not inlined, so that there is one copy for each type of value and not for each field.
   @inlinable @inline(never)
   mutating func visit<Value: WireValue>(_ name: StaticString, _ value: inout Value, _ options: FieldOptions) {
-    if mode == .write { return write(name, value, options) }
+    if mode == .write, selection.mayContain(name) { return write(name, value, options) }
     guard mode == .read, isNext(name) else { return }
     do throws(WireError) {
       if let read = try Value.readIfPresent(&reader) {

@@ -49,6 +49,15 @@ extension Record {
     Fields.write(into: &out, Self.fieldOptions) { copy.declare(&$0) }
   }
 
+  /// Appends a map that has at least the selected fields.
+  @inlinable public func pack(only selection: FieldSelection, into out: inout [UInt8]) {
+    var copy = self
+    Fields.write(into: &out, Self.fieldOptions) { field in
+      field.selection = selection
+      copy.declare(&field)
+    }
+  }
+
   /// Appends one map with these fields and those of `options`, the common part of a request or a reply.
   public func pack(with options: some Record, into out: inout [UInt8]) {
     var (own, options) = (self, options)

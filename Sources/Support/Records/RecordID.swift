@@ -23,7 +23,10 @@ public struct RecordID<Subject>: Hashable, Comparable, Sendable, CustomStringCon
   }
 
   /// Nil unless it is 32 hexadecimal digits with hyphens in the usual positions.
-  public init?(_ text: String) { self.init(Array(text.utf8).bytes) }
+  public init?(_ text: String) {
+    guard let id = text.withBytes({ Self($0) }) else { return nil }
+    self = id
+  }
 
   /// Nil unless the bytes are such a text.
   public init?(_ text: RawSpan) {
@@ -63,23 +66,29 @@ public struct RecordID<Subject>: Hashable, Comparable, Sendable, CustomStringCon
     return digits(word) == text | isLetter << 5 ? word : nil
   }
 
-  public static func < (a: Self, b: Self) -> Bool { a.high != b.high ? a.high < b.high : a.low < b.low }
+  @inlinable public static func < (a: Self, b: Self) -> Bool { a.high != b.high ? a.high < b.high : a.low < b.low }
 
   /// Lower case, with hyphens.
   public var description: String {
     var bytes: [UInt8] = []
-    bytes.reserveCapacity(Self.textLength)
-    packText(into: &bytes)
+    bytes.append(4..<40, ofBigEndian: packedWords)
     return String(decoding: bytes, as: UTF8.self)
   }
 
-  private func packText(into out: inout [UInt8]) {
-    let (second, third) = (Self.digits(high), Self.digits(low >> 32))
-    out.append(bigEndian: Self.digits(high >> 32))
-    out.append(bigEndian: 0x2D << 56 | (second >> 32) << 24 | 0x2D << 16 | second >> 16 & 0xFFFF)
-    out.append(bigEndian: second << 48 | 0x2D << 40 | (third >> 32) << 8 | 0x2D)
-    out.append(bigEndian: UInt32(truncatingIfNeeded: third))
-    out.append(bigEndian: Self.digits(low))
+  /// One unused byte, the three of MessagePack's header, and the text.
+  private var packedWords: InlineArray<5, UInt64> {
+    let first = Self.digits(high >> 32)
+    let second = Self.digits(high)
+    let third = Self.digits(low >> 32)
+    let header: UInt64 = 0xDA_0024
+    let hyphen: UInt64 = 0x2D
+    var words = InlineArray<5, UInt64>(repeating: Self.digits(low))
+    words[0] = header << 32 | first >> 32
+    words[1] = first << 32 | hyphen << 24 | second >> 40
+    words[2] = (second >> 32) << 56 | hyphen << 48 | (second & 0xFFFF_FFFF) << 16
+    words[2] |= hyphen << 8 | third >> 56
+    words[3] = (third >> 32) << 40 | hyphen << 32 | third & 0xFFFF_FFFF
+    return words
   }
 }
 
@@ -99,10 +108,7 @@ extension RecordID: WireValue {
     return id
   }
 
-  public func pack(into out: inout [UInt8]) {
-    out.packRawHeader(Self.textLength)
-    packText(into: &out)
-  }
+  public func pack(into out: inout [UInt8]) { out.append(1..<40, ofBigEndian: packedWords) }
 
   /// Appends the empty string instead of nil.
   public static func packAbsent(into out: inout [UInt8]) { out.pack("") }

@@ -70,11 +70,11 @@ public indirect enum Shape: Sendable {
       /// The shapes that are frequent.
       public enum Kind: Sendable { case string, integer, bool, nullable, other }
 
-      /// Where its name is in `names`.
+      /// Where its name is in `names`, with the quotes and the colon.
       public let name: Range<Int>
       /// Those of the field.
       public let options: FieldOptions
-      /// `nullable` stands for a list, a map or a pointer whose nil is null.
+      /// `nullable` stands for a list, a map or another value whose nil is null.
       public let kind: Kind
     }
 
@@ -82,37 +82,57 @@ public indirect enum Shape: Sendable {
     public let sorted: [Field]
     /// One for each of `sorted`.
     public let keys: [Key]
-    /// All names in UTF-8, one after the other.
+    /// All names as JSON has them before a value: `"ID":"Name":`.
     public let names: [UInt8]
+    /// A hash table of the positions in `sorted`, with linear probing. Its length is a power of two, and -1 is free.
+    @usableFromInline let slots: [Int16]
+
+    /// A struct without fields.
+    public static let empty = Members([])
 
     init(_ fields: [Field]) {
       sorted = fields.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
       var names: [UInt8] = []
       keys = sorted.map { field in
         let start = names.count
-        names += field.name.utf8
+        names += "\"\(field.name)\":".utf8
         let kind: Key.Kind =
           switch field.shape {
           case .string: .string
           case .integer, .unsigned: .integer
           case .bool: .bool
+          case .any, .record, .timeOrNull: .nullable
           case .list, .map, .optional: field.options.contains(.neverNil) ? .other : .nullable
           default: .other
           }
         return Key(name: start..<names.count, options: field.options, kind: kind)
       }
       self.names = names
+      var slots = [Int16](repeating: -1, count: 2 << (Int.bitWidth - fields.count.leadingZeroBitCount))
+      for (position, field) in sorted.enumerated() {
+        var slot = field.name.withBytes { Self.hash($0) } % slots.count
+        while slots[slot] >= 0 { slot = (slot + 1) % slots.count }
+        slots[slot] = Int16(position)
+      }
+      self.slots = slots
     }
 
-    /// Where a field is in `sorted`. The search begins at `expected`, so names that arrive sorted are found at once.
-    public func position(of name: RawSpan, expected: Int = 0) -> Int? {
-      let keys = keys.span
-      let names = names.bytes
-      for step in keys.indices {
-        let index = expected + step - (expected + step < keys.count ? 0 : keys.count)
-        if keys[index].name.count == name.byteCount, name.equals(names.extracting(keys[index].name)) { return index }
+    /// Where a field is in `sorted`. O(1).
+    @inlinable @inline(__always) public func position(of name: RawSpan) -> Int? {
+      let mask = slots.count &- 1
+      var slot = Self.hash(name) & mask
+      while case let position = Int(slots[slot]), position >= 0 {
+        let quoted = keys[position].name
+        if name.equals(names.bytes.extracting((quoted.lowerBound &+ 1)..<(quoted.upperBound &- 2))) { return position }
+        slot = (slot &+ 1) & mask
       }
       return nil
+    }
+
+    /// The table holds only names of our own, so a weak hash cannot be used to make it slow.
+    @inlinable @inline(__always) static func hash(_ name: RawSpan) -> Int {
+      let count = name.byteCount
+      return count == 0 ? 0 : count &* 29 &+ Int(name.byte(at: 0)) &* 11 &+ Int(name.byte(at: count &- 1)) &* 3
     }
   }
 

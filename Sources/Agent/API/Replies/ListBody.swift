@@ -7,7 +7,9 @@ public struct ListBody: Sendable {
   /// Of the response.
   public let headers: [HTTPHeader]
   private let element: Shape
-  private var converter: ReplyConverter
+  private let isPretty: Bool
+  private let count: Int64
+  private var hasBegun = false
   private var left: Int64
   /// The last element and the end of the list have been written.
   public private(set) var isComplete = false
@@ -19,14 +21,17 @@ public struct ListBody: Sendable {
       let reply = try? ReplyMeta(packed.bytes, kind)
     else { return nil }
     headers = [HTTPHeader("Content-Type", "application/json")] + reply.headers
-    (self.element, left) = (element, count)
-    converter = ReplyConverter(pretty: context.isPretty, reserving: 0)
-    converter.json.beginArray()
+    self.element = element
+    self.count = count
+    left = count
+    isPretty = context.isPretty
   }
 
   /// The next part of the text, from whole elements in MessagePack. Throws if there are more than were announced.
   public mutating func convert(_ elements: [UInt8]) throws(WireError) -> [UInt8] {
-    converter.json.reserve(elements.count / 2 * 5)
+    var converter = ReplyConverter(pretty: isPretty, reserving: elements.count / 2 * 5)
+    if hasBegun { converter.json.resumeArray(isEmpty: left == count) } else { converter.json.beginArray() }
+    hasBegun = true
     var offset = 0
     while offset < elements.count {
       guard left > 0 else { throw .trailingBytes }

@@ -3,14 +3,18 @@ import HTTP
 import Wire
 
 /// Turns a MessagePack reply into JSON according to its `Shape`, without an intermediate tree.
-struct ReplyConverter {
+struct ReplyConverter: ~Copyable {
   var json: JSONWriter
   /// Where the values of the fields begin, for each structure that is open; -1 for those that are absent or nil.
   private var offsets: [Int] = []
+  /// How many of `offsets` are in use.
+  private var openFields = 0
+
+  private static let anyList = Shape.list(.any)
 
   init(pretty: Bool, reserving capacity: Int) { json = JSONWriter(pretty: pretty, reserving: capacity) }
 
-  consuming func finish() -> [UInt8] { json.finish() }
+  mutating func finish() -> [UInt8] { json.finish() }
 
   /// Writes the value at `offset` and returns the offset after it. A nested value of the wrong type is written as if it
   /// were missing, so that one bad record neither fails a list nor the typed decoder of whoever reads it.
@@ -35,9 +39,9 @@ struct ReplyConverter {
   ) throws(WireError) -> Int {
     guard depth < MessagePack.maximumDepth else { throw .tooDeep }
     var reader = MessagePackReader(bytes, at: offset)
-    if try reader.readNil() {
+    if try bytes.isNil(at: offset) {
       writeZero(shape)
-      return reader.offset
+      return offset + 1
     }
     switch shape {
     case .any: return try convertAny(bytes, at: offset, depth: depth)
@@ -97,30 +101,60 @@ struct ReplyConverter {
       let keys = fields.keys.span
       let names = fields.names.bytes
       for index in keys.indices where keys[index].options.isDisjoint(with: [.sparseInJSON, .hidden]) {
-        json.name(plain: names.extracting(keys[index].name))
+        json.name(encoded: names.extracting(keys[index].name))
         writeZero(keys[index].kind, of: fields, at: index)
       }
       json.endObject()
     }
   }
 
+  @inline(__always)
   private mutating func writeZero(_ kind: Shape.Members.Key.Kind, of fields: Shape.Members, at index: Int) {
     switch kind {
-    case .string: json.write(utf8: RawSpan())
-    case .integer: json.write(0)
-    case .bool: json.write(false)
-    case .nullable: json.null()
-    case .other:
-      let shape = fields.sorted[index].shape
-      switch (fields.keys[index].options.contains(.neverNil), shape) {
-      case (true, .map), (true, .optional(.map)): json.write(JSONValue.object([:]))
-      case (true, .list), (true, .optional(.list)): json.write(JSONValue.array([]))
-      default: writeZero(shape)
-      }
+    case .string: json.write(encoded: #""""#)
+    case .integer: json.write(encoded: "0")
+    case .bool: json.write(encoded: "false")
+    case .nullable: json.write(encoded: "null")
+    case .other: writeZero(fields.sorted[index].shape, isNeverNil: fields.keys[index].options.contains(.neverNil))
+    }
+  }
+
+  private mutating func writeZero(_ shape: Shape, isNeverNil: Bool) {
+    switch (isNeverNil, shape) {
+    case (true, .map), (true, .optional(.map)):
+      json.beginObject()
+      json.endObject()
+    case (true, .list), (true, .optional(.list)):
+      json.beginArray()
+      json.endArray()
+    default: writeZero(shape)
     }
   }
 
   // MARK: Containers
+
+  /// Writes the value of the field at `index`, and returns the offset after it. The frequent values are recognised by
+  /// their first byte, because a look at the field's shape counts references.
+  @inline(__always)
+  private mutating func convertField(
+    _ bytes: RawSpan, at offset: Int, _ kind: Shape.Members.Key.Kind, of fields: Shape.Members, _ index: Int, depth: Int
+  ) throws(WireError) -> Int {
+    switch (kind, try bytes.lead(at: offset)) {
+    case (.string, 0xA0...0xBF), (.string, 0xDA):
+      guard let text = try bytes.string(at: offset) else { throw .malformed }
+      json.write(utf8: bytes.extracting(text))
+      return text.upperBound
+    case (.integer, 0xCC...0xD3):
+      var reader = MessagePackReader(bytes, at: offset)
+      try writeInteger(&reader)
+      return reader.offset
+    case (.integer, let number) where number < 0x80: json.write(number)
+    case (.bool, 0xC2): json.write(encoded: "false")
+    case (.nullable, 0xC0): json.write(encoded: "null")
+    default: return try convert(bytes, at: offset, as: fields.sorted[index].shape, depth: depth + 1)
+    }
+    return offset &+ 1
+  }
 
   /// Finds the fields, which may come in any order, and then writes them in the order of their names.
   private mutating func convertStructure(
@@ -128,52 +162,61 @@ struct ReplyConverter {
   ) throws(WireError) -> Int {
     let keys = fields.keys.span
     let names = fields.names.bytes
-    let first = offsets.count
-    var reader = MessagePackReader(bytes, at: offset)
-    let count = try reader.readMapHeader()
-    offsets.append(contentsOf: repeatElement(-1, count: keys.count))
-    defer { offsets.removeLast(keys.count) }
-    var (unknown, expected) = ([(name: String, offset: Int)](), 0)
-    for _ in 0..<count {
-      if try reader.peekKind() == .raw {
-        let name = try reader.readRaw()
-        if let index = fields.position(of: name, expected: expected) {
-          offsets[first + index] = try isNil(bytes, at: reader.offset) ? -1 : reader.offset
-          expected = index + 1
-        } else {
-          unknown.append((name.text(), reader.offset))
-        }
-      } else {
-        try reader.skip()
-      }
-      try reader.skip()
-    }
-    if unknown.count > 1 { unknown.sort { $1.name.utf8.lexicographicallyPrecedes($0.name.utf8) } }
+    let first = openFields
+    openFields += keys.count
+    defer { openFields = first }
+    var unknown: [(name: String, offset: Int)] = []
+    let end = try findFields(bytes, at: offset, fields, from: first, unknown: &unknown)
     json.beginObject()
     for index in keys.indices {
-      let (key, start) = (keys[index], offsets[first + index])
+      let key = keys[index]
+      let start = offsets[first &+ index]
       if !unknown.isEmpty { try convert(bytes, &unknown, before: fields.sorted[index].name, depth: depth) }
       if key.options.contains(.hidden) { continue }
       if key.options.contains(.sparseInJSON), start < 0 ? true : try isEmpty(bytes, at: start) { continue }
-      json.name(plain: names.extracting(key.name))
-      if key.kind == .other, case .presence(let name) = fields.sorted[index].shape,
-        let other = fields.sorted.firstIndex(where: { $0.name == name }), start < 0 || offsets[first + other] >= 0
+      json.name(encoded: names.extracting(key.name))
+      if case .other = key.kind, case .presence(let name) = fields.sorted[index].shape,
+        let other = name.withBytes({ fields.position(of: $0) }), start < 0 || offsets[first + other] >= 0
       {
         json.write(offsets[first + other] >= 0)
       } else if start < 0 {
         writeZero(key.kind, of: fields, at: index)
       } else {
-        var value = MessagePackReader(bytes, at: start)
-        switch (key.kind, try value.peekKind()) {
-        case (.string, .raw): json.write(utf8: try value.readRaw())
-        case (.integer, .integer): try writeInteger(&value)
-        default: try convert(bytes, at: start, as: fields.sorted[index].shape, depth: depth + 1)
-        }
+        _ = try convertField(bytes, at: start, key.kind, of: fields, index, depth: depth)
       }
     }
     if !unknown.isEmpty { try convert(bytes, &unknown, before: nil, depth: depth) }
     json.endObject()
-    return reader.offset
+    return end
+  }
+
+  /// Fills `offsets` from `first` on for the map at `offset`, and returns the offset after that map.
+  private mutating func findFields(
+    _ bytes: RawSpan, at offset: Int, _ fields: Shape.Members, from first: Int,
+    unknown: inout [(name: String, offset: Int)]
+  ) throws(WireError) -> Int {
+    var header = MessagePackReader(bytes, at: offset)
+    let count = try header.readMapHeader()
+    var next = header.offset
+    if offsets.count < openFields { offsets.append(contentsOf: repeatElement(-1, count: openFields + 64)) }
+    let places = first..<openFields
+    var starts = offsets.mutableSpan
+    for place in places { starts[place] = -1 }
+    for _ in 0..<count {
+      if let name = try bytes.string(at: next) {
+        next = name.upperBound
+        if let index = fields.position(of: bytes.extracting(name)) {
+          starts[first &+ index] = try bytes.isNil(at: next) ? -1 : next
+        } else {
+          unknown.append((bytes.extracting(name).text(), next))
+        }
+      } else {
+        next = try bytes.end(ofValueAt: next)
+      }
+      next = try bytes.end(ofValueAt: next)
+    }
+    if unknown.count > 1 { unknown.sort { $1.name.utf8.lexicographicallyPrecedes($0.name.utf8) } }
+    return next
   }
 
   /// Writes and removes the unknown fields whose names sort before `name`. They are in descending order.
@@ -190,40 +233,45 @@ struct ReplyConverter {
   /// Writes the members in their original order, in one pass: lists of jobs and allocations are long. `special` are the
   /// members that are not `any`.
   private mutating func convertRecord(
-    _ bytes: RawSpan, at offset: Int, _ special: Shape.Members?, depth: Int
+    _ bytes: RawSpan, at offset: Int, _ special: Shape.Members, depth: Int
   ) throws(WireError) -> Int {
     var header = MessagePackReader(bytes, at: offset)
     let count = try header.readMapHeader()
     var next = header.offset
     json.beginObject()
     for _ in 0..<count {
-      var reader = MessagePackReader(bytes, at: next)
-      var shape = Shape.any
-      switch try reader.peekKind() {
-      case .raw:
-        let name = try reader.readRaw()
-        if let special, let position = special.position(of: name) {
-          let field = special.sorted[position]
-          shape = field.shape
-          if field.options.contains(.sparseInJSON), try isEmpty(bytes, at: reader.offset) {
-            try reader.skip()
-            next = reader.offset
-            continue
-          }
-        }
-        json.name(utf8: name)
-      case .integer: json.name(try integerKey(&reader))
-      default:
-        // A struct as key has no JSON form.
-        try reader.skip()
-        try reader.skip()
-        next = reader.offset
+      guard let name = try bytes.string(at: next) else {
+        next = try convertPairWithoutName(bytes, at: next, depth: depth)
         continue
       }
-      next = try convert(bytes, at: reader.offset, as: shape, depth: depth + 1)
+      next = name.upperBound
+      guard let index = special.position(of: bytes.extracting(name)) else {
+        json.name(utf8: bytes.extracting(name))
+        next = try convert(bytes, at: next, as: .any, depth: depth + 1)
+        continue
+      }
+      let key = special.keys[index]
+      if key.options.contains(.sparseInJSON), try isEmpty(bytes, at: next) {
+        next = try bytes.end(ofValueAt: next)
+        continue
+      }
+      json.name(encoded: special.names.bytes.extracting(key.name))
+      next = try convertField(bytes, at: next, key.kind, of: special, index, depth: depth)
     }
     json.endObject()
     return next
+  }
+
+  /// A number as key becomes a name. A struct as key has no JSON form, so its pair is left out.
+  private mutating func convertPairWithoutName(_ bytes: RawSpan, at offset: Int, depth: Int) throws(WireError) -> Int {
+    var reader = MessagePackReader(bytes, at: offset)
+    guard try reader.peekKind() == .integer else {
+      try reader.skip()
+      try reader.skip()
+      return reader.offset
+    }
+    json.name(try integerKey(&reader))
+    return try convert(bytes, at: reader.offset, as: .any, depth: depth + 1)
   }
 
   private mutating func convertMap(
@@ -261,8 +309,8 @@ struct ReplyConverter {
   private mutating func convertAny(_ bytes: RawSpan, at offset: Int, depth: Int) throws(WireError) -> Int {
     var reader = MessagePackReader(bytes, at: offset)
     switch try reader.peekKind() {
-    case .map: return try convertRecord(bytes, at: offset, nil, depth: depth)
-    case .array: return try convert(bytes, at: offset, as: .list(.any), depth: depth)
+    case .map: return try convertRecord(bytes, at: offset, .empty, depth: depth)
+    case .array: return try convert(bytes, at: offset, as: Self.anyList, depth: depth)
     case .bool: json.write(try reader.readBool())
     case .integer: try writeInteger(&reader)
     case .float: json.write(try reader.readDouble())
@@ -300,9 +348,42 @@ private func integerKey(_ reader: inout MessagePackReader) throws(WireError) -> 
   do throws(WireError) { return String(try reader.readInt64()) } catch { return String(try reader.readUInt64()) }
 }
 
-private func isNil(_ bytes: RawSpan, at offset: Int) throws(WireError) -> Bool {
-  var reader = MessagePackReader(bytes, at: offset)
-  return try reader.readNil()
+/// `MessagePackReader`, with the frequent cases inlined: its calls would take half of the time of a conversion.
+extension RawSpan {
+  /// The first byte of the value at `offset`.
+  @inline(__always) fileprivate func lead(at offset: Int) throws(WireError) -> UInt8 {
+    guard offset < byteCount else { throw .truncated }
+    return byte(at: offset)
+  }
+
+  @inline(__always) fileprivate func isNil(at offset: Int) throws(WireError) -> Bool { try lead(at: offset) == 0xC0 }
+
+  /// Where the bytes of the string at `offset` are; nil if the value is of another kind.
+  @inline(__always) fileprivate func string(at offset: Int) throws(WireError) -> Range<Int>? {
+    let lead = try lead(at: offset)
+    if lead & 0xE0 == 0xA0, case let end = offset &+ 1 &+ Int(lead & 0x1F), end <= byteCount {
+      return (offset &+ 1)..<end
+    }
+    var reader = MessagePackReader(self, at: offset)
+    guard lead == 0xDA ? true : try reader.peekKind() == .raw else { return nil }
+    let length = try reader.readRaw().byteCount
+    return (reader.offset - length)..<reader.offset
+  }
+
+  @inline(__always) fileprivate func end(ofValueAt offset: Int) throws(WireError) -> Int {
+    let length: Int
+    switch try lead(at: offset) {
+    case 0x00...0x80, 0xC0, 0xC2, 0xC3: length = 1
+    case let lead where lead & 0xE0 == 0xA0: length = 1 &+ Int(lead & 0x1F)
+    case let lead where (0xCC...0xD3).contains(lead): length = 1 &+ 1 &<< Int(lead & 3)
+    case 0xDA where byteCount &- offset >= 3: length = 3 &+ Int(uint16(at: offset &+ 1))
+    default:
+      var reader = MessagePackReader(self, at: offset)
+      length = try reader.skip().byteCount
+    }
+    guard length <= byteCount &- offset else { throw .truncated }
+    return offset &+ length
+  }
 }
 
 /// Whether the value is nil or an empty string, list or map.

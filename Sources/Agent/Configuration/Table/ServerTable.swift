@@ -194,13 +194,14 @@ extension SettingBlock {
     Setting("service_scheduler_enabled", .choice, \.scheduler[preempts: "service"], "Services."),
   ])
 
-  private static let search = SettingBlock(
-    [
-      Setting("fuzzy_enabled", .choice, \.server.search.isEnabled, "Serve `/v1/search/fuzzy`."),
-      Setting("limit_results", .integer.atLeast(1), \.server.search.resultsMax, "Results of each kind."),
-      Setting("min_term_length", .integer, \.server.search.lengthMin, "Shorter terms are refused."),
-    ],
-    ignored: ["limit_query"])
+  private static let search = SettingBlock([
+    Setting("fuzzy_enabled", .choice, \.server.search.isEnabled, "Serve `/v1/search/fuzzy`."),
+    Setting(
+      "limit_query", .integer.atLeast(1), \.server.search.objectsMax,
+      "Objects of each kind that a search looks into. If there are more, its answer says that it is truncated."),
+    Setting("limit_results", .integer.atLeast(1), \.server.search.resultsMax, "Results of each kind."),
+    Setting("min_term_length", .integer, \.server.search.lengthMin, "Shorter terms are refused."),
+  ])
 }
 
 extension SettingType where Value == Interval {

@@ -11,8 +11,14 @@ public struct AllocationStub: Record, Sendable {
   public init(_ allocation: Allocation) { whole = allocation }
 
   /// Appends the stub of an allocation without copying that, which would take as long as all the rest.
-  public static func pack(_ whole: Allocation, withResources: Bool, withTaskStates: Bool, into out: inout [UInt8]) {
-    Fields.write(into: &out, fieldOptions) { declare(whole, withResources, withTaskStates, &$0) }
+  public static func pack(
+    _ whole: Allocation, withResources: Bool, withTaskStates: Bool, only selection: FieldSelection = .all,
+    into out: inout [UInt8]
+  ) {
+    Fields.write(into: &out, fieldOptions) { field in
+      field.selection = selection
+      declare(whole, withResources, withTaskStates, &field)
+    }
   }
 
   public static var fieldOptions: FieldOptions { .sparse }

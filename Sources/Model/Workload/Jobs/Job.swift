@@ -39,12 +39,8 @@ public struct Job: Sendable {
   public var type: JobType { specification.type }
   /// The specification's task groups.
   public var groups: [JobGroup] { specification.groups }
-  /// Whether it has a `periodic` block, enabled or not.
-  public var isPeriodic: Bool { specification.definition.has(\.periodic) }
-  /// Whether it has a `parameterized` block.
-  public var isParameterized: Bool { specification.definition.has(\.parameterized) }
   /// Launches or dispatches children instead of running itself.
-  public var isParent: Bool { isPeriodic || (isParameterized && !self.isDispatched) }
+  public var isParent: Bool { isPeriodic || (isParameterized && !isDispatched) }
   /// A tagged version is never deleted.
   public var tagName: String? { self.tag?.name }
 

@@ -30,12 +30,14 @@ public final class JobSpecification: Sendable {
     let key: JobKey
     let groups: [JobGroup]
     let groupNames: [String]
+    let header: JobHeader
 
     init(_ definition: JobDefinition) {
       self.definition = definition
       key = definition.key
       groups = definition.groups
       groupNames = groups.map { $0.name }
+      header = JobHeader(definition)
     }
   }
 
@@ -46,6 +48,7 @@ public final class JobSpecification: Sendable {
   /// Selects its scheduler.
   public let type: JobType
   private let cache = AtomicLazyReference<Decoded>()
+  private let componentCache = AtomicLazyReference<JobComponents>()
 
   /// Throws if the type of the job is unknown. Precondition: `encoded` is well formed, and equal to `definition`.
   init(encoded: [UInt8], members: Int, typeName: String, _ definition: JobDefinition? = nil) throws(WireError) {
@@ -75,6 +78,14 @@ public final class JobSpecification: Sendable {
   public var key: JobKey { decoded.key }
   /// In the order of the job.
   public var groups: [JobGroup] { decoded.groups }
+
+  /// The fields that lists show and that decide how a job is scheduled.
+  var header: JobHeader { decoded.header }
+
+  /// What a fuzzy search finds inside the job. It is collected at the first search.
+  public var components: [JobComponent] {
+    (componentCache.load() ?? componentCache.storeIfNil(JobComponents(of: groups))).all
+  }
 
   func isIdentical(to other: JobSpecification) -> Bool {
     let encoded = encoded

@@ -13,26 +13,27 @@ public struct JobStub: Record, Sendable {
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
-    let specification = job?.specification
+    let header = job?.specification.header
+    let key = job?.key
     field.derived("CreateIndex", job?.createIndex ?? 0)
-    field.derived("Datacenters", specification?.datacenters)
-    field.derived("ID", specification?.key.id ?? "")
+    field.derived("Datacenters", header?.datacenters)
+    field.derived("ID", key?.id ?? "")
     field.derived("JobModifyIndex", job?.jobModifyIndex ?? 0)
     field("JobSummary", &summary)
     field.derived("Meta", withMeta ? job?.meta : nil, .sparseInJSON)
     field.derived("ModifyIndex", job?.modifyIndex ?? 0)
     field.derived("Multiregion", Untyped())
-    field.derived("Name", specification?.name ?? "")
-    field.derived("Namespace", specification?.key.namespace ?? "")
-    field.derived("NodePool", specification?.nodePool ?? "")
-    field.derived("ParameterizedJob", job?.isParameterized == true && specification?.isDispatched == false)
-    field.derived("ParentID", specification?.parentID ?? "")
-    field.derived("Periodic", job?.isPeriodic == true)
-    field.derived("Priority", specification?.priority ?? 0)
+    field.derived("Name", header?.name ?? "")
+    field.derived("Namespace", key?.namespace ?? "")
+    field.derived("NodePool", header?.nodePool ?? "")
+    field.derived("ParameterizedJob", header?.isParameterized == true && header?.isDispatched == false)
+    field.derived("ParentID", header?.parentID ?? "")
+    field.derived("Periodic", header?.isPeriodic == true)
+    field.derived("Priority", header?.priority ?? 0)
     field.derived("Status", job?.status ?? "")
     field.derived("StatusDescription", job?.statusDescription ?? "")
-    field.derived("Stop", specification?.isStopped == true)
+    field.derived("Stop", header?.isStopped == true)
     field.derived("SubmitTime", job?.submitTime)
-    field.derived("Type", specification?.type)
+    field.derived("Type", job?.type)
   }
 }

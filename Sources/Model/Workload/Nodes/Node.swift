@@ -136,10 +136,11 @@ public struct Node: Record, Hashable, Sendable {
 
   /// Host part of `httpAddress`, without brackets: the `Address` of a list stub.
   public var address: String {
-    let whole = httpAddress
-    guard let colon = whole.lastIndex(of: ":") else { return whole }
+    let whole = httpAddress.utf8
+    guard let colon = whole.lastIndex(of: UInt8(ascii: ":")) else { return httpAddress }
     let host = whole[..<colon]
-    return host.first == "[" && host.last == "]" ? String(host.dropFirst().dropLast()) : String(host)
+    let hasBrackets = host.first == UInt8(ascii: "[") && host.last == UInt8(ascii: "]")
+    return String(Substring(hasBrackets ? host.dropFirst().dropLast() : host))
   }
 
   /// One attribute by name; O(number of attributes).

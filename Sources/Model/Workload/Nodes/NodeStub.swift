@@ -18,7 +18,7 @@ public struct NodeStubFields: Record, Hashable, Sendable {
 }
 
 /// What lists show of a node: the 17 fields of Nomad 1.1, and `Attributes` and `NodePool` where the record or the
-/// caller has them, which older callers skip.
+/// caller has them, which older callers skip. It is only written.
 public struct NodeStub: Record, Sendable {
   private var whole = Node()
   private var wanted = NodeStubFields()
@@ -27,25 +27,32 @@ public struct NodeStub: Record, Sendable {
 
   public init() {}
 
-  public mutating func declare(_ field: inout Fields) {
+  /// Appends the stub of a node without copying that, which would take as long as all the rest.
+  public static func pack(_ whole: Node, _ wanted: NodeStubFields, into out: inout [UInt8]) {
+    Fields.write(into: &out) { declare(whole, wanted, &$0) }
+  }
+
+  public mutating func declare(_ field: inout Fields) { Self.declare(whole, wanted, &field) }
+
+  private static func declare(_ whole: Node, _ wanted: NodeStubFields, _ field: inout Fields) {
     field.derived("Address", whole.address)
     field.derived("Attributes", wanted.os ? whole.attribute("os.name").map { ["os.name": $0] } : nil, .omitEmpty)
-    field("CreateIndex", &whole.createIndex)
-    field("Datacenter", &whole.datacenter)
+    field.derived("CreateIndex", whole.createIndex)
+    field.derived("Datacenter", whole.datacenter)
     field.derived("Drain", whole.isDraining)
-    field("Drivers", &whole.drivers)
-    field("HostVolumes", &whole.hostVolumes, .neverNil)
-    field.derived("ID", whole.id.description)
-    field("LastDrain", &whole.lastDrain)
-    field("ModifyIndex", &whole.modifyIndex)
-    field("Name", &whole.name)
-    field("NodeClass", &whole.nodeClass)
-    field("NodePool", &whole.nodePool, .omitEmpty)
+    field.derived("Drivers", whole.drivers)
+    field.derived("HostVolumes", whole.hostVolumes, .neverNil)
+    field.derived("ID", RecordID<NodeProfile>(high: whole.id.high, low: whole.id.low))
+    field.derived("LastDrain", whole.lastDrain)
+    field.derived("ModifyIndex", whole.modifyIndex)
+    field.derived("Name", whole.name)
+    field.derived("NodeClass", whole.nodeClass)
+    field.derived("NodePool", whole.nodePool, .omitEmpty)
     field.derived("NodeResources", wanted.resources ? whole.capacity : Encoded(), .sparseInJSON)
     field.derived("ReservedResources", wanted.resources ? whole.reservation : Encoded(), .sparseInJSON)
-    field("SchedulingEligibility", &whole.eligibility)
-    field("Status", &whole.status)
-    field("StatusDescription", &whole.statusDescription)
+    field.derived("SchedulingEligibility", whole.eligibility)
+    field.derived("Status", whole.status)
+    field.derived("StatusDescription", whole.statusDescription)
     field.derived("Version", whole.version)
   }
 }

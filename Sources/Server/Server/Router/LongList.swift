@@ -22,6 +22,7 @@ struct Rows: Sendable {
     reply.packMapHeader(others.count + 1)
     reply.pack(name)
     reply.packArrayHeader(count)
+    reply.reserveCapacity(min(count, 256) * 400 + 128)
     guard pack(from: 0, into: &reply, until: limit) == count else { return nil }
     reply += others.bytes
     return reply
@@ -112,6 +113,7 @@ struct LongList: Sendable {
     }
     let rows = try select()
     guard case .call(_, let takesPieces) = asker else { return .pieces(rows) }
+    if takesPieces, rows.count > Self.length { return .pieces(rows) }
     if takesPieces { return rows.reply(meta, limit: Self.wholeBytes).map(Answer.whole) ?? .pieces(rows) }
     guard let reply = rows.reply(meta, limit: limit), reply.count <= limit else { throw tooLong }
     return .whole(reply)

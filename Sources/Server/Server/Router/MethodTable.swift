@@ -138,8 +138,8 @@ extension RPCMethod {
     case .namespaceGetNamespace: .read(NamespaceService.namespace)
     case .namespaceUpsertNamespaces: .write(NamespaceService.upsert)
     case .namespaceDeleteNamespaces: .write(NamespaceService.delete)
-    case .searchPrefixSearch: .read(with: .needsCurrentState) { SearchService.search($0) { try $0.byPrefix() } }
-    case .searchFuzzySearch: .read(with: .needsCurrentState) { SearchService.search($0) { try $0.fuzzy() } }
+    case .searchPrefixSearch: .read(with: .needsCurrentState) { SearchService.search($0, isFuzzy: false) }
+    case .searchFuzzySearch: .read(with: .needsCurrentState) { SearchService.search($0, isFuzzy: true) }
 
     // MARK: Services
     case .serviceRegistrationList:

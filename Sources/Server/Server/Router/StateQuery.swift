@@ -54,6 +54,18 @@ final class StateQuery: Sendable {
   /// in another way, so that count would tell callers of records that they may not see.
   func isLong(listing count: Int, of total: Int) -> Bool { isLong(listing: caller.rights.isManagement ? count : total) }
 
+  /// Whether no record is passed over for its namespace, so that a walk ends as soon as its answer is full.
+  func showsEveryNamespace(to capability: NamespaceCapability = .readJob) -> Bool {
+    guard state.hasMore(than: 1, in: .namespaces) else { return shows("default", to: capability) }
+    return namespace == "*" && caller.rights.isManagement
+  }
+
+  /// Whether the request is for a page that costs less than handing it to another thread, however large its table is.
+  func isShortPage(for capability: NamespaceCapability = .readJob) -> Bool {
+    (1...200).contains(options.perPage) && options.filter.isEmpty && options.prefix.isEmpty
+      && showsEveryNamespace(to: capability)
+  }
+
   /// Whether it takes long to look at the allocations of the job that the request names.
   var isAboutLargeJob: Bool { (try? state.hasMoreAllocations(than: LongList.length, of: jobKey())) ?? false }
 
@@ -76,14 +88,18 @@ final class StateQuery: Sendable {
 /// `StateQuery.shows` for the records of a long table: the caller's policies are read once for each namespace.
 struct NamespaceCheck {
   private let query: StateQuery
+  private let capability: NamespaceCapability
   private var last: (namespace: String, isShown: Bool)?
   private var known: [String: Bool] = [:]
 
-  init(_ query: StateQuery) { self.query = query }
+  init(_ query: StateQuery, for capability: NamespaceCapability = .readJob) {
+    self.query = query
+    self.capability = capability
+  }
 
   mutating func callAsFunction(_ namespace: String) -> Bool {
     if let last, last.namespace == namespace { return last.isShown }
-    let isShown = known[namespace] ?? query.shows(namespace)
+    let isShown = known[namespace] ?? query.shows(namespace, to: capability)
     (known[namespace], last) = (isShown, (namespace, isShown))
     return isShown
   }

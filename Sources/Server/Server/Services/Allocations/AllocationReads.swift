@@ -10,7 +10,7 @@ enum AllocationReads {
   static func list(_ request: AllocationListRequest, _ query: StateQuery) -> Reading {
     let (state, prefix) = (query.state, query.options.prefix)
     let isLong = query.isLong(listing: state.allocations(idPrefix: prefix).count, of: state.workCounts.allocations)
-    return .list(.allocationList, index: max(1, state.allocationsIndex), isLong: isLong) {
+    return .list(.allocationList, index: max(1, state.allocationsIndex), isLong: isLong && !query.isShortPage()) {
       var shows = NamespaceCheck(query)
       let resources = request.extras?.resources ?? false
       let states = request.extras?.taskStates ?? true

@@ -28,10 +28,8 @@ struct Delivery: Sendable {
     var (meta, reply) = (meta, [UInt8]())
     reply.reserveCapacity(allocations.reduce(64) { $0 + $1.byteCount + ($1.job?.byteCount ?? 0) + 768 })
     Fields.write(into: &reply) { field in
-      field.derived("Allocs", each: allocations) { allocation in
-        var packed: [UInt8] = []
-        allocation.pack(forClientIn: state, into: &packed)
-        return Encoded<Allocation>(bytes: packed)
+      field.derived("Allocs", count: allocations.count) { position, out in
+        allocations[allocations.startIndex + position].pack(forClientIn: state, into: &out)
       }
       field.embed(&meta)
     }

@@ -9,7 +9,7 @@ enum DeploymentReads {
   /// `Deployment.List`.
   static func list(_ query: StateQuery) -> Reading {
     let state = query.state
-    let isLong = state.workCounts.deployments > LongList.length
+    let isLong = state.workCounts.deployments > LongList.length && !query.isShortPage()
     return .list(.deployments, index: max(1, state.deploymentsIndex), isLong: isLong) {
       var shows = NamespaceCheck(query)
       return try Listing.deployments.rows(

@@ -9,7 +9,10 @@ enum EvaluationReads {
   /// `Eval.List`.
   static func list(_ request: EvaluationListRequest, _ query: StateQuery) -> Reading {
     let state = query.state
-    return .list(.evaluations, index: state.evaluationsIndex, isLong: state.workCounts.evaluations > LongList.length) {
+    let count = state.evaluations(idPrefix: query.options.prefix).count
+    let isShortPage = request.jobID.isEmpty && request.status.isEmpty && query.isShortPage()
+    let isLong = !isShortPage && query.isLong(listing: count, of: state.workCounts.evaluations)
+    return .list(.evaluations, index: state.evaluationsIndex, isLong: isLong) {
       try select(request, query, query.options)
     }
   }

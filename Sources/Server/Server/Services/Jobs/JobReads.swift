@@ -15,8 +15,8 @@ enum JobReads {
     let prefix = query.options.prefix
     let jobs = query.state.jobs(in: query.namespace, narrowedTo: prefix)
     let isLong = query.isLong(listing: jobs.count, of: query.state.workCounts.jobs)
-    return .list(.jobs, index: max(1, query.state.jobsIndex), isLong: isLong) {
-      try stubs(of: jobs, request, query) { $0.key.id.hasPrefix(prefix) }
+    return .list(.jobs, index: max(1, query.state.jobsIndex), isLong: isLong && !query.isShortPage(for: .listJobs)) {
+      try stubs(of: jobs, request, query) { prefix.isEmpty || $0.key.id.hasPrefix(prefix) }
     }
   }
 
@@ -26,8 +26,9 @@ enum JobReads {
   )
     throws -> Rows
   {
-    try Listing.jobs(for: query.caller.rights).rows(
-      "Jobs", pageOf: jobs, query.options, where: { isWanted($0) && query.shows($0.key.namespace, to: .listJobs) },
+    var shows = NamespaceCheck(query, for: .listJobs)
+    return try Listing.jobs(for: query.caller.rights).rows(
+      "Jobs", pageOf: jobs, query.options, where: { isWanted($0) && shows($0.key.namespace) },
       pack: { JobStub($0, summary: query.state.summary(of: $0.key), withMeta: request.withMeta).pack(into: &$1) })
   }
 

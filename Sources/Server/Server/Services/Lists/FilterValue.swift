@@ -77,7 +77,7 @@ enum FilterValue {
   /// Nil if the string cannot be parsed as a value of this type.
   func equals(_ text: String) throws(FilterError) -> Bool? {
     switch self {
-    case .text(let value): return value.utf8.elementsEqual(text.utf8)
+    case .text(let value): return value.withBytes { own in text.withBytes { own.equals($0) } }
     case .integer(let value): return Self.readInteger(text).map { $0 == value }
     case .float(let value): return Double(text).map { $0 == value }
     case .flag(let value):

@@ -11,12 +11,16 @@ struct ListFilter {
   /// Beyond this many bytes of records, fewer passes are allowed.
   private static let longListBytes = 1 << 20
   private static let longListPasses = 24
+  /// A record of which only a few fields were packed counts as this large.
+  private static let minimumRecordBytes = 400
   private static let maximumPatternSize = 20_000
 
   private let expression: FilterExpression
   private let shape: Shape
   private var budget = allowance
   private var listBytes = 0
+  /// Holds one record after the other.
+  private var buffer = FilterValue.prefix
   private var patterns: [String: Pattern] = [:]
   /// The names of the enclosing loops, innermost last.
   private var bindings: [(name: String, value: FilterValue)] = []
@@ -28,12 +32,13 @@ struct ListFilter {
 
   /// `pack` appends the record.
   mutating func matches(_ pack: (inout [UInt8]) -> Void) throws -> Bool {
-    var record: [UInt8] = []
-    record.reserveCapacity(1000)
-    record += FilterValue.prefix
+    var record = exchange(&buffer, with: [])
+    defer { buffer = record }
+    record.removeLast(record.count - FilterValue.prefix.count)
     pack(&record)
-    listBytes += record.count
-    budget += record.count * (listBytes > Self.longListBytes ? Self.longListPasses : Self.passes)
+    let size = max(record.count, Self.minimumRecordBytes)
+    listBytes += size
+    budget += size * (listBytes > Self.longListBytes ? Self.longListPasses : Self.passes)
     // A record that cannot be read matches nothing; it must not fail the list of all others.
     do { return try holds(expression, record.bytes) } catch is WireError { return false }
   }
@@ -116,12 +121,12 @@ struct ListFilter {
       func failure(_ text: String) -> FilterError { FilterError("\(context) at part \(number): \(text)") }
       switch value {
       case .structure(let start, let members):
-        let declared = part.withBytes { members?.position(of: $0) }.flatMap { members?.sorted[$0] }
+        let declared = part.withBytes { members?.position(of: $0) }
         // A filter could leak a secret, one query at a time.
-        guard declared?.options.contains(.hidden) != true,
+        guard declared.flatMap({ members?.keys[$0].options.contains(.hidden) }) != true,
           let offset = try member(part, at: start, record) ?? (declared == nil ? nil : 0)
         else { throw failure("couldn't find key: struct field with name \(part.quoted)") }
-        value = try FilterValue(record, at: offset, declared?.shape ?? .any)
+        value = try FilterValue(record, at: offset, declared.flatMap { members?.sorted[$0].shape } ?? .any)
       case .map(let start, let element):
         guard let offset = try member(part, at: start, record) else {
           if number == selector.count - 1 { return nil }

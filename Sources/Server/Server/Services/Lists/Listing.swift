@@ -20,8 +20,10 @@ struct Listing<Record>: Sendable {
   private typealias Filter = (test: ListFilter, pack: Pack)
 
   func filter(_ records: [Record], _ options: QueryOptions) throws(RequestError) -> [Record] {
-    var (filter, kept) = (try makeFilter(options), [Record]())
-    for record in records where try passes(record, &filter) { kept.append(record) }
+    guard var filter = try makeFilter(options) else { return records }
+    let pack = filter.pack
+    var kept: [Record] = []
+    for record in records where try filter.test.passes({ pack(record, &$0) }) { kept.append(record) }
     return kept
   }
 
@@ -29,30 +31,34 @@ struct Listing<Record>: Sendable {
   func page(_ records: [Record], _ options: QueryOptions) throws(RequestError) -> (records: [Record], next: String) {
     let tokens = records.map(token)
     let order = tokens.indices.sorted { tokens[$0] < tokens[$1] }
-    let page = try page(count: order.count, record: { records[order[$0]] }, isShown: { _ in true }, options)
+    let page = try page(
+      count: order.count, token: { tokens[order[$0]] }, isShown: { _ in true },
+      pack: { position, pack, out in pack(records[order[position]], &out) }, options)
     return (page.positions.map { records[order[$0]] }, page.next)
   }
 
   /// The page among records that are in the order of their tokens. The filter sees only those that are shown to the
   /// caller, and only as many as fill the page.
   private func page(
-    count: Int, record: (Int) -> Record, isShown: (Int) -> Bool, _ options: QueryOptions
+    count: Int, token: (Int) -> PageToken, isShown: (Int) -> Bool,
+    pack: (Int, @escaping Pack, inout [UInt8]) -> Void, _ options: QueryOptions
   ) throws(RequestError) -> (positions: [Int], next: String) {
     var filter = try makeFilter(options)
     func position(_ rank: Int) -> Int { options.reverse ? count - 1 - rank : rank }
     var start = 0
     if count > 0, !options.nextToken.isEmpty {
-      let first = PageToken(options.nextToken, hasIndex: token(record(0)).index != nil)
+      let first = PageToken(options.nextToken, hasIndex: token(0).index != nil)
       start = firstPosition(of: count) { rank in
-        let found = token(record(position(rank)))
+        let found = token(position(rank))
         return options.reverse ? found <= first : found >= first
       }
     }
     let length = options.perPage == 0 ? count : max(0, Int(options.perPage))
     var page: [Int] = []
+    let packer = filter?.pack
     for rank in start..<count where isShown(position(rank)) {
-      if filter != nil, try !passes(record(position(rank)), &filter) { continue }
-      guard page.count < length else { return (page, token(record(position(rank))).text) }
+      if let packer, try filter?.test.passes({ pack(position(rank), packer, &$0) }) == false { continue }
+      guard page.count < length else { return (page, token(position(rank)).text) }
       page.append(position(rank))
     }
     return (page, "")
@@ -68,13 +74,6 @@ struct Listing<Record>: Sendable {
     }
   }
 
-  private func passes(_ record: Record, _ filter: inout Filter?) throws(RequestError) -> Bool {
-    guard let pack = filter?.pack else { return true }
-    do { return try filter?.test.matches { pack(record, &$0) } ?? true } catch {
-      throw .invalid("failed to read result page: \(error)")
-    }
-  }
-
   /// A reply with the wanted page in the field `name`, for a list that is never long.
   func reply<Item: WireValue>(
     _ name: StaticString, pageOf records: [Record], _ options: QueryOptions, _ item: (Record) -> Item
@@ -83,6 +82,12 @@ struct Listing<Record>: Sendable {
     var reply = EncodedFields(name, each: page.records, item)
     reply.append("NextToken", page.next, .sparse)
     return reply
+  }
+}
+
+extension ListFilter {
+  fileprivate mutating func passes(_ pack: (inout [UInt8]) -> Void) throws(RequestError) -> Bool {
+    do { return try matches(pack) } catch { throw .invalid("failed to read result page: \(error)") }
   }
 }
 
@@ -100,7 +105,8 @@ extension Listing where Record: Hashable & Sendable {
     pack: @escaping @Sendable (Record, inout [UInt8]) -> Void
   ) throws(RequestError) -> Rows {
     let (page, next) = try page(
-      count: list.count, record: { list[$0] }, isShown: { list.read(at: $0, isShown) }, options)
+      count: list.count, token: { list.read(at: $0, token) }, isShown: { list.read(at: $0, isShown) },
+      pack: { position, pack, out in list.read(at: position) { pack($0, &out) } }, options)
     return Rows(name: name, count: page.count, next: next) { row, out in list.read(at: page[row]) { pack($0, &out) } }
   }
 }
@@ -163,8 +169,9 @@ extension Listing<VariableRecord> {
 }
 
 extension Listing<Node> {
-  static let nodes = Listing(token: { PageToken(name: "\($0.id)") }, shape: Node.shape) { _ in
-    { $0.withoutSecret.pack(into: &$1) }
+  static let nodes = Listing(token: { PageToken(name: "\($0.id)") }, shape: Node.shape) { fields in
+    let selection = FieldSelection(fields)
+    return { $0.withoutSecret.pack(only: selection, into: &$1) }
   }
 }
 
@@ -211,10 +218,10 @@ extension Listing<Allocation> {
   static let allocations = Listing(
     token: { PageToken(index: $0.createIndex, name: "\($0.id)") }, shape: Allocation.shape
   ) { fields in
-    if fields.contains("Job") { return { $0.withoutIdentities.pack(into: &$1) } }
-    guard fields.isSubset(of: stubFields) else { return { $0.withoutJob.withoutIdentities.pack(into: &$1) } }
+    let selection = FieldSelection(fields)
+    guard fields.isSubset(of: stubFields) else { return { $0.withoutIdentities.pack(only: selection, into: &$1) } }
     let (resources, states) = (fields.contains("AllocatedResources"), fields.contains("TaskStates"))
-    return { AllocationStub.pack($0, withResources: resources, withTaskStates: states, into: &$1) }
+    return { AllocationStub.pack($0, withResources: resources, withTaskStates: states, only: selection, into: &$1) }
   }
 
   /// For a node, which gets the stubs of a job's allocations on other nodes, but not their jobs.

@@ -41,7 +41,7 @@ struct Overviews {
     let prefix = try NodeIDPrefix(query.options.prefix)
     return try Listing.nodes.rows(
       "Nodes", pageOf: query.state.nodes(matching: prefix), query.options,
-      where: { Self.pool(pool, includes: $0.nodePool) }, pack: { NodeStub($0, fields).pack(into: &$1) })
+      where: { Self.pool(pool, includes: $0.nodePool) }, pack: { NodeStub.pack($0, fields, into: &$1) })
   }
 
   private func jobs() throws -> Rows {

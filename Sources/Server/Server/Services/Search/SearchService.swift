@@ -11,11 +11,14 @@ public struct FuzzySearchSettings: Sendable {
   public var isEnabled = true
   /// Per context.
   public var resultsMax = 20
+  /// `limit_query`: how many objects of each context a search looks into. Nomad 1.11.3 looks into 20.
+  public var objectsMax = 100
   /// `min_term_length`: shorter terms are refused.
   public var lengthMin = 2
 }
 
-/// Finds objects by ID prefix or name substring. A prefix is looked up, and a substring needs a scan.
+/// Finds objects by ID prefix or name substring. A prefix is looked up, and a substring needs a scan, which
+/// `limit_query` bounds.
 struct SearchService {
   private static let maximumMatches = 20
 
@@ -59,10 +62,24 @@ struct SearchService {
   let query: StateQuery
 
   /// A search looks at everything, so any change ends a blocking one.
-  static func search(_ query: StateQuery, _ reply: @escaping @Sendable (Self) throws -> EncodedFields) -> Reading {
-    Reading(.jobs, index: max(1, query.state.lastIndex), isLong: query.state.hasMuchWork) {
-      try reply(Self(query: query))
+  static func search(_ query: StateQuery, isFuzzy: Bool) -> Reading {
+    Reading(.jobs, index: max(1, query.state.lastIndex), isLong: isLong(query, isFuzzy: isFuzzy)) {
+      try isFuzzy ? Self(query: query).fuzzy() : Self(query: query).byPrefix()
     }
+  }
+
+  /// A search is short if it passes over nothing, and so ends at its limits.
+  private static func isLong(_ query: StateQuery, isFuzzy: Bool) -> Bool {
+    let state = query.state
+    let skipsNothing =
+      query.caller.rights.isManagement && query.showsEveryNamespace() && state.scaledJobs.count <= maximumMatches
+      && query.options.prefix.utf8.allSatisfy { $0 < 0x7F }
+    guard skipsNothing else { return state.hasMuchWork || query.isLong(reading: .variables) }
+    guard isFuzzy else { return false }
+    let limit = query.configuration.search.objectsMax
+    guard limit <= LongList.length else { return state.hasMuchWork }
+    let jobs = state.jobs(in: query.namespace, narrowedTo: "")
+    return jobs.indices.prefix(limit).reduce(0) { $0 + jobs.read(at: $1) { $0.byteCount } } > LongList.jobBytes
   }
 
   func byPrefix() throws -> EncodedFields {
@@ -103,7 +120,14 @@ struct SearchService {
       let (kind, hasNames) = (context.rawValue, context.hasNames)
       truncations[kind] = false
       if !hasNames { found[kind] = [] }
+      // Only what the caller may see counts, so that the limit tells nothing about the rest.
+      var left = hasNames ? settings.objectsMax : max(settings.objectsMax, settings.resultsMax)
       forEach(in: context, withPrefix: hasNames ? "" : text) { id, name, namespace in
+        guard left > 0 else {
+          truncations[kind] = true
+          return false
+        }
+        left -= 1
         guard hasNames else {
           consider(kind, id(), [])
           return true
@@ -111,7 +135,13 @@ struct SearchService {
         consider(kind, name(), context == .namespaces ? [] : [namespace, id()].compactMap { $0 })
         return true
       }
-      if context == .jobs { forEachJobComponent { consider($0, $1, $2) } }
+      if context == .jobs {
+        forEachJob(limit: settings.objectsMax) { job in
+          for part in job.specification.components {
+            consider(part.kind, part.name, [job.key.namespace, job.key.id] + part.scope)
+          }
+        }
+      }
     }
     for (kind, all) in found {
       matches[kind] = Array(best(of: all).prefix(settings.resultsMax))
@@ -187,8 +217,9 @@ struct SearchService {
       }
     case .jobs:
       visit(query.state.jobs(in: query.namespace, narrowedTo: prefix)) { one in
-        guard one.key.id.hasPrefix(prefix), shows(one.key.namespace) else { return true }
-        return take({ one.key.id }, { one.name }, one.key.namespace)
+        let key = one.key
+        guard prefix.isEmpty || key.id.hasPrefix(prefix), shows(key.namespace) else { return true }
+        return take({ key.id }, { one.name }, key.namespace)
       }
     case .variables:
       visit(query.state.variables(in: query.namespace, narrowedTo: prefix)) { one in
@@ -209,24 +240,17 @@ struct SearchService {
     }
   }
 
-  private func forEachJobComponent(_ body: (_ kind: String, _ name: String, _ scope: [String]) -> Void) {
-    /// Reports a group or task and its services, and returns the scope of what is inside it.
-    func visit(_ kind: String, _ name: String, _ services: [ServiceBlock], _ scope: [String]) -> [String] {
-      body(kind, name, scope)
-      for service in services { body("services", service.name, scope + [name]) }
-      return scope + [name]
-    }
-    var jobs: [Job] = []
-    query.state.forEachJob { if query.shows($0.key.namespace) { jobs.append($0) } }
-    for job in jobs {
-      for group in job.groups {
-        let groupScope = visit("groups", group.name, group.services, [job.key.namespace, job.key.id])
-        for task in group.tasks {
-          let scope = visit("tasks", task.name, task.services, groupScope)
-          for (kind, setting) in [("images", "image"), ("commands", "command"), ("classes", "class")] {
-            if let value = task.config[setting]?.string { body(kind, value, scope) }
-          }
-        }
+  /// Visits the first jobs that the caller may read.
+  private func forEachJob(limit: Int, _ body: (Job) -> Void) {
+    var shows = NamespaceCheck(query)
+    var left = limit
+    let jobs = query.state.jobs(in: query.namespace, narrowedTo: "")
+    for position in jobs.indices {
+      guard left > 0 else { return }
+      jobs.read(at: position) { job in
+        guard shows(job.key.namespace) else { return }
+        left -= 1
+        body(job)
       }
     }
   }
@@ -235,7 +259,13 @@ struct SearchService {
 extension String {
   /// The byte at which `part` first occurs in this text, once that is in lower case.
   fileprivate func position(ofLowercased part: String) -> Int? {
-    let isLowercased = utf8.allSatisfy { $0 < 0x41 || 0x5A < $0 && $0 < 0x80 }
+    let isLowercased = withBytes { bytes in
+      for offset in 0..<bytes.byteCount {
+        let byte = bytes.byte(at: offset)
+        if byte >= 0x80 || (0x41...0x5A).contains(byte) { return false }
+      }
+      return true
+    }
     return (isLowercased ? self : lowercased()).withBytes { $0.firstOffset(of: part) }
   }
 }

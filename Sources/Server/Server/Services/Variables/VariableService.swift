@@ -24,7 +24,7 @@ struct VariableService {
     return .list(.catalog(.variables), index: index, isLong: query.isLong(reading: .variables)) {
       try Listing.variables(seenAs: { service.withoutLock($0) }).rows(
         "Data", pageOf: all, query.options,
-        where: { $0.key.name.hasPrefix(prefix) && query.caller.may(.list, onVariable: $0.key) },
+        where: { (prefix.isEmpty || $0.key.name.hasPrefix(prefix)) && query.caller.may(.list, onVariable: $0.key) },
         pack: { service.withoutLock($0).metadata.pack(into: &$1) })
     }
   }

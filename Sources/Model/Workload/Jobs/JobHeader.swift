@@ -1,0 +1,46 @@
+/// The fields of a job that are read for each row of a list, and for most entries of the log. Finding one in the job's
+/// tree takes about as long as writing it, so they are found once for each version.
+final class JobHeader: Sendable {
+  let name: String
+  let datacenters: [String]
+  let nodePool: String
+  let parentID: String
+  let priority: Int
+  let isStopped: Bool
+  let isPeriodic: Bool
+  let isParameterized: Bool
+  let isDispatched: Bool
+
+  init(_ definition: JobDefinition) {
+    name = definition.name
+    datacenters = definition.datacenters
+    nodePool = definition.nodePool
+    parentID = definition.parentID
+    priority = definition.priority
+    isStopped = definition.isStopped
+    isPeriodic = definition.has(\.periodic)
+    isParameterized = definition.has(\.parameterized)
+    isDispatched = definition.isDispatched
+  }
+}
+
+extension Job {
+  /// The name that is shown; by default the ID.
+  public var name: String { specification.header.name }
+  /// Where it may run. `*` matches any string.
+  public var datacenters: [String] { specification.header.datacenters }
+  /// Empty in a job from before node pools.
+  public var nodePool: String { specification.header.nodePool }
+  /// The ID of the periodic or parameterized job that has launched it; empty for none.
+  public var parentID: String { specification.header.parentID }
+  /// Jobs with a higher one are placed first.
+  public var priority: Int { specification.header.priority }
+  /// Whether an operator has stopped it.
+  public var isStopped: Bool { specification.header.isStopped }
+  /// Whether it has a `periodic` block, enabled or not.
+  public var isPeriodic: Bool { specification.header.isPeriodic }
+  /// Whether it has a `parameterized` block.
+  public var isParameterized: Bool { specification.header.isParameterized }
+  /// Whether it is a child of a parameterized job.
+  public var isDispatched: Bool { specification.header.isDispatched }
+}
