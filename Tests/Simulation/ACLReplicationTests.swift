@@ -3,10 +3,11 @@ import Base
 import HTTP
 import Region
 import Server
-import Simulator
 import State
 import Testing
 import Wire
+
+@testable import Simulator
 
 /// The region `away`, of three servers, follows the single server of `global`.
 @Suite struct ACLReplicationTests {
