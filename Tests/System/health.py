@@ -209,12 +209,16 @@ def rescheduled(server):
 
 def nowhere(server):
     """A system job without any instance is named, and the remedy brings it back"""
+    if server.engine:
+        node = server.ask("nodes")[0]["ID"]
+        wait("the driver", lambda: server.ask(f"node/{node}")["Drivers"]["docker"]["Healthy"])
     run(server, job_file("agent", top='type = "system"\nupdate { max_parallel = 0 }'))
     allocation = wait("the instance", lambda: running(server, "agent"))[0]
     server.ask(f"allocation/{allocation['ID']}/stop", {})
     says(server, "agent", "It runs on no node.")
     server.ask("job/agent/evaluate", {"JobID": "agent", "EvalOptions": {"ForceReschedule": True}})
     is_green(server, "agent")
+    server.ask("job/agent?purge=true", method="DELETE")
 
 
 def variable(server):
@@ -391,6 +395,11 @@ def main():
     server.engine = Engine() if "stopped_engine" in names else None
     server.start()
     wait("the node", lambda: [node["Status"] for node in server.ask("nodes")] == ["ready"])
+    # Other parts change nodes, and any such change places a system job again.
+    if "nowhere" in names:
+        names = [name for name in names if name != "nowhere"]
+        nowhere(server)
+        print(f"ok  {nowhere.__doc__}")
     # The node has announced room for its jobs, and now the disk becomes small enough to fill.
     sandbox.shell(f"mount -o remount,size=100m {server.data}/alloc")
     server.await_root_key()
