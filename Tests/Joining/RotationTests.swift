@@ -194,6 +194,27 @@ extension RotationWorld.Host {
     #expect(try world.hasRotated(world.hosts.map(\.name), by: plan) && world["s1"].renewal?.isRotating == false)
   }
 
+  @Test(arguments: ["s1", "s2"])
+  func `an interrupted rotation goes on while the server that is left out leads`(late: String) throws {
+    let world = try RotationWorld(servers: 3, clients: 1)
+    world.leader = world["s3"]
+    let plan = try world.plan()
+    var progress = try world.begin(plan, world.survey(without: ["s3"]))
+    try world.run(&progress, until: .issue)
+    world[late].isReadOnly = true
+    #expect(try world.stragglers(&progress) == ["\(late): read-only file system"])
+    world[late].isReadOnly = false
+
+    world["s3"].isUp = false
+    let refusal = #expect(throws: JoinFailure.self) { try world.survey(before: ["s3"]) }
+    #expect(refusal?.description.contains("has no leader") == true)
+
+    world["s3"].isUp = true
+    progress = try world.begin(plan, world.survey(before: ["s3"]))
+    try world.run(&progress)
+    #expect(try world.hasRotated(["s1", "s2", "c1"], by: plan))
+  }
+
   @Test func `a later rotation ends an earlier one`() throws {
     let world = try RotationWorld(servers: 2, clients: 1)
     let early = try world.plan()

@@ -60,6 +60,8 @@ final class RotationWorld {
   var random: RandomSource
   /// The chance of a crash after each write, and of a break with each message.
   var faultRate = 0.0
+  /// A server that it refuses has no leader. If this is nil, every server has one.
+  var leader: Host?
   private(set) var crashes = 0
   let first: ClusterAuthority
   private(set) var hosts: [Host] = []
@@ -144,7 +146,7 @@ final class RotationWorld {
     var report = ServerReport()
     report.name = server.name
     report.region = server.region
-    report.hasLeader = true
+    report.hasLeader = leader.map { $0.isUp && $0.accepts(server) } ?? true
     for host in hosts where host.role == .server {
       var row = ServerReport.Server()
       row.name = host.name

@@ -256,6 +256,21 @@ def coming_back(servers, clients):
     expect({machine.file("tls/ca.pem") for machine in servers + clients}, {servers[0].file("tls/ca.pem")})
 
 
+def under_a_leader_that_is_left_out(servers):
+    """The rotation stops when only server2 has a new certificate, which the leader, server3, refuses."""
+    first, second, leader = servers
+    wait("the leader", lambda: first.nomad(
+        "operator", "raft", "transfer-leadership", f"-peer-address={leader.address}:4647"), 120, 1)
+    rotate(first, "--yes", "--without", "server3", "--prepare")
+    obstacle = first.data / "server/ca-key.pem.tmp"
+    (obstacle / "in-the-way").mkdir(parents=True)
+    expect_in(rotate(first, "--yes", "--wait", "3s", status=1), "not finished", "server1")
+    shutil.rmtree(obstacle)
+    second.restart()
+    wait("the end", lambda: rotate(first, "--yes"), 120)
+    wait("a write", lambda: second.nomad("var", "put", "-force", "after", "leader=other"))
+
+
 def over_the_years():
     server, client = Machine("old-server", 31), Machine("old-client", 32)
     client.set_up("join", tokens(server.set_up("init"))["c"])
@@ -335,6 +350,8 @@ def main():
     report("an interrupted rotation is finished, the stolen server gets nothing, and no task was restarted")
     coming_back(servers, clients)
     report("the machines that were left out return with one join")
+    under_a_leader_that_is_left_out(servers)
+    report("an interrupted rotation is finished although the server that is left out leads")
     for machine in servers + clients:
         machine.stop()
     over_the_years()

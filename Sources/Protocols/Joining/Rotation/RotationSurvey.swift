@@ -103,20 +103,23 @@ private struct Findings {
         if case .done(_, let peer) = answer { machine.key = peer.keyFingerprint }
         return (machine: machine, row: row, answer: answer)
       }
-      // Only a region's own servers know its Raft configuration.
-      let witness = ofRegion.lazy.filter { [self] in !isExcluded($0.machine) }.compactMap(\.answer.report).first
+      // Only a region's own servers know its Raft configuration, and one without a leader may know an old one.
+      let believed = ofRegion.filter { !isExcluded($0.machine) }.compactMap(\.answer.report)
+      let witness = believed.first(where: \.hasLeader) ?? believed.first
       let members = witness?.servers.filter { $0.region == region && $0.isMember } ?? []
       var votes = 0
+      var issuers: Set<[UInt8]> = []
       for (machine, row, answer) in ofRegion {
         let member = members.first { $0.name == row.name }
         if isExcluded(machine) {
           list.add(machine, leftOutBecause: Self.byOption)
         } else if case .unreachable(let clause) = answer {
           list.add(machine, leftOutBecause: "it is away: \(clause)")
-        } else if let report = answer.report {
+        } else if case .done(let report, let peer) = answer {
           list.add(machine, leftOutBecause: member == nil ? "it is not in the Raft configuration" : nil)
           if member != nil {
             reports.append(report)
+            issuers.insert(peer.authorityFingerprint)
             list.raftMembers.formUnion(report.servers.filter(\.isMember).map(RotationList.RaftMember.init))
           }
           if member?.isVoter == true { votes += 1 }
@@ -141,10 +144,17 @@ private struct Findings {
             "running, but left out by --without or by the interrupted run: \(barred.joined(separator: ", ")). If that "
               + "is not wanted, recover nothing, and run the command there")
         }
-      } else if reports.contains(where: { $0.region == region && !$0.hasLeader }) || voters == 0 {
+      } else if !hasLeader(region, isPartlyRotated: issuers.count > 1) || voters == 0 {
         passing.append("the region \(region.quoted) has no leader; `nomad operator quorum` says why")
       }
     }
+  }
+
+  /// A leader that is left out refuses the servers which have a certificate of the new CA already, and keeps the others
+  /// from electing one of them. Only going on with the rotation ends that, so then one follower is enough.
+  private func hasLeader(_ region: String, isPartlyRotated: Bool) -> Bool {
+    let ofRegion = reports.filter { $0.region == region }
+    return isPartlyRotated ? ofRegion.contains(where: \.hasLeader) : ofRegion.allSatisfy(\.hasLeader)
   }
 
   mutating func addClients() {
