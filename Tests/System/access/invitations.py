@@ -69,6 +69,14 @@ def an_invitation_gives_no_more_than_its_policy(programs):
     expect_in(nomad("job", "status", status=1, NOMAD_INVITATION="nonsense"), "not an invitation")
     url = "https://10.0.0.1:4646/v1/jobs"
     expect_in(nomad("operator", "api", "-tls-skip-verify", url, NOMAD_INVITATION=viewer), "no token was sent")
+    # An event stream never ends, so the command must print it as it comes.
+    with subprocess.Popen(
+            ["timeout", "60", *laptop.words("nomad", "operator", "api", "/v1/event/stream?topic=Job&namespace=shop")],
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
+            env={"PATH": os.environ["PATH"], "NOMAD_INVITATION": viewer}) as stream:
+        expect_in(stream.stdout.readline(), "{")
+        expect(stream.poll(), None)
+        stream.terminate()
     admin, _ = invite("-policy", "admin", "ops")
     nomad("operator", "autopilot", "get-config", NOMAD_INVITATION=admin)
     expect_in(nomad("acl", "invite", "-policy", "admin", "x", status=1, NOMAD_INVITATION=admin), "management rights")

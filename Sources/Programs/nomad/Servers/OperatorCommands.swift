@@ -324,12 +324,19 @@ enum OperatorCommands {
     }
     if call.flags.bool("verbose") { call.console.error("> \(method) \(path)") }
     do throws(ClientError) {
-      let response = try client.sendAny(method, path, query, headers: headers, body: body)
+      // Event streams and followed logs never end. The bytes of a character that may be incomplete are held back.
+      var heldBack: [UInt8]?
+      let response = try client.sendAny(method, path, query, headers: headers, body: body) { [call] part in
+        let bytes = (heldBack ?? []) + part
+        let end = bytes.lastIndex { $0 < 0x80 }.map { $0 + 1 } ?? 0
+        call.console.print(bytes: Array(bytes[..<end]))
+        heldBack = Array(bytes[end...])
+      }
+      call.console.print(bytes: heldBack ?? response.body)
       if call.flags.bool("verbose") {
         call.console.error("< \(response.status)")
         for header in response.headers { call.console.error("< \(header.name): \(header.value)") }
       }
-      call.console.print(bytes: response.body)
       return 0
     } catch {
       return call.fail("Error performing request: \(error.text)")
