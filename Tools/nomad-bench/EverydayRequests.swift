@@ -13,6 +13,7 @@ struct EverydayRequests {
   let registration: (String) -> HTTPLoad.Request
 
   private static let variableCount = 2000
+  private static let allocationsOnNode = 40
   private static let timeForEach = Interval.milliseconds(700)
   private static let roundsMin = 3
 
@@ -32,7 +33,7 @@ struct EverydayRequests {
   func measure() throws -> [(figure: Figure, value: Double)] {
     var latencies: [(figure: Figure, value: Double)] = []
     var costs: [(figure: Figure, value: Double)] = []
-    let reads = try Array(boundedReads()) + Array(wholeTableReads) + Array(dryRuns)
+    let reads = try Array(boundedReads(node: fillNode())) + Array(wholeTableReads) + Array(dryRuns)
     let constant = reads.map { name, request in (name, { (_: Int) in request }) }
     for (name, request) in try constant + writes() {
       let before = server?.processorTime
@@ -66,10 +67,34 @@ struct EverydayRequests {
     return times
   }
 
-  /// The reads whose answers do not grow with the state.
-  func boundedReads() throws -> KeyValuePairs<String, HTTPLoad.Request> {
+  /// Brings the emptiest node to `allocationsOnNode` allocations, and returns its ID. Schedulers pack nodes differently,
+  /// so the list of any other node would have another length with each agent.
+  private func fillNode() throws -> String {
+    let lists = try api.ask([.init("/v1/nodes"), .init("/v1/allocations?task_states=false")])
+    var counts: [String: Int] = [:]
+    for allocation in lists[1].elements { counts[allocation["NodeID"].text ?? "", default: 0] += 1 }
+    let nodes = lists[0].elements.compactMap { $0["ID"].text }
+    guard let node = nodes.min(by: { counts[$0, default: 0] < counts[$1, default: 0] }) else {
+      throw LoadFailure.refused("the server lists no node")
+    }
+    let job = """
+      {"Job": {"ID": "pinned-\(jobID)", "Constraints": [{"LTarget": "${node.unique.id}", "Operand": "=",
+      "RTarget": "\(node)"}], "TaskGroups": [{"Name": "g",
+      "Count": \(max(0, Self.allocationsOnNode - counts[node, default: 0])),
+      "Tasks": [{"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/true"}}]}]}}
+      """
+    try api.ask([.init("/v1/jobs", posting: job)])
+    let deadline = MonotonicClock.now() + .minutes(1)
+    while try api.ask([.init("/v1/node/\(node)/allocations")])[0].elements.count < Self.allocationsOnNode {
+      guard MonotonicClock.now() < deadline else { throw LoadFailure.refused("the node \(node) was not filled") }
+    }
+    return node
+  }
+
+  /// The reads whose answers do not grow with the state. Without `node`, they ask about one that runs the job.
+  func boundedReads(node: String? = nil) throws -> KeyValuePairs<String, HTTPLoad.Request> {
     guard let allocation = try api.ask([.init("/v1/job/\(jobID)/allocations")])[0].elements.first,
-      let id = allocation["ID"].text, let node = allocation["NodeID"].text
+      let id = allocation["ID"].text, let node = node ?? allocation["NodeID"].text
     else { throw LoadFailure.refused("the job \(jobID) has no allocation") }
     return [
       "fuzzy search": .init("/v1/search/fuzzy", posting: #"{"Text": "b[1", "Context": "all"}"#),
