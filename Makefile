@@ -42,8 +42,7 @@ build: deps ## Build everything for development
 	$(SWIFT) build $(QUICK) $(QUIET)
 
 release: deps ## Build the programs for installation, in .build/dist
-	$(SWIFT) build $(RELEASE) --target Product
-	$(SWIFT) build $(RELEASE) --product nomad-bench
+	$(SWIFT) build $(RELEASE) --target Distribution
 	@mkdir -p $(DIST)
 	@for program in nomadd nomad nomad-bench; do \
 	  strip -o $(DIST)/$$program.new $(OPTIMISED)/release/$$program && mv -f $(DIST)/$$program.new $(DIST)/$$program; \

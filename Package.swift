@@ -135,6 +135,7 @@ let package = Package(
     module("RaftSimulator", ["Raft"], in: "Tools"),
     module("Simulator", ["Agent"], in: "Tools"),
     executable("nomad-bench", ["CAllocations", "CBench", "Flags", "Harness", "Reactor", "Server"], in: "Tools"),
+    module("Distribution", ["Product", "nomad-bench"], in: "Tools"),
     executable("nomad-fuzz", ["Flags", "Harness", "Region"], in: "Tools"),
     executable("nomad-simulate", ["Flags", "RaftSimulator", "Simulator"], in: "Tools"),
 
@@ -181,7 +182,7 @@ let package = Package(
 )
 
 // No hot path leads through these modules, so a release optimises them for size, which is also quicker to build.
-let coldModules = ["Client", "Configuration", "Dashboard", "Flags", "Joining", "Templates", "nomad"]
+let coldModules = ["Client", "Configuration", "Dashboard", "Flags", "Joining", "Runner", "Templates", "nomad"]
 for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 }
