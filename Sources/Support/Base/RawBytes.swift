@@ -163,7 +163,14 @@ extension String {
   @inlinable @inline(__always) public mutating func put(_ bytes: RawSpan) {
     let target = unsafe extend(by: bytes.byteCount)
     unsafe bytes.withUnsafeBytes { source in
-      if let first = source.baseAddress { unsafe target.copyMemory(from: first, byteCount: source.count) }
+      guard let first = source.baseAddress else { return }
+      guard source.count >= 8, source.count <= 16 else {
+        return unsafe target.copyMemory(from: first, byteCount: source.count)
+      }
+      // Most names have such a length, and two words that overlap cost less than a call.
+      let last = source.count &- 8
+      unsafe target.storeBytes(of: first.loadUnaligned(as: UInt64.self), as: UInt64.self)
+      unsafe (target + last).storeBytes(of: (first + last).loadUnaligned(as: UInt64.self), as: UInt64.self)
     }
   }
 
@@ -178,6 +185,12 @@ extension String {
     let unused = 8 - count
     unsafe extend(by: 8).storeBytes(of: (word &<< UInt64(8 * unused)).bigEndian, as: UInt64.self)
     used &-= unused
+  }
+
+  /// Keeps only the first `count` bytes. Precondition: there are that many.
+  public mutating func truncate(to count: Int) {
+    precondition(count >= 0 && count <= used)
+    used = count
   }
 
   /// Removes and returns the bytes.

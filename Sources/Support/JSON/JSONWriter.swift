@@ -31,6 +31,23 @@ public struct JSONWriter: ~Copyable {
   /// Removes and returns the text so far, for a document that is sent in pieces.
   public mutating func takeBytes() -> [UInt8] { output.take() }
 
+  /// A place in the text to which the writer can return.
+  public struct Checkpoint {
+    fileprivate let byteCount: Int
+    fileprivate let depth: Int
+    fileprivate let last: Token
+  }
+
+  /// The present end of the text.
+  public var checkpoint: Checkpoint { Checkpoint(byteCount: byteCount, depth: depth, last: last) }
+
+  /// Discards what was written after the checkpoint. Precondition: no text was taken since.
+  public mutating func rewind(to checkpoint: Checkpoint) {
+    output.truncate(to: checkpoint.byteCount)
+    depth = checkpoint.depth
+    last = checkpoint.last
+  }
+
   // MARK: Structure
 
   /// Writes `{`. Follow it with a `name` and a value for each member, then `endObject`.
@@ -103,6 +120,11 @@ public struct JSONWriter: ~Copyable {
   /// NaN and infinities, which JSON cannot express, become `0.0`.
   public mutating func write(_ value: Double) {
     separate()
+    // Most gauges are counts.
+    if value.sign == .plus, let count = UInt32(exactly: value) {
+      putDigits(UInt64(count))
+      return output.put(".0")
+    }
     (value.isFinite ? value : 0).description.withBytes { output.put($0) }
   }
 

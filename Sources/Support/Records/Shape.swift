@@ -76,6 +76,9 @@ public indirect enum Shape: Sendable {
       public let options: FieldOptions
       /// `nullable` stands for a list, a map or another value whose nil is null.
       public let kind: Kind
+
+      /// Where its name is in `names`, without the quotes and the colon.
+      @inlinable public var bareName: Range<Int> { (name.lowerBound &+ 1)..<(name.upperBound &- 2) }
     }
 
     /// By name, bytewise.
@@ -122,8 +125,7 @@ public indirect enum Shape: Sendable {
       let mask = slots.count &- 1
       var slot = Self.hash(name) & mask
       while case let position = Int(slots[slot]), position >= 0 {
-        let quoted = keys[position].name
-        if name.equals(names.bytes.extracting((quoted.lowerBound &+ 1)..<(quoted.upperBound &- 2))) { return position }
+        if name.equals(names.bytes.extracting(keys[position].bareName)) { return position }
         slot = (slot &+ 1) & mask
       }
       return nil

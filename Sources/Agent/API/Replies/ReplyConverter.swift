@@ -9,6 +9,8 @@ struct ReplyConverter: ~Copyable {
   private var offsets: [Int] = []
   /// How many of `offsets` are in use.
   private var openFields = 0
+  /// One bit for each depth at which `convertSorted` has failed, so that a list does not try it for every row.
+  private var unsortedDepths: UInt64 = 0
 
   private static let anyList = Shape.list(.any)
 
@@ -77,7 +79,14 @@ struct ReplyConverter: ~Copyable {
       return next
     case .map(let value): return try convertMap(bytes, at: offset, as: value, depth: depth)
     case .record(let fields): return try convertRecord(bytes, at: offset, fields, depth: depth)
-    case .structure(let fields): return try convertStructure(bytes, at: offset, fields, depth: depth)
+    case .structure(let fields):
+      if unsortedDepths & (1 << depth) == 0 {
+        let checkpoint = json.checkpoint
+        if let end = try convertSorted(bytes, at: offset, fields, depth: depth) { return end }
+        json.rewind(to: checkpoint)
+        unsortedDepths |= 1 << depth
+      }
+      return try convertStructure(bytes, at: offset, fields, depth: depth)
     }
     return reader.offset
   }
@@ -154,6 +163,48 @@ struct ReplyConverter: ~Copyable {
     default: return try convert(bytes, at: offset, as: fields.sorted[index].shape, depth: depth + 1)
     }
     return offset &+ 1
+  }
+
+  /// Does the work of `convertStructure` in one pass, if all fields are known and come in the order of their names, as
+  /// they usually do. Otherwise it returns nil, and what it has written must be discarded.
+  private mutating func convertSorted(
+    _ bytes: RawSpan, at offset: Int, _ fields: Shape.Members, depth: Int
+  ) throws(WireError) -> Int? {
+    let keys = fields.keys.span
+    let names = fields.names.bytes
+    var header = MessagePackReader(bytes, at: offset)
+    var pairsLeft = try header.readMapHeader()
+    var next = header.offset
+    var nextName = pairsLeft > 0 ? try bytes.string(at: next) : nil
+    json.beginObject()
+    for index in keys.indices {
+      let key = keys[index]
+      if case .other = key.kind, case .presence = fields.sorted[index].shape { return nil }
+      guard let name = nextName, name.count == key.bareName.count,
+        bytes.extracting(name).equals(names.extracting(key.bareName))
+      else {
+        guard key.options.isDisjoint(with: [.sparseInJSON, .hidden]) else { continue }
+        json.name(encoded: names.extracting(key.name))
+        writeZero(key.kind, of: fields, at: index)
+        continue
+      }
+      next = name.upperBound
+      let isOmitted = key.options.contains(.sparseInJSON) ? try isEmpty(bytes, at: next) : false
+      if isOmitted || key.options.contains(.hidden) {
+        next = try bytes.end(ofValueAt: next)
+      } else if try bytes.isNil(at: next) {
+        json.name(encoded: names.extracting(key.name))
+        writeZero(key.kind, of: fields, at: index)
+        next += 1
+      } else {
+        json.name(encoded: names.extracting(key.name))
+        next = try convertField(bytes, at: next, key.kind, of: fields, index, depth: depth)
+      }
+      pairsLeft -= 1
+      nextName = pairsLeft > 0 ? try bytes.string(at: next) : nil
+    }
+    json.endObject()
+    return pairsLeft == 0 ? next : nil
   }
 
   /// Finds the fields, which may come in any order, and then writes them in the order of their names.
