@@ -123,6 +123,9 @@ final class JobTally {
 
   /// The deployment that a verdict may be about.
   private lazy var watched = rolledBack ?? deployment.flatMap { $0.status == .successful ? nil : $0 }
+  // Each allocation is compared with these two, and each look at `watched` copies the deployment.
+  private lazy var watchedID = watched?.id
+  private lazy var hasWatchedFailed = watched?.status == .failed
 
   /// By group: why some of its instances have no node.
   var unplaced: (evaluation: Evaluation, groups: NameMap<PlacementMetric>)? {
@@ -191,10 +194,10 @@ final class JobTally {
     // Of an earlier job with the same ID.
     guard allocation.createIndex >= job.createIndex else { return }
     remember(allocation)
-    if let watched, allocation.deploymentID == watched.id { suspect(allocation) }
+    if let watchedID, allocation.deploymentID == watchedID { suspect(allocation) }
     let name = allocation.groupName
     if job.details == nil, !groups.contains(where: { $0.name == name }) { groups.append(Group(name: name)) }
-    guard let position = groups.firstIndex(where: { $0.name == name }) else { return }
+    guard let position = groups.indices.first(where: { groups[$0].name == name }) else { return }
     groups[position].volumeUse?.add(allocation)
     if isLive {
       if status != .unknown { count(allocation, isInDoubt: isInDoubt, in: &groups[position]) }
@@ -230,11 +233,7 @@ final class JobTally {
     let isSettled =
       isRunning && group.hasOneTask && now - allocation.modifyTime > TaskTrouble.longestProbation
     let troubles = isSettled ? [] : TaskTrouble.all(in: allocation, at: now)
-    for trouble in troubles {
-      let earlier = group.troubles[trouble.task]
-      let keepsEarlier = earlier.map { $0.newest.outranks(trouble) } ?? false
-      group.troubles[trouble.task] = (keepsEarlier ? earlier?.newest ?? trouble : trouble, (earlier?.count ?? 0) + 1)
-    }
+    for trouble in troubles { Self.count(trouble, in: &group.troubles[trouble.task, default: (trouble, 0)]) }
     let isCrashing = troubles.contains { !$0.isWaiting }
     if isCrashing || allocation.serviceTrouble != nil {
       if allocation.health?.isCanary == true { hasTroubledCanary = true }
@@ -267,10 +266,15 @@ final class JobTally {
     }
   }
 
+  private static func count(_ trouble: TaskTrouble, in alike: inout (newest: TaskTrouble, count: Int)) {
+    alike.count += 1
+    if !alike.newest.outranks(trouble) { alike.newest = trouble }
+  }
+
   private func suspect(_ allocation: Allocation) {
     guard allocation.health?.isHealthy != true else { return }
     // While the deployment goes on, a failure that has been replaced holds nothing up.
-    let isOver = watched?.status == .failed
+    let isOver = hasWatchedFailed
     func weight(_ one: Allocation) -> Int {
       if one.clientStatus == .failed, isOver || one.nextAllocation == nil { return 3 }
       return one.isTerminal && !isOver ? 0 : one.health?.isHealthy == false ? 2 : 1

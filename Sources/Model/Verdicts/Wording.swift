@@ -61,12 +61,13 @@ extension String {
   /// so those are written as escapes.
   public var forShell: String {
     let isPlain = allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "@%+=:,./_-".contains($0)) }
+    if isPlain, !isEmpty { return self }
     let escaped = unicodeScalars.map { scalar -> String in
       guard scalar.isControl else { return scalar == "'" ? #"'\''"# : String(scalar) }
       let bytes = String(scalar).utf8.map { #"\x"# + [$0].hexadecimal }
       return "'$'\(bytes.joined())''"
     }
-    return isPlain && !isEmpty ? self : "'" + escaped.joined() + "'"
+    return "'" + escaped.joined() + "'"
   }
 
   /// Of a UUID, as the command shows and takes it.

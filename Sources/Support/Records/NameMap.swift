@@ -54,12 +54,16 @@
   /// The value, or the default if the name is absent. Only assigning adds the name.
   @inlinable public subscript(name: String, default value: @autoclosure () -> Value) -> Value {
     get { self[name] ?? value() }
-    set { self[name] = newValue }
+    _modify {
+      let position = position(of: name)
+      if position == pairs.count || pairs[position].name != name { pairs.insert((name, value()), at: position) }
+      yield &pairs[position].value
+    }
   }
 
   /// The index or insertion point of the name. Peers send most maps sorted, so the end is checked first.
   @inlinable func position(of name: String) -> Int {
-    guard let last = pairs.last, name <= last.name else { return pairs.count }
+    guard !pairs.isEmpty, name <= pairs[pairs.count - 1].name else { return pairs.count }
     var low = 0
     var high = pairs.count
     while low < high {
