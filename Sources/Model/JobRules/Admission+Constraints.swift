@@ -4,7 +4,7 @@ import JobSchema
 /// and appear in diffs.
 extension Admission {
   func addImpliedConstraints(_ job: inout JobDefinition) {
-    let secretProviders = Set(job.groups.flatMap(\.tasks).flatMap(\.secrets).map(\.provider)).sorted()
+    let secretProviders = Set(job.groups.flatMap { $0.tasks }.flatMap { $0.secrets }.map { $0.provider }).sorted()
     job.changeEach(\.groups) { group in
       let tasks = group.tasks
       if tasks.contains(where: { $0.has(\.vault) }) { group.require("${attr.vault.version}", "semver", ">= 0.6.1") }
@@ -59,7 +59,7 @@ extension Admission {
 
   /// The signals that a client will have to send to this task.
   private static func signals(_ task: JobTask) -> [String] {
-    var signals = task.templates.filter { $0.changeMode == "signal" }.map(\.changeSignal)
+    var signals = task.templates.filter { $0.changeMode == "signal" }.map { $0.changeSignal }
     if let vault = task.vault, vault.changeMode == "signal" { signals.append(vault.changeSignal) }
     if !task.killSignal.isEmpty { signals.append(task.killSignal) }
     return signals

@@ -53,9 +53,9 @@ extension Admission {
     let groups = job.groups
     var conditions = job.constraints + job.affinities.map(\.condition)
     for group in groups { conditions += group.constraints + group.affinities.map(\.condition) }
-    for task in groups.flatMap(\.tasks) { conditions += task.constraints + task.affinities.map(\.condition) }
+    for task in groups.flatMap({ $0.tasks }) { conditions += task.constraints + task.affinities.map(\.condition) }
     var seen: Set<String> = []
-    return conditions.filter { $0.operand == "regexp" }.map(\.right).filter { seen.insert($0).inserted }
+    return conditions.filter { $0.operand == "regexp" }.map { $0.right }.filter { seen.insert($0).inserted }
   }
 
   /// Checks a job from outside: the type of each field, and the limits that must hold before names and outer blocks are

@@ -5,7 +5,8 @@ import JSON
 /// It holds the members as they were posted or stored, so unknown ones survive, "unset" differs from zero, and nothing
 /// is converted on the way between the API, the rules, the state and the client. A field that is unset reads as Go's
 /// zero value; a stored job has its defaults written out. Reading a field is a search among a few dozen names, and
-/// reading a list or a map builds it: take what a hot loop needs before the loop.
+/// reading a list or a map builds it: take what a hot loop needs before the loop. Such a loop also uses closures:
+/// a key path to a field, as in `flatMap(\.tasks)`, is put together at run time, which takes microseconds.
 @dynamicMemberLookup @frozen
 public struct JobBlock<Declared: BlockFields>: Hashable, Sendable {
   /// The members under their names in the API.
@@ -50,7 +51,9 @@ public struct JobBlock<Declared: BlockFields>: Hashable, Sendable {
   public subscript(exact path: KeyPath<Declared, JobField<Int>>) -> Int64 { self[json: path].integer ?? 0 }
 
   /// Whether the field is neither absent nor null.
-  public func has<Value>(_ path: KeyPath<Declared, JobField<Value>>) -> Bool { !self[json: path].isNull }
+  @inlinable public func has<Value>(_ path: KeyPath<Declared, JobField<Value>>) -> Bool {
+    !tree.field(Declared.declaration.fields[keyPath: path].name).isNull
+  }
 
   /// Sets a field if it is unset.
   public mutating func fill<Value>(_ path: KeyPath<Declared, JobField<Value>>, _ value: Value) {

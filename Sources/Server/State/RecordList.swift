@@ -5,6 +5,11 @@ import Wire
   @usableFromInline let record: Record
   init(_ record: Record) { self.record = record }
 
+  /// Lends the record. Unless the box is known to live on, the compiler copies the record first.
+  @inlinable func read<Part>(_ part: (Record) throws -> Part) rethrows -> Part {
+    try withExtendedLifetime(self) { try part($0.record) }
+  }
+
   @usableFromInline static func == (a: RecordBox, b: RecordBox) -> Bool { a === b || a.record == b.record }
   @usableFromInline func hash(into hasher: inout Hasher) { hasher.combine(record) }
 }
@@ -27,7 +32,7 @@ public struct RecordList<Record: Hashable & Sendable>: RandomAccessCollection, S
 
   /// Lends a record, which saves counting the references that it holds.
   @inlinable public func read<Part>(at position: Int, _ part: (Record) throws -> Part) rethrows -> Part {
-    try part(box(position).record)
+    try box(position).read(part)
   }
 }
 

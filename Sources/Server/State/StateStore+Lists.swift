@@ -24,8 +24,11 @@ extension StateStore {
   }
 
   /// Sorts the job's allocations, the oldest first.
-  public func allocationsByAge(of job: JobKey) -> RecordList<Allocation> {
-    work.allocations.list(keys: work.allocationsOfJob[job]).inListOrder()
+  public func allocationsByAge(of job: JobKey) -> RecordList<Allocation> { allocationList(of: job).inListOrder() }
+
+  /// The job's allocations in the order of their IDs.
+  public func allocationList(of job: JobKey) -> RecordList<Allocation> {
+    work.allocations.list(keys: work.allocationsOfJob[job])
   }
 
   /// The oldest first. With a prefix, the evaluations that have it are sorted.

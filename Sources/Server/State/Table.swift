@@ -19,7 +19,7 @@ struct Table<Record: TableRecord>: Hashable, Sendable {
   subscript(key: Key) -> Record? { boxes[key]?.record }
 
   /// A part of a record, without copying the rest.
-  func read<Part>(_ key: Key, _ part: (borrowing Record) -> Part) -> Part? { boxes[key].map { part($0.record) } }
+  func read<Part>(_ key: Key, _ part: (borrowing Record) -> Part) -> Part? { boxes[key]?.read { part($0) } }
 
   /// Precondition: `position` is inside `0 ..< count`.
   subscript(at position: Int) -> Record { boxes[at: position].record }
@@ -48,14 +48,14 @@ struct Table<Record: TableRecord>: Hashable, Sendable {
 
   func forEach(_ body: (Record) -> Void) {
     boxes.forEach { _, box in
-      body(box.record)
+      box.read(body)
       return true
     }
   }
 
   /// The records from the first whose key is not below `start`, for as long as `body` returns true. Returns the key at
   /// which it stopped, nil at the end.
-  func forEach(from start: Key, while body: (Record) -> Bool) -> Key? { boxes.forEach(from: start) { body($1.record) } }
+  func forEach(from start: Key, while body: (Record) -> Bool) -> Key? { boxes.forEach(from: start) { $1.read(body) } }
 
   /// Inserts or replaces.
   mutating func store(_ record: Record) { _ = store(box: RecordBox(record)) }

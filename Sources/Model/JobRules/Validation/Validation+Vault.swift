@@ -40,11 +40,11 @@ extension Validation {
   func vaultErrors(in tasks: [JobTask]) -> ErrorList {
     var list = ErrorList()
     let blocks = tasks.compactMap { $0.vault }
-    for cluster in Set(blocks.map(\.cluster)).sorted() where !settings.isVaultEnabled || cluster != "default" {
+    for cluster in Set(blocks.map({ $0.cluster })).sorted() where !settings.isVaultEnabled || cluster != "default" {
       list.add("Vault \(cluster.quoted) not enabled but used in the job")
     }
     guard list.isEmpty else { return list }
-    let namespaces = Set(blocks.map(\.namespace)).subtracting([""]).sorted()
+    let namespaces = Set(blocks.map { $0.namespace }).subtracting([""]).sorted()
     list.add(
       "multiple Vault namespaces requires Nomad Enterprise, Namespaces: \(namespaces.joined(separator: ", "))",
       if: !namespaces.isEmpty)
@@ -59,7 +59,7 @@ extension Validation {
 
   static func vaultWarnings(about tasks: [JobTask]) -> [String] {
     tasks.filter { !$0.has(\.vault) }.flatMap { task in
-      task.identities.map(\.name).filter { $0.hasPrefix("vault_") }.map {
+      task.identities.map { $0.name }.filter { $0.hasPrefix("vault_") }.map {
         "Task \(task.name) has an identity called \($0) but no vault block"
       }
     }

@@ -19,7 +19,7 @@ extension Validation {
     }
     warnings += groups.flatMap(Self.shutdownDelayWarnings)
     warnings += groups.flatMap(Self.unusedKeyWarnings)
-    warnings += Self.vaultWarnings(about: groups.flatMap(\.tasks))
+    warnings += Self.vaultWarnings(about: groups.flatMap { $0.tasks })
     for group in groups where !settings.allowsMemoryOversubscription {
       for task in group.tasks where task.resources.memoryMaxMB != 0 {
         let name = "\(group.name).\(task.name)"

@@ -133,7 +133,7 @@ struct Validation {
     var list = ErrorList()
     let id = job.id.quoted
     let groups = job.groups
-    let tasks = groups.flatMap(\.tasks)
+    let tasks = groups.flatMap { $0.tasks }
     list.add(groups.flatMap(Self.connectErrors))
     list.add(
       "job priority must be between [1, \(settings.priorityMax)]",

@@ -114,7 +114,7 @@ public final class JobFields: BlockFields {
 extension JobDefinition {
   /// The policies of all groups and their tasks.
   public var scalingPolicies: [ScalingBlock] {
-    self.groups.flatMap { [$0.scaling].compactMap(\.self) + $0.tasks.flatMap(\.scalingPolicies) }
+    self.groups.flatMap { group in [group.scaling].compactMap { $0 } + group.tasks.flatMap { $0.scalingPolicies } }
   }
 }
 

@@ -47,6 +47,21 @@ public struct VariableRecord: Record, Hashable, Sendable {
     return copy
   }
 
+  /// Appends the fields of `metadata` without copying the record, for long lists.
+  public func packMetadata(withLock: Bool, into out: inout [UInt8]) {
+    var rest = rest
+    Fields.write(into: &out) { field in
+      field.derived("CreateIndex", indexes.create)
+      field.derived("CreateTime", createTime)
+      if withLock { field.derived("Lock", lock, .omitEmpty) }
+      field.derived("ModifyIndex", indexes.modify)
+      field.derived("ModifyTime", modifyTime)
+      field.derived("Namespace", key.namespace)
+      field.derived("Path", key.name)
+      field.rest(&rest)
+    }
+  }
+
   /// As it is shown to those who may not know who holds it.
   public var withoutLock: VariableRecord {
     var copy = self

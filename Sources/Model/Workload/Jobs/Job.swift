@@ -69,7 +69,8 @@ public struct Job: Sendable {
     own.tree.members.removeAll { Self.stateFields.contains($0.name) }
     var encoded: [UInt8] = []
     own.tree.packJobMembers(into: &encoded)
-    specification = try JobSpecification(encoded: encoded, members: own.tree.members.count, typeName: own.typeName, own)
+    specification = try JobSpecification(
+      encoded: encoded, members: own.tree.members.count, key: own.key, typeName: own.typeName, own)
     (status, statusDescription, isStable) = (definition.status, definition.statusDescription, definition.isStable)
     (version, submitTime) = (definition.version, WallTime(unixNanoseconds: definition.submitTime))
     (createIndex, modifyIndex) = (definition.createIndex, definition.modifyIndex)
@@ -89,6 +90,7 @@ public struct Job: Sendable {
   /// Reads one encoded map. The specification stays as its bytes until it is needed.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     var (encoded, members, typeName) = ([UInt8](), 0, "")
+    var naming = JSONObject()
     encoded.reserveCapacity(min(reader.remaining, 4096))
     for _ in 0..<(try reader.readMapHeader()) {
       let key = try reader.readRaw()
@@ -104,12 +106,17 @@ public struct Job: Sendable {
       default:
         let value = try reader.skip()
         if key.equals("Type") { typeName = (try? String(decoding: value)) ?? "" }
+        if key.equals("ID") || key.equals("Namespace") {
+          var member = MessagePackReader(value)
+          naming.members.append(try JSONObject.Member(ofJob: key.text(), &member))
+        }
         encoded.pack(raw: key)
         encoded.append(contentsOf: value)
         members += 1
       }
     }
-    specification = try JobSpecification(encoded: encoded, members: members, typeName: typeName)
+    specification = try JobSpecification(
+      encoded: encoded.bytes.copy(), members: members, key: JobDefinition(naming).key, typeName: typeName)
   }
 
   private static let stateFields: Set<String> = [

@@ -27,14 +27,12 @@ public final class JobSpecification: Sendable {
   /// The tree, and what is asked of it for each allocation.
   private final class Decoded: Sendable {
     let definition: JobDefinition
-    let key: JobKey
     let groups: [JobGroup]
     let groupNames: [String]
     let header: JobHeader
 
     init(_ definition: JobDefinition) {
       self.definition = definition
-      key = definition.key
       groups = definition.groups
       groupNames = groups.map { $0.name }
       header = JobHeader(definition)
@@ -47,20 +45,26 @@ public final class JobSpecification: Sendable {
   let members: Int
   /// Selects its scheduler.
   public let type: JobType
-  private let cache = AtomicLazyReference<Decoded>()
-  private let componentCache = AtomicLazyReference<JobComponents>()
+  /// Its namespace and ID.
+  public let key: JobKey
+  // `AtomicLazyReference` would be slower than a lock: in Swift 6.3 it looks up its type's metadata at every load.
+  private let cache: Mutex<Decoded?>
+  private let componentCache = Mutex<JobComponents?>(nil)
 
   /// Throws if the type of the job is unknown. Precondition: `encoded` is well formed, and equal to `definition`.
-  init(encoded: [UInt8], members: Int, typeName: String, _ definition: JobDefinition? = nil) throws(WireError) {
+  init(
+    encoded: [UInt8], members: Int, key: JobKey, typeName: String, _ definition: JobDefinition? = nil
+  ) throws(WireError) {
     guard let type = typeName.isEmpty ? .service : JobType(rawValue: typeName) else { throw .malformed }
     self.encoded = encoded
     self.members = members
     self.type = type
-    if let definition { _ = cache.storeIfNil(Decoded(definition)) }
+    self.key = key
+    cache = Mutex(definition.map(Decoded.init))
   }
 
   private var decoded: Decoded {
-    if let known = cache.load() { return known }
+    if let known = cache.withLock({ $0 }) { return known }
     var tree = JSONObject()
     tree.members.reserveCapacity(members)
     let encoded = encoded
@@ -69,13 +73,13 @@ public final class JobSpecification: Sendable {
     while let name = try? reader.readString(), let member = try? JSONObject.Member(ofJob: name, &reader) {
       tree.members.append(member)
     }
-    return cache.storeIfNil(Decoded(JobDefinition(tree)))
+    let decoded = Decoded(JobDefinition(tree))
+    cache.withLock { $0 = decoded }
+    return decoded
   }
 
   /// All members, those of other versions included.
   public var definition: JobDefinition { decoded.definition }
-  /// Its namespace and ID.
-  public var key: JobKey { decoded.key }
   /// In the order of the job.
   public var groups: [JobGroup] { decoded.groups }
 
@@ -84,7 +88,10 @@ public final class JobSpecification: Sendable {
 
   /// What a fuzzy search finds inside the job. It is collected at the first search.
   public var components: [JobComponent] {
-    (componentCache.load() ?? componentCache.storeIfNil(JobComponents(of: groups))).all
+    if let known = componentCache.withLock({ $0 }) { return known.all }
+    let components = JobComponents(of: groups)
+    componentCache.withLock { $0 = components }
+    return components.all
   }
 
   func isIdentical(to other: JobSpecification) -> Bool {

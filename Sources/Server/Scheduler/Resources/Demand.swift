@@ -57,14 +57,14 @@ struct Demand {
     for task in tasks { sum.add(cpu: task.scalars.cpu, memoryMB: task.scalars.memoryMB, in: task.lifecycle) }
     amounts = Amounts(cpu: sum.cpu, memory: sum.memoryMB, disk: Int64(group.disk.megabytes))
     cores = tasks.reduce(0) { $0 &+ max(0, $1.cores) }
-    let networks = [network].compactMap(\.self) + tasks.flatMap(\.networks)
+    let networks = [network].compactMap(\.self) + tasks.flatMap { $0.networks }
     reservedPorts = networks.flatMap(\.reservedPorts)
     staticPorts = reservedPorts.map(\.value)
     dynamicPorts = networks.reduce(0) { $0 + $1.dynamicPorts.count }
     let needsMoreThanPorts =
       cores > 0 || tasks.contains { !$0.devices.isEmpty } || networks.contains { $0.megabits > 0 }
     isScalarOnly = !needsMoreThanPorts && staticPorts.isEmpty && dynamicPorts == 0
-    let devices: Int = tasks.lazy.flatMap(\.devices).reduce(0) { $0 + $1.cost }
+    let devices: Int = tasks.lazy.flatMap { $0.devices }.reduce(0) { $0 + $1.cost }
     cost = 20 * staticPorts.count + (needsMoreThanPorts ? 1000 * tasks.count + devices : 10)
     needsOnlyPorts =
       !needsMoreThanPorts
@@ -118,7 +118,7 @@ struct Demand {
     let occupancy = draft.occupancy(at: slot)
     var grant = Grant(resources: AllocatedResources())
     grant.resources.diskMB = amounts.disk
-    let taskNetworks = tasks.flatMap(\.networks)
+    let taskNetworks = tasks.flatMap { $0.networks }
     var portAllocator = PortAllocator(
       node, draft.fleet.kind(at: slot), occupancy, wanted: reservedPorts, mode: network?.mode ?? "")
     if let network {

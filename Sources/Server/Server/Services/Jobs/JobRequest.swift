@@ -45,7 +45,7 @@ extension JobRegisterRequest: JobOperation {
   }
 
   func subjects(of key: JobKey, in state: StateStore) -> [PendingWrites.Subject] {
-    [.nodePool(job.map(\.nodePool).flatMap { $0.isEmpty ? nil : $0 } ?? "default")]
+    [.nodePool(job.map { $0.nodePool }.flatMap { $0.isEmpty ? nil : $0 } ?? "default")]
   }
 }
 

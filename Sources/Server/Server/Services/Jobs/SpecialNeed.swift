@@ -34,7 +34,7 @@ enum SpecialNeed: Hashable {
   }
 
   private static func needs(of group: JobGroup) -> [(need: SpecialNeed, place: String)] {
-    var own: [SpecialNeed] = group.networks.map(\.mode).filter { !ownNetworks.contains($0) }.map { .network($0) }
+    var own: [SpecialNeed] = group.networks.map { $0.mode }.filter { !ownNetworks.contains($0) }.map { .network($0) }
     if group.volumes.values.contains(where: { $0.type == "csi" }) { own.append(.storageVolume) }
     own += NomadFeature.needed(byServicesOf: group).map { .feature($0) }
     for constraint in group.constraints where constraint.left == "${attr.os.signals}" {
@@ -45,7 +45,7 @@ enum SpecialNeed: Hashable {
     var all = own.map { (need: $0, place: "group \(group.name.quoted)") }
     for task in group.tasks {
       own = task.resources.devices.map { .device($0.name) }
-      own += task.secrets.map(\.provider).filter { $0 != "nomad" && $0 != "vault" }.map { .secretProvider($0) }
+      own += task.secrets.map { $0.provider }.filter { $0 != "nomad" && $0 != "vault" }.map { .secretProvider($0) }
       if !ownDrivers.contains(task.driver) { own.append(.driver(task.driver)) }
       own += NomadFeature.needed(by: task).map { .feature($0) }
       all += own.map { (need: $0, place: "task \(task.name.quoted) of group \(group.name.quoted)") }

@@ -94,13 +94,20 @@ struct Overviews {
     // A token without an index counts as index 0.
     if options.nextToken.first?.isNumber == false { options.nextToken = "0" }
     return try Listing.jobsByChange.rows("Jobs", pageOf: query.state.jobsByChange, options, where: isShown) {
-      status(of: $0).pack(into: &$1)
+      packStatus(of: $0, into: &$1)
     }
   }
 
-  private func status(of job: Job) -> EncodedFields {
-    EncodedFields { field in
-      field.derived("Allocs", query.state.allocations(of: job.key).map(Self.brief(ofAllocation:)))
+  private func packStatus(of job: Job, into out: inout [UInt8]) {
+    let allocations = query.state.allocationList(of: job.key)
+    Fields.write(into: &out) { field in
+      if allocations.isEmpty {
+        field.derived("Allocs", Untyped())
+      } else {
+        field.derived("Allocs", count: allocations.count) { position, out in
+          allocations.read(at: position) { Self.packBrief(of: $0, into: &out) }
+        }
+      }
       field.derived("ChildStatuses", job.isParent ? query.state.children(of: job.key).map(\.status) : nil)
       field.derived("Datacenters", job.datacenters, .neverNil)
       field.derived("GroupCountSum", job.groups.reduce(0) { $0 &+ Int64($1.count) })
@@ -121,8 +128,8 @@ struct Overviews {
     }
   }
 
-  private static func brief(ofAllocation allocation: Allocation) -> EncodedFields {
-    EncodedFields { field in
+  private static func packBrief(of allocation: Allocation, into out: inout [UInt8]) {
+    Fields.write(into: &out) { field in
       field.derived("ClientStatus", allocation.clientStatus)
       field.group("DeploymentStatus") { field in
         field.derived("Canary", allocation.health?.isCanary ?? false)

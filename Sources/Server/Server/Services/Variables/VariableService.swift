@@ -25,7 +25,7 @@ struct VariableService {
       try Listing.variables(seenAs: { service.withoutLock($0) }).rows(
         "Data", pageOf: all, query.options,
         where: { (prefix.isEmpty || $0.key.name.hasPrefix(prefix)) && query.caller.may(.list, onVariable: $0.key) },
-        pack: { service.withoutLock($0).metadata.pack(into: &$1) })
+        pack: { $0.packMetadata(withLock: service.showsLocks, into: &$1) })
     }
   }
 
@@ -39,8 +39,10 @@ struct VariableService {
   }
 
   /// Whoever knows the ID of a lock can release it. It is removed before filters could probe it.
+  private var showsLocks: Bool { query.caller.rights.isManagement }
+
   private func withoutLock(_ variable: VariableRecord) -> VariableRecord {
-    query.caller.rights.isManagement ? variable : variable.withoutLock
+    showsLocks ? variable : variable.withoutLock
   }
 
   func apply(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) throws {
