@@ -6,7 +6,7 @@ import Workload
 @testable import Client
 @testable import Runner
 
-/// How many public job files a client with default settings turns away. docs/guide/tasks.md states the numbers.
+/// How many public job files a client with default settings turns away. docs/reference/drivers.md says so.
 @Suite struct ConsentCountTests {
   private static let id = RunnerHost.task("t", "").id
 
