@@ -146,7 +146,7 @@ def write_page(found):
 
 What two servers and a client export at `/v1/metrics?format=prometheus` after a few jobs. Names and units are Nomad's:
 timers are in milliseconds, and those that begin with `nomad_` also have the label `host`. More appear with use, such as
-a timer for each RPC method. [The guide](../guide/observe.md) has the settings, and the differences from Nomad.
+a timer for each RPC method. [Monitoring](monitoring.md#metrics) has the settings, and the differences from Nomad.
 
 | name | type | labels |
 |---|---|---|
