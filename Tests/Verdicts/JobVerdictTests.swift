@@ -143,6 +143,19 @@ import Workload
     #expect(scene.overview().verdicts.map(\.summary) == [summary])
   }
 
+  @Test mutating func `the failed run of a purged job is no problem`() throws {
+    try scene.job("backup/periodic-1", #""Type":"batch","ParentID":"backup","#)
+    scene.allocation(.failed, [.started(9), .exited(8, 2)])
+    #expect(scene.said == [])
+  }
+
+  @Test(arguments: ["", "Restart within policy"])
+  mutating func `a finished task that is run again has not crashed`(reason: String) {
+    let restart = TaskEvent("Restarting", "", ["restart_reason": reason], at: Scene.ago(2))
+    scene.allocation(.running, restarts: 1, [.started(9), .exited(8, 0), restart, .started(1)])
+    #expect(scene.said.isEmpty == reason.isEmpty)
+  }
+
   @Test mutating func `equal problems are one verdict`() throws {
     for name in ["a", "b", "c"] {
       try scene.job(name)

@@ -103,8 +103,7 @@ public struct Survey {
     let nodes = nodesByName
     func isReadable(_ tally: JobTally) -> Bool { rights.allows(.readJob, in: tally.job.key.namespace) }
 
-    var verdicts = top.filter(isReadable).flatMap { JobVerdicts(tally: $0, nodes: directory, now: now).all }
-      .mergingAlike
+    var verdicts = jobVerdicts(on: top.filter(isReadable), directory).mergingAlike
     // Without a leader no node can join, and an empty state may only be one that has not been read yet.
     if withNodes, rights.allows(.read, on: .node), cluster.state == .ready || !nodes.isEmpty {
       verdicts = NodeTally.verdicts(on: nodes) + verdicts
@@ -135,8 +134,14 @@ public struct Survey {
     var verdicts = [cluster.verdict, Overview.verdict(on: backups)].compactMap { $0 }
     verdicts += Expiry.verdicts(on: expiries, at: now)
     verdicts += NodeTally.verdicts(on: nodesByName, merging: false)
-    verdicts += top.flatMap { JobVerdicts(tally: $0, nodes: directory, now: now).all }
+    verdicts += jobVerdicts(on: top, directory)
     return HealthReport(verdicts, jobs: top)
+  }
+
+  /// A run that has ended, and whose parent was purged, needs nobody's attention.
+  private func jobVerdicts(on top: [JobTally], _ directory: NodeDirectory) -> [Verdict] {
+    top.filter { $0.job.parentID.isEmpty || $0.job.isParent || !$0.job.type.ends || $0.isLive || $0.unplaced != nil }
+      .flatMap { JobVerdicts(tally: $0, nodes: directory, now: now).all }
   }
 
   private var nodesByName: [NodeTally] { nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) } }

@@ -162,8 +162,10 @@ struct TaskTrouble {
         add(startedAt == nil ? .cannotStart(event.message, .preparation) : .killed(event.message), ran: ran)
       case "Terminated" where !isAsked:
         // What followed tells, not the code: a service fails even with 0, and a task may declare others a success.
-        let following = events.dropFirst(position + 1).first?.type
-        let isRepeated = following == "Restarting" || following == "Not Restarting"
+        let following = events.dropFirst(position + 1).first
+        // A restart of all tasks also runs those again that had finished, without the reason that a policy gives.
+        let isRerun = following?.details["restart_reason"] == "" && event.details["exit_code"] == "0"
+        let isRepeated = (following?.type == "Restarting" && !isRerun) || following?.type == "Not Restarting"
         if isRepeated || (hasFailed && event.details["exit_code"] ?? "0" != "0") {
           add(.exit(event), ran: ran)
         }
