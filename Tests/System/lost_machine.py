@@ -1,4 +1,4 @@
-"""Three machines that are both server and node: what the overview and DNS say when one of them hangs."""
+"""Three machines that are both server and node: what the overview and DNS say when one hangs or is drained."""
 import argparse
 import contextlib
 import os
@@ -7,7 +7,7 @@ import time
 
 from harness import eventually, expect, sandbox, wait
 from health import in_dns, is_green, said, says
-from page.cluster import NODE, PORT, SERVER, agent, job_file, run
+from page.cluster import NODE, PORT, SERVER, agent, job_file, run, running
 
 # No heartbeat expires during the test, so whatever is found is found by the leader's pings.
 PATIENT = ' heartbeat_grace = "10m"\n'
@@ -38,6 +38,25 @@ def lose(machines, is_leader):
     is_green(witness, "Cluster")
 
 
+def move_to_twin(server):
+    """A group is drained to another volume of the same name."""
+    volumes = {}
+    for node in server.ask("nodes")[:2]:
+        volume = {"Name": "data", "PluginID": "mkdir", "NodeID": node["ID"]}
+        volumes[node["ID"]] = server.ask("volume/host/create", {"Volume": volume}, "PUT")["Volume"]["ID"]
+    run(server, job_file("db", group='volume "data" {\n type = "host"\n source = "data"\n}'))
+    first = wait("the instance", lambda: running(server, "db"))[0]
+    server.ask(f"node/{first['NodeID']}/drain", {"DrainSpec": {"Deadline": -1}})
+    says(server, "db", "got another volume")
+    wait("its end", lambda: server.ask(f"allocation/{first['ID']}")["ClientStatus"] == "complete")
+    server.ask("job/web", method="DELETE")
+    wait("the collection", lambda: server.ask("system/gc", {}, "PUT") or not server.ask("jobs?prefix=web"), pause=1)
+    says(server, "db", "got another volume")
+    server.ask(f"volume/host/{volumes[first['NodeID']]}", method="DELETE")
+    is_green(server, "db")
+    print("ok  A move to another volume is named until the old one is deleted, also after garbage collection")
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd")
@@ -62,3 +81,5 @@ def main():
     with frozen(*machines):
         expect(in_dns("web", node.address), 3)
     print("ok  DNS gives its last answer while no server answers")
+    is_green(first, "Cluster")
+    move_to_twin(first)

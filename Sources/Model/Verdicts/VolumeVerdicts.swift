@@ -33,8 +33,8 @@ struct VolumeUse {
 
 /// The verdicts on a job's host volumes.
 extension JobVerdicts {
-  /// Dynamic volumes of one name on two nodes hold different data. The verdict lasts until the group is back, the first
-  /// volume is deleted, or the allocation that used it is garbage collected.
+  /// Dynamic volumes of one name on two nodes hold different data. The verdict lasts until the group is back or the
+  /// first volume is deleted, because garbage collection spares an allocation that has used it.
   func changedVolume(of group: JobTally.Group) -> Verdict? {
     for (name, stays) in group.volumeUse?.stays ?? [:] where stays.count > 1 {
       let ordered = stays.sorted { ($0.value.firstIndex, $0.key) < ($1.value.firstIndex, $1.key) }

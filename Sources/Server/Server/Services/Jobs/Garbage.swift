@@ -46,6 +46,7 @@ public struct Garbage: Sendable {
     }
     func age(_ type: JobType?) -> Interval { type?.ends == true ? retention.batchEvaluations : retention.evaluations }
 
+    let volumeUsers = Self.firstUsersOfTwinVolumes(in: state)
     var busyJobs: Set<JobKey> = []
     var failedJobs: Set<JobKey> = []
     var usedEvaluations: Set<EvaluationID?> = []
@@ -59,7 +60,7 @@ public struct Garbage: Sendable {
       if !hasEnded { usedDeployments.insert(allocation.deploymentID) }
       if !hasEnded || !isOld(allocation.modifyTime, retention.jobs) { busyJobs.insert(allocation.jobKey) }
       if hasEnded, isOld(allocation.modifyTime, age(job?.type)), !Self.isNeeded(allocation, by: job),
-        allocations.count < Self.limit
+        !volumeUsers.contains(allocation.id), allocations.count < Self.limit
       {
         allocations.append(allocation.id)
       } else {
@@ -99,6 +100,28 @@ public struct Garbage: Sendable {
       deployments.append(deployment.id)
     }
     if max(jobs.count, evaluations.count, allocations.count, deployments.count) >= Self.limit { isPartial = true }
+  }
+
+  /// For each dynamic volume that shares its name, the first allocation of each service's group that has written to it.
+  /// Only these tell the overview that a group has moved away from its data.
+  private static func firstUsersOfTwinVolumes(in state: StateStore) -> Set<AllocationID> {
+    let byName = Dictionary(grouping: state.hostVolumes) { ScopedName($0.site.name, in: $0.site.namespace) }
+    let twins = Set(byName.filter { $0.value.count > 1 }.keys)
+    guard !twins.isEmpty else { return [] }
+    var first: [[String]: Allocation] = [:]
+    state.forEachAllocation { allocation in
+      guard let job = state.job(allocation.jobKey), job.type == .service, !job.isStopped,
+        allocation.createIndex >= job.createIndex, let node = allocation.nodeID
+      else { return }
+      for request in allocation.group?.volumes.values ?? [] where !request.isReadOnly {
+        let name = request.sourceName(forIndex: allocation.index ?? 0)
+        guard twins.contains(ScopedName(name, in: job.key.namespace)) else { continue }
+        let key = [job.key.namespace, job.key.id, allocation.groupName, name, "\(node)"]
+        if let known = first[key], (known.createIndex, known.id) < (allocation.createIndex, allocation.id) { continue }
+        first[key] = allocation
+      }
+    }
+    return Set(first.values.map(\.id))
   }
 
   /// Of each periodic job that is not stopped, the newest run that has ended by itself.
