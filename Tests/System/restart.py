@@ -98,6 +98,27 @@ def single(options, node):
     expect_in(restart(options, node, "-batch-size=2", "db", status=1), "cannot be used with -rolling")
 
 
+def warnings(options, node):
+    """It warns of a check that does not count, of a delay that only a sidecar has, and of a canary's static port"""
+    checked = CHECKED % ("warned", 'provider = "nomad"')
+    sidecar = """
+        task "side" {
+          driver = "raw_exec"
+          shutdown_delay = "1s"
+          config {
+            command = "/bin/sleep"
+            args = ["999"]
+          }
+        }"""
+    for name, group, warning in (
+            ("ignored", checked.replace("check {", 'check {\non_update = "ignore"'), "waits for no check"),
+            ("sidecar", checked + sidecar, "has no shutdown_delay"),
+            ("static", checked.replace("{}", "{ static = 8099 }"), "has a static port")):
+        run(node, job_file(name, SLOW % sandbox.HOME, group=group, canaries=1))
+        ends(node, name, 0)
+        expect_in(" ".join(node.ask(f"job/{name}/rolling-restart")["Warnings"]), warning)
+
+
 def with_canary(options, node):
     """It promotes its own canary, and never spreads a version whose canary was turned down"""
     text = deploy(node, "blog", 1, canaries=1)
@@ -110,7 +131,8 @@ def with_canary(options, node):
 
 def beside_nomad(options):
     """Nomad's own restart loses requests of the same job, and its agents refuse ours by name"""
-    theirs = agent(options.nomad, "theirs", 1, ALONE)
+    # Nomad's client pauses for up to half a minute after each listed server that is not there.
+    theirs = agent(options.nomad, "theirs", 1, ALONE.replace(', "127.0.0.2:4647", "127.0.0.3:4647"', ""))
     theirs.program.append("agent")
     theirs.start()
     wait("the node", lambda: [node["Status"] for node in theirs.ask("nodes")] == ["ready"])
@@ -150,7 +172,7 @@ def main():
     wait("the node", lambda: [each["Status"] for each in node.ask("nodes")] == ["ready"])
     node.await_root_key()
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(lambda part: perform(part, options, node), (stopping, single, with_canary)))
+        list(pool.map(lambda part: perform(part, options, node), (stopping, single, warnings, with_canary)))
     perform(under_load, options, node, servers)
     for each in (node, *servers):
         each.kill()

@@ -72,6 +72,11 @@ struct RestartPlan: Record, Sendable {
           "Group \(group.name) has an instance on \(closed.name), which takes no new work. It stays down unless "
             + "another node has room for it\(group.volumes.isEmpty ? "" : ", and its volumes").")
       }
+      let hasStaticPort = group.networks.contains { !$0.reservedPorts.isEmpty }
+      if job.type == .service, hasStaticPort, (group.update?.canary ?? 0) > 0 {
+        warnings.append(
+          "Group \(group.name) has a static port, so the restart waits for a further node for each of its canaries.")
+      }
       if let outage = outage(of: group, job.type, running: allocations) { warnings.append(outage) }
       for (_, volume) in group.volumes
       where job.type == .service && !volume.isSticky && nodeCounts[volume.source, default: 0] > 1 {
@@ -100,9 +105,14 @@ struct RestartPlan: Record, Sendable {
     {
       return "\(subject) waits for no check, so the restart goes on whether or not a new instance answers."
     }
-    // The delay of a sidecar does not keep the task that answers alive.
-    let serving = group.tasks.filter { !$0.services.isEmpty || (!group.services.isEmpty && !$0.has(\.lifecycle)) }
-    guard (group.shutdownDelay ?? .zero) == .zero, serving.allSatisfy({ $0.shutdownDelay == .zero }) else { return nil }
+    // Only the delay of the task that answers counts. Unless the service names it, that may be any main task.
+    let serving = group.tasks.filter { task in
+      !task.services.isEmpty
+        || group.services.contains { $0.task.isEmpty ? !task.has(\.lifecycle) : $0.task == task.name }
+    }
+    guard (group.shutdownDelay ?? .zero) == .zero, serving.contains(where: { $0.shutdownDelay == .zero }) else {
+      return nil
+    }
     return "\(subject) has no shutdown_delay, so a proxy may send requests to an instance that has just stopped."
   }
 }
