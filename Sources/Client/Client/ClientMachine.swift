@@ -424,7 +424,8 @@ public struct ClientMachine: Sendable {
     volumes.isChanged = false
     peerQueries.update(&core, &effects)
     let hasServices = only.flatMap { core.allocations.machines[$0]?.services.defined.isEmpty } != true
-    if hasServices { catalogue.update(&core, &effects) }
+    let isCurrent = only.map { catalogue.isCurrent(for: $0, core) } ?? false
+    if hasServices, !isCurrent { catalogue.update(&core, &effects) }
     let registering = { [catalogue] in catalogue.registeringAllocations }
     watches.update(registering: registering(), &core, &effects)
     restarts.answer(registering: registering(), &core, &effects)

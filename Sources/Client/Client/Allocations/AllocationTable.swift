@@ -199,7 +199,11 @@ struct AllocationTable: Sendable {
   mutating func settle(only: AllocationID? = nil, at now: Moment, _ effects: inout Effects) -> [Output] {
     // The end of that wait concerns all allocations, and is the only deadline of those that it holds back.
     var outputs = only == nil ? restored.settle(at: now.instant) : []
-    var checks = only.flatMap { machines[$0]?.services.checks.isEmpty } == true ? [:] : runningChecks
+    // Counting visits every check of the node, and is needed only to start one.
+    let mayStartCheck = only.flatMap { id in
+      machines[id]?.services.checks.contains { ($0.nextAt ?? .distantFuture) <= now.instant }
+    }
+    var checks = mayStartCheck == false ? [:] : runningChecks
     if only == nil { settlesAt = nil }
     for id in only.map({ [$0] }) ?? takeOrder() {
       guard var machine = machines[id] else { continue }

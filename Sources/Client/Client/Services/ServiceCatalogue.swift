@@ -27,7 +27,17 @@ struct ServiceCatalogue: Sendable {
   /// The registrations in the last digest, until their allocations know which services they offer.
   private var uncompared: [AllocationID: [String]] = [:]
 
-  var deadline: Instant? { entries.reduce(nil) { earliest($0, $1.value.retryAt) } }
+  /// What each allocation listed at the last `update`.
+  private var listed: [AllocationID: [OfferedService]] = [:]
+
+  /// The earliest `retryAt` of the entries.
+  private(set) var deadline: Instant?
+
+  /// Whether a step of this allocation leaves nothing to `update`, which visits every service of the node. That holds
+  /// for almost every result of a check.
+  func isCurrent(for id: AllocationID, _ core: ClientCore) -> Bool {
+    uncompared.isEmpty && listed[id] == core.allocations.machines[id]?.services.listed
+  }
 
   mutating func updateConsul(_ core: inout ClientCore) {
     guard core.allocations.host.rules.consul.isCalled else { return }
@@ -48,16 +58,19 @@ struct ServiceCatalogue: Sendable {
   mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
     for entry in entries.values { core.cancel(entry.call, &effects) }
     entries = [:]
+    deadline = nil
   }
 
   mutating func update(_ core: inout ClientCore, _ effects: inout Effects) {
     var offered: [String: OfferedService] = [:]
-    for service in core.allocations.machines.values.flatMap(\.services.listed) {
+    listed = core.allocations.machines.mapValues(\.services.listed)
+    for service in listed.values.joined() {
       offered[service.id] = service
       if entries[service.id] == nil { entries[service.id] = CatalogueEntry(service: service) }
     }
     withdrawStrays(core)
     var calls = entries.count { $0.value.call != nil }
+    deadline = nil
     for var entry in entries.values {
       let wanted = offered[entry.service.id]
       if wanted != (entry.isWanted ? entry.service : nil) {
@@ -75,9 +88,12 @@ struct ServiceCatalogue: Sendable {
         calls += 1
       }
       entries[entry.service.id] = entry
+      deadline = earliest(deadline, entry.retryAt)
     }
-    core.allocations.inCatalogue = Set(entries.map(\.value.service.owner.allocation))
+    core.allocations.inCatalogue = owners
   }
+
+  private var owners: Set<AllocationID> { Set(entries.map(\.value.service.owner.allocation)) }
 
   /// Sends again what the server lacks. `update` withdraws what it has in excess.
   mutating func compare(with digest: NodeDigest, _ core: ClientCore) {
@@ -87,6 +103,7 @@ struct ServiceCatalogue: Sendable {
     for id in entries.names where !held.contains(id) {
       entries[id]?.isSent = false
       entries[id]?.retryAt = core.now
+      deadline = core.now
     }
   }
 
@@ -114,6 +131,7 @@ struct ServiceCatalogue: Sendable {
     for id in entries.names {
       entries[id]?.isSent = false
       entries[id]?.retryAt = core.now
+      deadline = core.now
     }
   }
 
@@ -148,8 +166,8 @@ struct ServiceCatalogue: Sendable {
     // Servers delete the services of a terminal allocation, so there is no need to retry forever.
     let isGone = !entry.isWanted && (entry.isSent || core.allocations.machines[entry.service.owner.allocation] == nil)
     entries[id] = isGone ? nil : entry
-    update(&core, &effects)
-    // Stops, restarts and templates may be waiting for this.
+    if isGone { core.allocations.inCatalogue = owners }
+    // Stops, restarts, templates and further calls may be waiting for this. One `update` serves all answers of a turn.
     core.allocations.settlesAt = core.now
   }
 }
