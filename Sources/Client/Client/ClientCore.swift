@@ -206,6 +206,14 @@ struct ClientCore: Sendable {
 
   var hasTasks: Bool { allocations.machines.values.contains { !$0.hasEnded } }
 
+  /// Advances the allocations whose checks or registrations need a step, and returns them.
+  mutating func settleChecks(_ effects: inout Effects) -> [AllocationID] {
+    var outputs: [AllocationTable.Output] = []
+    let ids = allocations.settleChecks(at: clock, &effects, into: &outputs)
+    emit(outputs)
+    return ids
+  }
+
   var configuredMeta: NameMap<String> {
     NameMap(configuration.node.meta.map { (name: $0.name, value: $0.value) })
   }

@@ -68,14 +68,15 @@ public struct ClientMachine: Sendable {
     guard !core.isStopped else { return core.rpc.deadline }
     let fetching = earliest(poll.query.nextAt, earliest(pull.nextAt, reports.nextAt))
     let due = earliest(earliest(core.rpc.deadline, heartbeats.deadline), earliest(fetching, drain?.deadline))
-    return earliest(earliest(due, served.checkAt), settlingDeadline)
+    let services = earliest(core.allocations.checks.deadline, catalogue.deadline)
+    return earliest(earliest(due, served.checkAt), earliest(services, settlingDeadline))
   }
 
   private var settlingDeadline: Instant? {
     // A call can fail immediately, and its event must not wait for the next packet.
     if core.rpc.hasEvents { return core.now }
     let due = earliest(core.allocations.deadline, earliest(peerQueries.deadline, watches.deadline))
-    return earliest(due, earliest(restarts.deadline, earliest(catalogue.deadline, volumes.deadline)))
+    return earliest(due, earliest(restarts.deadline, volumes.deadline))
   }
 
   /// Whether the connection is one of this machine's.
@@ -142,6 +143,7 @@ public struct ClientMachine: Sendable {
     if poll.query.isDue(at: now) { poll.start(&core, &effects) }
     if let due = pull.nextAt, now >= due { pull.start(&core, &effects) }
     if let due = settlingDeadline, now >= due { settle(&effects) }
+    publishSteps(of: core.settleChecks(&effects), &effects)
     if let due = served.checkAt, now >= due { served.checkAll(&access, &core, &effects) }
     if let due = reports.nextAt, now >= due { reports.send(&core, &effects) }
     takeRPCEvents(at: now, effects: &effects)
@@ -166,13 +168,8 @@ public struct ClientMachine: Sendable {
   public mutating func handleTask(_ id: TaskID, _ report: TaskReport, at now: Instant, effects: inout Effects) {
     guard enter(at: now) else { return }
     core.allocations.handle(report, of: id, at: core.clock, &effects)
-    switch report {
-    // A job decides how many of these come, so all of one turn are settled together.
-    case .checked, .judged, .hook(.answered), .hook(.readFromConsul), .hook(.synchronised), .hook(.calledVault),
-      .hook(.rendered):
-      core.allocations.settlesAt = now
-    default: settle(only: id.allocation, &effects)
-    }
+    let isDeferred = core.allocations.deferSettling(after: report, of: id.allocation, at: now)
+    if !isDeferred { settle(only: id.allocation, &effects) }
   }
 
   // MARK: Commands
@@ -423,13 +420,16 @@ public struct ClientMachine: Sendable {
     if volumes.isChanged { heartbeats.revise(core) }
     volumes.isChanged = false
     peerQueries.update(&core, &effects)
-    let hasServices = only.flatMap { core.allocations.machines[$0]?.services.defined.isEmpty } != true
-    let isCurrent = only.map { catalogue.isCurrent(for: $0, core) } ?? false
-    if hasServices, !isCurrent { catalogue.update(&core, &effects) }
+    publishSteps(of: only.map { [$0] }, &effects)
+  }
+
+  /// Tells the catalogues, and whoever waits, what these allocations have done. Nil stands for all.
+  private mutating func publishSteps(of ids: [AllocationID]?, _ effects: inout Effects) {
+    catalogue.update(ids, &core, &effects)
     let registering = { [catalogue] in catalogue.registeringAllocations }
     watches.update(registering: registering(), &core, &effects)
     restarts.answer(registering: registering(), &core, &effects)
-    if hasServices { catalogue.updateConsul(&core) }
+    catalogue.updateConsul(after: ids, &core)
     reports.schedule(core)
   }
 

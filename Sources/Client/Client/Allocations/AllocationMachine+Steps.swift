@@ -4,7 +4,7 @@ import Workload
 
 /// The order in which tasks start and stop.
 extension AllocationMachine {
-  /// Takes every step that is due. Call it after every change, and at `deadline`.
+  /// Takes every step that is due. Call it after every change, at `deadline` and at `nextCheckAt`.
   mutating func advance(_ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]) {
     defer {
       releaseNetwork(into: &out)

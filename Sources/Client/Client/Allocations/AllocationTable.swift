@@ -56,6 +56,9 @@ struct AllocationTable: Sendable {
   private var postponed: AllocationID?
   /// Set when allocations have steps to take in the next turn.
   var settlesAt: Instant?
+  /// No allocation has an earlier `deadline`. It is stored because every turn of the loop asks for it.
+  private var stepsAt: Instant?
+  var checks = CheckSchedule()
   /// Some template needs other queries than the client follows.
   var haveQueriesChanged = false
 
@@ -189,6 +192,17 @@ struct AllocationTable: Sendable {
     if machines[id]?.tasks.count(where: \.isDead) != ended { synchronising[id, default: (true, 0)].isWanted = true }
   }
 
+  /// A job decides how many of some reports come, so all of one turn are settled together. False for other reports.
+  mutating func deferSettling(after report: TaskReport, of id: AllocationID, at now: Instant) -> Bool {
+    switch report {
+    case .checked, .judged: checks.wake(id, at: now)
+    case .hook(.answered), .hook(.readFromConsul), .hook(.synchronised), .hook(.calledVault), .hook(.rendered):
+      settlesAt = now
+    default: return false
+    }
+    return true
+  }
+
   mutating func change<Result>(_ id: AllocationID, _ body: (inout AllocationMachine) -> Result) -> Result? {
     guard var machine = machines.removeValue(forKey: id) else { return nil }
     defer { machines[id] = machine }
@@ -199,61 +213,77 @@ struct AllocationTable: Sendable {
   mutating func settle(only: AllocationID? = nil, at now: Moment, _ effects: inout Effects) -> [Output] {
     // The end of that wait concerns all allocations, and is the only deadline of those that it holds back.
     var outputs = only == nil ? restored.settle(at: now.instant) : []
-    // Counting visits every check of the node, and is needed only to start one.
-    let mayStartCheck = only.flatMap { id in
-      machines[id]?.services.checks.contains { ($0.nextAt ?? .distantFuture) <= now.instant }
-    }
-    var checks = mayStartCheck == false ? [:] : runningChecks
     if only == nil { settlesAt = nil }
     for id in only.map({ [$0] }) ?? takeOrder() {
-      guard var machine = machines[id] else { continue }
-      if let (isWanted, pending) = synchronising[id] {
-        if isWanted {
-          synchronising[id] = (false, pending + 1)
-          outputs += [.store(id, machine.encoded()), .task(.hook(TaskID(allocation: id, task: ""), .synchronise))]
-        }
-        continue
-      }
-      // Moved out, so that changing it copies nothing.
-      machines[id] = nil
-      var directives: [TaskDirective] = []
-      if machine.isAdopted { machine.recover(context(of: machine), at: now, into: &directives) }
-      if !restored.holdsBack(machine) { advance(&machine, &checks, at: now, &effects, into: &directives) }
-      if machine.hasEnded, let fresh = revived.removeValue(forKey: id) {
-        if machine.isFinished || finished.hasCompletedWork(of: fresh) {
-          machine.isForgotten = false
-          machine.handleUpdate(fresh, at: now)
-        } else if let next = try? AllocationMachine(fresh, at: now) {
-          machine = next
-          // An allocation that has its sticky disk waits for this.
-          settlesAt = now.instant
-          advance(&machine, &checks, at: now, &effects, into: &directives)
-        }
-      }
-      // Others may wait for its end.
-      if only != nil && machine.hasEnded || machine.isPostponed && !restored.holdsBack(machine) {
-        settlesAt = now.instant
-      }
-      if machine.isForgotten, machine.hasEnded, let returned = returnDisk(of: machine) {
-        if !returned.isEmpty { settlesAt = now.instant }
-        unreported.remove(id)
-        finished.add(machine)
-        // The removal takes the tasks' exits with it, and the agent may die before the record is gone.
-        if machine.isChanged { outputs.append(.store(id, machine.encoded())) }
-        outputs += directives.map { .task($0) } + returned + Self.removal(of: machine)
-        continue
-      }
-      if machine.isChanged {
-        machine.isChanged = false
-        if !restored.unconfirmed.contains(id) { unreported.insert(id) }
-        // The record says that the data has moved, and moving it twice does no harm.
-        while case .moveData? = directives.first { outputs.append(.task(directives.removeFirst())) }
-        outputs.append(.store(id, machine.encoded()))
-      }
-      outputs += directives.map { .task($0) }
-      machines[id] = machine
+      if step(id, isAlone: only != nil, at: now, &effects, into: &outputs) { settlesAt = now.instant }
     }
+    stepsAt = machines.values.reduce(nil) { earliest($0, deadline(of: $1)) }
     return only == nil || isDiskFull ? outputs + collectGarbage(at: now) : outputs
+  }
+
+  /// Advances the allocations that `checks` has due, within the turn's budget, and returns them. Visits no others.
+  mutating func settleChecks(at now: Moment, _ effects: inout Effects, into outputs: inout [Output]) -> [AllocationID] {
+    var ids: [AllocationID] = []
+    while workLeft > 0, let id = checks.popDue(at: now.instant) {
+      let subject = machines[id]?.peerSubject
+      if step(id, isAlone: true, at: now, &effects, into: &outputs) { checks.wake(id, at: now.instant) }
+      if machines[id]?.peerSubject != subject { settlesAt = now.instant }
+      if let machine = machines[id] { stepsAt = earliest(stepsAt, deadline(of: machine)) }
+      workLeft -= WorkMeter.connectionCost
+      ids.append(id)
+    }
+    return ids
+  }
+
+  /// `isAlone`: the other allocations are not advanced with this one. Returns whether it has postponed a step.
+  private mutating func step(
+    _ id: AllocationID, isAlone: Bool, at now: Moment, _ effects: inout Effects, into outputs: inout [Output]
+  ) -> Bool {
+    guard var machine = machines[id] else { return false }
+    if let (isWanted, pending) = synchronising[id] {
+      if isWanted {
+        synchronising[id] = (false, pending + 1)
+        outputs += [.store(id, machine.encoded()), .task(.hook(TaskID(allocation: id, task: ""), .synchronise))]
+      }
+      return false
+    }
+    // Moved out, so that changing it copies nothing.
+    machines[id] = nil
+    var directives: [TaskDirective] = []
+    if machine.isAdopted { machine.recover(context(of: machine), at: now, into: &directives) }
+    if !restored.holdsBack(machine) { advance(&machine, at: now, &effects, into: &directives) }
+    if machine.hasEnded, let fresh = revived.removeValue(forKey: id) {
+      if machine.isFinished || finished.hasCompletedWork(of: fresh) {
+        machine.isForgotten = false
+        machine.handleUpdate(fresh, at: now)
+      } else if let next = try? AllocationMachine(fresh, at: now) {
+        machine = next
+        // An allocation that has its sticky disk waits for this.
+        settlesAt = now.instant
+        advance(&machine, at: now, &effects, into: &directives)
+      }
+    }
+    // Others may wait for its end.
+    if isAlone, machine.hasEnded { settlesAt = now.instant }
+    if machine.isForgotten, machine.hasEnded, let returned = returnDisk(of: machine) {
+      if !returned.isEmpty { settlesAt = now.instant }
+      unreported.remove(id)
+      finished.add(machine)
+      // The removal takes the tasks' exits with it, and the agent may die before the record is gone.
+      if machine.isChanged { outputs.append(.store(id, machine.encoded())) }
+      outputs += directives.map { .task($0) } + returned + Self.removal(of: machine)
+      return false
+    }
+    if machine.isChanged {
+      machine.isChanged = false
+      if !restored.unconfirmed.contains(id) { unreported.insert(id) }
+      // The record says that the data has moved, and moving it twice does no harm.
+      while case .moveData? = directives.first { outputs.append(.task(directives.removeFirst())) }
+      outputs.append(.store(id, machine.encoded()))
+    }
+    outputs += directives.map { .task($0) }
+    machines[id] = machine
+    return machine.isPostponed && !restored.holdsBack(machine)
   }
 
   /// Begins with the first allocation that got nothing last time, so that none can keep the others waiting.
@@ -264,26 +294,17 @@ struct AllocationTable: Sendable {
   }
 
   private mutating func advance(
-    _ machine: inout AllocationMachine, _ checks: inout [JobKey: Int], at now: Moment, _ effects: inout Effects,
-    into directives: inout [TaskDirective]
+    _ machine: inout AllocationMachine, at now: Moment, _ effects: inout Effects, into directives: inout [TaskDirective]
   ) {
-    let hasChecks = !machine.services.checks.isEmpty
-    let room = host.rules.runningChecksMax - (hasChecks ? checks[machine.owner] ?? 0 : 0)
+    let room = host.rules.runningChecksMax - checks.recount(machine)
     let hasWork = workLeft > 0
     (machine.workLeft, machine.services.checkRoom) = (workLeft, room)
     machine.services.withdrawsNative = host.rules.withdrawsFailingServices
     machine.advance(context(of: machine), at: now, &effects, into: &directives)
     workLeft = machine.workLeft - (machine.isChanged ? machine.storingCost : 0)
-    if machine.services.checkRoom < room { checks[machine.owner, default: 0] += room - machine.services.checkRoom }
+    checks.update(machine, limit: host.rules.runningChecksMax, at: now.instant)
     if machine.haveQueriesChanged { (haveQueriesChanged, machine.haveQueriesChanged) = (true, false) }
     if machine.isPostponed, !hasWork, postponed == nil { postponed = machine.id }
-  }
-
-  private var runningChecks: [JobKey: Int] {
-    machines.values.reduce(into: [:]) { counts, machine in
-      let count = machine.services.checks.count { $0.isRunByClient && $0.nextAt == nil }
-      if count > 0 { counts[machine.owner, default: 0] += count }
-    }
   }
 
   private func context(of machine: AllocationMachine) -> AllocationMachine.Context {
@@ -316,10 +337,12 @@ struct AllocationTable: Sendable {
     }
   }
 
-  var deadline: Instant? {
-    machines.values.reduce(earliest(collectsAt, settlesAt)) {
-      isSynchronising($1.id) ? $0 : earliest($0, restored.holdsBack($1) ? restored.waitsUntil : $1.deadline)
-    }
+  /// When `settle` is due. `settleChecks` is due at the deadline of `checks`.
+  var deadline: Instant? { earliest(stepsAt, earliest(collectsAt, settlesAt)) }
+
+  private func deadline(of machine: AllocationMachine) -> Instant? {
+    if isSynchronising(machine.id) { return nil }
+    return restored.holdsBack(machine) ? restored.waitsUntil : machine.deadline
   }
 
   func isSynchronising(_ id: AllocationID) -> Bool { synchronising[id] != nil }

@@ -4,14 +4,14 @@ import Wire
 import Workload
 
 /// What a local allocation has to know about other allocations before it can go on.
-private enum PeerSubject: Hashable {
+enum PeerSubject: Hashable {
   case allocation(AllocationID)
   case node(String)
   case siblings(JobKey)
 }
 
 extension AllocationMachine {
-  fileprivate var peerSubject: PeerSubject? {
+  var peerSubject: PeerSubject? {
     if case .locating(let node) = disk { return .node(node) }
     if disk == .awaitingEnd { return allocation.previousAllocation.map { .allocation($0) } }
     return turn.isWaiting ? .siblings(job.specification.key) : nil

@@ -78,10 +78,10 @@ struct AllocationServices: Sendable {
     offered.isEmpty || offered.count == defined.count ? [] : Set(defined.map(\.id)).subtracting(offered.map(\.id))
   }
 
-  /// Without room, the end of another check is the next event.
+  /// The checks that the client runs have `nextCheckAt` instead.
   var deadline: Instant? {
     let due = earliest(consul.troubleChangesAt, overlapEndsAt)
-    return checks.reduce(due) { earliest($0, checkRoom > 0 || !$1.isRunByClient ? $1.nextAt : nil) }
+    return checks.reduce(due) { earliest($0, $1.isRunByClient ? nil : $1.nextAt) }
   }
 
   /// Why the allocation is not healthy.
@@ -236,6 +236,11 @@ extension AllocationMachine {
   }
 
   // MARK: Checks
+
+  /// When `advance` has a check to start, given room for it.
+  var nextCheckAt: Instant? {
+    hasEnded ? nil : services.checks.reduce(nil) { earliest($0, $1.isRunByClient ? $1.nextAt : nil) }
+  }
 
   mutating func finishCheck(_ number: Int, _ outcome: CheckOutcome, at now: Moment) {
     guard let index = services.checks.firstIndex(where: { $0.number == number }) else { return }

@@ -19,35 +19,55 @@ struct CatalogueEntry: Sendable {
 }
 
 /// Keeps the servers' catalogue, and Consul's, in sync with the local services.
+///
+/// Every result of a check passes through here, so the step of one allocation visits only its own services.
 struct ServiceCatalogue: Sendable {
-  private var entries = NameMap<CatalogueEntry>()
+  /// The part that one allocation has in a `ConsulAnnouncement`.
+  private struct ConsulShare: Equatable {
+    let services: [ConsulService]
+    let paused: Set<String>
+    let isUndecided: Bool
+
+    init(_ machine: AllocationMachine) {
+      services = machine.services.forConsul(isAwaited: machine.health != nil || machine.turn != .none)
+      paused = machine.services.pausedIDs
+      isUndecided = machine.services.isStale && !machine.hasEnded
+    }
+  }
+
+  /// By the IDs of their services. Only `store` and `remove` change them, which keep the next three in step.
+  private var entries: [String: CatalogueEntry] = [:]
+  private var idsByAllocation: [AllocationID: Set<String>] = [:]
+  /// The entries that need a call.
+  private var unsent = DeadlineQueue<String>()
+  /// The owners of the services that the servers have yet to confirm, unless an attempt has failed.
+  private var registering: [String: AllocationID] = [:]
+  private var callCount = 0
   /// What the shell was last told to register with Consul.
   private var announced: ConsulAnnouncement?
+  private var shares: [AllocationID: ConsulShare] = [:]
 
   /// The registrations in the last digest, until their allocations know which services they offer.
   private var uncompared: [AllocationID: [String]] = [:]
 
-  /// What each allocation listed at the last `update`.
-  private var listed: [AllocationID: [OfferedService]] = [:]
-
-  /// The earliest `retryAt` of the entries.
+  /// When `update` has a call to make.
   private(set) var deadline: Instant?
 
-  /// Whether a step of this allocation leaves nothing to `update`, which visits every service of the node. That holds
-  /// for almost every result of a check.
-  func isCurrent(for id: AllocationID, _ core: ClientCore) -> Bool {
-    uncompared.isEmpty && listed[id] == core.allocations.machines[id]?.services.listed
-  }
+  var registeringAllocations: Set<AllocationID> { Set(registering.values) }
 
-  mutating func updateConsul(_ core: inout ClientCore) {
+  /// `ids` are the allocations that may have changed; nil stands for all.
+  mutating func updateConsul(after ids: [AllocationID]?, _ core: inout ClientCore) {
     guard core.allocations.host.rules.consul.isCalled else { return }
+    if let ids, ids.allSatisfy({ shares[$0] == core.allocations.machines[$0].map(ConsulShare.init) }) { return }
+    if ids == nil { shares = core.allocations.machines.mapValues(ConsulShare.init) }
+    for id in ids ?? [] { shares[id] = core.allocations.machines[id].map(ConsulShare.init) }
     var wanted = ConsulAnnouncement(
       nodeID: core.allocations.host.nodeID, undecided: core.allocations.restored.unclaimed)
     wanted.installationMark = ConsulService.installationMark(of: core.allocations.host)
-    for machine in core.allocations.machines.values {
-      wanted.services += machine.services.forConsul(isAwaited: machine.health != nil || machine.turn != .none)
-      wanted.paused.formUnion(machine.services.pausedIDs)
-      if machine.services.isStale, !machine.hasEnded { wanted.undecided.insert(machine.id) }
+    for (id, share) in shares {
+      wanted.services += share.services
+      wanted.paused.formUnion(share.paused)
+      if share.isUndecided { wanted.undecided.insert(id) }
     }
     wanted.services.sort { $0.id < $1.id }
     guard wanted != announced else { return }
@@ -56,83 +76,96 @@ struct ServiceCatalogue: Sendable {
   }
 
   mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
-    for entry in entries.values { core.cancel(entry.call, &effects) }
-    entries = [:]
-    deadline = nil
+    for id in entries.keys.sorted() { core.cancel(entries[id]?.call, &effects) }
+    self = Self()
   }
 
-  mutating func update(_ core: inout ClientCore, _ effects: inout Effects) {
-    var offered: [String: OfferedService] = [:]
-    listed = core.allocations.machines.mapValues(\.services.listed)
-    for service in listed.values.joined() {
-      offered[service.id] = service
-      if entries[service.id] == nil { entries[service.id] = CatalogueEntry(service: service) }
+  /// Takes what these allocations list, or all if nil, and makes the calls that are due.
+  mutating func update(_ ids: [AllocationID]?, _ core: inout ClientCore, _ effects: inout Effects) {
+    for id in ids ?? Set(core.allocations.machines.keys).union(idsByAllocation.keys).union(uncompared.keys).sorted() {
+      takeListed(of: id, core)
+      withdrawStrays(of: id, core)
+      if idsByAllocation[id] != nil { core.allocations.inCatalogue.insert(id) }
     }
-    withdrawStrays(core)
-    var calls = entries.count { $0.value.call != nil }
     deadline = nil
-    for var entry in entries.values {
-      let wanted = offered[entry.service.id]
-      if wanted != (entry.isWanted ? entry.service : nil) {
-        entry.service = wanted ?? entry.service
-        entry.isWanted = wanted != nil
-        entry.isSent = false
-        entry.retryAt = nil
-      }
-      if let due = entry.retryAt, core.now >= due { entry.retryAt = nil }
-      if !entry.isSent, entry.call == nil, entry.retryAt == nil, calls < CatalogueEntry.maximumCalls,
-        core.allocations.hasServerAnswered, let address = core.servers.first
-      {
-        entry.call = send(entry, to: address, &core, &effects)
-        entry.isSent = true
-        calls += 1
-      }
-      entries[entry.service.id] = entry
-      deadline = earliest(deadline, entry.retryAt)
+    guard core.allocations.hasServerAnswered, let address = core.servers.first else { return }
+    while callCount < CatalogueEntry.maximumCalls, let id = unsent.popDue(at: core.now), var entry = entries[id] {
+      entry.call = send(entry, to: address, &core, &effects)
+      entry.isSent = true
+      entry.retryAt = nil
+      callCount += 1
+      store(entry, at: core.now)
     }
-    core.allocations.inCatalogue = owners
+    if callCount < CatalogueEntry.maximumCalls { deadline = unsent.next }
   }
 
-  private var owners: Set<AllocationID> { Set(entries.map(\.value.service.owner.allocation)) }
+  private mutating func takeListed(of allocation: AllocationID, _ core: ClientCore) {
+    let listed = core.allocations.machines[allocation]?.services.listed ?? []
+    for id in idsByAllocation[allocation]?.subtracting(listed.lazy.map(\.id)).sorted() ?? [] {
+      guard var entry = entries[id], entry.isWanted else { continue }
+      entry.isWanted = false
+      resend(entry, at: core.now)
+    }
+    for service in listed {
+      if let entry = entries[service.id], entry.isWanted, entry.service == service { continue }
+      var entry = entries[service.id] ?? CatalogueEntry(service: service)
+      entry.service = service
+      entry.isWanted = true
+      resend(entry, at: core.now)
+    }
+  }
 
   /// Sends again what the server lacks. `update` withdraws what it has in excess.
   mutating func compare(with digest: NodeDigest, _ core: ClientCore) {
     uncompared = [:]
     for entry in digest.allocations where !entry.services.isEmpty { uncompared[entry.id] = entry.services }
-    let held = Set(uncompared.values.joined())
-    for id in entries.names where !held.contains(id) {
-      entries[id]?.isSent = false
-      entries[id]?.retryAt = core.now
-      deadline = core.now
-    }
+    registerAgain(except: Set(uncompared.values.joined()), core)
   }
 
-  private mutating func withdrawStrays(_ core: ClientCore) {
-    for (id, services) in uncompared {
-      let machine = core.allocations.machines[id]
-      if machine?.services.isStale == true || core.allocations.restored.unconfirmed.contains(id) { continue }
-      uncompared[id] = nil
-      guard let machine else { continue }
-      for stray in services where entries[stray] == nil && !machine.services.offered.contains(where: { $0.id == stray })
-      {
-        entries[stray] = CatalogueEntry(service: OfferedService(stray: stray, of: machine.allocation), isWanted: false)
-      }
+  private mutating func withdrawStrays(of id: AllocationID, _ core: ClientCore) {
+    guard let services = uncompared[id] else { return }
+    let machine = core.allocations.machines[id]
+    if machine?.services.isStale == true || core.allocations.restored.unconfirmed.contains(id) { return }
+    uncompared[id] = nil
+    guard let machine else { return }
+    for stray in services where entries[stray] == nil && !machine.services.offered.contains(where: { $0.id == stray }) {
+      let service = OfferedService(stray: stray, of: machine.allocation)
+      store(CatalogueEntry(service: service, isWanted: false), at: core.now)
     }
-  }
-
-  /// Allocations with a service that the servers have yet to confirm, unless an attempt has failed.
-  var registeringAllocations: Set<AllocationID> {
-    let open = entries.values.filter { $0.isWanted && (!$0.isSent || $0.call != nil) && $0.backoff.isFresh }
-    return Set(open.map(\.service.owner.allocation))
   }
 
   /// Servers delete the services of a node that is down.
-  mutating func registerAgain(_ core: ClientCore) {
-    for id in entries.names {
-      entries[id]?.isSent = false
-      entries[id]?.retryAt = core.now
-      deadline = core.now
+  mutating func registerAgain(except held: Set<String> = [], _ core: ClientCore) {
+    for id in entries.keys.filter({ !held.contains($0) }).sorted() {
+      if let entry = entries[id] { resend(entry, at: core.now) }
     }
+  }
+
+  private mutating func resend(_ entry: CatalogueEntry, at now: Instant) {
+    var entry = entry
+    entry.isSent = false
+    entry.retryAt = nil
+    store(entry, at: now)
+    deadline = now
+  }
+
+  private mutating func store(_ entry: CatalogueEntry, at now: Instant) {
+    let id = entry.service.id
+    let owner = entry.service.owner.allocation
+    entries[id] = entry
+    idsByAllocation[owner, default: []].insert(id)
+    registering[id] = entry.isWanted && (!entry.isSent || entry.call != nil) && entry.backoff.isFresh ? owner : nil
+    if !entry.isSent, entry.call == nil { unsent.set(id, at: entry.retryAt ?? now) }
+  }
+
+  /// Precondition: the service is not wanted, and its call has just ended.
+  private mutating func remove(_ service: OfferedService, _ core: inout ClientCore) {
+    let owner = service.owner.allocation
+    entries[service.id] = nil
+    idsByAllocation[owner]?.remove(service.id)
+    guard idsByAllocation[owner]?.isEmpty == true else { return }
+    idsByAllocation[owner] = nil
+    core.allocations.inCatalogue.remove(owner)
   }
 
   private func send(
@@ -153,6 +186,7 @@ struct ServiceCatalogue: Sendable {
   mutating func finish(_ id: String, _ answer: Answer, _ core: inout ClientCore, _ effects: inout Effects) {
     guard var entry = entries[id] else { return }
     entry.call = nil
+    callCount -= 1
     let error = answer.errorText
     if error.isEmpty || error.contains("service registration not found") {
       entry.backoff.reset()
@@ -165,9 +199,8 @@ struct ServiceCatalogue: Sendable {
     }
     // Servers delete the services of a terminal allocation, so there is no need to retry forever.
     let isGone = !entry.isWanted && (entry.isSent || core.allocations.machines[entry.service.owner.allocation] == nil)
-    entries[id] = isGone ? nil : entry
-    if isGone { core.allocations.inCatalogue = owners }
-    // Stops, restarts, templates and further calls may be waiting for this. One `update` serves all answers of a turn.
-    core.allocations.settlesAt = core.now
+    if isGone { remove(entry.service, &core) } else { store(entry, at: core.now) }
+    // Stops, restarts, templates and further calls may be waiting for this.
+    core.allocations.checks.wake(entry.service.owner.allocation, at: core.now)
   }
 }
