@@ -75,6 +75,8 @@ struct AllocationMachine: Sendable {
   /// There are changes to report and to store.
   var isChanged = true
   var disk = DiskMove.undecided
+  /// Set once its ephemeral disk has been read after its end: garbage collection spares it until then.
+  var diskKeptUntil: Instant?
   var turn = RestartTurn.none
   /// The boot during which its tasks were started or recovered.
   var bootID = ""

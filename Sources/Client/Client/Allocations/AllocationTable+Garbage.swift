@@ -42,16 +42,18 @@ extension AllocationTable {
     machines[id]?.allocation.jobKey.namespace ?? collected[id]?.namespace
   }
 
-  /// Users read the logs of allocations that have just finished, and another node may migrate their disks.
+  /// Users read the logs of allocations that have just finished.
   static let minimumRetention = Interval.minutes(1)
 
   /// Allocations eligible for garbage collection, oldest first.
-  var garbage: [(end: WallTime, id: AllocationID)] {
+  func garbage(at now: Moment) -> [(end: WallTime, id: AllocationID)] {
     let awaited = Set(
       machines.values.filter { $0.disk != .done && !$0.hasEnded }.flatMap { diskHolders(for: $0) }
     ).union(restored.unconfirmed).union(machines.keys.filter(isSynchronising))
-    return machines.values.filter { $0.hasEnded && !unreported.contains($0.id) && !awaited.contains($0.id) }
+    let ended: [(end: WallTime, id: AllocationID)] = machines.values
+      .filter { $0.hasEnded && !unreported.contains($0.id) && !awaited.contains($0.id) }
       .map { (end: $0.tasks.map(\.state.finishedAt.wall).max() ?? $0.allocation.createTime, id: $0.id) }
+    return ended.filter { !awaitsMigration(of: $0.id, endedAt: $0.end, at: now) }
       .sorted { ($0.end, $0.id) < ($1.end, $1.id) }
   }
 
@@ -72,7 +74,7 @@ extension AllocationTable {
     if collectsAt == nil, machines.values.contains(where: \.hasEnded) { collectsAt = now.instant + rules.gcInterval }
     guard isDiskFull || now.instant >= collectsAt ?? .distantFuture else { return [] }
     let retention = min(Self.minimumRetention, rules.gcInterval)
-    let old = garbage.filter { $0.end + retention <= now.wall || $0.end.isAhead(of: now.wall) }
+    let old = garbage(at: now).filter { $0.end + retention <= now.wall || $0.end.isAhead(of: now.wall) }
       .filter { machines[$0.id]?.keepsDiskForReplacement(endedAt: $0.end, at: now.wall) != true }.map(\.id)
     let excess = max(isDiskFull ? 1 : 0, machines.count - rules.gcCount)
     var outputs: [Output] = []

@@ -19,6 +19,23 @@ extension AllocationTable {
     return holders
   }
 
+  /// How long a replacement on another node has to begin, or to repeat, the transfer of a disk.
+  static let migrationPatience = Interval.hours(1)
+
+  /// Whether a replacement on another node is fetching the disk of this ended allocation, or may still do so.
+  func awaitsMigration(of id: AllocationID, endedAt end: WallTime, at now: Moment) -> Bool {
+    guard let machine = machines[id], machine.group.disk.migrates else { return false }
+    if let until = machine.diskKeptUntil { return now.instant < until }
+    let isMoving = machine.allocation.nextAllocation.map { listed[$0] == nil } ?? machine.allocation.transition.migrates
+    return isMoving == true && now.wall < end + Self.migrationPatience
+  }
+
+  /// A piece of the allocation's disk has been sent. Even the last one may not arrive, and be asked for again.
+  mutating func noteDiskSent(of allocation: String, isComplete: Bool, at now: Instant) {
+    guard let id = AllocationID(allocation), machines[id]?.hasEnded == true else { return }
+    machines[id]?.diskKeptUntil = now + (isComplete ? Self.minimumRetention : Self.migrationPatience)
+  }
+
   func isDiskMissing(among holders: [AllocationID]) -> Bool { holders.first.map { machines[$0] == nil } ?? false }
 
   /// Whether the allocation must not start yet, because a later one that is being removed may have its disk.

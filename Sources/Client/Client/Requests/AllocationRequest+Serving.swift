@@ -24,7 +24,7 @@ extension AllocationRequest {
       try sendSignal(to: machine, &core, into: &directives)
       return .done
     default:
-      guard core.allocations.garbage.contains(where: { $0.id == machine.id }) else {
+      guard core.allocations.garbage(at: core.clock).contains(where: { $0.id == machine.id }) else {
         throw FileFailure(500, "No such allocation on client, or allocation not eligible for GC")
       }
       core.emit(core.allocations.collect(machine.id))

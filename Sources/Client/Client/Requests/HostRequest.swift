@@ -42,7 +42,7 @@ struct HostRequest: Record {
         field.derived("Static", core.configuredMeta, .neverNil)
       }
     default:
-      for id in core.allocations.garbage.map(\.id) { core.emit(core.allocations.collect(id)) }
+      for id in core.allocations.garbage(at: core.clock).map(\.id) { core.emit(core.allocations.collect(id)) }
       return .done
     }
   }

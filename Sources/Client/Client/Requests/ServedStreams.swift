@@ -202,6 +202,9 @@ struct ServedStreams: Sendable {
     guard let position = position(of: id), case let reader = readers[position], reader.stage == .serving,
       reader.method != .agentMonitor || backlog(of: reader, core) < Self.maximumBacklog
     else { return false }
+    if reader.request.wantsDisk(reader.method) {
+      core.allocations.noteDiskSent(of: reader.request.allocation, isComplete: false, at: core.now)
+    }
     send(StreamPiece(payload: payload), to: id, &core, &effects)
     return backlog(of: reader, core) == 0
   }
@@ -212,6 +215,9 @@ struct ServedStreams: Sendable {
 
   mutating func end(_ id: FileReaderID, _ failure: FileFailure?, _ core: inout ClientCore, _ effects: inout Effects) {
     guard let position = position(of: id), readers[position].stage != .ended else { return }
+    if failure == nil, case let reader = readers[position], reader.request.wantsDisk(reader.method) {
+      core.allocations.noteDiskSent(of: reader.request.allocation, isComplete: true, at: core.now)
+    }
     stopServing(position, &core)
     if let failure {
       send(StreamPiece(error: .init(text: failure.text, code: Int64(failure.status))), to: id, &core, &effects)

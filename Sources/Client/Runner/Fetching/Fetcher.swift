@@ -32,6 +32,9 @@ struct Fetcher {
   /// Names in the working directory.
   static let download = "download"
   static let tree = "tree"
+  private static let diskRetrySeconds: [UInt32] = [1, 2, 4, 8, 15]
+  /// The exit codes of `curl` for a connection that was refused, cut short, closed without an answer, or reset.
+  private static let connectionFailures = [7, 18, 52, 55, 56]
 
   init(_ request: FetchRequest) throws(TaskFailure) {
     self.request = request
@@ -140,9 +143,21 @@ struct Fetcher {
     return unsafe (entry.pointee.pw_uid, group ?? entry.pointee.pw_gid)
   }
 
+  /// The other node has the only copy, so a broken connection or a restart of its agent must not end the migration.
+  private func getDiskWithRetries() throws(TaskFailure) {
+    for seconds in Self.diskRetrySeconds {
+      do throws(TaskFailure) { return try getDisk(to: Self.download) } catch {
+        guard Self.connectionFailures.contains(where: { error.text.contains("curl: (\($0))") }) else { throw error }
+      }
+      unsafe unlink(Self.download)
+      sleep(seconds)
+    }
+    try getDisk(to: Self.download)
+  }
+
   /// Owners, modes and links are preserved, but another node must not be able to grant privileges here.
   private func fetchDisk() throws(TaskFailure) {
-    try getDisk(to: Self.download)
+    try getDiskWithRetries()
     try unpack(["-p", "--numeric-owner"]).run(watching: Self.tree, bytesMax: request.limits.unpackedBytesMax)
     if FileTree.names(in: Self.tree).contains(where: { $0.hasPrefix("NOMAD-") && $0.hasSuffix("-ERROR.log") }) {
       throw TaskFailure(.setup, "the other node could not read all of it")

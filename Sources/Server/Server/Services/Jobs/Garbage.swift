@@ -60,7 +60,8 @@ public struct Garbage: Sendable {
       if !hasEnded { usedDeployments.insert(allocation.deploymentID) }
       if !hasEnded || !isOld(allocation.modifyTime, retention.jobs) { busyJobs.insert(allocation.jobKey) }
       if hasEnded, isOld(allocation.modifyTime, age(job?.type)), !Self.isNeeded(allocation, by: job),
-        !volumeUsers.contains(allocation.id), allocations.count < Self.limit
+        !volumeUsers.contains(allocation.id), !Self.hasAwaitedDisk(allocation, in: state),
+        allocations.count < Self.limit
       {
         allocations.append(allocation.id)
       } else {
@@ -100,6 +101,14 @@ public struct Garbage: Sendable {
       deployments.append(deployment.id)
     }
     if max(jobs.count, evaluations.count, allocations.count, deployments.count) >= Self.limit { isPartial = true }
+  }
+
+  /// A client removes the directory of an allocation that the servers have forgotten, whoever still needs its disk.
+  private static func hasAwaitedDisk(_ allocation: Allocation, in state: StateStore) -> Bool {
+    guard let next = allocation.nextAllocation.flatMap(state.allocation), next.clientStatus == .pending,
+      !next.isTerminal, let disk = next.group?.disk
+    else { return false }
+    return (disk.isSticky || disk.migrates) && next.taskStates().values.allSatisfy(\.startedAt.isZero)
   }
 
   /// For each dynamic volume that shares its name, the first allocation of each service's group that has written to it.
