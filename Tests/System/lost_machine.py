@@ -32,9 +32,12 @@ def lose(machines, is_leader):
         print(f"ok  The node of a lost {'leader' if is_leader else 'follower'} is named "
               f"({time.monotonic() - began:.1f} s)")
         eventually(lambda: expect(in_dns("web", witness.address), 2), 20)
-        expect([each["State"] for each in witness.ask("overview")["Jobs"]], ["degraded"])
+        expect([len(witness.ask(f"service/{name}")) for name in ("web", "shop")], [3, 2])
+        index = witness.request("/v1/service/shop")[1]["X-Nomad-Index"]
+        expect([each["State"] for each in witness.ask("overview")["Jobs"]], ["degraded"] * 2)
         expect(["answer" in said(witness, each.name) for each in (witness, other)], [False, False])
     eventually(lambda: expect(in_dns("web", witness.address), 3))
+    expect(len(witness.ask(f"service/shop?index={index}")), 3)
     is_green(witness, "Cluster")
 
 
@@ -70,16 +73,24 @@ def main():
     first = machines[0]
     wait("the nodes", lambda: [node["Status"] for node in first.ask("nodes")] == ["ready"] * 3)
     first.await_root_key()
-    run(first, job_file("web", count=3, top="constraint { distinct_hosts = true }", group=PORT % "web"))
-    wait("the deployment", lambda: first.ask("job/web/deployment")["Status"] == "successful")
+    for name, group in (("web", PORT), ("shop", PORT.replace('provider = "nomad"', ""))):
+        run(first, job_file(name, count=3, top="constraint { distinct_hosts = true }", group=group % name))
+        wait("the deployment", lambda: first.ask(f"job/{name}/deployment")["Status"] == "successful")
     for is_leader in (True, False):
         lose(machines, is_leader)
 
-    node = agent(program, "node", 11, NODE % (1000, 1024)).start()
+    withdrawing = (NODE % (1000, 1024)).replace("client {", "client {\nwithdraw_failing_services = true")
+    node = agent(program, "node", 11, withdrawing).start()
     wait("the node", lambda: len(node.ask("nodes")) == 4)
     eventually(lambda: expect(in_dns("web", node.address), 3))
     with frozen(*machines):
         expect(in_dns("web", node.address), 3)
     print("ok  DNS gives its last answer while no server answers")
     is_green(first, "Cluster")
+    first.ask("job/web/scale", {"Count": 4, "Target": {"Group": "app"}})
+    eventually(lambda: expect(len(first.ask("service/web")), 4))
+    with frozen(node):
+        eventually(lambda: expect(len(first.ask("service/web")), 3), 90)
+    eventually(lambda: expect(len(first.ask("service/web")), 4))
+    print("ok  With withdraw_failing_services, a silent node leaves the catalogue whatever the provider is")
     move_to_twin(first)

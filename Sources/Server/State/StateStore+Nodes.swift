@@ -84,6 +84,10 @@ extension StateStore {
   mutating func store(_ node: Node, _ change: inout Change) {
     var node = node
     node.modifyIndex = change.index
+    // The catalogue leaves out instances that are out of reach, so its blocking queries must wake.
+    if catalog.services.count > 0, let old = self.node(node.id), old.isOutOfReach != node.isOutOfReach {
+      touch(CatalogTable.services, &change)
+    }
     nodes.store(node)
     indexes[TableIndexes.nodes] = change.index
     change.touchNode(node.id)
@@ -156,4 +160,9 @@ extension Int64 {
     let (product, overflow) = multipliedReportingOverflow(by: factor)
     return overflow ? ((self > 0) == (factor > 0) ? .max : .min) : product
   }
+}
+
+extension Node {
+  /// Whether the node is disconnected or does not answer, although it is not down. Decodes the node's events.
+  public var isOutOfReach: Bool { status == Self.disconnected || silentSince != nil }
 }

@@ -119,6 +119,10 @@ extension Heartbeats {
     if !node.attributes.contains(where: { $0.name == ServersChanged.attribute.name }) {
       node.attributes.append(ServersChanged.attribute)
     }
+    // The servers withdraw the services of a node that can no longer do that itself.
+    if core.configuration.rules.withdrawsFailingServices {
+      node.attributes.append(NodeAttribute("nomadd.withdraw-failing-services", "true"))
+    }
     return node
   }
 

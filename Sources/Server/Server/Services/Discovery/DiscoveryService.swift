@@ -45,7 +45,8 @@ struct DiscoveryService {
     let request: ServiceQuery = try query.decoded()
     let name = ScopedName(request.name, in: query.namespace)
     var all = query.state.services(named: name)
-    if request.isPassingOnly { all = preferringReachable(all.filter { !isFailing($0) }) }
+    if request.isPassingOnly { all = all.filter { !isFailing($0) } }
+    all = preferringReachable(all, isForDNS: request.isPassingOnly)
     let page = try Listing.services.page(all, query.options)
     var reply = EncodedFields("Services", try choose(request.choice, from: page.records), .neverNil)
     reply.append("NextToken", page.next, .sparse)
@@ -59,17 +60,29 @@ struct DiscoveryService {
 
   /// An instance on a silent or disconnected node may still serve, which is worth a try only if there is no other.
   /// Clients select by tag afterwards, so such an instance also stays if no reachable one has one of its tags.
-  private func preferringReachable(_ all: [ServiceRegistration]) -> [ServiceRegistration] {
+  private func preferringReachable(_ all: [ServiceRegistration], isForDNS: Bool) -> [ServiceRegistration] {
     guard all.count > 1 else { return all }
-    let silent = Set(all.map(\.nodeID)).filter { (try? NodeID($0)).flatMap(query.state.node)?.silentSince != nil }
+    let silent = Set(all.map(\.nodeID)).filter { node($0)?.isOutOfReach == true }
     func isReachable(_ instance: ServiceRegistration) -> Bool {
-      !silent.contains(instance.nodeID) && instance.allocation.flatMap(query.state.allocation)?.clientStatus != .unknown
+      if silent.contains(instance.nodeID) { return !isForDNS && !followsHealth(instance) }
+      return !isForDNS || instance.allocation.flatMap(query.state.allocation)?.clientStatus != .unknown
     }
     let reachable = all.filter(isReachable)
     guard !reachable.isEmpty, reachable.count < all.count else { return all }
     let tags = Set(reachable.flatMap(\.tags))
     return all.filter { isReachable($0) || !tags.isSuperset(of: $0.tags) }
   }
+
+  /// Whether the instance's client would take it out of the catalogue if it failed. Others stay listed, as in Nomad.
+  private func followsHealth(_ instance: ServiceRegistration) -> Bool {
+    if node(instance.nodeID)?.attribute("nomadd.withdraw-failing-services") != nil { return true }
+    guard let group = instance.allocation.flatMap(query.state.allocation)?.group else { return false }
+    // All services of a group have one provider.
+    return group.services.contains { $0.provider != "nomad" }
+      || group.tasks.contains { $0.services.contains { $0.provider != "nomad" } }
+  }
+
+  private func node(_ id: String) -> Node? { (try? NodeID(id)).flatMap(query.state.node) }
 
   /// Rendezvous hashing as in Nomad 2.0 (1.11 uses MD5), so that a template gets the same choice from every server.
   private func choose(_ choice: String, from all: [ServiceRegistration]) throws -> [ServiceRegistration] {
