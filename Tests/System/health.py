@@ -353,7 +353,7 @@ def full_disk(server):
 
 
 def stopped_engine(server):
-    """A container that ends while its engine is away does not stay running, and the driver is named"""
+    """A paused container is named; one that ends while its engine is away does not stay running"""
     # The output of containers is tried here, because it needs the engine before that is stopped.
     logs(server, "boxes", in_container)
     wait("their removal", lambda: not server.engine.containers(), 120)
@@ -362,6 +362,10 @@ def stopped_engine(server):
     wait("the container", lambda: running(server, "cache"), 120)
     name = server.engine.containers()[0]
     process = server.engine.ask(f"/containers/{name}/json")["State"]["Pid"]
+    server.engine.ask(f"/containers/{name}/pause", method="POST")
+    says(server, "cache", "The container of task main is paused on one.")
+    server.engine.ask(f"/containers/{name}/unpause", method="POST")
+    is_green(server, "cache")
     server.engine.kill()
     says(server, "one", "The driver docker is not healthy.", "No task of cache can start")
     expect(len(running(server, "cache")), 1)

@@ -293,7 +293,7 @@ public final class TaskRunner {
         tasks[id] = nil
         cores.remove(id)
       case .started, .recovered: cores.update()
-      case .network, .message, .hook, .checked, .judged, .notWritten: break
+      case .network, .message, .hook, .checked, .judged, .notWritten, .paused: break
       }
       report(id, outcome)
     }

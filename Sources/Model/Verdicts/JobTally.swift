@@ -411,6 +411,9 @@ extension Allocation {
   /// The check that fails and its problem, if that is the `serviceTrouble` and Consul has no part in it.
   var checkTrouble: String? { description(after: Self.checkTroublePrefix) }
 
+  /// The task whose container is paused, if that is the `serviceTrouble`.
+  var pausedTask: String? { description(after: Self.serviceTroublePrefix + "a container is paused: ") }
+
   /// What a template names in vain, if nothing worse is wrong.
   var templateTrouble: String? { description(after: Self.templateTroublePrefix) }
 

@@ -249,6 +249,7 @@ struct JobVerdicts {
     }
     let whose = tally.groups.count > 1 ? " of group \(group.name)" : ""
     let subject = group.live == 1 ? "The instance" : "\(count) of \(group.live) instances"
+    if let task = allocation.pausedTask { return paused(task, of: allocation, in: group) }
     if let check = allocation.checkTrouble {
       let summary = "\(subject)\(whose) \(count == 1 ? "fails its" : "fail their") checks."
       return failingChecks(summary, check, of: allocation, in: group)
@@ -262,6 +263,18 @@ struct JobVerdicts {
     verdict.remedy = "Correct the service or its check, or look at the Consul agent on that node and at its token."
     let events = Verdict.Action(.allocation, "Events", verdict.command("alloc status", verdict.allocationID.shortID))
     verdict.actions = [events, verdict.edit]
+    return verdict
+  }
+
+  private func paused(_ task: String, of allocation: Allocation, in group: JobTally.Group) -> Verdict {
+    let summary = "The container of task \(task.asClause) is paused on \(allocation.nodeName)."
+    var verdict = tally.verdict(.containerPaused, group.running > 0 ? .warning : .error, summary)
+    verdict.name(allocation)
+    verdict.since = allocation.modifyTime.unixMilliseconds
+    verdict.cause = "Somebody has paused it through its engine, so it does no work and answers no request."
+    verdict.remedy = "Let it go on with 'docker unpause' or 'podman unpause' on that node."
+    let events = verdict.command("alloc status", verdict.allocationID.shortID)
+    verdict.actions = [Verdict.Action(.allocation, "Events", events)]
     return verdict
   }
 

@@ -33,6 +33,7 @@ public struct Verdict: Record, Hashable, Sendable {
     case backupOld = "backup-old"
     case serviceUnhealthy = "service-unhealthy"
     case checksFailing = "checks-failing"
+    case containerPaused = "container-paused"
     case templateIncomplete = "template-incomplete"
     case instancesUnknown = "instances-unknown"
     case outOfMemory = "out-of-memory"

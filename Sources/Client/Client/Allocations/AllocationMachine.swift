@@ -60,6 +60,8 @@ struct AllocationMachine: Sendable {
   var job: Job
   var group: JobGroup
   var tasks: [TaskRun]
+  /// The tasks whose containers were paused in their last run. The next agent finds that out anew.
+  var pausedTasks: Set<String> = []
   var ending: Ending?
   var health: HealthWatch?
   var network = AllocationNetwork()
@@ -268,7 +270,11 @@ struct AllocationMachine: Sendable {
       tasks[index].note("Driver", run.redacted(text), details.mapValues(run.redacted), at: now)
     case .checked, .judged, .network: break
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
+    case .paused(let isPaused):
+      if isPaused { pausedTasks.insert(name) } else { pausedTasks.remove(name) }
+      tasks[index].note("Driver", isPaused ? "The container was paused" : "The container was unpaused", at: now)
     case .started:
+      pausedTasks.remove(name)
       renewGrace(at: now.instant)
       noteStartForChecks(of: name, at: now.instant)
       noteUnusedConsulKeys(of: index, at: now)

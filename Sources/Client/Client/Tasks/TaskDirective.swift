@@ -52,6 +52,8 @@ public enum TaskReport: Hashable, Sendable {
   case started
   /// Still running: no event, no restart.
   case recovered
+  /// Somebody has paused its container, or has let it go on.
+  case paused(Bool)
   /// Neither the task nor its exit code can be found.
   case lost
   case exited(TaskExit)

@@ -36,6 +36,7 @@ final class DockerTask: DriverTask {
   private var timer: DelayedCall?
   private var processWatch: ContainerProcessWatch?
   private var monitorWatch: ContainerProcessWatch?
+  private var freezeWatch: ContainerFreezeWatch?
 
   init(
     _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, standby: StandbyLogger,
@@ -106,6 +107,7 @@ final class DockerTask: DriverTask {
     images.sweeper.disconnections[machine.container] = nil
     processWatch?.close()
     monitorWatch?.close()
+    freezeWatch?.close()
     timer?.cancel()
   }
 
@@ -140,6 +142,7 @@ final class DockerTask: DriverTask {
       guard let process = ContainerProcess(id, of: machine.container) else { return }
       record.note(process, of: machine.container)
       watch(process)
+      freezeWatch = ContainerFreezeWatch(process, on: loop) { [report] in report(.paused($0)) }
       if isPodman { watchMonitor(of: process) }
     case .watchFirewall(let need): watchFirewall(for: need)
     case .noteVolumes(let names): images.sweeper.adopt(volumes: names.filter(isAnonymous(volume:)))
