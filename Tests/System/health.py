@@ -318,17 +318,26 @@ def prestart(server):
 
 
 def full_volume(server):
-    """A full host volume is named until there is room, and so is a disk that has become read-only"""
+    """A full host volume is named until there is room, and so is a volume or a disk that has become read-only"""
     folder = pathlib.Path(sandbox.HOME, "pg")
     own = f'node_pool = "store"\nhost_volume "pg" {{ path = "{folder}" }}'
     node = agent(server.program[0], "three", 8, (NODE % (8000, 8192)).replace("client {", "client {\n" + own))
     for place in (folder, node.data / "alloc"):
-        sandbox.shell(f"mkdir -p {place} && mount -t tmpfs -o size=4m small {place}")
-    (folder / "ballast").write_bytes(bytes(4 << 20))
+        sandbox.shell(f"mkdir -p {place} && mount -t tmpfs -o size=16m small {place}")
+    (folder / "ballast").write_bytes(bytes(16 << 20))
     node.start()
     says(server, "three", "The volume pg is full.")
     (folder / "ballast").unlink()
     eventually(lambda: expect("volume" in said(server, "three"), False), 60)
+    volume = 'volume "pg" {\n type = "host"\n source = "pg"\n}\nephemeral_disk { size = 10 }'
+    logs = "logs {\n max_files = 1\n max_file_size = 1\n}\nresources {"
+    run(server, job_file("pg", top='node_pool = "store"', group=volume).replace("resources {", logs))
+    wait("the writer", lambda: running(server, "pg"))
+    sandbox.shell(f"mount -o remount,ro {folder}")
+    says(server, "three", "The volume pg is read-only.")
+    server.ask("job/pg", method="DELETE")
+    eventually(lambda: expect("volume" in said(server, "three"), False), 60)
+    wait("its end", lambda: server.ask("job/pg")["Status"] == "dead")
     sandbox.shell(f"mount -o remount,ro {node.data}/alloc")
     says(server, "three", "The node's disk is read-only.")
     node.kill()
@@ -377,6 +386,17 @@ def stopped_engine(server):
     wait("the next container", lambda: running(server, "cache"), 120)
     server.ask("job/cache", method="DELETE")
     wait("its removal", lambda: not server.engine.containers(), 60)
+    full_engine(server)
+
+
+def full_engine(server):
+    """Docker's data root is full, on a file system of its own."""
+    folder = server.engine.home / "data/containers"
+    sandbox.shell(f"mount -t tmpfs -o size=1m small {folder}")
+    (folder / "ballast").write_bytes(bytes(1 << 20))
+    says(server, "one", "Docker's disk is full.", "docker image prune")
+    (folder / "ballast").unlink()
+    eventually(lambda: expect("Docker's disk" in said(server, "one"), False), 60)
 
 
 PARTS = {part.__name__: part for part in (

@@ -27,6 +27,8 @@ public struct Pressure: Hashable, Sendable {
   private(set) var levels: [Resource: Level] = [:]
   /// The volume that has led to the level of `volume`.
   private var volumeName = ""
+  /// A host volume to which a job wants to write, and whose file system is read-only.
+  public var readOnlyVolume: String?
   /// Memory comes and goes quickly, so one high sample says nothing.
   private var wasMemoryHigh = false
 
@@ -40,14 +42,19 @@ public struct Pressure: Hashable, Sendable {
   init(_ text: String) {
     for pair in text.split(separator: ",").prefix(16).map({ $0.split(separator: "=").map(String.init) }) {
       if pair.count == 2, pair[0] == "name" { volumeName = pair[1].asClause }
+      if pair.count == 2, pair[0] == "read-only" { readOnlyVolume = pair[1].asClause }
       if pair.count == 2, let resource = Resource(rawValue: pair[0]) { levels[resource] = Level(rawValue: pair[1]) }
     }
   }
 
   /// The attribute's value; empty if nothing is nearly full.
   public var text: String {
-    Resource.allCases.compactMap { resource in levels[resource].map { "\(resource.rawValue)=\($0.rawValue)" } }
-      .joined(separator: ",") + (levels[.volume] == nil ? "" : ",name=" + volumeName)
+    var pairs = Resource.allCases.compactMap { resource in
+      levels[resource].map { "\(resource.rawValue)=\($0.rawValue)" }
+    }
+    if levels[.volume] != nil { pairs.append("name=" + volumeName) }
+    if let readOnlyVolume { pairs.append("read-only=" + readOnlyVolume) }
+    return pairs.joined(separator: ",")
   }
 
   /// Takes how much of each host volume is in use, in percent.
@@ -76,38 +83,35 @@ public struct Pressure: Hashable, Sendable {
   /// One for the disk and one for memory at most. They name no node yet.
   func verdicts(on name: String) -> [Verdict] {
     var found: [Verdict] = []
-    if levels[.writes] != nil {
-      var verdict = Verdict(.diskFull, .error, name, "The node's disk is read-only.")
-      verdict.cause = "Tasks can neither write nor start. The kernel does this to a file system that has errors."
+    func addReadOnly(_ subject: String, effect: String) {
+      var verdict = Verdict(.diskFull, .error, name, "\(subject) is read-only.")
+      verdict.cause = "\(effect) The kernel does this to a file system that has errors."
       verdict.remedy = "Read the kernel's log on that machine, repair the file system, and mount it writable again."
       found.append(verdict)
     }
+    func addFull(_ resource: Resource, _ subject: String, remedy: String, cause: (_ share: String) -> String) {
+      guard let level = levels[resource] else { return }
+      let summary = "\(subject) is \(level == .full ? "full" : "nearly full")."
+      var verdict = Verdict(.diskFull, level == .full ? .error : .warning, name, summary)
+      verdict.cause = cause("\(Int(level.threshold)) % or more")
+      verdict.remedy = remedy
+      found.append(verdict)
+    }
+    if levels[.writes] != nil { addReadOnly("The node's disk", effect: "Tasks can neither write nor start.") }
+    if let readOnlyVolume { addReadOnly("The volume \(readOnlyVolume)", effect: "Tasks cannot write to it.") }
     let isOfInodes = levels[.disk] == nil || (levels[.disk] == .high && levels[.inodes] == .full)
-    if let level = levels[isOfInodes ? .inodes : .disk] {
-      let summary = level == .full ? "The node's disk is full." : "The node's disk is nearly full."
-      var verdict = Verdict(.diskFull, level == .full ? .error : .warning, name, summary)
-      verdict.cause =
-        "The file system with its allocations has used \(Int(level.threshold)) % or more of its "
-        + "\(isOfInodes ? "inodes" : "space"). On a full disk tasks can neither write nor start."
-      verdict.remedy =
-        "Delete files or unused images there, or enlarge the disk. 'nomad system gc' removes the directories of "
-        + "allocations that have ended."
-      found.append(verdict)
+    let collecting =
+      "Delete files or unused images there, or enlarge the disk. 'nomad system gc' removes the directories of "
+      + "allocations that have ended."
+    addFull(isOfInodes ? .inodes : .disk, "The node's disk", remedy: collecting) {
+      "The file system with its allocations has used \($0) of its \(isOfInodes ? "inodes" : "space"). "
+        + "On a full disk tasks can neither write nor start."
     }
-    if let level = levels[.volume] {
-      let summary = "The volume \(volumeName) is \(level == .full ? "full" : "nearly full")."
-      var verdict = Verdict(.diskFull, level == .full ? .error : .warning, name, summary)
-      verdict.cause = "Its file system has used \(Int(level.threshold)) % or more of its space or its inodes."
-      verdict.remedy = "Delete files there, or enlarge that file system."
-      found.append(verdict)
+    addFull(.volume, "The volume \(volumeName)", remedy: "Delete files there, or enlarge that file system.") {
+      "Its file system has used \($0) of its space or its inodes."
     }
-    if let level = levels[.engine] {
-      let summary = "Docker's disk is \(level == .full ? "full" : "nearly full")."
-      var verdict = Verdict(.diskFull, level == .full ? .error : .warning, name, summary)
-      verdict.cause = "Its data root has used \(Int(level.threshold)) % or more of its space or its inodes."
-      verdict.remedy = "Delete unused images, as with 'docker image prune -a', or enlarge that file system."
-      found.append(verdict)
-    }
+    let pruning = "Delete unused images, as with 'docker image prune -a', or enlarge that file system."
+    addFull(.engine, "Docker's disk", remedy: pruning) { "Its data root has used \($0) of its space or its inodes." }
     // All of these are often one file system, so the first of the gravest stands for them.
     if let gravest = found.min(by: { $0.severity.rank < $1.severity.rank }) { found = [gravest] }
     if levels[.memory] != nil {

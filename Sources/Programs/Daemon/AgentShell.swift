@@ -142,19 +142,21 @@ final class AgentShell: LoopDelegate {
     guard !host.isMeasuringVolumes else { return }
     host.isMeasuringVolumes = true
     let findEngine = runner?.findEngineDirectory
-    loop.submitWork { () -> (volumes: [(name: String, percent: Double)], engine: Double?) in
-      func percent(at path: String) -> Double? {
-        HostStatistics.disk(device: "", mountPoint: path).map { max($0.usedPercent, $0.inodesUsedPercent) }
+    loop.submitWork { () -> (volumes: [(name: String, disk: HostStatistics.Disk)], engine: HostStatistics.Disk?) in
+      func measure(_ path: String) -> HostStatistics.Disk? { HostStatistics.disk(device: "", mountPoint: path) }
+      let disks: [(name: String, disk: HostStatistics.Disk)] = volumes.compactMap { name, path in
+        measure(path).map { (name, $0) }
       }
-      let used: [(name: String, percent: Double)] = volumes.compactMap { name, path in
-        percent(at: path).map { (name, $0) }
-      }
-      return (used, findEngine?().flatMap(percent))
+      return (disks, findEngine?().flatMap(measure))
     } completion: { [unowned self] measured in
       host.isMeasuringVolumes = false
       let before = host.pressure.text
-      host.pressure.note(volumes: measured.volumes)
-      host.pressure.note(.engine, percent: measured.engine ?? 0)
+      func percent(_ disk: HostStatistics.Disk) -> Double { max(disk.usedPercent, disk.inodesUsedPercent) }
+      host.pressure.note(volumes: measured.volumes.map { ($0.name, percent($0.disk)) })
+      host.pressure.note(.engine, percent: measured.engine.map(percent) ?? 0)
+      // A volume that jobs only read may be read-only on purpose.
+      let readOnly = measured.volumes.filter(\.disk.isReadOnly).map(\.name)
+      host.pressure.readOnlyVolume = readOnly.first { agent.client?.hasWriter(ofVolume: $0) == true }
       if exitStatus == nil { announcePressure(after: before, at: loop.moment) }
     }
   }

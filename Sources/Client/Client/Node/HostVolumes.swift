@@ -180,4 +180,14 @@ extension ClientMachine {
   public var writableVolumes: [(name: String, path: String)] {
     core.allocations.host.volumes.filter { !$0.isReadOnly }.map { ($0.name, $0.path) }
   }
+
+  /// Whether an allocation that is meant to run here asks to write to the host volume of this name.
+  public func hasWriter(ofVolume name: String) -> Bool {
+    core.allocations.machines.values.contains { machine in
+      !machine.mustStop
+        && machine.group.volumes.values.contains {
+          !$0.isReadOnly && $0.sourceName(forIndex: machine.allocation.index ?? 0) == name
+        }
+    }
+  }
 }
