@@ -221,6 +221,27 @@ def nowhere(server):
     server.ask("job/agent?purge=true", method="DELETE")
 
 
+def unsuited(server):
+    """A system job that runs on a node that no longer suits it is no problem, nor is the run of a purged job"""
+    node = agent(server.program[0], "four", 7, (NODE % (8000, 8192)).replace("client {", 'client {\nnode_pool = "rim"'))
+    node.start()
+    wait("the pool", lambda: server.ask("node/pool/rim"))
+    node.ask("client/metadata", {"Meta": {"role": "proxy"}})
+    top = 'node_pool = "rim"\nconstraint {\n attribute = "${meta.role}"\n value = "proxy"\n}\n'
+    run(server, job_file("proxy", top=top + 'type = "system"\nupdate { max_parallel = 0 }'))
+    wait("the instance", lambda: running(server, "proxy"))
+    node.ask("client/metadata", {"Meta": {"role": None}})
+    wait("the evaluation", lambda: max(server.ask("job/proxy/evaluations"),
+                                       key=lambda each: each["ModifyIndex"]).get("FailedTGAllocs"))
+    run(server, job_file("trim", top=top + 'type = "sysbatch"\nperiodic { crons = ["@yearly"] }'))
+    server.ask("job/trim/periodic/force", {})
+    says(server, "trim", "cannot be placed")
+    expect(said(server, "proxy"), "")
+    server.ask("job/trim?purge=true", method="DELETE")
+    eventually(lambda: expect([each for each in server.ask("overview")["Verdicts"] if "trim" in each["Subject"]], []))
+    node.kill()
+
+
 def variable(server):
     """A variable or an item that is absent is named until it exists, also while its task runs"""
     template = 'template {\n data = "{{ with nomadVar \\"nomad/jobs/db\\" }}{{ .a }}{{ end }}"\n destination = "t"\n}\n'
@@ -401,7 +422,7 @@ def full_engine(server):
 
 PARTS = {part.__name__: part for part in (
     native, usual, restart, logs, hung_run, variable, silent_node, broken_first, prestart, full_volume, named_volume,
-    full_disk, stopped_engine, overlapping_run, newcomers, rescheduled, nowhere)}
+    full_disk, stopped_engine, overlapping_run, newcomers, rescheduled, nowhere, unsuited)}
 
 
 def main():

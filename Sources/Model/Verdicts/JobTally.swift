@@ -134,7 +134,13 @@ final class JobTally {
     guard !job.isStopped, let evaluation = isBlocked ? blocked : lastPlanned, !evaluation.failedGroups.isEmpty else {
       return nil
     }
-    return (evaluation, evaluation.failedGroups)
+    guard job.type == .system else { return (evaluation, evaluation.failedGroups) }
+    // An instance stays on a node that no longer suits its job. The scheduler then finds no node, but none lacks one.
+    let lacking = evaluation.failedGroups.filter { name, metric in
+      let suitsNoNode = metric.nodesEvaluated > 0 && metric.nodesFiltered >= metric.nodesEvaluated
+      return !suitsNoNode || !groups.contains { $0.name == name && $0.live > 0 }
+    }
+    return lacking.isEmpty ? nil : (evaluation, NameMap(sorted: lacking))
   }
 
   func add(_ deployment: Deployment) {
@@ -374,6 +380,11 @@ final class JobTally {
   static let maximumLaunches = 100
 
   var isLive: Bool { groups.contains { $0.live > 0 } }
+
+  /// Whether an instance will be placed when there is room. A sysbatch job that suits no node has ended instead.
+  var awaitsPlacement: Bool {
+    unplaced?.groups.values.contains { job.type != .sysbatch || $0.nodesExhausted > 0 } ?? false
+  }
 
   private func addRuns(to row: inout Overview.JobRow) {
     for child in children {

@@ -140,7 +140,7 @@ public struct Survey {
 
   /// A run that has ended, and whose parent was purged, needs nobody's attention.
   private func jobVerdicts(on top: [JobTally], _ directory: NodeDirectory) -> [Verdict] {
-    top.filter { $0.job.parentID.isEmpty || $0.job.isParent || !$0.job.type.ends || $0.isLive || $0.unplaced != nil }
+    top.filter { $0.job.parentID.isEmpty || $0.job.isParent || !$0.job.type.ends || $0.isLive || $0.awaitsPlacement }
       .flatMap { JobVerdicts(tally: $0, nodes: directory, now: now).all }
   }
 
