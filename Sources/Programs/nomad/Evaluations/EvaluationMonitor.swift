@@ -20,7 +20,7 @@ struct EvaluationMonitor {
   func follow(_ first: String) -> Int32 {
     var evaluation = first
     while true {
-      switch followOne(evaluation) {
+      switch followOne(evaluation, isFirst: evaluation == first) {
       case .ended(let code): return code
       case .continued(let next): evaluation = next
       }
@@ -34,7 +34,7 @@ struct EvaluationMonitor {
     case continued(String)
   }
 
-  private func followOne(_ evaluationID: String) -> Outcome {
+  private func followOne(_ evaluationID: String, isFirst: Bool) -> Outcome {
     title("Monitoring evaluation \"\(id(evaluationID))\"")
     var last = State()
     while true {
@@ -45,6 +45,13 @@ struct EvaluationMonitor {
         evaluation = try client.get(path, [("related", "true")])
         allocations = try client.get(path + "/allocations").array ?? []
       } catch {
+        // A token may change a job without the right to read it. One that ends while it is in use is a failure.
+        if error.isRefusal, isFirst, !last.hasTrigger {
+          call.console.error(
+            "Warning: The change was accepted, but its outcome is unknown: monitoring needs the capability read-job. "
+              + "Grant that, or use -detach.")
+          return .ended(0)
+        }
         return .ended(call.fail("Error reading evaluation: \(error.text)"))
       }
       print(evaluation, allocations, &last)
