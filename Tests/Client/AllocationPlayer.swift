@@ -102,13 +102,15 @@ struct AllocationPlayer {
     advance()
   }
 
+  var deadline: Instant? { earliest(machine.deadline, machine.nextCheckAt) }
+
   mutating func wait(_ interval: Interval) {
     let end = now.instant + interval
-    while let due = machine.deadline, due <= end {
+    while let due = deadline, due <= end {
       move(to: max(due, now.instant))
-      let before = machine.deadline
+      let before = deadline
       advance()
-      if machine.deadline == before {
+      if deadline == before {
         Issue.record("the machine asks for the same time again")
         break
       }

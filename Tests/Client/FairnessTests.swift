@@ -126,6 +126,37 @@ import Workload
     #expect(started == AllocationRules().runningChecksMax)
   }
 
+  @Test func `a check advances only its own allocation, and those that wait for its room`() throws {
+    var table = AllocationTable()
+    var effects = Effects(seed: 1)
+    let start = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
+    let check: Tree = ["Name": "up", "Type": "tcp", "Interval": .seconds(10)]
+    table.host.rules.runningChecksMax = 1
+    for number in 0..<5 {
+      var one = allocation(number, job: "a")
+      one.group = [("Services", [["Name": "s", "Provider": "nomad", "PortLabel": "80", "Checks": [check]]])]
+      let machine = try AllocationMachine(AllocationPlayer.decode(one), at: start)
+      table.machines[machine.id] = machine
+    }
+    _ = table.settle(at: start, &effects)
+    let now = Moment(instant: .start + .seconds(5), wall: start.wall)
+    var checked: Set<AllocationID> = []
+    var visits: [Int] = []
+    for _ in 0..<5 {
+      var outputs: [AllocationTable.Output] = []
+      table.workLeft = WorkMeter.turnLimit
+      visits.append(table.settleChecks(at: now, &effects, into: &outputs).count)
+      for case .task(.check(let task, let number, _)) in outputs {
+        let report = TaskReport.checked(number: number, .connected)
+        table.handle(report, of: task, at: now, &effects)
+        _ = table.deferSettling(after: report, of: task.allocation, at: now.instant)
+        checked.insert(task.allocation)
+      }
+    }
+    #expect(visits == [5, 2, 2, 2, 2])
+    #expect(checked.count == 5 && table.settlesAt == nil)
+  }
+
   @Test func `the watches of one job leave room for those of another`() throws {
     let block = { (text: String) -> (String, Tree) in ("Templates", [["DestPath": "f", "EmbeddedTmpl": .text(text)]]) }
     let many = (0..<5).map {

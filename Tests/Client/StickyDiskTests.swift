@@ -62,6 +62,20 @@ import Workload
     #expect(steps.prefix(4) == ["start 1", "move 1 to 3", "move 2 to 3", "start 3"])
   }
 
+  @Test(arguments: [false, true]) func `a disk that migrates is kept for a limited time`(isSent: Bool) throws {
+    func after(minutes: Int64) -> Moment {
+      Moment(instant: .start + .minutes(minutes), wall: WallTime(unixNanoseconds: 1) + .minutes(minutes))
+    }
+    let stopped = TestAllocation(desiredStatus: "stop", group: [("EphemeralDisk", ["Migrate": true])])
+    var machine = try AllocationMachine(AllocationPlayer.decode(stopped), at: after(minutes: 0))
+    machine.allocation.transition.migrates = true
+    var table = AllocationTable()
+    table.machines[machine.id] = machine
+    if isSent { table.noteDiskSent(of: stopped.id, isComplete: true, at: .start) }
+    let counts = [0, 2, 61].map { table.garbage(at: after(minutes: $0)).count }
+    #expect(counts == [0, isSent ? 1 : 0, 1])
+  }
+
   @Test func `a failed allocation keeps its disk for the delay of its replacement, and no longer`() throws {
     try reportFirst(.failed(TaskFailure(.driver, "no")))
     world.run(.minutes(10))

@@ -114,7 +114,7 @@ struct VaultPlayer {
     let end = now + interval
     for _ in 0..<100_000 {
       if react() { continue }
-      let next = min(end, earliest(player.machine.deadline, replies.map(\.at).min()) ?? end)
+      let next = min(end, earliest(player.deadline, replies.map(\.at).min()) ?? end)
       if now == end { return }
       player.move(to: max(now, next))
       check(self)

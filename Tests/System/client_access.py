@@ -59,6 +59,16 @@ def capabilities(*names):
     return f'namespace "default" {{ capabilities = {json.dumps(names)} }}'
 
 
+def submits_only(options, server):
+    """`job run` succeeds with a token that may not read the outcome, and says so."""
+    token = make_token(server, "submit", capabilities("submit-job"))["SecretID"]
+    job = json.dumps({"Job": {"ID": "blind", "TaskGroups": [GROUP | {"Count": 0}]}})
+    command = options.own.removesuffix("d")
+    output = server.run(command, ["job", "run", "-json", "-"], job, environment={"NOMAD_TOKEN": token})
+    expect_in(output, "its outcome is unknown", "read-job")
+    server.ask("job/blind?purge=true", method="DELETE")
+
+
 def through_socket(client, allocation):
     """Returns a function that asks the task's socket, and the task's own token."""
     file = client.data / "alloc" / allocation / "alloc/data/access"
@@ -127,6 +137,7 @@ def with_acls(options):
     server = start(options.server, "server", "127.0.0.1", SERVER + ACL)
     client = start(options.client, "first", "127.0.0.2", CLIENT + ACL)
     server.token = client.token = eventually(lambda: server.ask("acl/bootstrap", method="PUT"))["SecretID"]
+    submits_only(options, server)
     server.ask("jobs", {"Job": {"ID": "j", "TaskGroups": [GROUP]}})
     allocation = running(server)
     node = server.ask(f"allocation/{allocation}")["NodeID"]
