@@ -128,7 +128,13 @@ import Workload
   {
     try scene.job("backup", #""Type":"batch","Periodic":{"Enabled":true,"Spec":"*/5 * * * *","SpecType":"cron"},"#)
     try scene.job("backup/periodic-1", #""Type":"batch","ParentID":"backup","#)
-    scene.allocation(.complete, [.started(3590), .exited(3600 - usual, 0)])
+    scene.allocation(.complete, [.started(3590), .exited(3600 - usual, 0)]) {
+      // Its node has just registered again, and has repeated its report.
+      var states = $0.taskStates()
+      states["app"]?.finishedAt = GoTime($0.modifyTime)
+      $0.encodedTaskStates = Encoded(states)
+      $0.modifyTime = Scene.now
+    }
     try scene.job("backup/periodic-2", #""Type":"batch","ParentID":"backup","#)
     scene.allocation(.running)
     #expect(scene.overview().verdicts.map(\.kind) == (isNamed ? [.runOverdue] : []))

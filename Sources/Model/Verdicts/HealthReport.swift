@@ -1,4 +1,5 @@
 import Base
+import Wire
 import Workload
 
 /// What notifications and metrics need of a survey. Unlike in an overview, no verdict is left out or merged with
@@ -22,8 +23,20 @@ public struct HealthReport: Sendable {
   init(_ verdicts: [Verdict], jobs: [JobTally]) {
     self.verdicts = (0...2).flatMap { rank in verdicts.filter { $0.severity.rank == rank } }
     runs = jobs.filter { $0.job.isParent && !$0.job.isStopped }.map { parent in
-      let success = parent.runs.first { $0.hasSucceeded }?.recent.first?.modifyTime
+      let success = parent.runs.first { $0.hasSucceeded }?.endedAt
       return Runs(job: parent.job.key, lastSuccess: success, failures: parent.failedRuns.count)
     }
+  }
+}
+
+extension JobTally {
+  /// When a finished run ended. A node reports its ended allocations again whenever it registers, so the time of their
+  /// last change is only an upper bound.
+  var endedAt: WallTime? {
+    recent.map { allocation -> WallTime in
+      let ends = allocation.taskStates().values.filter { !$0.finishedAt.isZero }.map(\.finishedAt.wall)
+      // The node's clock may be wrong, and the other two times are the leader's.
+      return min(max(ends.max() ?? allocation.modifyTime, allocation.createTime), allocation.modifyTime)
+    }.max()
   }
 }

@@ -362,7 +362,7 @@ final class JobTally {
     guard let schedule = job.details?.schedule, let run = runs.last(where: \.isLive) else { return nil }
     // Some jobs are meant to outlast a launch now and then.
     let usual = runs.filter { $0.row.state == .complete }.compactMap { earlier in
-      earlier.recent.first.map { $0.modifyTime - earlier.job.submitTime }
+      earlier.endedAt.map { $0 - earlier.job.submitTime }
     }
     let age = now - run.job.submitTime
     guard age > (usual.max() ?? .zero) * 2 else { return nil }
