@@ -224,7 +224,9 @@ struct AllocationTable: Sendable {
   /// Advances the allocations that `checks` has due, within the turn's budget, and returns them. Visits no others.
   mutating func settleChecks(at now: Moment, _ effects: inout Effects, into outputs: inout [Output]) -> [AllocationID] {
     var ids: [AllocationID] = []
-    while workLeft > 0, let id = checks.popDue(at: now.instant) {
+    // Checks that start together also end together, and no budget holds back their results, so few start in a turn.
+    let reserve = max(0, workLeft - WorkMeter.turnLimit / 8)
+    while workLeft > reserve, let id = checks.popDue(at: now.instant) {
       let subject = machines[id]?.peerSubject
       if step(id, isAlone: true, at: now, &effects, into: &outputs) { checks.wake(id, at: now.instant) }
       if machines[id]?.peerSubject != subject { settlesAt = now.instant }
