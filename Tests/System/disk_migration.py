@@ -19,23 +19,23 @@ def slow_down_curl():
     sandbox.shell(f"mount --bind {wrapper} {real}")
 
 
-def periodic(server, source):
+def periodic_gc(server, source):
     """The periodic garbage collection of its node spares a disk that is on its way"""
 
 
-def forced(server, source):
+def forced_gc(server, source):
     """So do the collections that an operator asks of the servers and of the node"""
     server.ask("system/gc", {}, "PUT")
     source.ask("client/gc")
 
 
-def restart(server, source):
+def agent_restart(server, source):
     """A transfer that breaks off is repeated"""
     source.kill()
     source.start()
 
 
-PARTS = {part.__name__: part for part in (periodic, forced, restart)}
+PARTS = {part.__name__: part for part in (periodic_gc, forced_gc, agent_restart)}
 
 
 def migrate(server, nodes, disturb):
