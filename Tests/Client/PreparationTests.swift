@@ -56,6 +56,38 @@ import Workload
     #expect(environment["PATH"] == "/bin" && !environment.values.contains("secret"))
   }
 
+  @Test(arguments: ["CONSUL_HTTP_ADDR", "NOMAD_ADDR", "https_proxy"], ["exec", "raw_exec"])
+  func `an exec task inherits an address only without a login`(name: String, driver: String) throws {
+    let members: [(String, Tree)] = [("Driver", .text(driver)), ("Env", ["COPY": .text("${\(name)}")])]
+    let machine = try AllocationPlayer(TestAllocation(tasks: [("web", members)])).machine
+    for (address, isInherited) in [("http://a:1", true), ("http://ada:hush@a:1", driver == "raw_exec")] {
+      var host = Self.host
+      host.environment[name] = address
+      let environment = try TaskPreparation(machine, machine.tasks[0].task, host).specification().environment
+      #expect(environment.values.contains(address) == isInherited)
+    }
+  }
+
+  private func place(_ path: String, driver: String, variable: String = "") throws -> String {
+    let members: [(String, Tree)] = [("Driver", .text(driver)), ("Env", ["AT": .text(variable)])]
+    let machine = try AllocationPlayer(TestAllocation(tasks: [("web", members)])).machine
+    return try TaskPreparation(machine, machine.tasks[0].task, Self.host).place(path)
+  }
+
+  @Test(arguments: ["raw_exec", "exec", "docker"])
+  func `a path may name a directory of the task through env`(driver: String) throws {
+    #expect(try place("${AT}", driver: driver, variable: "${NOMAD_TASK_DIR}/y") == "local/y")
+    #expect(try place("${AT}/y", driver: driver, variable: "${NOMAD_SECRETS_DIR}") == "secrets/y")
+    #expect(try place("${AT}", driver: driver, variable: "${NOMAD_ALLOC_DIR}") == "../alloc")
+    #expect(try place("${AT}", driver: driver, variable: "/locality/y") == "/locality/y")
+  }
+
+  @Test(arguments: ["alloc/x", "/alloc/x", "local/../alloc/x", "../alloc/x"])
+  func `alloc is the shared directory only where that is mounted on it`(path: String) throws {
+    #expect(try place(path, driver: "exec") == "../alloc/x")
+    #expect(try place(path, driver: "raw_exec") == path)
+  }
+
   /// The allocation has 32 MB. Only in the first case has the scheduler added the secrets directory.
   @Test(arguments: [(22, 10, 32), (32, 10, 42), (32, 100_000, 64)] as [(Int64, Int64, Int64)])
   func `the secrets directory counts once, and within bounds`(memory: Int64, secrets: Int64, limit: Int64) throws {

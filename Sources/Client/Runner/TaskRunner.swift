@@ -114,6 +114,8 @@ public final class TaskRunner {
   private let images: ImageStore
   private let standby: StandbyLogger
   private let ports: EngineFirewallWatch
+  /// Told of the end of a task that has no container, which would take the commands of `alloc exec` with it.
+  var unconfinedTaskEnded: (TaskID) -> Void = { _ in }
   /// Where services are announced; with nil, announcements are dropped.
   public var consul: ConsulAgent?
   /// Nil unless the agent's `vault` block is enabled.
@@ -292,6 +294,7 @@ public final class TaskRunner {
         closeSocket?()
         tasks[id] = nil
         cores.remove(id)
+        if DriverCapabilities(of: given.driver).fileSystem == .host { unconfinedTaskEnded(id) }
       case .started, .recovered: cores.update()
       case .network, .message, .hook, .checked, .judged, .notWritten, .paused: break
       }

@@ -49,6 +49,30 @@ def volumes_go_below_directories_of_the_host(desk):
     expect([place for place in places[:6] + ["/etc/single.conf"] if os.path.lexists(place)], [])
 
 
+def template(destination):
+    return block("template", 'data = "found "', f'destination = "{destination}"')
+
+
+def templates_are_where_the_task_looks(desk):
+    more = 'env { AT = "${NOMAD_SECRETS_DIR}/y" }\n' + template("${AT}") + template("alloc/x")
+    for driver in ("exec", "raw_exec"):
+        expect(output(desk, task("cat $AT alloc/x", driver=driver, more=more)), "found found ")
+
+
+def a_template_below_a_link_is_refused_for_that(desk):
+    link = task("ln -s data ../alloc/link", "link", more='lifecycle { hook = "prestart" }')
+    expect_in(failure(desk, link + task("true", more=template("../alloc/link/x"))), "below a symbolic link")
+
+
+def a_command_ends_with_its_raw_exec_task(desk):
+    desk.run(task(FOREVER), options=["-detach"])
+    words = ["alloc", "exec", desk.find("running")[0], "sh", "-c", "echo begun; sleep 60"]
+    with desk.servers[0].begin(desk.command, words) as command:
+        expect(command.stdout.readline(), "begun\n")
+        desk.nomad("job", "stop", "-detach", desk.job)
+        expect(command.wait(), 137)
+
+
 def a_mount_point_opens_nothing_else(desk):
     """The directories that get a mount point stay read-only and closed, and the agent's files stay covered."""
     script = "ls /etc/agent; for file in /etc/new /etc/passwd /etc/deep/new; do touch $file || echo refused; done"
@@ -184,6 +208,8 @@ def run(site):
                    'state_dir = "/etc/agent"', 'options { "user.denylist" = "" }')
     site.play([volumes_go_below_directories_of_the_host, a_mount_point_opens_nothing_else,
                volumes_go_into_read_only_volumes_in_any_order, impossible_destinations_are_named,
+               templates_are_where_the_task_looks, a_template_below_a_link_is_refused_for_that,
+               a_command_ends_with_its_raw_exec_task,
                programs_come_from_volumes, later_mounts_of_the_host_arrive_if_asked_for,
                the_name_servers_of_a_cni_network_count, the_stub_of_systemd_resolved_is_replaced_in_a_bridge,
                the_command_reaches_the_agent_by_the_socket_of_a_task, a_volume_may_be_the_resolver], workers=4)

@@ -10,10 +10,26 @@ extension TaskPreparation {
 
   /// Sources and destinations are relative to the task's directory, wherever the task itself sees its directories.
   func place(_ path: String) -> String {
+    let place = interpolatedPlace(path)
+    // The task's directory is the root of an `exec` task, so the shared directory covers whatever is at `alloc` there.
+    guard driver.fileSystem == .chroot, let parts = AllocationPath(task: task.name)?.appending(place)?.parts,
+      parts.starts(with: [task.name, "alloc"])
+    else { return place }
+    return "../" + parts.dropFirst().joined(separator: "/")
+  }
+
+  private func interpolatedPlace(_ path: String) -> String {
     guard path.utf8.contains(UInt8(ascii: "$")), meter.admits(8 * self.variables.count) else { return path }
     var variables = variables
     for (name, place) in Self.directories { variables[name] = place }
-    return interpolation(variables).replacing(path)
+    let result = interpolation(variables).replacing(path)
+    guard !path.isAbsolutePath else { return result }
+    // A variable of `env` or `meta` names the directories as the task sees them.
+    for (name, place) in Self.directories {
+      guard let seen = groupVariables[name], (result + "/").utf8.starts(with: (seen + "/").utf8) else { continue }
+      return place + String(decoding: result.utf8.dropFirst(seen.utf8.count), as: UTF8.self)
+    }
+    return result
   }
 
   /// Turns an absolute path, as the task or the host sees it, into one relative to the task's directory.

@@ -54,6 +54,10 @@ public final class AllocationFiles {
     allocations = settings.allocations
     megahertz = settings.docker.cpuTotal / max(1, settings.docker.coreCount)
     self.receiver = receiver
+    runner.unconfinedTaskEnded = { [weak self] id in
+      guard let self else { return }
+      for session in sessions.values where session.task == id { session.endWithTask() }
+    }
   }
 
   /// Begins what the client has asked for. Results go to the receiver.
@@ -101,6 +105,7 @@ public final class AllocationFiles {
         self?.receiver.endFile(id, $0)
       }
       session.consumed = { [weak self] in self?.receiver.noteRead($0, by: id) }
+      session.task = request.task
       sessions[id] = session
     } catch {
       receiver.endFile(id, FileFailure(500, error.text))

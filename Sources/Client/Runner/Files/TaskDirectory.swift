@@ -113,7 +113,10 @@ struct TaskDirectory: Sendable {
     do throws(AllocationTree.Failure) {
       directory = try tree.resolve(parent, links: .refused, creates: true, owner: owner)
     } catch {
-      if error == .escapes { throw Self.escape(relative) }
+      if error == .escapes {
+        throw TaskFailure(
+          .setup, "file \"\(relative)\" is below a symbolic link, which is not followed; name the link's target")
+      }
       throw TaskFailure(.setup, "cannot write \(task)/\(relative): \(error.reason)", isFinal: false)
     }
     defer { withExtendedLifetime(directory) {} }

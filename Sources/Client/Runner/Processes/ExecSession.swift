@@ -11,6 +11,8 @@ import Reactor
 final class ExecSession {
   /// Told how many bytes of input have been passed on or dropped.
   var consumed: (Int) -> Void = { _ in }
+  /// The task of an `alloc exec`.
+  var task: TaskID?
   private let loop: Loop
   private let record: String
   private let send: ([UInt8]) -> Bool
@@ -28,6 +30,7 @@ final class ExecSession {
   private var isClosed = false
   private var process: RecordedProcess?
   private var hasExited = false
+  private var hasTaskEnded = false
   private var exitCode: Int?
   private var timer: DelayedCall?
   private var delay = ExecSession.shortest
@@ -138,7 +141,19 @@ final class ExecSession {
       (hasExited, exitCode) = (true, $0?.code)
       pollSoon()
     }
+    if hasTaskEnded { endWithTask() }
     poll()
+  }
+
+  /// Kills the program, as the end of a container would. The reader still gets its output and its exit code.
+  func endWithTask() {
+    hasTaskEnded = true
+    guard !isClosed, !hasExited, let id = process?.id else { return }
+    loop.submitWork {
+      TaskUsage.kill(below: id)
+    } completion: { [self] in
+      if !isClosed, !hasExited { process?.signal(SIGKILL, wholeGroup: true) }
+    }
   }
 
   func take(_ input: ExecInput) {
