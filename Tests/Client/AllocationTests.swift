@@ -12,6 +12,14 @@ import Workload
     ("pre", [("Lifecycle", ["Hook": "prestart"])]),
   ]
 
+  @Test(arguments: [true, false])
+  func `a batch task that exits with 0 fails if a process was killed for memory`(isOutOfMemory: Bool) throws {
+    var player = try AllocationPlayer(TestAllocation(type: "batch", restart: ["Attempts": 0, "Mode": "fail"]))
+    player.report("main", .started)
+    player.report("main", .exited(TaskExit(code: 0, isOutOfMemory: isOutOfMemory)))
+    #expect(player.status.hasPrefix(isOutOfMemory ? "failed" : "complete"))
+  }
+
   @Test func `tasks start and stop in lifecycle order`() throws {
     var player = try AllocationPlayer(TestAllocation(type: "batch", tasks: Self.lifecycle))
     #expect(player.take() == ["start side", "start pre"])

@@ -145,6 +145,19 @@ def a_job_stays_in_its_allocation(cluster):
            "/dev/usual")
 
 
+def a_forbidden_path_that_is_made_of_a_secret_is_not_logged(cluster):
+    agent, secret = cluster.agent, "hush-7c1e"
+    agent.ask("var/nomad/jobs/curious", {"Items": {"path": secret}}, "PUT")
+    text = "{{with nomadVar `nomad/jobs/curious`}}{{nomadVar .path.Value}}{{end}}"
+    task = {"Name": "t", "Driver": "exec", "Config": {"command": "/bin/true"},
+            "Templates": [{"DestPath": "local/f", "EmbeddedTmpl": text}]}
+    agent.ask("jobs", {"Job": {"ID": "curious", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}})
+    wait("the event", lambda: "Missing: nomad.var.block([redacted]" in agent.log.read_text())
+    agent.ask("job/curious", method="DELETE")
+    expect_in(agent.log.read_text(), "error querying for a template")
+    expect([line for line in agent.log.read_text().splitlines() if secret in line], [])
+
+
 def no_secret_appears_in_a_log_at_any_level(cluster):
     agent = cluster.agent
     link = agent.ask("acl/token/onetime", method="POST")["OneTimeToken"]["OneTimeSecretID"]
@@ -168,7 +181,7 @@ BY_DEFAULT = [
     a_task_never_sees_the_agents_files, a_task_that_is_not_root_has_no_rights_over_roots_files,
     a_task_has_its_users_groups, a_task_owns_what_the_agent_writes_for_it,
     a_task_has_a_seccomp_profile_and_an_oom_score_of_its_own, a_job_stays_in_its_allocation,
-    no_secret_appears_in_a_log_at_any_level,
+    a_forbidden_path_that_is_made_of_a_secret_is_not_logged, no_secret_appears_in_a_log_at_any_level,
 ]
 
 HARDENING = """

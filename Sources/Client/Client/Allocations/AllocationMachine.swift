@@ -265,9 +265,7 @@ struct AllocationMachine: Sendable {
     noteUnseenStart(of: index, before: report, at: now)
     switch wasKilledByReboot(report, tasks[index]) ? .lost : report {
     case .hook: break
-    case .message(let text, let details):
-      let run = tasks[index]
-      tasks[index].note("Driver", run.redacted(text), details.mapValues(run.redacted), at: now)
+    case .message(let text, let details): tasks[index].note("Driver", text, details, at: now)
     case .checked, .judged, .network: break
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
     case .paused(let isPaused):
@@ -318,8 +316,7 @@ struct AllocationMachine: Sendable {
       case .setup: ("Setup Failure", "setup_error")
       case .driver: ("Driver Failure", "driver_error")
       }
-    let text = tasks[index].redacted(failure.text)
-    tasks[index].note(type, text, [detail: text], at: now)
+    tasks[index].note(type, failure.text, [detail: failure.text], at: now)
   }
 
   mutating func finishRun(

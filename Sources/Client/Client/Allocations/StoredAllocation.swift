@@ -58,10 +58,13 @@ private struct StoredAllocation: Record {
 private struct StoredSecrets: Record {
   var rendered: [String: String] = [:]
   var vault: [VaultSession.Stored] = []
+  /// See `TemplateSecrets.stored`.
+  var values: [String] = []
 
   mutating func declare(_ field: inout Fields) {
     field("Rendered", &rendered)
     field("Vault", &vault)
+    field("Values", &values)
   }
 }
 
@@ -80,7 +83,8 @@ extension AllocationMachine {
       let outputs = run.phase == .rendering || run.isDead ? [:] : run.rendered
       let texts = Dictionary(uniqueKeysWithValues: outputs.map { ("\($0.key)", $0.value) })
       if run.holdsSecrets {
-        secrets[run.task.name] = StoredSecrets(rendered: texts, vault: run.vault.stored)
+        secrets[run.task.name] = StoredSecrets(
+          rendered: texts, vault: run.vault.stored, values: run.templateSecrets.stored)
       } else {
         stored.rendered[run.task.name] = texts
       }
@@ -112,6 +116,7 @@ extension AllocationMachine {
       restoreTurn(of: index, at: now.instant)
       if let kept = secrets[name] {
         tasks[index].holdsSecrets = true
+        tasks[index].templateSecrets = TemplateSecrets(values: kept.values)
         tasks[index].vault.token = tasks[index].task.vault.map { VaultToken($0, rules.vault) }
         tasks[index].vault.restore(kept.vault, rules.vault, at: now)
       }

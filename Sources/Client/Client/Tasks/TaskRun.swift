@@ -53,6 +53,7 @@ struct TaskRun: Hashable, Sendable {
   var rendered: [Int: String] = [:]
   /// That output may have secrets, so it is stored only in sealed form.
   var holdsSecrets = false
+  var templateSecrets = TemplateSecrets()
   var vault = VaultSession()
   /// The positions whose output is on disk, though the task may have edited it.
   var written: Set<Int> = []
@@ -67,7 +68,10 @@ struct TaskRun: Hashable, Sendable {
     tracker = RestartTracker(at: now)
   }
 
-  func succeeds(with exit: TaskExit) -> Bool { exit.code == 0 || task.successExitCodes.contains(Int64(exit.code)) }
+  /// A pipeline exits with 0 even if its first program was killed for memory. Nomad 1.11.3 fails such a container too.
+  func succeeds(with exit: TaskExit) -> Bool {
+    !exit.isOutOfMemory && (exit.code == 0 || task.successExitCodes.contains(Int64(exit.code)))
+  }
 
   var kind: Kind {
     switch task.lifecycle?.hook ?? .none {
@@ -98,7 +102,9 @@ struct TaskRun: Hashable, Sendable {
     return vault.deadline
   }
 
+  /// The only way to add an event, so that none escapes redaction.
   mutating func note(_ type: String, _ message: String, _ details: NameMap<String> = [:], at now: Moment) {
+    let (message, details) = redactedEvent(type, message, details)
     counts.note(type, details)
     // Tools use the time as an event's key, and the clock may have been set back.
     let time = state.decodedEvents().last.map { max(now.wall, $0.time + .microseconds(1)) } ?? now.wall

@@ -52,9 +52,8 @@ extension AllocationMachine {
         if tasks[index].takesChanges { try applyChanges(&state, of: index, host, at: now, &effects, into: &out) }
         templates[name] = state
       } catch {
-        let text = redacted(error.text, of: index, templates[name])
         dropTemplates(of: index, into: &out)
-        tasks[index].fail("Template failed: \(text)", at: now)
+        tasks[index].fail("Template failed: \(error.text)", at: now)
         isChanged = true
       }
     }
@@ -75,6 +74,7 @@ extension AllocationMachine {
     guard var state = templates[name], state.work == outcome.number else { return }
     defer { templates[name] = state }
     state.work = nil
+    tasks[index].templateSecrets = outcome.secrets
     switch outcome.result {
     case .failure(let error): state.failure = error.text
     case .success(let outputs):
@@ -147,9 +147,9 @@ extension AllocationMachine {
       guard now.instant >= due else { return }
       // A path may be made of a secret.
       let need = state.need.flatMap { need in
-        [need.path, need.namespace].allSatisfy { redacted($0, of: index, state) == $0 } ? need : nil
+        [need.path, need.namespace].allSatisfy { tasks[index].redacted($0) == $0 } ? need : nil
       }
-      tasks[index].note("Template", "Missing: \(redacted(text, of: index, state))", need?.details ?? [:], at: now)
+      tasks[index].note("Template", "Missing: \(text)", need?.details ?? [:], at: now)
       isChanged = true
     }
     state.notice = text
@@ -158,10 +158,10 @@ extension AllocationMachine {
 
   /// What a template of a running task names in vain, for the allocation's description.
   var templateGap: String? {
-    for (index, run) in tasks.enumerated() where run.state.state == .running {
-      guard let state = templates[run.task.name], let gap = state.reportedGap else { continue }
-      // A path may be made of a secret.
-      let text = redacted(gap, of: index, state).utf8.prefix(FailingCheck.maximumTextBytes)
+    for run in tasks where run.state.state == .running {
+      guard let text = templates[run.task.name]?.redactedGap?.utf8.prefix(FailingCheck.maximumTextBytes) else {
+        continue
+      }
       return "a template of task \(run.task.name) \(String(decoding: text, as: UTF8.self))"
     }
     return nil
@@ -175,7 +175,10 @@ extension AllocationMachine {
       state.gapDueAt = due
       guard now >= due else { return }
     }
-    if gap != state.reportedGap { isChanged = true }
+    if gap != state.reportedGap {
+      isChanged = true
+      state.redactedGap = gap.map(tasks[index].redacted)
+    }
     state.reportedGap = gap
     state.gapDueAt = nil
   }

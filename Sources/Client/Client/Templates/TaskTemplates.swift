@@ -44,6 +44,8 @@ struct TaskTemplates: Sendable {
   /// What the servers are told of `gap`, and when a new one has lasted long enough for that.
   var reportedGap: String?
   var gapDueAt: Instant?
+  /// `reportedGap` without the secrets of that time, of which its path may be made.
+  var redactedGap: String?
   /// When the `poststop` task of a stopped allocation no longer waits for missing data.
   var givesUpAt: Instant?
   var hasRunFirstScripts = false

@@ -240,12 +240,12 @@ struct TemplateWatches: Sendable {
         failTemplates(of: key.task, "\(key.query): \(error.text)", &core)
       }
       watch.query.failed(at: core.now, using: &effects.random)
-      // The name may be made of a secret. The task's event has it, redacted.
+      // The name may be made of a secret, and a refusal quotes it. The task's event has it, redacted.
       let run = core.allocations.machines[key.task.allocation]?.tasks.first { $0.task.name == key.task.task }
       let query = run?.holdsSecrets == false ? "\(key.query)" : key.query.kind.rawValue
       effects.log.logSparingly(
-        .warn, ClientCore.logModule, "error querying for a template", ["query": query, "error": error.text],
-        at: core.now)
+        .warn, ClientCore.logModule, "error querying for a template",
+        ["query": query, "error": run?.redacted(error.text) ?? "the task is gone"], at: core.now)
     }
     watches[key] = watch
     core.allocations.change(key.task.allocation) { [now = core.now] in

@@ -10,6 +10,8 @@ public struct TemplateWork: Hashable, Sendable {
     let number: UInt64
     /// By position, for the templates that were evaluated.
     let result: Result<[Int: TaskTemplate.Output], TaskFailure>
+    /// Known after a failure too, which may quote one.
+    let secrets: TemplateSecrets
   }
 
   let number: UInt64
@@ -32,7 +34,16 @@ public struct TemplateWork: Hashable, Sendable {
 
   /// Needs nothing but this value, and gives the same outcome every time.
   public func carryOut() -> Outcome {
-    Outcome(number: number, result: Result { () throws(TaskFailure) in try render() })
+    Outcome(number: number, result: Result { () throws(TaskFailure) in try render() }, secrets: secrets())
+  }
+
+  private func secrets() -> TemplateSecrets {
+    let run = machine.tasks[index]
+    var answers = state.answers.map { ($0.key, $0.value) }
+    for case (let query, .success(let value)) in run.vault.answers { answers.append((query, value)) }
+    let pending = state.list.filter(\.block.setsEnvironment).compactMap(\.change?.text)
+    let environment = (run.interpolatedSecrets + pending).joined(separator: "\n")
+    return run.templateSecrets.updated(with: answers, keepingThoseIn: environment)
   }
 
   private func render() throws(TaskFailure) -> [Int: TaskTemplate.Output] {

@@ -73,7 +73,7 @@ extension AllocationMachine {
     let news = tasks[index].vault.handle(reply, to: call, rules.vault, at: now, using: &effects.random)
     let name = tasks[index].task.name
     if let words = news.notice ?? news.failure {
-      let text = redacted(words, of: index, templates[name])
+      let text = tasks[index].redacted(words)
       if news.failure != nil, tasks[index].phase == .rendering {
         tasks[index].fail(text, at: now)
       } else if tasks[index].state.decodedEvents().last?.message != text {
@@ -85,100 +85,5 @@ extension AllocationMachine {
     state.dueBy = earliest(state.dueBy, news.dueBy)
     for (query, answer) in tasks[index].vault.answers { state.take(answer, to: query) }
     templates[name] = state
-  }
-
-  /// For words about queries. A template may build a path or an argument from a secret, and Vault's errors quote them.
-  func redacted(_ text: String, of index: Int, _ state: TaskTemplates?) -> String {
-    let run = tasks[index]
-    guard run.holdsSecrets, let state else { return text }
-    let values = state.answers.flatMap { query, answer -> [String] in
-      switch query.kind {
-      case .variable: answer["Items"]?.strings ?? []
-      case .vaultRead, .vaultWrite, .vaultCertificate:
-        (answer["data"]?.strings ?? []) + [answer["auth"]?.clientToken ?? ""]
-      case .consul where query.isSecret: (answer.array ?? []).flatMap(\.consulValues)
-      case .file: answer.string.map { [$0] } ?? []
-      default: []
-      }
-    }
-    // What the job itself says is no secret, though a secret may well have such a value, like the name of a database.
-    let sources = state.list.lazy.flatMap(\.block.data.utf8).prefix(TaskRun.searchedBytesMax)
-    return run.redacted(
-      text, also: values.flatMap(\.secretForms), unlessIn: String(decoding: Array(sources), as: UTF8.self))
-  }
-}
-
-extension String {
-  /// A secret, and what templates commonly make of one: `trimSpace`, a path, and the strings of `parseJSON`.
-  fileprivate var secretForms: [String] {
-    guard utf8.count <= TaskRun.searchedBytesMax else { return [] }
-    var trimmed = drop { $0.isWhitespace || $0 == "/" }
-    while trimmed.last?.isWhitespace == true { trimmed.removeLast() }
-    let fields = (try? JSONValue(parsing: Array(utf8)))?.strings ?? []
-    return (trimmed == self ? [self] : [self, String(trimmed)]) + fields
-  }
-
-  /// Without anything in the form of a JWT, such as a task's identities, which need no template to be interpolated.
-  var withoutWebTokens: String {
-    // Every header begins with `{"`, which is this in Base64.
-    let start = "eyJ"
-    guard contains(start) else { return self }
-    let words = split { !$0.isASCII || !($0.isLetter || $0.isNumber || "-_.".contains($0)) }
-    let tokens = words.compactMap { word in word.firstRange(of: start).map { word[$0.lowerBound...] } }
-    return tokens.filter { $0.split(separator: ".").count >= 3 }.prefix(64).reduce(self) { text, token in
-      text.replacing(token, with: "[redacted]")
-    }
-  }
-}
-
-extension JSONValue {
-  /// The value of a pair from Consul's key-value store; none for a folder.
-  fileprivate var consulValues: [String] {
-    guard let text = self["Value"]?.string, let bytes = try? Base64.decode(text) else { return [] }
-    return [String(decoding: bytes, as: UTF8.self)]
-  }
-
-  /// At any depth.
-  fileprivate var strings: [String] {
-    string.map { [$0] } ?? (array ?? object?.members.map(\.value) ?? []).flatMap(\.strings)
-  }
-}
-
-extension TaskRun {
-  /// Shorter values would match all over a sentence.
-  private static let shortestSecretBytes = 4
-  fileprivate static let searchedBytesMax = 16 << 10
-  /// A text is searched once for each secret, on the loop.
-  private static let comparedBytesMax = 256 * searchedBytesMax
-
-  /// For the words of a driver or a download, which may quote what was interpolated.
-  func redacted(_ text: String) -> String {
-    (holdsSecrets ? redacted(text, also: [], unlessIn: "") : text).withoutWebTokens
-  }
-
-  fileprivate func redacted(_ text: String, also more: [String], unlessIn known: String) -> String {
-    var values = more
-    for (position, definition) in TemplateDefinition.all(of: task).enumerated() {
-      guard let output = rendered[position] else { continue }
-      values += definition.secrets(in: output).map(\.value)
-      // What cannot be parsed has failed the task before it could be interpolated.
-      values += ((try? TaskTemplate.variables(of: definition, in: output)) ?? []).map(\.value)
-      if case .vaultToken = definition.origin { values.append(output) }
-    }
-    var text = String(decoding: text.utf8.prefix(Self.searchedBytesMax), as: UTF8.self)
-    values.removeAll { [size = text.utf8.count] in $0.utf8.count > size }
-    values.removeAll { $0.utf8.count < Self.shortestSecretBytes }
-    guard values.count * text.utf8.count <= Self.comparedBytesMax else {
-      return "[redacted, because the task has too many secrets to search this message for them]"
-    }
-    for value in values.sorted(by: { $0.utf8.count > $1.utf8.count }) {
-      // An engine quotes what its runtime has quoted before.
-      let inGo = String(value.goQuoted.dropFirst().dropLast())
-      let escaped = [inGo.goQuoted, value.goQuoted, value.quoted].map { String($0.dropFirst().dropLast()) }
-      for form in escaped + [value, value.percentEncoded()] where text.contains(form) && !known.contains(value) {
-        text = text.replacing(form, with: "[redacted]")
-      }
-    }
-    return text
   }
 }

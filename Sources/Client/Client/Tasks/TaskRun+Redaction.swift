@@ -1,0 +1,122 @@
+import Base
+import Templates
+import Workload
+
+/// Keeps a task's secrets out of what servers and logs are told. A driver quotes what was interpolated, and a template
+/// may build a path from a secret. Every event passes `redactedEvent` in `note`.
+extension TaskRun {
+  /// A text is searched once for each secret that it may contain, on the loop.
+  private static let comparedBytesMax = 256 * TemplateSecrets.longestBytes
+
+  /// These events quote nothing. A gap in a sentence that everybody knows would give the secret away.
+  private static let eventsWithFixedText: Set<String> = [
+    "Received", "Started", "Killed", "Restarting", "Not Restarting", "Reconnected", "Leader Task Dead",
+    "Main Tasks Dead", "Sibling Task Failed", "Downloading Artifacts",
+  ]
+  /// Programs read these details, which must survive a secret such as `true`.
+  private static let detailsWithFixedValues: Set<String> = [
+    "fails_task", "oom_killed", "exit_code", "signal", "kill_timeout", "template_need", RestartTurn.Marker.detail,
+  ]
+
+  /// The texts of an event without the task's secrets.
+  func redactedEvent(_ type: String, _ message: String, _ details: NameMap<String>) -> (String, NameMap<String>) {
+    if Self.eventsWithFixedText.contains(type) { return (message, details) }
+    let shownMessage = redacted(message)
+    var shownDetails = details
+    for (name, value) in details where !Self.detailsWithFixedValues.contains(name) {
+      shownDetails[name] = value == message ? shownMessage : redacted(value)
+    }
+    return (shownMessage, shownDetails)
+  }
+
+  /// Call it for a text that is no event, and before the text of an event is cut or compared.
+  func redacted(_ whole: String) -> String {
+    guard holdsSecrets else { return whole.withoutWebTokens }
+    var text = String(decoding: whole.utf8.prefix(TemplateSecrets.longestBytes), as: UTF8.self).withoutWebTokens
+    let runs = Set(alphanumericRuns(in: text.utf8))
+    let candidates = (templateSecrets.values + interpolatedSecrets).filter { value in
+      value.utf8.count >= TemplateSecrets.shortestBytes
+        && alphanumericRuns(in: value.utf8.prefix(String.recognizedPrefixCount)).allSatisfy(runs.contains)
+    }
+    guard !candidates.isEmpty else { return text }
+    // What the job itself says is no secret, though a secret may well have such a value, like the name of a database.
+    let sources = task.templates.lazy.flatMap(\.data.utf8).prefix(TemplateSecrets.longestBytes)
+    let known = String(decoding: Array(sources), as: UTF8.self)
+    guard candidates.count * (text.utf8.count + known.utf8.count) <= Self.comparedBytesMax else {
+      return "[redacted, because the task has too many secrets to search this message for them]"
+    }
+    let values = candidates.filter { !known.contains($0) }.sorted { $0.utf8.count > $1.utf8.count }
+    for value in values where value.utf8.count <= text.utf8.count {
+      for form in value.quotedForms { text = text.replacing(form, with: "[redacted]") }
+    }
+    return values.reduce(text) { $0.withoutBeginnings(of: $1) }
+  }
+
+  /// The values that `${...}` can put into the task's options.
+  var interpolatedSecrets: [String] {
+    var values: [String] = []
+    for (position, definition) in TemplateDefinition.all(of: task).enumerated() {
+      guard let output = rendered[position] else { continue }
+      values += definition.secrets(in: output).map(\.value)
+      // What cannot be parsed has failed the task before it could be interpolated.
+      values += ((try? TaskTemplate.variables(of: definition, in: output)) ?? []).map(\.value)
+      if case .vaultToken = definition.origin { values.append(output) }
+    }
+    return values
+  }
+
+  /// Every four letters or digits in a row, without their case. No quoting changes them, so a text that lacks one of a
+  /// secret's need not be searched for that secret.
+  private func alphanumericRuns(in bytes: some Sequence<UInt8>) -> [UInt32] {
+    var runs: [UInt32] = []
+    var run: UInt32 = 0
+    for byte in bytes {
+      let lowered = byte | 0x20
+      let isLetter = lowered >= UInt8(ascii: "a") && lowered <= UInt8(ascii: "z")
+      let isDigit = byte >= UInt8(ascii: "0") && byte <= UInt8(ascii: "9")
+      run = isLetter || isDigit ? run << 8 | UInt32(lowered) : 0
+      if run >> 24 != 0 { runs.append(run) }
+    }
+    return runs
+  }
+}
+
+extension String {
+  /// An error may have been cut in the middle of a secret, which is then known by this many characters.
+  fileprivate static let recognizedPrefixCount = 16
+
+  /// How errors write this secret.
+  fileprivate var quotedForms: [String] {
+    // An engine quotes what its runtime has quoted before.
+    let inGo = String(goQuoted.dropFirst().dropLast())
+    let escaped = [inGo.goQuoted, goQuoted, quoted].map { String($0.dropFirst().dropLast()) }
+    // Some options are folded to one case. A short value in another case is more likely a word, such as `ERROR`.
+    let folded = utf8.count >= 8 ? [lowercased(), uppercased()] : []
+    return escaped + [self, percentEncoded(), percentEncoded(isPath: true)] + folded
+  }
+
+  fileprivate func withoutBeginnings(of secret: String) -> String {
+    let start = secret.prefix(Self.recognizedPrefixCount)
+    guard start.count == Self.recognizedPrefixCount else { return self }
+    var shown = ""
+    var rest = self[...]
+    while let found = rest.firstRange(of: start)?.lowerBound {
+      shown += "\(rest[..<found])[redacted]"
+      let common = Array(zip(rest[found...], secret).prefix { $0.0 == $0.1 }).count
+      rest = rest[found...].dropFirst(Swift.max(1, common))
+    }
+    return shown + rest
+  }
+
+  /// Without anything in the form of a JWT, such as a task's identities, which need no template to be interpolated.
+  var withoutWebTokens: String {
+    // Every header begins with `{"`, which is this in Base64.
+    let start = "eyJ"
+    guard contains(start) else { return self }
+    let words = split { !$0.isASCII || !($0.isLetter || $0.isNumber || "-_.".contains($0)) }
+    let tokens = words.compactMap { word in word.firstRange(of: start).map { word[$0.lowerBound...] } }
+    return tokens.filter { $0.split(separator: ".").count >= 3 }.prefix(64).reduce(self) { text, token in
+      text.replacing(token, with: "[redacted]")
+    }
+  }
+}

@@ -1,0 +1,85 @@
+import Base
+import JSON
+import Templates
+
+/// The values that the templates of a task have read from variables, Vault, Consul's key-value store and files.
+struct TemplateSecrets: Hashable, Sendable {
+  /// The shortest first, so that a limit spares passwords and drops certificates.
+  private(set) var values: [String] = []
+
+  /// Shorter values would match all over a sentence.
+  static let shortestBytes = 4
+  /// No more than this is searched of a text.
+  static let longestBytes = 16 << 10
+  private static let storedBytesMax = 64 << 10
+  private static let comparedBytesMax = 16 << 20
+
+  /// The values for the sealed part of the allocation's record. A restarted agent may start the task without servers.
+  var stored: [String] {
+    var bytes = 0
+    return Array(
+      values.prefix { value in
+        bytes += value.utf8.count
+        return bytes <= Self.storedBytesMax
+      })
+  }
+
+  /// The values of `answers`, and the earlier ones that are still in `environment`: a template with `once` keeps no
+  /// answers, and a task keeps its variables until it restarts. It takes too long for the loop.
+  func updated(with answers: [(TemplateQuery, JSONValue)], keepingThoseIn environment: String) -> TemplateSecrets {
+    let current = Set(answers.flatMap { $0.1.secrets(answering: $0.0) }.flatMap(\.secretForms))
+    let earlier = values.filter { !current.contains($0) }.prefix(Self.comparedBytesMax / (environment.utf8.count + 1))
+    let all = current.union(earlier.filter { environment.contains($0) }).filter { $0.utf8.count >= Self.shortestBytes }
+    return TemplateSecrets(values: all.sorted { ($0.utf8.count, $0) < ($1.utf8.count, $1) })
+  }
+}
+
+extension String {
+  /// A secret, and what templates commonly make of one: `trimSpace`, a path, and the values of `parseJSON`.
+  fileprivate var secretForms: [String] {
+    var trimmed = drop { $0.isWhitespace || $0 == "/" }
+    while trimmed.last?.isWhitespace == true || trimmed.last == "/" { trimmed.removeLast() }
+    let fields = (try? JSONValue(parsing: Array(utf8)))?.scalars ?? []
+    let forms = [self, String(trimmed)] + fields
+    return forms.map { String($0.prefix(TemplateSecrets.longestBytes)) } + forms.flatMap(\.optionParts)
+  }
+
+  /// An option such as `source:target:mode`, or a query's `path@namespace`, is split, and an error quotes one part.
+  private var optionParts: [String] {
+    guard utf8.count <= 512, !contains(where: \.isWhitespace) else { return [] }
+    // The scheme of a URL is often the name of an image too.
+    let start = firstRange(of: "://")?.upperBound ?? startIndex
+    return self[start...].split { ":,=@".contains($0) }.map(String.init)
+  }
+}
+
+extension JSONValue {
+  fileprivate func secrets(answering query: TemplateQuery) -> [String] {
+    switch query.kind {
+    case .variable: return self["Items"]?.scalars ?? []
+    case .vaultRead, .vaultWrite, .vaultCertificate:
+      let tokens = [self["auth"]?.clientToken, self["wrap_info"]?["token"]?.string]
+      return (self["data"]?.scalars ?? []) + tokens.compactMap { $0 }
+    case .consul where query.isSecret: return (array ?? []).flatMap(\.consulValues)
+    case .file: return string.map { [$0] } ?? []
+    default: return []
+    }
+  }
+
+  /// The value of a pair from Consul's key-value store; none for a folder.
+  private var consulValues: [String] {
+    guard let text = self["Value"]?.string, let bytes = try? Base64.decode(text) else { return [] }
+    return [String(decoding: bytes, as: UTF8.self)]
+  }
+
+  /// The strings and numbers at any depth.
+  fileprivate var scalars: [String] {
+    switch self {
+    case .null, .bool: []
+    case .integer, .unsigned, .number: [text()]
+    case .string(let text): [text]
+    case .array(let elements): elements.flatMap(\.scalars)
+    case .object(let object): object.members.flatMap(\.value.scalars)
+    }
+  }
+}
