@@ -196,7 +196,7 @@ import Workload
     ("net.core.somaxconn", "network_mode", "host", false), ("net.core.somaxconn", "network_mode", "bridge", true),
     ("net.core.somaxconn", "network_mode", "container:vpn-\(RunnerHost.allocation)", false),
     ("kernel.shmmax", "network_mode", "host", true), ("kernel.shmmax", "ipc_mode", "host", false),
-    ("kernel.domainname", "uts_mode", "host", false),
+    ("kernel.domainname", "uts_mode", "host", false), ("net.core.somaxconn", "network_mode", "3fa9", false),
   ])
   func `a usual sysctl needs consent in a namespace that may be the host's`(
     name: String, key: String, mode: String, isUsual: Bool

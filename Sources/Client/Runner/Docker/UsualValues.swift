@@ -73,7 +73,9 @@ enum UsualValues {
   static func has(sysctl name: String, mode: (String) -> String) -> Bool {
     if networkSysctls.contains(name) {
       let network = mode("network_mode")
-      return network.isEmpty || (isWord(network, with: "._-") && network.lowercased() != "host")
+      // The engine also finds a network by the beginning of its ID.
+      let mayBeHost = network.lowercased() == "host" || network.allSatisfy(\.isHexDigit)
+      return network.isEmpty || (isWord(network, with: "._-") && !mayBeHost)
     }
     if ipcSysctls.contains(name) { return ["", "private", "shareable", "none"].contains(mode("ipc_mode")) }
     return name == "kernel.domainname" && ["", "private"].contains(mode("uts_mode"))
