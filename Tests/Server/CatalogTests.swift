@@ -42,8 +42,12 @@ import Wire
   }
 
   @Test func `settings that nothing would enforce are refused`() throws {
-    let namespace: JSONValue = ["Name": "team", "NodePoolConfiguration": ["Default": "gpu"]]
-    #expect(try refusal(.namespaceUpsertNamespaces, ["Namespaces": [namespace]]).contains("NodePoolConfiguration"))
+    for key in ["NodePoolConfiguration", "VaultConfiguration", "ConsulConfiguration", "Capabilities"] {
+      var namespace: JSONObject = ["Name": "team"]
+      namespace[key] = ["Denied": ["a"]]
+      let text = try refusal(.namespaceUpsertNamespaces, ["Namespaces": [.object(namespace)]])
+      #expect(text.contains(key == "Capabilities" ? "Denied" : key))
+    }
   }
 
   @Test func `namespaces and pools that are in use cannot be deleted`() throws {

@@ -155,23 +155,49 @@ enum ObjectCommands {
 
   private static func readNamespace(_ name: String, _ call: Invocation) throws(SettingsFile.Failure) -> JSONObject {
     let content = try SettingsFile.content(name, call)
-    if call.flags.bool("json") { return content.object ?? JSONObject() }
+    if call.flags.bool("json") {
+      // The API ignores keys that it does not know, as Nomad's does.
+      for member in content.object?.members ?? [] where member.name.lowercased() == "capabilities" {
+        try refuse(keysOf: member.value, except: capabilityKeys.map(\.field), ignoresCase: true)
+      }
+      let blocks = ["node_pool_config", "vault", "consul"]
+      if let key = blocks.first(where: { content[$0] != nil }) { throw unsupported(key) }
+      return content.object ?? JSONObject()
+    }
+    try refuse(keysOf: content, except: ["name", "description", "quota", "meta", "capabilities"])
     var namespace = JSONObject()
     for (word, field) in [("name", "Name"), ("description", "Description"), ("quota", "Quota")] {
       namespace[field] = .string(content.text(word))
     }
     if let meta = content.block("meta") { namespace["Meta"] = .object(meta) }
-    if let block = content.block("capabilities") {
-      var capabilities = JSONObject()
-      for (word, field) in [
-        ("enabled_task_drivers", "EnabledTaskDrivers"), ("disabled_task_drivers", "DisabledTaskDrivers"),
-        ("enabled_network_modes", "EnabledNetworkModes"), ("disabled_network_modes", "DisabledNetworkModes"),
-      ] {
-        capabilities[field] = block[word]
-      }
-      namespace["Capabilities"] = .object(capabilities)
+    guard content["capabilities"] != nil else { return namespace }
+    guard let block = content.block("capabilities"), content.rows("capabilities").count <= 1 else {
+      throw SettingsFile.Failure(text: "\"capabilities\" must be one block")
     }
+    try refuse(keysOf: .object(block), except: capabilityKeys.map(\.word))
+    var capabilities = JSONObject()
+    for (word, field) in capabilityKeys { capabilities[field] = block[word] }
+    namespace["Capabilities"] = .object(capabilities)
     return namespace
+  }
+
+  private static let capabilityKeys: [(word: String, field: String)] = [
+    ("enabled_task_drivers", "EnabledTaskDrivers"), ("disabled_task_drivers", "DisabledTaskDrivers"),
+    ("enabled_network_modes", "EnabledNetworkModes"), ("disabled_network_modes", "DisabledNetworkModes"),
+  ]
+
+  /// A key that the servers never see could be a restriction, such as `node_pool_config` or a misspelt capability.
+  private static func refuse(
+    keysOf block: JSONValue, except known: [String], ignoresCase: Bool = false
+  ) throws(SettingsFile.Failure) {
+    for key in block.object?.members.map(\.name) ?? []
+    where !known.contains(where: { ignoresCase ? $0.lowercased() == key.lowercased() : $0 == key }) {
+      throw unsupported(key)
+    }
+  }
+
+  private static func unsupported(_ key: String) -> SettingsFile.Failure {
+    SettingsFile.Failure(text: "\(key.goQuoted) is not supported in a namespace; correct or remove it")
   }
 
   private static func deleteNamespace(_ call: inout Invocation) -> Int32 {

@@ -60,6 +60,7 @@ struct NamespaceService {
     }
     var namespace = posted
     try RequestError.refuse(posted.rest, in: "namespace")
+    try RequestError.refuse(posted.capabilities?.rest ?? EncodedFields(), in: "namespace's capabilities")
     namespace.capabilities?.rest = EncodedFields()
     (namespace.rest, namespace.indexes, namespace.hash) = (EncodedFields(), RecordIndexes(), [])
     namespace.hash = try namespace.digest(as: "namespace")
