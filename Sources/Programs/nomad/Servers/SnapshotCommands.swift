@@ -157,7 +157,7 @@ enum SnapshotCommands {
     guard !client.token.isEmpty else { return 0 }
     var refusal = tokenRefusal(at: client)
     // A region that copies its ACLs suspends global tokens until it has compared them, which takes about a second.
-    var isSuspended: Bool { refusal?.contains("are suspended") == true }
+    var isSuspended: Bool { refusal?.contains(TokenSuspension.reason) == true }
     for _ in 0..<40 where isSuspended {
       call.system.pause(250)
       refusal = tokenRefusal(at: client)

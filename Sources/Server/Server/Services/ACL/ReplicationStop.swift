@@ -1,4 +1,5 @@
 import ACL
+import Archive
 import Base
 import State
 import Wire
@@ -30,7 +31,7 @@ enum ReplicationStop: String, CaseIterable {
       case .restored: "this region was restored from a backup, and has to copy them once; connect the regions, and wait"
       }
     return Denial(
-      reason: "global tokens and logins are suspended, because the ACLs of the authoritative region are not being "
+      reason: "\(TokenSuspension.reason), because the ACLs of the authoritative region are not being "
         + "replicated: " + remedy)
   }
 
