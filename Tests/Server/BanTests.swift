@@ -122,6 +122,71 @@ import Workload
     #expect(try server.denies(.aclWhoAmI, as: task))
   }
 
+  @Test(arguments: ["service", "batch", "system", "sysbatch"], [false, true])
+  func `a ban ends the allocations that would wait for their node`(type: String, isPlannerBusy: Bool) throws {
+    _ = try server.call(.jobDeregister, ["JobID": "web", "Purge": true])
+    let former = server.allocation?.id
+    let waiting: JSONObject = ["Disconnect": ["LostAfter": 3_600_000_000_000, "Replace": false]]
+    let stopping: JSONObject = ["Disconnect": ["StopOnClientAfter": 1_000_000_000]]
+    let group: JSONObject = type == "sysbatch" ? [:] : type == "service" && isPlannerBusy ? stopping : waiting
+    try server.run(task: ["Identity": ["Env": true]], group: group, type: .string(type))
+    let id = try #require(server.state.allocations(of: JobKey(id: "web")).first { $0.id != former }).id
+    let allocation = JSONValue.string("\(id)")
+    _ = try server.call(.nodeUpdateAllocation, ["Alloc": [["ID": allocation, "ClientStatus": "running"]]], as: secret)
+    let task = try identity(of: id, as: secret)
+    #expect(try !server.denies(.aclWhoAmI, as: task))
+    func banAndReturn() throws {
+      try ban()
+      server.pass(.seconds(1))
+      if !isPlannerBusy { #expect(server.state.allocation(id)?.clientStatus == .lost) }
+      let fresh = ConnectionID(number: stolen.number + 1)
+      connect(fresh, key: 0xBB)
+      register(over: fresh, secret: newSecret, former: [LoneServer.secret])
+    }
+    if isPlannerBusy { try server.withBusyPlanner { try banAndReturn() } } else { try banAndReturn() }
+    // With `stop_on_client_after`, the replacement waits for that time and the kill timeout.
+    server.pass(.seconds(8))
+    #expect(node?.status == Node.ready && server.state.allocation(id)?.clientStatus == .lost)
+    #expect(try server.denies(.aclWhoAmI, as: task))
+    let replacements = server.state.allocations(of: JobKey(id: "web")).filter { !$0.isTerminal }
+    #expect(replacements.count == (type == "sysbatch" ? 0 : 1))
+  }
+
+  private func identity(of id: AllocationID, as secret: String) throws -> String {
+    let pulled = try server.call(.allocationGetAllocations, ["AllocIDs": [.string("\(id)")]], as: secret)
+    return try #require(pulled["Allocs"]?.array?.first?["SignedIdentities"]?["t"]?.string)
+  }
+
+  @Test func `a ban of a node's former key ends the allocations of that time, and no later ones`() throws {
+    let old = try #require(server.allocation).id
+    let task = try identity(of: old, as: secret)
+    let fresh = ConnectionID(number: stolen.number + 1)
+    connect(fresh, key: 0xBB)
+    // The record of the former key must outlast the next registration.
+    for _ in 0..<2 { register(over: fresh, secret: newSecret, former: [LoneServer.secret]) }
+    try ban("cccccccccccccccc")
+    #expect(try !server.denies(.aclWhoAmI, as: task))
+    try ban()
+    server.pass(.seconds(1))
+    #expect(try server.denies(.aclWhoAmI, as: task))
+    #expect(node?.status == Node.ready && server.state.allocation(old)?.clientStatus == .lost)
+    let new = try #require(server.state.allocations(of: JobKey(id: "web")).first { !$0.isTerminal }).id
+    let renewed = try identity(of: new, as: newSecret)
+    #expect(try !server.denies(.aclWhoAmI, as: renewed))
+    register(over: fresh, secret: newSecret)
+    let record = String(decoding: try #require(node).packed, as: UTF8.self)
+    #expect(!record.contains("former_keys"))
+  }
+
+  @Test func `a ban ends the identities on a node that was purged before it`() throws {
+    let task = try identity(of: try #require(server.allocation).id, as: secret)
+    try server.withBusyPlanner {
+      _ = try server.call(.nodeDeregister, aboutNode)
+      try ban()
+      #expect(try server.denies(.aclWhoAmI, as: task))
+    }
+  }
+
   @Test(arguments: [("prod", "aaaaaaaaaaaaaaaa"), ("default", "AAAAAAAAAAAAAAAA"), ("default", "aaaaaaaa")])
   func `a ban that would ban nothing is refused`(namespace: String, key: String) throws {
     _ = try server.call(.namespaceUpsertNamespaces, ["Namespaces": [["Name": "prod"]]])

@@ -43,11 +43,38 @@ extension ServerCore {
   /// there. Only the first server sees that key. Nil if the request does not come from a client's certificate.
   func registrationWithKey(_ request: borrowing Request) throws(WireError) -> [UInt8]? {
     guard case .remote(_, let session) = request.caller, let key = keyName(of: session) else { return nil }
+    return try Self.changingLinks(of: request) { $0[StateStore.keyLink] = key }
+  }
+
+  /// The body of a registration with the leader's record of the node's former keys; nil if that changes nothing. A key
+  /// is remembered while an allocation runs whose identities it could fetch, so that a later ban of it ends them.
+  func registrationWithFormerKeys(_ request: borrowing Request, of id: NodeID) throws(WireError) -> [UInt8]? {
+    let state = replica.state
+    let lastIndex = region.raft.lastLogIndex.value
+    var former = state.formerKeys(ofNode: id)
+    if !former.isEmpty {
+      let oldest = state.allocations(on: id).filter { !$0.clientStatus.hasEnded }.map(\.createIndex).min() ?? .max
+      former.removeAll { $0.replacedAt < oldest }
+    }
+    return try Self.changingLinks(of: request, mayStay: true) { links in
+      if let key = state.keyName(ofNode: id), key != links[StateStore.keyLink] { former.append((key, lastIndex)) }
+      let words = former.map { "\($0.name):\($0.replacedAt)" }
+      links[StateStore.formerKeysLink] = words.isEmpty ? nil : words.joined(separator: ",")
+    }
+  }
+
+  /// Nil if the registration has no node, or with `mayStay` if its links do not change. A client's own bytes never
+  /// stay, because they may repeat a key.
+  private static func changingLinks(
+    of request: borrowing Request, mayStay: Bool = false, _ change: (inout NameMap<String>) -> Void
+  ) throws(WireError) -> [UInt8]? {
     let node = try request.decoded(as: NodeRegistration.self).node
     if node.isEmptyValue { return nil }
     let record = node.bytes
     var links = try record.bytes.field("Links", or: NameMap<String>())
-    links[StateStore.keyLink] = key
+    let given = links
+    change(&links)
+    if mayStay, links == given { return nil }
     let linked = try [UInt8].patched(record.bytes) { $0.set("Links") { links.pack(into: &$0) } }
     return try [UInt8].patched(request.body) { $0.set("Node") { $0 += linked } }
   }
@@ -62,10 +89,38 @@ extension StateStore {
   /// The paths of the variables that ban keys, in order.
   var bans: [String] { variablePaths(beginningWith: Self.banPrefix, limit: .max) }
 
+  /// Every heartbeat and every request of a task asks about bans, and most regions have none.
+  private var hasBans: Bool { !variablePaths(beginningWith: Self.banPrefix, limit: 1).isEmpty }
+
+  /// The entry of a node's `Links` with its former keys, as `NAME:INDEX` with commas between them.
+  fileprivate static let formerKeysLink = "nomadd.former_keys"
+
+  /// The keys that have registered the node before its present one, each with the log index up to which it was used.
+  fileprivate func formerKeys(ofNode id: NodeID) -> [(name: String, replacedAt: UInt64)] {
+    guard let record = node(id)?.packed else { return [] }
+    let text = (try? record.bytes.field("Links", or: NameMap<String>()))?[Self.formerKeysLink] ?? ""
+    return text.split(separator: ",").compactMap { word in
+      let parts = word.split(separator: ":")
+      guard parts.count == 2, let index = UInt64(parts[1]) else { return nil }
+      return (String(parts[0]), index)
+    }
+  }
+
+  /// The log index up to which a former key of the node that is banned could fetch its allocations.
+  private func lastIndexOfBannedFormerKey(ofNode id: NodeID) -> UInt64? {
+    guard hasBans else { return nil }
+    return formerKeys(ofNode: id).filter { variable(JoinService.ban(of: $0.name)) != nil }.map(\.replacedAt).max()
+  }
+
+  /// The allocations that the node had under a former key which is banned, ended ones included.
+  func allocationsOfBannedFormerKeys(on id: NodeID) -> [Allocation] {
+    guard let last = lastIndexOfBannedFormerKey(ofNode: id) else { return [] }
+    return allocations(on: id).filter { $0.createIndex <= last }
+  }
+
   /// Whether this node was last registered with a key that is banned, or `signedFor` names such a key.
   func isBanned(_ node: NodeID, signedFor key: String? = nil) -> Bool {
-    // Every heartbeat asks, and most regions have no ban.
-    if variablePaths(beginningWith: Self.banPrefix, limit: 1).isEmpty { return false }
+    guard hasBans else { return false }
     return [keyName(ofNode: node), key].contains { $0.map(JoinService.ban).flatMap(variable) != nil }
   }
 
@@ -76,12 +131,17 @@ extension StateStore {
     return node.status != Node.down || (try? node.events.decoded())?.last?.message != Self.banEvent
   }
 
-  /// Whether the allocation's node is banned, or was while it ran there. A node that comes back with a new key may
-  /// still run allocations that were told to stop and never marked as lost. Their identities must not work again.
+  /// Whether the allocation's node is banned, or was while it ran there. The leader marks such allocations as lost,
+  /// which earlier versions did not do for all of them. Their identities must not work again either.
   func isEndedByBan(_ allocation: Allocation) -> Bool {
     guard let id = allocation.nodeID.map({ NodeID($0) }) else { return false }
     if isBanned(id) { return true }
-    guard allocation.desiredStatus != .run, let events = try? node(id)?.events.decoded() else { return false }
+    if let last = lastIndexOfBannedFormerKey(ofNode: id), allocation.createIndex <= last { return true }
+    // Nothing says any more which key a purged node had.
+    if hasBans, createIndex(ofNode: id) == nil { return true }
+    guard hasBans || allocation.desiredStatus != .run, let events = try? node(id)?.events.decoded() else {
+      return false
+    }
     return events.contains { $0.message == Self.banEvent && $0.createIndex > allocation.createIndex }
   }
 }

@@ -3,6 +3,7 @@ import Base
 import RPC
 import Raft
 import Region
+import Scheduler
 import State
 import Wire
 import Workload
@@ -15,15 +16,17 @@ extension NodeService {
     guard bans != knownBans else { return }
     knownBans = bans
     core.endBannedSessions(&effects)
-    if core.region.isEstablished { expireBannedNodes(core) }
+    if core.region.isEstablished { expireBannedNodes(&core, &effects) }
   }
 
-  /// Lets the heartbeat timers of banned nodes run out now. O(nodes) if there is a ban.
-  mutating func expireBannedNodes(_ core: borrowing ServerCore) {
+  /// Lets the heartbeat timers of banned nodes run out now, and ends the allocations that a node with a new key still
+  /// has from a banned one. O(nodes) if there is a ban.
+  mutating func expireBannedNodes(_ core: inout ServerCore, _ effects: inout Effects) {
     let (state, now) = (core.replica.state, core.now.instant)
     guard !state.bans.isEmpty else { return }
     state.forEachNode { node in
       if state.awaitsBanEvent(node) { watch.timers.arm(node.id, at: now) }
+      Self.markLost(state.allocationsOfBannedFormerKeys(on: node.id), &core, &effects)
     }
   }
 
@@ -31,11 +34,44 @@ extension NodeService {
   mutating func declareBanned(_ id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
     watch.settle(id)
     effects.log.log(.warn, "nomad.heartbeat", "node is down because its key is banned", ["node_id": "\(id)"])
+    // The scheduler marks those with `stop_on_client_after` itself, and delays their replacements by that time.
+    let allocations = core.replica.state.allocations(on: id).filter {
+      $0.job?.type == .sysbatch || $0.clientStatus == .unknown || $0.group?.disconnect?.stopOnClientAfter == nil
+    }
+    Self.markLost(allocations, &core, &effects)
     var update = NodeStatusUpdate(id.description, status: Node.down)
     update.updatedAt = core.now.wall.unixSeconds
     update.event = Encoded(NodeEvent(StateStore.banEvent, at: core.now.wall))
     core.proposeOwn(StateMessage.entry(.nodeUpdateStatus, update, core.ownWrite), &effects)
     watch.proposed(Node.down, of: id, at: core.region.raft.lastLogIndex.value, applied: core.replica.state.lastIndex)
+  }
+
+  /// Ends allocations of a banned node, and so their identities, for good. The scheduler would leave those of sysbatch
+  /// jobs and with `disconnect { replace = false }` for the node's return, and all others if the node is back before it
+  /// has run.
+  static func markLost(_ allocations: [Allocation], _ core: inout ServerCore, _ effects: inout Effects) {
+    let live = allocations.filter { !$0.clientStatus.hasEnded }
+    guard !live.isEmpty, core.region.raft.role == .leader else { return }
+    let now = core.now.wall
+    var plan = PlanResult()
+    plan.updatedAt = now
+    for allocation in live {
+      var ending = PlanResult.Ending(allocation.id)
+      ending.description = "alloc is lost since the key of its node is banned"
+      ending.clientStatus = .lost
+      ending.modifyTime = now
+      plan.stopped.append(ending)
+    }
+    let jobs = Set(live.map(\.jobKey)).sorted()
+    // The evaluations are in the same entry, so that no change of leader can lose the replacements.
+    for key in jobs {
+      guard let job = core.replica.state.job(key), job.type != .sysbatch else { continue }
+      plan.preemptionEvaluations.append(
+        EvaluationCauses.evaluation(of: job, Trigger.nodeUpdate, at: now, using: &effects.random))
+    }
+    core.proposeOwn(plan.entry, &effects)
+    core.noteChange(to: jobs.map { .job($0) })
+    core.noteChange(to: live.map { .report($0.id) })
   }
 
   /// Refuses a registration that would bring the secret of a banned node back to life under another key.

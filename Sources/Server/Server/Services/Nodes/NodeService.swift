@@ -28,7 +28,10 @@ struct NodeService: Service {
   mutating func register(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try Self.requireOwnCluster(request.body, core)
     core.rememberClient(request)
-    let change = try core.replica.state.prepareRegister(request.body, at: core.now.wall)
+    var change = try core.replica.state.prepareRegister(request.body, at: core.now.wall)
+    if let id = change.nodeID, let body = try core.registrationWithFormerKeys(request, of: id) {
+      change = try core.replica.state.prepareRegister(body.bytes, at: core.now.wall)
+    }
     try Self.requireLivingSecret(request.body, core.replica.state)
     let signedPool = core.authenticator.claims(of: request.options.authToken, in: core.replica.state)?.nodePool
     try Self.requireIntroduction(of: change, by: request.from, signedPool: signedPool, core, &effects)
@@ -176,7 +179,10 @@ struct NodeService: Service {
     response.leaderRPCAddress = core.region.raft.leader?.address ?? ""
     response.numNodes = Int32(clamping: core.replica.state.nodeCount)
     response.servers = core.region.serversForClients
-    if let nodeID, index > 0 { clones.registered(nodeID) }
+    if let nodeID, index > 0 {
+      clones.registered(nodeID)
+      Self.markLost(core.replica.state.allocationsOfBannedFormerKeys(on: nodeID), &core, &effects)
+    }
     if let nodeID, status != Node.down {
       guard core.region.raft.role == .leader else {
         return core.fail(caller, "failed to reset heartbeat since server is not leader", &effects)
@@ -213,7 +219,7 @@ struct NodeService: Service {
     watch = NodeWatch(growing: core.hasFlaw(.heartbeatTimersGrow), collectAt: core.now.instant)
     clones.takeover = (core.now.instant, core.region.raft.lastLogIndex.value)
     armAllAfterFailover(core)
-    expireBannedNodes(core)
+    expireBannedNodes(&core, &effects)
   }
 
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
