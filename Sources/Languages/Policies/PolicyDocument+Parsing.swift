@@ -97,6 +97,10 @@ private struct PolicyReader {
             at: item.value.place)
         }
         section.policy = word
+      case "policy":
+        // Passing over a denial would leave a variable open that its author takes for closed.
+        guard case .text("deny") = item.value.kind else { break }
+        try object(to: #"a variable path has no policy; write capabilities = ["deny"]"#, at: item.place)
       case "capabilities": section.capabilities += try capabilities(kind, item.value)
       case "variables" where kind == .namespace:
         section.variables = .init(paths: (section.variables?.paths ?? []) + (try paths(item, in: name)))

@@ -206,4 +206,21 @@ def every_write_and_every_exec_leaves_a_line(programs):
         each.kill()
 
 
-CHECKS = [every_write_and_every_exec_leaves_a_line]
+def an_exec_that_the_node_forbids_is_recorded_as_refused(programs):
+    server = start(f"{programs}/nomadd", "relay", "127.0.0.1", SERVER + ACL)
+    settings = CLIENT.replace("client {", "client {\n  disable_remote_exec = true")
+    client = start(f"{programs}/nomadd", "closed", "127.0.0.2", settings + ACL)
+    server.token = eventually(lambda: server.ask("acl/bootstrap", method="PUT"))["SecretID"]
+    server.ask("jobs", {"Job": {"ID": "j", "TaskGroups": [GROUP]}})
+    allocation = running(server)
+    for agent in (server, client):
+        expect_in(execute(agent, allocation, server.token), "disable_remote_exec", "Permission denied")
+        expect_in(only(agent, action="Allocations.Exec", outcome="refused")["reason"], "disable_remote_exec")
+    print("an exec that the node forbids is recorded as refused")
+    server.ask("job/j", method="DELETE")
+    wait("the task's end", lambda: server.ask(f"allocation/{allocation}")["ClientStatus"] == "complete")
+    for agent in (client, server):
+        agent.kill()
+
+
+CHECKS = [an_exec_that_the_node_forbids_is_recorded_as_refused, every_write_and_every_exec_leaves_a_line]

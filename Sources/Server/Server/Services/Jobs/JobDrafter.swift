@@ -241,6 +241,10 @@ struct JobDrafter: Sendable {
     var verdict = admission.verdict(on: job, in: surroundings)
     verdict.warnings += warnings + NamedVolumes.warnings(for: job)
     var errors = verdict.errors + PublicPorts.refusals(of: job)
+    // The default identity, which opens the API whatever its audience, is known by this ending of its subject.
+    for identity in job.groups.flatMap(\.tasks).flatMap(\.identities) where identity.name.hasSuffix(":default") {
+      errors.append("the identity \(identity.name.quoted) would pass for the default one; give it another name")
+    }
     if let namespace = state.namespace(job.key.namespace), let capabilities = namespace.capabilities {
       errors += capabilities.violations(to: job, in: namespace.name)
       errors += capabilities.violations(byContainersOf: job, in: namespace.name)

@@ -244,7 +244,15 @@ extension StreamService {
   func reader(of id: StreamTaskID, _ core: inout ServerCore) -> Caller? {
     guard let task = tasks[id], let caller = try? core.caller(presenting: task.grant?.token ?? "", from: task.origin)
     else { return nil }
-    return caller.may(task.method.permission, on: task.grant?.target ?? Caller.Target()) ? caller : nil
+    let target = task.grant?.target ?? Caller.Target()
+    // Only the node knows whether the task needs `alloc-node-exec`, and its delegation token keeps that right.
+    if task.method == .allocationsExec, !caller.rights.allows(.allocNodeExec, in: target.namespace),
+      let delegated = DelegationToken.verified(task.delegation, in: core.replica.state),
+      delegated.rules != DelegationToken.rules(for: task.method, in: target.namespace, of: caller.rights)
+    {
+      return nil
+    }
+    return caller.may(task.method.permission, on: target) ? caller : nil
   }
 
   /// Ends the streams whose tokens no longer allow them, and those of banned nodes.
