@@ -242,7 +242,8 @@ struct JobDrafter: Sendable {
     verdict.warnings += warnings + NamedVolumes.warnings(for: job)
     var errors = verdict.errors + PublicPorts.refusals(of: job)
     // The default identity, which opens the API whatever its audience, is known by this ending of its subject.
-    for identity in job.groups.flatMap(\.tasks).flatMap(\.identities) where identity.name.hasSuffix(":default") {
+    let identities = job.groups.flatMap { $0.tasks }.flatMap { $0.identities }
+    for identity in identities where identity.name.hasSuffix(":default") {
       errors.append("the identity \(identity.name.quoted) would pass for the default one; give it another name")
     }
     if let namespace = state.namespace(job.key.namespace), let capabilities = namespace.capabilities {
