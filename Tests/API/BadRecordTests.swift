@@ -34,6 +34,27 @@ import Wire
     }
   }
 
+  @Test(arguments: [false, true]) func `the order of a record's fields does not change its text`(pretty: Bool) throws {
+    func text(of rows: [JSONValue]) throws -> [UInt8] {
+      let bytes = JSONValue.array(rows).packed
+      var converter = ReplyConverter(pretty: pretty, reserving: 0)
+      try converter.convert(bytes.bytes, at: 0, as: .rows(Shapes.allocationStub))
+      return converter.finish()
+    }
+    let row: JSONValue = [
+      "TaskStates": ["t": ["State": "dead", "Failed": true]], "Name": nil, "JobVersion": "of the wrong type",
+      "ID": "a", "FailingChecks": [], "CreateIndex": 300,
+    ]
+    let expected = try text(of: [row, row])
+    #expect(try text(of: [row.sorted, row.sorted]) == expected)
+    #expect(try text(of: [row.sorted, row]) == expected)
+  }
+
+  @Test(arguments: [0, -0.0, 1, -1, 0.5, 4_294_967_295, 4_294_967_296, 1e300] as [Double])
+  func `a float is written as Swift describes it`(number: Double) {
+    #expect(JSONValue.number(number).text() == number.description)
+  }
+
   @Test func `integers of every length keep their digits`() {
     var random = RandomSource(seed: 1)
     let powers = sequence(first: UInt64(1)) { $0 < .max / 10 ? $0 * 10 : nil }
