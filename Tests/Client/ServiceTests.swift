@@ -97,6 +97,18 @@ import Testing
     #expect(player.machine.allocation.health?.isHealthy == true)
   }
 
+  @Test func `health waits until a failure has ended, and not for one success`() throws {
+    var player = try AllocationPlayer(allocation())
+    player.report("main", .started)
+    player.report("main", .checked(number: 1, .connected))
+    for _ in 0..<2 { player.report("main", .checked(number: 1, .failed("refused"))) }
+    for isHealthy in [nil, true] {
+      player.report("main", .checked(number: 1, .connected))
+      player.wait(.seconds(5))
+      #expect(player.machine.allocation.health?.isHealthy == isHealthy)
+    }
+  }
+
   @Test func `failed checks restart the task under its restart policy`() throws {
     var player = try AllocationPlayer(allocation(limit: 2))
     player.report("main", .started)

@@ -74,7 +74,9 @@ extension AllocationServices {
     for run in checks where !isStarting && run.check.countsForHealth && run.verdict?.status == "critical" {
       guard run.verdict?.isPending == false, let service = inConsul.first(where: { $0.checks.contains(run.check) })
       else { continue }
-      return (service, "Consul finds the check \(run.check.name.quoted) of the service \(service.name.quoted) critical")
+      let isUnnamed = run.check.name == "service: \"\(service.name)\" check"
+      let check = isUnnamed ? "the check" : "the check \(run.check.name.quoted)"
+      return (service, "Consul finds \(check) of the service \(service.name.quoted) critical")
     }
     return exclusion
   }

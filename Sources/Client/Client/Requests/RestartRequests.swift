@@ -53,8 +53,9 @@ struct RestartRequests: Sendable {
     else { throw FileFailure(429, "too many requests are waiting for a restart; try again when it has finished") }
     var directives: [TaskDirective] = []
     let moment = core.clock
-    let probation = RestartProbation(
+    var probation = RestartProbation(
       of: machine.services, stopping: machine.stoppingTimeMax, awaitsFailing: !running.isEmpty, at: core.now)
+    probation.isRequested = true
     core.allocations.change(machine.id) { machine in
       machine.services.restartProbation = probation
       if task.isEmpty, request.isAllTasks || !running.isEmpty { machine.isRestartingAll = true }
@@ -63,6 +64,7 @@ struct RestartRequests: Sendable {
       for index in running {
         _ = machine.restart(machine.tasks[index].task.name, reason: reason, at: moment, into: &directives)
       }
+      if !task.isEmpty { machine.repeatGroupChecks(after: task, at: moment.instant) }
     }
     pending.append(
       PendingRestart(

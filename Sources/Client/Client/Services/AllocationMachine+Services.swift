@@ -92,6 +92,19 @@ struct AllocationServices: Sendable {
     }
     return nil
   }
+
+  /// Why the allocation cannot take over from another yet, even if the last result of every check is a success.
+  var recoveryProblem: String? {
+    checks.first { $0.check.countsForHealth && isRecovering($0) }.map { "\($0.check.name): \(Self.recoveryText)" }
+  }
+
+  static let recoveryText = "it has not passed for long enough"
+
+  /// Whether a failure still keeps the check's service out of DNS, or its last success predates a restart.
+  func isRecovering(_ run: CheckRun) -> Bool {
+    guard run.isJudgedByConsul else { return run.awaitedTask != nil || histories[run.check.id]?.failure != nil }
+    return consul.troubleChangesAt != nil && consul.criticalChecks.contains { $0.serviceID == run.check.serviceID }
+  }
 }
 
 extension AllocationMachine {
@@ -247,15 +260,19 @@ extension AllocationMachine {
     var run = services.checks[index]
     run.outcome = outcome
     run.finishedAt = now.wall
-    if run.problem == nil { run.hasPassed = true }
+    recordResult(of: run, at: now)
+    if run.problem == nil, services.histories[run.check.id]?.failure == nil {
+      run.hasPassed = true
+      if let task = run.awaitedTask, !isBetweenRuns(task) { run.awaitedTask = nil }
+    }
     let isFailure = outcome.problem != nil && (run.check.restartsOnWarnings || !outcome.isWarning)
     run.count(isFailure: isFailure, at: now.instant)
     // Running more often would reach the `check_restart` limit sooner.
     let isAwaited = services.isOnProbation && health != nil || services.isAwaitedAfterRestart(run.check.id)
-    let isUrgent = isAwaited && !run.hasPassed && run.check.restartLimit == 0
+    let holdsUpRestart = run.awaitedTask != nil && services.restartProbation?.checks.contains(run.check.id) == true
+    let isUrgent = ((isAwaited && !run.hasPassed) || holdsUpRestart) && run.check.restartLimit == 0
     run.nextAt = now.instant + (isUrgent ? AllocationServices.probationInterval : run.check.interval)
     services.checks[index] = run
-    recordResult(of: run, at: now)
   }
 
   /// By the checks' IDs.

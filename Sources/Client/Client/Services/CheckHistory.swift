@@ -16,7 +16,7 @@ struct CheckHistory: Record, Sendable {
   private var passingSince: Instant?
   private var changedAt: Instant?
   /// How long the check must pass before its failure ends.
-  private var holdTime = Interval.zero
+  private(set) var holdTime = Interval.zero
   /// The end of the time that a task has to get ready. Nil once the check has passed.
   private var graceEndsAt: Instant?
   /// When the task started. Nil once the check has passed.
@@ -127,7 +127,8 @@ extension AllocationMachine {
     let before = history.failure
     if let problem = run.problem {
       let isAwaited = !history.hasEverPassed && (health != nil || tasks.contains { $0.isBeforeFirstStart })
-      let isStarting = isAwaited || history.isInGrace(at: now.instant)
+      let isRestarting = services.isAwaitedOnRequest(run.check.id) && tasks.contains { isBetweenRuns($0.task.name) }
+      let isStarting = isAwaited || isRestarting || history.isInGrace(at: now.instant)
       let kind: FailingCheck.Kind = !run.check.countsForHealth ? .unready : isStarting ? .starting : .unhealthy
       history.noteFailure(as: kind, at: now) { describe(run.check, problem: problem) }
     } else {
@@ -145,7 +146,8 @@ extension AllocationMachine {
     var failure = FailingCheck()
     failure.serviceID = check.serviceID
     failure.service = safe(check.service)
-    failure.check = safe(check.name)
+    // The default name has quotation marks, which every message would escape. Secrets are matched before they go.
+    failure.check = safe(check.name).filter { $0 != "\"" }
     failure.problem = safe(problem)
     return failure
   }
@@ -155,7 +157,9 @@ extension AllocationMachine {
     for service in services.defined where service.owner.task.isEmpty || service.owner.task == task {
       for check in service.checks {
         var history = services.histories[check.id] ?? CheckHistory()
-        history.noteStart(grace: check.grace, at: now)
+        // No traffic reaches an instance that a user restarts, so a start that is slower than the last is no alarm.
+        let least = services.isAwaitedOnRequest(check.id) ? CheckHistory.startGrace : .zero
+        history.noteStart(grace: max(check.grace, least), at: now)
         services.histories[check.id] = history
       }
     }

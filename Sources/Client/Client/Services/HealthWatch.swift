@@ -59,7 +59,7 @@ struct HealthWatch: Hashable, Sendable {
     if let refusal = services.refusal, refusal.isFinal { return .unhealthy(refusal.text) }
     let exclusion = mustGetTraffic ? services.exclusion?.text : nil
     // Whatever counts as health, a version that Consul does not list must not replace one that it does.
-    let problem = usesChecks ? services.problem ?? exclusion : services.registrationProblem
+    let problem = usesChecks ? services.problem ?? services.recoveryProblem ?? exclusion : services.registrationProblem
     if isUp, problem == nil { since = since ?? now } else { since = nil }
     if let since, now >= since + minimum { return .healthy }
     guard now >= end else { return nil }

@@ -5,9 +5,11 @@ import Base
 struct RestartProbation: Sendable {
   /// The IDs of those checks.
   let checks: Set<String>
-  /// A check whose `CheckRun` has at most this number has gone on through the restart, and is not waited for.
+  /// A check whose `CheckRun` has at most this number has gone on through the restart, and its service stays.
   let lastRunNumber: Int
   let endsAt: Instant
+  /// A user has asked for the restart, and is told if it fails.
+  var isRequested = false
 
   /// How long the checks may take after the tasks have exited, unless the `grace` of a `check_restart` is longer.
   static let patience = Interval.minutes(2)
@@ -27,7 +29,9 @@ struct RestartProbation: Sendable {
     // The client can hurry its own checks, but not those of Consul.
     let delays = services.offered.compactMap(\.consul).flatMap(\.resultDelays.values)
     let probing = services.consul.isUsed ? min(delays.max() ?? .zero, Self.probingMax) : .zero
-    endsAt = now + stopping + probing + max(services.checks.map(\.check.grace).max() ?? .zero, Self.patience)
+    let holding = services.histories.values.map(\.holdTime).max() ?? .zero
+    let starting = max(services.checks.map(\.check.grace).max() ?? .zero, Self.patience)
+    endsAt = now + stopping + probing + holding + starting
   }
 
   /// Whether this check has yet to pass for the first time since the restart.
@@ -37,13 +41,24 @@ struct RestartProbation: Sendable {
     return run.number > lastRunNumber && !run.hasPassed
   }
 
+  /// The checks that keep the next allocation from restarting.
   func awaitedChecks(in services: AllocationServices) -> [ServiceCheck] {
-    services.defined.flatMap(\.checks).filter { awaits($0.id, in: services) }
+    let recovering = checks.intersection(services.checks.filter(services.isRecovering).map(\.check.id))
+    return services.defined.flatMap(\.checks).filter { check in
+      // The check of a task that was not restarted may well go on failing.
+      awaits(check.id, in: services) || (recovering.contains(check.id) && concerns(check.id, in: services))
+    }
+  }
+
+  private func concerns(_ id: String, in services: AllocationServices) -> Bool {
+    services.checks.contains { $0.check.id == id && ($0.number > lastRunNumber || $0.awaitedTask != nil) }
   }
 }
 
 extension AllocationServices {
   func isAwaitedAfterRestart(_ id: String) -> Bool { restartProbation?.awaits(id, in: self) ?? false }
+
+  func isAwaitedOnRequest(_ id: String) -> Bool { restartProbation?.isRequested == true && isAwaitedAfterRestart(id) }
 }
 
 extension AllocationMachine {
@@ -53,9 +68,27 @@ extension AllocationMachine {
     return slowest + (group.shutdownDelay ?? .zero)
   }
 
+  /// Whether the task is stopping for a restart, or waits to start again.
+  func isBetweenRuns(_ name: String) -> Bool {
+    guard let run = tasks.first(where: { $0.task.name == name }), !run.isDead else { return false }
+    return run.isRestartWanted || (run.state.state == .pending && run.state.restarts > 0)
+  }
+
+  /// Has the group's passing checks pass once more when this task is back. Call it when the task is told to restart.
+  mutating func repeatGroupChecks(after task: String, at now: Instant) {
+    let ofGroup = Set(services.offered.filter(\.owner.task.isEmpty).map(\.id))
+    for (index, run) in services.checks.enumerated() where ofGroup.contains(run.check.serviceID) {
+      guard !run.isJudgedByConsul, run.problem == nil else { continue }
+      services.checks[index].awaitedTask = task
+      guard services.restartProbation != nil, run.check.restartLimit == 0 else { continue }
+      services.checks[index].nextAt = run.nextAt.map { min($0, now + AllocationServices.probationInterval) }
+    }
+  }
+
   /// Why a restart has failed, if this check is still awaited when its probation or the allocation ends.
   func restartFailure(awaiting check: ServiceCheck) -> String {
-    let problem = services.checks.first { $0.check.id == check.id }?.problem
+    let run = services.checks.first { $0.check.id == check.id }
+    let problem = run.map { $0.problem ?? AllocationServices.recoveryText }
     let failure = describe(check, problem: hasEnded ? "the allocation has ended" : problem ?? "its task does not run")
     return "the check \(failure.check.quoted) of the service \(failure.service.quoted) does not pass again after the "
       + "restart: \(failure.problem)"

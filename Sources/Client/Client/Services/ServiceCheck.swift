@@ -79,7 +79,10 @@ struct CheckRun: Sendable {
   var outcome: CheckOutcome?
   var verdict: ConsulCheck?
   var finishedAt: WallTime?
+  /// Whether it has ever passed for long enough that its `CheckHistory` held no failure.
   var hasPassed = false
+  /// A group's check goes on while one task restarts. This names that task until the check has passed with its new run.
+  var awaitedTask: String?
   var failures: Int64 = 0
 
   /// Consul cannot run a script in a task, so it is told the results.

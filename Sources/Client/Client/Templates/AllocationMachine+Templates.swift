@@ -280,6 +280,7 @@ extension AllocationMachine {
         services.restartProbation = RestartProbation(of: services, stopping: stoppingTimeMax, at: now.instant)
         if group.shutdownDelay ?? .zero > .zero { isRestartingAll = true }
       }
+      if case .taken = turn { repeatGroupChecks(after: name, at: now.instant) }
       state.hasNewSecret = false
       _ = restart(
         name, reason: template.definition.token?.reason ?? "Template with change_mode restart re-rendered", at: now,
