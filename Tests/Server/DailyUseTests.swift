@@ -52,6 +52,14 @@ import Workload
     #expect(promoted.health?.isCanary == false && promoted.allocModifyIndex > canary.allocModifyIndex)
   }
 
+  @Test func `a stopped allocation of a system job is replaced`() throws {
+    try server.run(type: "system")
+    let old = try #require(live.first)
+    _ = try server.call(.allocationStop, ["AllocID": .string("\(old.id)")])
+    server.pass(.seconds(1))
+    #expect(live.map(\.previousAllocation) == [old.id])
+  }
+
   @Test func `a system job is placed on a node that becomes feasible`() throws {
     try server.run(
       group: ["Constraints": [["LTarget": "${attr.late}", "Operand": "=", "RTarget": "1"]]], type: "system")

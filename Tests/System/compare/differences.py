@@ -92,6 +92,8 @@ DELIBERATE = {
         and (case.has_crashed or {"enable", "thaw", *REPLACED} & set(case.verbs))
         and case.has_only("^alloc.* (run running|complete|failed)", "^alloc.* (run running|complete)")
         and case.newest(case.theirs) >= case.newest(case.ours),
+    "a stopped allocation of a system job is replaced at once": lambda case:
+        case.is_system and case.verb in REPLACED and case.has_only("^jobs", "^jobs|^alloc.* (run running|failed)"),
     "an update of a system job reaches every node": lambda case:
         case.is_system and case.verb in ("run", "revert")
         and (not case.has("max_parallel") or REPLACED & set(case.verbs))

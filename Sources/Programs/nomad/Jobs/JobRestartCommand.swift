@@ -186,7 +186,7 @@ private struct JobRestart {
     detail("Rescheduling allocation \"\(id(name))\" for group \"\(allocation.text("TaskGroup"))\"")
     let query = call.flags.bool("no-shutdown-delay") ? [("no_shutdown_delay", "true")] : []
     let stop = try match.client.put("/v1/allocation/\(name.percentEncoded())/stop", query)
-    // Stopping an allocation of a system job leaves its node without one until the job's next evaluation.
+    // Nomad's servers replace a stopped allocation of a system job only at the job's next evaluation.
     if allocation.text("JobType") == "system" {
       try match.client.put(match.path + "/evaluate", [], ["JobID": .string(match.id)])
     }

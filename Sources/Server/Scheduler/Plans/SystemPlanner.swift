@@ -132,8 +132,8 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
       case .migrating, .stopping, .stoppingUntil:
         draft.stop(allocation, Reason.tainted)
         work.updates.migrate += 1
-        // As in Nomad, `alloc stop` leaves the node without one until the job's next evaluation.
-        holdsNode = job.type == .sysbatch || draft.plan.evaluation.triggeredBy == Trigger.allocationStop
+        // After `alloc stop`, Nomad leaves the node vacant until the job's next evaluation, which may never come.
+        holdsNode = job.type == .sysbatch
       case .disconnecting:
         draft.disconnect(
           allocation, until: allocation.group?.disconnect.map { draft.now + $0.lostAfter }, replacement: nil)
