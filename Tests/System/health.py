@@ -92,6 +92,37 @@ def restart(server):
     server.ask("job/shop", method="DELETE")
 
 
+def slow_restart(server):
+    """A restart takes the next instance only when one that has counted as failing is back in the catalogue and DNS"""
+    script = f"test -e local/www && sleep 36; {HTTPD}"
+    group = (CHECKED % ("slow", "")).replace('"1s"', '"5s"')
+    run(server, job_file("slow", script, count=2, memory=32, group=group))
+    wait("the deployment", lambda: (server.ask("job/slow/deployment") or {}).get("Status") == "successful")
+    words = [os.path.dirname(server.program[0]) + "/nomad", "alloc", "restart", running(server, "slow")[0]["ID"]]
+    subprocess.run(words, check=True, timeout=300)
+    expect(answer(server, "slow"), 2)
+    eventually(lambda: expect(in_dns("slow"), 2))
+
+
+def task_restart(server):
+    """The restart of one task waits for the check of its group"""
+    run(server, job_file("part", f"sleep 3; {HTTPD}", memory=32, group=CHECKED % ("part", "")))
+    wait("the deployment", lambda: (server.ask("job/part/deployment") or {}).get("Status") == "successful")
+    words = [os.path.dirname(server.program[0]) + "/nomad", "job", "restart", "-yes", "-task", "main", "part"]
+    subprocess.run(words, check=True, capture_output=True, timeout=300)
+    expect(answer(server, "part"), 1)
+
+
+def late_recovery(server):
+    """A first deployment whose instance passes its unnamed check only after the deadline is no longer a problem"""
+    group = (CHECKED % ("tardy", "")).replace('name = "up"', "")
+    text = job_file("tardy", HTTPD.replace("touch", "true"), memory=32, group=group)
+    run(server, text.replace("max_parallel = 3", 'healthy_deadline = "3s"'))
+    says(server, "tardy", "fails its checks", 'the check "service: tardy check"')
+    (server.data / "alloc" / running(server, "tardy")[0]["ID"] / "main/local/www/health").touch()
+    is_green(server, "tardy")
+
+
 # Prints each number that appears as a file: odd ones to standard output, and even ones to standard error.
 ECHOES = """trap exit INT TERM; cd $NOMAD_TASK_DIR; while sleep 0.1; do for n in 1 2 3 4 5 6; do
 if [ -e $n ]; then rm $n; echo word$n >&$((2 - n % 2)); fi; done; done"""
@@ -208,15 +239,18 @@ def rescheduled(server):
 
 
 def nowhere(server):
-    """A system job without any instance is named, and the remedy brings it back"""
+    """A stopped instance of a system job is replaced; if no node takes it, the job is named"""
+    node = server.ask("nodes")[0]["ID"]
     if server.engine:
-        node = server.ask("nodes")[0]["ID"]
         wait("the driver", lambda: server.ask(f"node/{node}")["Drivers"]["docker"]["Healthy"])
     run(server, job_file("agent", top='type = "system"\nupdate { max_parallel = 0 }'))
     allocation = wait("the instance", lambda: running(server, "agent"))[0]
     server.ask(f"allocation/{allocation['ID']}/stop", {})
+    successor = wait("the replacement", lambda: {each["ID"] for each in running(server, "agent")} - {allocation["ID"]})
+    server.ask(f"node/{node}/eligibility", {"NodeID": node, "Eligibility": "ineligible"})
+    server.ask(f"allocation/{successor.pop()}/stop", {})
     says(server, "agent", "It runs on no node.")
-    server.ask("job/agent/evaluate", {"JobID": "agent", "EvalOptions": {"ForceReschedule": True}})
+    server.ask(f"node/{node}/eligibility", {"NodeID": node, "Eligibility": "eligible"})
     is_green(server, "agent")
     server.ask("job/agent?purge=true", method="DELETE")
 
@@ -422,7 +456,8 @@ def full_engine(server):
 
 PARTS = {part.__name__: part for part in (
     native, usual, restart, logs, hung_run, variable, silent_node, broken_first, prestart, full_volume, named_volume,
-    full_disk, stopped_engine, overlapping_run, newcomers, rescheduled, nowhere, unsuited)}
+    full_disk, stopped_engine, overlapping_run, newcomers, rescheduled, nowhere, unsuited, slow_restart, task_restart,
+    late_recovery)}
 
 
 def main():

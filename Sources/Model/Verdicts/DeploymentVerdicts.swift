@@ -100,9 +100,14 @@ struct DeploymentVerdicts {
     }
     if !tally.hasTroubledCanary, let verdict = canary(deployment) { return verdict }
     guard !isExplained, let culprit = tally.culprit, isOverdue(culprit) else { return nil }
+    // A client judges an instance once, so the deployment will fail. That matters only if the job is then reverted.
+    let isLate = tally.hasRecovered && culprit.health?.isHealthy == false
+    let reverts = groups.contains(where: \.autoRevert) && tally.job.details?.stableVersion != nil
+    if isLate, !reverts { return nil }
     let subject = isRestart ? "The rolling restart" : "The deployment of version \(version)"
     var verdict = about(deployment, .deploymentStuck, .warning, "\(subject) is stuck.")
     blame(culprit, in: &verdict)
+    if isLate { verdict.cause = "Its instances work now, but not all did in time, so auto_revert will undo it." }
     (verdict.cause, verdict.since) = (sentences(verdict.cause, progress), culprit.createTime.unixMilliseconds)
     verdict.remedy = "Look at that instance. Correct the job and run it again, or fail the deployment."
     verdict.expect(

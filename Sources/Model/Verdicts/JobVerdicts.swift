@@ -156,12 +156,12 @@ struct JobVerdicts {
       spread =
         isCanary ? "It is a canary of version \(version)." : sentences("This began with version \(version).", spread)
     }
-    var detail = trouble.detail
+    verdict.cause = sentences(trouble.detail, history(of: trouble), spread)
     if let driver = unhealthyDriver(behind: trouble) {
-      detail = "The driver \(driver) is not healthy on that node."
+      // The task's attempts say nothing here, and a system job is placed again when the driver returns.
+      verdict.cause = sentences("The driver \(driver) is not healthy on that node.", spread)
       verdict.remedy = NodeTally.remedy(forDriver: driver)
     }
-    verdict.cause = sentences(detail, history(of: trouble), spread)
     switch trouble.phase {
     case .restarting(let time):
       verdict.expect("Next try", at: time)
