@@ -44,6 +44,9 @@ final class Diagnosis {
       return
         "No job of this name has an allocation in this namespace, and it is no ID. 'nomad job status' lists the jobs."
     }
+    if misnamed?.target.hasPrefix("/v1/deployment") == true {
+      return "This is no ID of a deployment. 'nomad job deployments JOB' lists those of a job."
+    }
     if let wantsHTTPS {
       return "Set NOMAD_ADDR or -address to https://\(wantsHTTPS.authority), and NOMAD_CACERT or -ca-cert to its CA."
     }

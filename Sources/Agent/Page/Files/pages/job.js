@@ -144,7 +144,8 @@ function logs(job) {
 }
 
 /** Who has submitted a version; empty without ACLs. Nomad's servers keep only the accessor of the token. */
-const author = version => version.SubmittedBy || (version.NomadTokenID ? `token ${short(version.NomadTokenID)}` : '');
+const author = version => version.SubmittedBy === 'Bootstrap Token' ? 'Management token'
+  : version.SubmittedBy || (version.NomadTokenID ? `token ${short(version.NomadTokenID)}` : '');
 
 /** The members that differ between a version and one that goes back to it. */
 const BOOKKEEPING = [

@@ -201,7 +201,12 @@ export const restartAllocation = (allocation, task) => ({
 export const stopAllocation = allocation => ({
   label: 'Replace', title: `Replace ${instanceName(allocation)}`, done: 'It is being replaced.', tone: 'danger',
   needs: capability(allocation, 'alloc-lifecycle'),
-  effect: () => 'This instance is stopped, and the job gets a new one, perhaps on another node.',
+  effect: () => ({
+    system: 'This instance is stopped, and a new one starts on its node if that still takes the job. Until then the ' +
+      "node lacks it. Nomad's servers also need 'nomad job eval' for that.",
+    sysbatch: 'This instance is stopped, and this version of the job does not run on its node again.',
+  })[allocation.JobType ?? allocation.Job?.Type] ??
+    'This instance is stopped, and the job gets a new one, perhaps on another node.',
   command: () => nomad(allocation, 'alloc stop', short(allocation.ID)),
   run: () => post(within(allocation, path`allocation/${allocation.ID}/stop`)),
 });

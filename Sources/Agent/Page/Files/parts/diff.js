@@ -19,9 +19,11 @@ function lines(part, depth) {
   const changed = list => (list ?? []).filter(each => each.Type !== 'None');
   // The zeroes of a new block say nothing.
   const isWorthShowing = ({Old, New}) => part.Type === 'Edited' || !['', '0', 'false'].includes(Old + New);
+  // The servers mark a rolling restart with this key, which no user has written.
+  const fields = changed(part.Fields).filter(each => each.Name !== 'Meta[nomadd_restart]');
   const block = kind => each => [line(depth, each, kind, h('strong', each.Name)), lines(each, depth + 1)];
   return [
-    changed(part.Fields).filter(isWorthShowing).map(each => line(depth, each,
+    fields.filter(isWorthShowing).map(each => line(depth, each,
       `${each.Name}: `, each.Type !== 'Added' && h('del', shown(each.Name, each.Old)),
       each.Type === 'Edited' && ' → ', each.Type !== 'Deleted' && h('ins', shown(each.Name, each.New)))),
     changed(part.Objects).map(block('')),

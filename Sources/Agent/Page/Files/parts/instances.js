@@ -1,13 +1,13 @@
 // The allocations of a job or a node. The worst state of an allocation's tasks is its own.
 import {every, literal, load, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {byName, bytes, capital, instanceName, megabytes, number, short, sum} from '../core/format.js';
+import {byName, bytes, capital, instanceName, megabytes, megahertz, number, short, sum} from '../core/format.js';
 import {jobRow, nodeRow} from '../core/live.js';
 import {allocationLink, jobLink, nodeLink, parameter, path} from '../core/router.js';
 import {capability, has} from '../core/session.js';
 import {settled} from '../core/store.js';
 import {toReadLogs} from './actions.js';
-import {cpuFormat, portView} from './rows.js';
+import {portView} from './rows.js';
 import {anchor, filterChoice, filterField, filtered, loaded, section, spoken, status, table, tag, when}
   from './widgets.js';
 
@@ -101,17 +101,16 @@ function liveColumns(rows) {
   const usage = (title, reserved, format, used) => ({title, class: 'number', cell(each) {
     const given = Object.values(whole.get(each.ID)?.AllocatedResources?.Tasks ?? {});
     const stats = given.length > 0 && load(within(each, path`client/allocation/${each.ID}/stats`), every(5));
-    return stats && [!stats.error && stats.data?.ResourceUsage && used(stats.data.ResourceUsage, each),
-      h('small.limit', `${stats.error || !stats.data ? '' : 'of '}${format(sum(given, reserved), each)}`)];
+    return stats && [!stats.error && stats.data?.ResourceUsage && used(stats.data.ResourceUsage),
+      h('small.limit', `${stats.error || !stats.data ? '' : 'of '}${format(sum(given, reserved))}`)];
   }});
-  const cpu = (amount, each) => cpuFormat(nodeRow(each.NodeID))(amount);
   const ports = each => whole.get(each.ID)?.AllocatedResources?.Shared?.Ports ?? [];
   return [
     running.some(each => ports(each).length) && {title: 'Address', cell: each =>
       ports(each).slice(0, 2).map(port => h('div', portView({...whole.get(each.ID), ClientStatus: 'running'}, port)))},
     running.some(each => hasChecks(whole.get(each.ID))) &&
       {title: 'Checks', cell: each => hasChecks(whole.get(each.ID)) && checks(each)},
-    usage('CPU', task => task.Cpu.CpuShares, cpu, ({CpuStats}, each) => cpu(CpuStats?.TotalTicks ?? 0, each)),
+    usage('CPU', task => task.Cpu.CpuShares, megahertz, ({CpuStats}) => megahertz(CpuStats?.TotalTicks ?? 0)),
     usage('Memory', task => task.Memory.MemoryMB, megabytes,
       ({MemoryStats}) => bytes(MemoryStats?.RSS || MemoryStats?.Usage || 0)),
   ];
