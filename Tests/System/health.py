@@ -113,6 +113,34 @@ def task_restart(server):
     expect(answer(server, "part"), 1)
 
 
+def relapsed_canary(server):
+    """A canary that was healthy and fails now is shown by `job status`, and promoted neither by hand nor by itself"""
+    def nomad(*words):
+        return subprocess.run([os.path.dirname(server.program[0]) + "/nomad", *words], text=True, timeout=60,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT).stdout
+
+    def deployed():
+        return server.ask("job/bird/deployment")["TaskGroups"]["app"]
+
+    run(server, job_file("bird", HTTPD, count=2, memory=32, group=CHECKED % ("bird", "")))
+    wait("the deployment", lambda: (server.ask("job/bird/deployment") or {}).get("Status") == "successful")
+    text = job_file("bird", HTTPD.replace("touch", "true"), count=2, memory=32, group=CHECKED % ("bird", ""))
+    run(server, text.replace("max_parallel = 3", "canary = 2\nauto_promote = true"))
+    wait("the canaries", lambda: len(running(server, "bird")) == 4)
+    first, second = (server.data / "alloc" / each / "main/local/www/health" for each in deployed()["PlacedCanaries"])
+    wait("their directories", lambda: first.parent.exists() and second.parent.exists())
+    first.touch()
+    wait("the first canary", lambda: deployed()["HealthyAllocs"] == 1)
+    first.unlink()
+    eventually(lambda: expect_in(nomad("job", "status", "bird"), "Failing Checks", "HTTP status 404"), 60)
+    second.touch()
+    wait("the second canary", lambda: deployed()["HealthyAllocs"] == 2)
+    expect_in(nomad("job", "promote", "-detach", "bird"), "is no longer healthy")
+    expect(deployed()["Promoted"], False)
+    first.touch()
+    wait("the promotion", lambda: deployed()["Promoted"], 120)
+
+
 def late_recovery(server):
     """A first deployment whose instance passes its unnamed check only after the deadline is no longer a problem"""
     group = (CHECKED % ("tardy", "")).replace('name = "up"', "")
@@ -457,7 +485,7 @@ def full_engine(server):
 PARTS = {part.__name__: part for part in (
     native, usual, restart, logs, hung_run, variable, silent_node, broken_first, prestart, full_volume, named_volume,
     full_disk, stopped_engine, overlapping_run, newcomers, rescheduled, nowhere, unsuited, slow_restart, task_restart,
-    late_recovery)}
+    late_recovery, relapsed_canary)}
 
 
 def main():

@@ -169,6 +169,17 @@ private struct JobStatusReport {
     }
     actions()
     section("Allocations", allocationTable(allocations, isVerbose: isVerbose, now: now))
+    failingChecks(of: allocations)
+  }
+
+  /// The tables above show only whether an allocation runs, and whether its deployment once found it healthy.
+  private func failingChecks(of allocations: [JSONValue]) {
+    let rows = allocations.filter { $0.text("ClientStatus") == "running" }.flatMap { allocation in
+      allocation.rows("FailingChecks").filter { $0.text("Kind") == "unhealthy" }.map { check in
+        [id(allocation.text("ID")), check.text("Service"), check.text("Check"), check.text("Problem")]
+      }
+    }
+    if !rows.isEmpty { section("Failing Checks", table([["Alloc ID", "Service", "Check", "Problem"]] + rows)) }
   }
 
   private func summary(_ summary: JSONValue) {

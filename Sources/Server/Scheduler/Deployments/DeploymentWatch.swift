@@ -90,6 +90,20 @@ extension Deployment {
       }
   }
 
+  /// A canary that was found healthy, and whose checks or tasks fail now. A deployment judges each allocation once,
+  /// so promoting it would replace working allocations with broken ones. A nil `names` means all groups.
+  public func relapsedCanary(in names: [String]?, allocation: (AllocationID) -> Allocation?) -> Allocation? {
+    let waiting = groups.filter { names?.contains($0.name) != false && !$0.value.isPromoted }
+    return waiting.flatMap { $0.value.placedCanaries }.compactMap(allocation).first { canary in
+      guard canary.desiredStatus == .run, canary.nextAllocation == nil, canary.health?.isHealthy == true else {
+        return false
+      }
+      return canary.failsChecks || canary.clientStatus == .failed
+        || canary.clientDescription.hasPrefix(Allocation.serviceTroublePrefix)
+        || canary.taskStates().values.contains { $0.state == .pending && $0.restarts > 0 }
+    }
+  }
+
   /// Why the canaries cannot be promoted yet; nil if they can. A nil `names` means all groups.
   public func promotionError(for names: [String]?) -> String? {
     let objections = groups.compactMap { name, group -> String? in

@@ -11,9 +11,14 @@ import Workload
 /// User operations on deployments.
 enum DeploymentService {
   static func promote(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
-    try change(request, "promote", .deploymentPromotion, &core, &effects) { order, deployment, change, _ in
+    try change(request, "promote", .deploymentPromotion, &core, &effects) { order, deployment, change, state in
       let names = order.promotesAll ? nil : order.groups
       if let text = deployment.promotionError(for: names) { throw JobRejection(text) }
+      if let canary = deployment.relapsedCanary(in: names, allocation: state.allocation) {
+        throw JobRejection(
+          "the canary \(canary.id) of task group \(canary.groupName.quoted) is no longer healthy; promote it when it "
+            + "has recovered, or fail the deployment")
+      }
       change.promotedGroups = names == [] ? nil : names ?? []
     }
   }

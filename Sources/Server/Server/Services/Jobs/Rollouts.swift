@@ -124,6 +124,8 @@ struct Rollouts {
       let corrected = rollout.corrected(deployment)
       var actions = rollout.watch.review(
         corrected, allocations: withHealth, versions: state.revertibleVersions(of: deployment), at: now)
+      // The canary's next report brings another review.
+      if actions == [.promote], deployment.relapsedCanary(in: nil, allocation: state.allocation) != nil { actions = [] }
       let end = collecting.removeValue(forKey: id) ?? now + Self.collectingTime
       if actions == [.evaluate], now < end, deployment.onlyAwaitsHealth {
         (rollout.watch, actions, collecting[id]) = (before, [], end)
