@@ -226,6 +226,24 @@ def output_that_the_engine_has_dropped_is_marked(site):
     expect_in(job.finish().output(), "first\n", GAP, "lost\nlast\n")
 
 
+def an_outage_of_dockerd_is_named_in_an_event(site):
+    for stops_agent, stops_engine in ((True, False), (False, True), (True, True)):
+        job = site.start(f"echo first; {HOLD}; echo last").reach().await_start()
+        eventually(lambda: expect(job.output(), "first\n"))
+        if stops_agent:
+            job.agent.kill()
+        if stops_engine:
+            site.engine.process.send_signal(signal.SIGKILL if site.engine.is_podman else signal.SIGTERM)
+            site.engine.process.wait()
+            site.engine.start()
+        if stops_agent:
+            job.agent.start()
+        for each in site.agents.values():
+            site.await_driver(each)
+        expect(job.finish().output(), "first\nlast\n")
+        expect(job.events().count("output may be missing"), int(stops_engine and not site.engine.is_podman))
+
+
 def an_upgrade_keeps_the_output(site):
     agent = site.start_agent("former", program=[os.path.abspath(f"{site.options.former}/nomadd")])
     job = site.start(f"echo old; {after('second')}; seq 1 5000; {HOLD}", agent)
@@ -270,4 +288,4 @@ SIDE_BY_SIDE = [output_arrives_byte_for_byte, output_need_not_be_text, each_run_
                 a_log_that_may_drop_lines_is_named_in_an_event, a_log_that_is_deleted_is_made_again,
                 options_of_a_log_that_would_lose_output_are_overruled]
 ALONE = [output_that_the_engine_has_dropped_is_marked, numbered_lines_survive_the_death_of_agent_and_engine,
-         a_log_out_of_reach_is_followed_through_the_api]
+         a_log_out_of_reach_is_followed_through_the_api, an_outage_of_dockerd_is_named_in_an_event]

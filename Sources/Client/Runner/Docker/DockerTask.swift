@@ -27,6 +27,7 @@ final class DockerTask: DriverTask {
   var engineIsAway: () -> Void = {}
 
   private var machine: ContainerMachine
+  private var outages: DockerOutages
   private var isPerforming = false
   /// What `prepare` has found, and the image's ID.
   private var prepared: (request: ContainerRequest, image: String)?
@@ -46,6 +47,7 @@ final class DockerTask: DriverTask {
     self.settings = settings.docker
     let records = TaskRecords(settings, specification.id)
     record = ContainerRecord(path: records.path(specification.run))
+    outages = DockerOutages(socket: settings.docker.socket, record: records.engineStamp)
     recordDirectory = settings.records
     store = DockerStore(settings)
     self.images = images
@@ -232,6 +234,7 @@ final class DockerTask: DriverTask {
     let finish = { [self] (result: Result<HTTPResponse, EngineFailure>) in
       if result.podmanVersion != nil { isPodman = true }
       if result.failure?.isUnanswered == true { engineIsAway() }
+      reportOutage(after: call, failure: result.failure)
       step { $0.handle(result.map { EngineRequest.json($0.body) ?? .null }, to: call, at: now) }
     }
     switch call {
@@ -246,6 +249,7 @@ final class DockerTask: DriverTask {
       }
     case .start:
       record.note(container: machine.container)
+      if !isPodman { outages.begin() }
       standby.watch(specification.id)
       judgeAdditions(failed: finish) { [self] in
         requireFreePorts { [self] in engine.ask("POST", path + "/start", completion: finish) }
@@ -402,6 +406,19 @@ final class DockerTask: DriverTask {
       return
     }
     report(.message("The task's logs may miss lines: \(reason)", details: [:]))
+  }
+
+  /// The place of a loss is unknown, so the task gets an event, and its logs get no mark. Podman's service has no part
+  /// in the output.
+  private func reportOutage(after call: ContainerMachine.Call, failure: EngineFailure?) {
+    guard !isPodman, settings.collectsLogs(of: specification) else { return }
+    let time = now
+    if let failure {
+      guard call == .wait, machine.isRunning, failure.status != 404, outages.handleFailedWait(at: time) else { return }
+    } else {
+      guard call == .inspect, outages.handleInspection() else { return }
+    }
+    report(.message(DockerOutages.message, details: [:]))
   }
 
   /// The engine makes up 64 hexadecimal digits for a volume that an image or a job asks for without naming it.

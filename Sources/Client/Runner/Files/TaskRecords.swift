@@ -19,6 +19,9 @@ struct TaskRecords {
   /// The file that says how much of a container's output has been copied.
   var logCheckpoint: String { prefix + ".copied" }
 
+  /// The file that says under which start of dockerd the container was last seen.
+  var engineStamp: String { prefix + ".engine" }
+
   /// Where earlier versions kept the time of the last line that was copied from a container.
   var formerLogMark: String { prefix + ".log" }
 

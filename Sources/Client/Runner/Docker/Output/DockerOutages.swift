@@ -1,0 +1,52 @@
+import Base
+import Client
+import Glibc
+
+/// Notices that dockerd has been away during one run of a container.
+///
+/// With live-restore, Docker 20.10.24 drops output when it stops, even after SIGTERM, and its log shows no gap.
+struct DockerOutages {
+  static let message = "The task's output may be missing lines: dockerd stopped or restarted while the container ran"
+
+  private let socket: String
+  /// The file that keeps `stamp` for the next agent.
+  private let record: String
+  private var lastFailure: Instant?
+
+  /// A wait that has failed is repeated every second, so failures that are closer than this belong to one outage.
+  private static let separation = Interval.seconds(5)
+
+  init(socket: String, record: String) {
+    self.socket = socket
+    self.record = record
+  }
+
+  /// Call it before the container starts.
+  func begin() { FileBytes.replace(record, with: Array(stamp.utf8)) }
+
+  /// The wait for the container's exit has failed. Returns whether that begins an outage.
+  mutating func handleFailedWait(at now: Instant) -> Bool {
+    let isNew = lastFailure.map { now - $0 > Self.separation } ?? true
+    lastFailure = now
+    return isNew
+  }
+
+  /// The engine has described the container. Returns whether it has restarted unnoticed, as while no agent ran.
+  func handleInspection() -> Bool {
+    let recorded = FileBytes.read(record) ?? ""
+    guard recorded != stamp else { return false }
+    begin()
+    return !recorded.isEmpty && lastFailure == nil
+  }
+
+  /// Differs for each start of dockerd, whose API does not tell its uptime. A socket that systemd holds outlives the
+  /// engine, but the PID file, which by default lies beside the socket, does not.
+  private var stamp: String {
+    let times = [socket, "\(socket)/../docker.pid".canonicalPath].map { path -> String in
+      var status = stat()
+      guard unsafe stat(path, &status) == 0 else { return "none" }
+      return "\(status.st_mtim.tv_sec).\(status.st_mtim.tv_nsec)"
+    }
+    return times.joined(separator: " ")
+  }
+}
