@@ -31,8 +31,9 @@ enum JobKeyEvidence {
     // Consul.
     "the_keys_of_a_service_arrive_in_consul": """
     service.enable_tag_override service.meta service.tagged_addresses service.kind service.weights weights.passing
-    weights.warning check.initial_status check.notes
+    weights.warning check.notes
     """,
+    "an_initial_status_is_no_result": "check.initial_status",
     "a_canary_has_its_own_tags_and_meta_until_it_is_promoted": "service.canary_meta",
     "a_deployment_waits_while_consul_counts_successes": "check.success_before_passing",
     "check_restart_follows_consul": "check.failures_before_critical",

@@ -93,6 +93,12 @@ def a_deployment_waits_while_consul_counts_successes(site):
     expect([each["Status"] for each in site.consul.local_checks("counted")], ["passing"])
 
 
+def an_initial_status_is_no_result(site):
+    site.run("initial", check("/missing", "10000h", 'initial_status = "passing"'), deadline="20s")
+    eventually(lambda: expect([each["Status"] for each in site.consul.local_checks("initial")], ["passing"]))
+    site.await_deployment("initial", "failed")
+
+
 def a_key_that_this_consul_lacks_is_refused_by_name(site):
     site.run("newer", check(more="failures_before_warning = 2"))
     site.await_deployment("newer", "failed")
@@ -180,7 +186,7 @@ def the_keys_of_a_service_arrive_in_consul(site):
           timeout = "5s"
           on_update = "ignore_warnings"
         }
-        """ + check("/missing", "10000h", 'initial_status = "passing"'))
+        """)
     site.await_deployment("keys")
     service = wait("the service", lambda: site.consul.instances("keys"))[0]["Service"]
     expect([service[key] for key in ("Tags", "Address", "Kind", "EnableTagOverride", "Weights")],
@@ -188,7 +194,7 @@ def the_keys_of_a_service_arrive_in_consul(site):
     expect((service["Meta"]["job"], service["TaggedAddresses"]["public"]),
            ("keys", {"Address": "192.0.2.1", "Port": 443}))
     checks = {each["Name"]: each for each in site.consul.local_checks("keys")}
-    expect((checks["port"]["Notes"], checks["up"]["Status"]), ("for people", "passing"))
+    expect(checks["port"]["Notes"], "for people")
     expect((checks["script"]["Status"], checks["script"]["Output"]), ("warning", "slow\n"))
     site.ask("job/keys", method="DELETE")
     eventually(lambda: expect(site.consul.instances("keys"), []))
@@ -272,6 +278,7 @@ def run(wanted):
     return play([
         a_rolling_update_always_leaves_a_healthy_instance, a_version_that_consul_refuses_fails_and_replaces_no_other,
         an_update_in_place_is_judged_by_its_own_check, a_redirect_to_an_error_is_a_failure,
+        an_initial_status_is_no_result,
         a_deployment_waits_while_consul_counts_successes, a_key_that_this_consul_lacks_is_refused_by_name,
         check_restart_follows_consul, the_overview_says_what_consul_says, the_keys_of_a_service_arrive_in_consul,
         a_canary_has_its_own_tags_and_meta_until_it_is_promoted,

@@ -58,14 +58,16 @@ struct ConsulCheckResults: Sendable {
   /// The status that a check was registered with, until Consul lists it.
   func firstStatus(of id: String) -> String? { silent[id]?.firstStatus }
 
-  /// What counts of an entry of `/v1/agent/checks`; nil if nothing does. A job's `initial_status` counts, as in Nomad.
-  func verdict(on id: String, listed: JSONValue?, initialStatus: String?) -> ConsulCheck? {
+  /// What counts of an entry of `/v1/agent/checks`; nil if nothing does.
+  ///
+  /// A job's `initial_status` is no result. Nomad 1.11.3 counts it, and can thus deploy a version that never passes.
+  func verdict(on id: String, listed: JSONValue?) -> ConsulCheck? {
     guard let status = listed?["Status"]?.string else { return nil }
     let output = String((listed?["Output"]?.string ?? "").prefix(CheckRequest.maximumOutputBytes))
     guard output.isEmpty else { return ConsulCheck(status: status, output: output) }
     if silent[id]?.hasResult == true {
       return ConsulCheck(status: status, output: status == "critical" ? Self.missingOutput : "")
     }
-    return status == "critical" || status == initialStatus ? ConsulCheck(status: status, output: "") : nil
+    return status == "critical" ? ConsulCheck(status: status, output: "") : nil
   }
 }

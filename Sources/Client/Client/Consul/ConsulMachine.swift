@@ -429,8 +429,7 @@ public struct ConsulMachine: Sendable {
     guard isRegistered(entry), !withdrawn.contains(entry.service.id) else { return entry.refusal }
     var states: [String: ConsulCheck] = [:]
     for id in entry.service.checks.names {
-      let initialStatus = entry.service.checks[id]?["Status"]?.string
-      states[id] = results.verdict(on: id, listed: checks[id], initialStatus: initialStatus)
+      states[id] = results.verdict(on: id, listed: checks[id])
     }
     return .registered(checks: states)
   }
