@@ -44,6 +44,20 @@ import Testing
     #expect((verdict.errors + [verdict.warningText]).contains { $0.contains(words) }, "\(verdict)")
   }
 
+  @Test(
+    arguments: [
+      (["DestPath": "/alloc/x"], 1), (["DestPath": "alloc/x"], 1), (["DestPath": "/etc/x"], 1),
+      (["DestPath": "/local/x"], 0), (["DestPath": "${NOMAD_ALLOC_DIR}/x"], 0), (["DestPath": "../alloc/x"], 0),
+      (["DestPath": "conf/x"], 0), (["DestPath": "./bound"], 0), (["DestPath": "x", "Envvars": true], 0),
+      (["DestPath": "local/x", "Perms": "2750"], 1), (["DestPath": "local/x", "Perms": "0750"], 0),
+    ] as [(JSONObject, Int)])
+  func `a file that a container would not get as asked is named`(template: JSONObject, count: Int) throws {
+    let config: JSONValue = ["volumes": ["conf:/etc/app"], "mount": [["source": "bound"]]]
+    let task: JSONValue = ["Name": "t", "Driver": "docker", "Config": config, "Templates": [.object(template)]]
+    let job = try Admission().canonicalize(["ID": "x", "TaskGroups": [["Name": "g", "Tasks": [task]]]])
+    #expect(UnusedKeys(in: job).sentences.filter { $0.hasPrefix("task ") }.count == count)
+  }
+
   @Test func `real-world jobs are accepted with the same warnings`() throws {
     let results = try CanonicalFormTests.cases.map { entry in
       let posted = try #require(entry["posted"]?.object)

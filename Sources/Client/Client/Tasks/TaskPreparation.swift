@@ -275,6 +275,7 @@ struct TaskPreparation {
   func files(of template: TemplateDefinition, _ text: String) -> [TaskSpecification.File] {
     let block = template.block
     var file = TaskSpecification.File(path: place(block.destination), bytes: Array(text.utf8))
+    // A job chooses the content and the owner, so a set-ID bit would give it a program with any rights on the host.
     if let mode = UInt32(block.permissions, radix: 8), mode != 0 { file.permissions = mode & 0o777 }
     file.owner = fileOwner
     file.user = block.user.flatMap { UInt32(exactly: $0) }

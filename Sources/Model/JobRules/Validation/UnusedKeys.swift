@@ -137,6 +137,10 @@ public struct UnusedKeys {
       guard ["git::", "git@", "git:"].contains(where: artifact.source.hasPrefix) else { continue }
       note("artifact.headers", place, "git is not given them; use options { sshkey }, or a user in the address")
     }
+    for template in task.templates where (UInt32(template.permissions, radix: 8) ?? 0) > 0o777 {
+      note("the special bit in template.perms", place, "no file is made set-user-ID, set-group-ID or sticky")
+    }
+    if ["docker", "podman"].contains(task.driver) { checkContainerDestinations(of: task, place) }
     guard task.driver == "exec" else { return }
     if task.volumeMounts.contains(where: { !$0.selinuxLabel.isEmpty }) {
       note("volume_mount.selinux_label", place, "the driver \"exec\" relabels no files")
@@ -148,6 +152,28 @@ public struct UnusedKeys {
       guard let top = path.split(separator: "/").first(where: { $0 != "." }), Self.hostDirectories.contains("\(top)")
       else { continue }
       note("the destination \(path.quoted)", place, "an exec task sees the host's /\(top) there; use local/")
+    }
+  }
+
+  /// A container has only `local` and `secrets` of its task's directory. Even `alloc/x` stays in that directory, as in
+  /// Nomad, because jobs mount it from there.
+  private mutating func checkContainerDestinations(of task: JobTask, _ place: String) {
+    var sources = task.templates.map { $0.source }
+    sources += (task.config["volumes"]?.array ?? []).compactMap { $0.string }.map { String($0.prefix { $0 != ":" }) }
+    for key in ["mount", "mounts"] { sources += (task.config[key]?.array ?? []).compactMap { $0["source"]?.string } }
+    var used: Set<Substring> = ["local", "secrets"]
+    for source in sources where !source.isEmpty && !source.hasPrefix("/") {
+      let parts = source.split(separator: "/").filter { $0 != "." }
+      // The whole directory, or a path that only the client can work out, may hold any destination.
+      guard let top = parts.first, top.hasSuffix("_DIR}") || !top.contains("$") else { return }
+      used.formUnion(parts.contains("..") ? parts : [top])
+    }
+    let files = task.templates.filter { !$0.setsEnvironment }.map { $0.destination }
+    for path in files + task.artifacts.map({ $0.destination }) {
+      let parts = path.split(separator: "/").filter { $0 != "." }
+      guard let top = parts.first, !used.contains(top), !top.contains("$"), !parts.contains("..") else { continue }
+      let remedy = top == "alloc" ? "use ${NOMAD_ALLOC_DIR}" : "use local/, and mount it with volumes"
+      note("the destination \(path.quoted)", place, "the container does not see it, so \(remedy)")
     }
   }
 
