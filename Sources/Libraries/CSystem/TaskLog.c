@@ -79,6 +79,8 @@ static bool open_file(struct csystem_log *log) {
   file_name name;
   int flags = O_WRONLY | O_APPEND | O_NONBLOCK | O_CLOEXEC;
   log->file = openat(log->directory, name_of(log, log->number, name), flags | O_CREAT | O_EXCL, 0644);
+  // A sidecar of another user reads the logs, whatever the umask is. If this fails, the output is still worth keeping.
+  if (log->file >= 0) fchmod(log->file, 0644);
   if (log->file >= 0 || errno != EEXIST) return log->file >= 0;
   int found = openat(log->directory, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
   if (found < 0) return false;

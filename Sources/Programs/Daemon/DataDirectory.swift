@@ -81,7 +81,9 @@ final class DataDirectory {
     for name in path.split(separator: "/").dropLast() {
       parent += "/" + name
       if SmallFile.directoryExists(parent) { continue }
-      guard unsafe mkdir(parent, mode) == 0 || errno == EEXIST else { throw failure("create", parent) }
+      let isNew = unsafe mkdir(parent, mode) == 0
+      // Restore the bits that the umask cleared.
+      guard unsafe isNew ? chmod(parent, mode) == 0 : errno == EEXIST else { throw failure("create", parent) }
     }
   }
 

@@ -221,4 +221,19 @@ def run(site):
         there = block("constraint", 'attribute = "${node.unique.name}"', f'value = "{agent.name}"')
         expect(output(desk, there + task("echo ran >/local/f; cat /local/f", driver="exec")), "ran\n")
 
-    return site.play([the_data_directory_may_be_a_link])
+    def a_strict_umask_closes_nothing_to_a_task(desk):
+        former = os.umask(0o077)
+        try:
+            agent = site.add_agent(block('host_volume "data"', f'path = "{home("data")}"'))
+        finally:
+            os.umask(former)
+        there = block("constraint", 'attribute = "${node.unique.name}"', f'value = "{agent.name}"')
+        script = "cat $NOMAD_TASK_DIR/c/d $NOMAD_ALLOC_DIR/logs/main.stderr.0 && test -w $NOMAD_SECRETS_DIR/api.sock"
+        more = 'user = "nobody"\n' + template("local/c/d")
+        expect(output(desk, there + task(script, driver="raw_exec", more=more)), "found ")
+        places = ["/opt/tools", "/var/lib/db", "/local/a/b", "/etc/x/y"]
+        script += " && cat /etc/resolv.conf /etc/hosts >/dev/null" + "".join(f" {place}/word" for place in places)
+        more += "".join(mount("data", place) for place in places)
+        expect(output(desk, there + BRIDGE + volumes("data") + task(script, driver="exec", more=more)), "found ")
+
+    return site.play([the_data_directory_may_be_a_link, a_strict_umask_closes_nothing_to_a_task])

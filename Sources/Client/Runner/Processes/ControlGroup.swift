@@ -86,7 +86,11 @@ struct ControlGroup: Sendable {
   /// Does nothing where the group has no cpuset.
   func setCores(_ cores: [UInt16]) { Self.set("\(cpuset)/cpuset.cpus", cores.coreList) }
 
-  private static func makeDirectory(_ path: String) -> Bool { unsafe mkdir(path, 0o755) == 0 || errno == EEXIST }
+  /// Programs read their own limits there, whatever the agent's umask is.
+  private static func makeDirectory(_ path: String) -> Bool {
+    guard unsafe mkdir(path, 0o755) == 0 else { return errno == EEXIST }
+    return unsafe chmod(path, 0o755) == 0
+  }
 
   @discardableResult
   private static func set(_ path: String, _ value: String) -> Bool {

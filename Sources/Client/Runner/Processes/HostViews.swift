@@ -13,6 +13,8 @@ public func runTaskMounts(arguments: [String]) -> Int32 {
     guard let (views, command) = HostViews.parse(arguments) else {
       throw TaskFailure(.setup, "this command is for internal use by the agent")
     }
+    // The runtime makes the parents of mount points with this mask, and the task's user must get through them.
+    umask(0o022)
     try views.make()
     let words = unsafe command.map { unsafe strdup($0) } + [nil]
     unsafe execv(command[0], words)

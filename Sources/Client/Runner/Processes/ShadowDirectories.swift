@@ -81,9 +81,6 @@ struct ShadowDirectories {
   }
 
   private static func make(_ name: String, isDirectory: Bool, in parent: FoundFile) throws(TaskFailure) {
-    // The agent's umask must not close the way to a volume.
-    let mask = umask(0)
-    defer { umask(mask) }
     let result =
       isDirectory
       ? unsafe mkdirat(parent.descriptor, name, 0o755) : unsafe mknodat(parent.descriptor, name, S_IFREG | 0o644, 0)
