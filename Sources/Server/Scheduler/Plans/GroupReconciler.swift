@@ -65,6 +65,8 @@ struct GroupReconciler {
   /// Set while the new version is unpromoted or has failed: older allocations are replaced by allocations of this
   /// version.
   private var fallback: Job?
+  /// By name, the allocations whose sticky disks go to the next allocation of that name.
+  private var unclaimedDisks: [String: Allocation] = [:]
 
   /// `mayStay`: whether the allocation's node is still feasible for the new version.
   init(
@@ -75,6 +77,7 @@ struct GroupReconciler {
     self.budget = budget
     self.classifier = classifier
     classify(allocations)
+    findUnclaimedDisks(among: allocations)
     reconcileReconnected()
     stopSurplus()
     if isUnproven(mayStay) {
@@ -453,8 +456,18 @@ struct GroupReconciler {
 
   private mutating func place(_ count: Int, of version: Job) {
     guard count > 0, admit(count) else { return }
-    requests += freeNames(count).lazy.map { PlacementRequest(name: $0, job: version) }
+    let disks = unclaimedDisks
+    requests += freeNames(count).lazy.map { PlacementRequest(name: $0, job: version, previous: disks[$0]) }
     updates.place += count
+  }
+
+  /// Only the newest allocation of a name counts, because the data of an earlier one is out of date. Nomad 1.11.3
+  /// starts with an empty disk whenever a replacement had to wait for a node.
+  private mutating func findUnclaimedDisks(among allocations: [Allocation]) {
+    guard group.disk.isSticky || group.disk.migrates else { return }
+    let own = allocations.filter { $0.job?.createIndex == job.createIndex && $0.health?.isCanary != true }
+    let newest = Dictionary(own.map { ($0.name, $0) }) { $0.createIndex < $1.createIndex ? $1 : $0 }
+    unclaimedDisks = newest.filter { $0.value.hasUnclaimedDisk }
   }
 
   private mutating func placeCanaries(_ count: Int, instead changed: [Allocation]) {
@@ -491,5 +504,15 @@ struct GroupReconciler {
       number += 1
     }
     return names
+  }
+}
+
+extension Allocation {
+  /// Whether it has a sticky disk, and was drained, evicted or lost without a replacement so far.
+  public var hasUnclaimedDisk: Bool {
+    guard nextAllocation == nil, desiredStatus != .run,
+      transition.migrates == true || desiredStatus == .evict || clientStatus == .lost, let disk = group?.disk
+    else { return false }
+    return disk.isSticky || disk.migrates
   }
 }

@@ -7,10 +7,15 @@ import Workload
 extension StateStore {
   /// The token that a client presents to the previous allocation's client to fetch the ephemeral disk.
   func migrateToken(for allocation: Allocation) -> String? {
-    guard let previous = allocation.previousAllocation.flatMap({ self.allocation($0) }), !allocation.isTerminal,
+    guard let previous = allocation.previousAllocation.flatMap({ self.allocation($0) }), allocation.mayTakeDisk,
       allocation.group?.disk.migrates == true, previous.nodeID != allocation.nodeID,
       let source = previous.nodeID.flatMap({ node(NodeID($0)) })
     else { return nil }
     return MigrateToken.make(for: "\(previous.id)", nodeSecret: source.secretID)
   }
+}
+
+extension Allocation {
+  /// An allocation that is replaced while it waits for its disk still fetches the disk, to pass it on.
+  var mayTakeDisk: Bool { !isTerminal || (clientStatus == .pending && nextAllocation != nil) }
 }

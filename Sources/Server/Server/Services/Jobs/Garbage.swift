@@ -1,4 +1,5 @@
 import Base
+import Scheduler
 import State
 import Workload
 
@@ -105,8 +106,12 @@ public struct Garbage: Sendable {
 
   /// A client removes the directory of an allocation that the servers have forgotten, whoever still needs its disk.
   private static func hasAwaitedDisk(_ allocation: Allocation, in state: StateStore) -> Bool {
+    if allocation.hasUnclaimedDisk {
+      let queued = state.summary(of: allocation.jobKey)?.groups[allocation.groupName]?.queued ?? 0
+      return queued > 0 && state.job(allocation.jobKey)?.isStopped == false
+    }
     guard let next = allocation.nextAllocation.flatMap(state.allocation), next.clientStatus == .pending,
-      !next.isTerminal, let disk = next.group?.disk
+      next.mayTakeDisk, let disk = next.group?.disk
     else { return false }
     return (disk.isSticky || disk.migrates) && next.taskStates().values.allSatisfy(\.startedAt.isZero)
   }
