@@ -19,14 +19,25 @@ enum DiskMove: Hashable, Sendable {
 
 /// Downloads before tasks start, and the outcomes of all hooks.
 extension AllocationMachine {
+  /// Whether it was replaced while its disk was on its way. It then ends only after the transfer, because its
+  /// replacement has a migrate token for no earlier allocation than this one.
+  var fetchesDiskForReplacement: Bool {
+    disk != .undecided && disk != .done && mustStop && ending == nil && !isForgotten
+      && allocation.nextAllocation != nil && !allocation.clientStatus.hasEnded
+  }
+
   /// False while tasks must wait for the disk.
   mutating func prepareDisk(_ context: Context, at now: Moment, into out: inout [TaskDirective]) -> Bool {
     switch disk {
     case .undecided:
       disk = .done
-      guard let previous = allocation.previousAllocation, group.disk.isSticky || group.disk.migrates,
-        tasks.allSatisfy({ $0.phase == .waiting })
-      else { break }
+      guard group.disk.isSticky || group.disk.migrates, tasks.allSatisfy({ $0.phase == .waiting }) else { break }
+      guard let previous = allocation.previousAllocation else {
+        if allocation.health?.isCanary == true {
+          finishDisk(failure: "a canary does not get the disk of the allocation that it replaces", at: now)
+        }
+        break
+      }
       if context.isPreviousHere {
         // A move replaces only empty directories, so the data of the oldest holder stays.
         for holder in context.diskHolders.dropLast() + [previous] {
@@ -38,6 +49,8 @@ extension AllocationMachine {
       } else if group.disk.migrates {
         disk = .awaitingEnd
         noteDisk("Waiting for the ephemeral disk of allocation \(previous)", at: now)
+      } else {
+        finishDisk(failure: "allocation \(previous) is not on this node, and migrate is not set", at: now)
       }
     case .located(let url, let token, let nodeKey):
       disk = .fetching
@@ -137,7 +150,9 @@ extension AllocationMachine {
       tasks[index].note("Failed Artifact Download", text, ["download_error": text], at: now)
       isChanged = true
       finishRun(index, .failure, at: now, &effects)
-    case .diskFetched(let failure): finishDisk(failure: failure, at: now)
+    case .diskFetched(let failure):
+      hasFetchedDisk = failure == nil
+      finishDisk(failure: failure, at: now)
     case .answered(let query, .success(let text)):
       handle(.success(.string(text)), to: query, of: tasks[index].task.name)
     case .answered(let query, .failure(let error)):

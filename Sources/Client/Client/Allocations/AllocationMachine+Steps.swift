@@ -64,7 +64,7 @@ extension AllocationMachine {
         if ending == nil { tasks[index].signalledAt = nil } else { ending?.startsAt = now.instant }
       }
     }
-    if mustStop || abandonedAt.map({ now.instant >= $0 }) ?? false {
+    if (mustStop && !fetchesDiskForReplacement) || abandonedAt.map({ now.instant >= $0 }) ?? false {
       ending = Ending(cause: .stopped, startsAt: now.instant + (group.shutdownDelay ?? .zero))
       if tasks.contains(where: { $0.kind == .main && !$0.isDead }) { isInterrupted = true }
       // Nomad counts an allocation as unhealthy if it is stopped before it was healthy.
@@ -159,6 +159,11 @@ extension AllocationMachine {
       for index in tasks.indices where tasks[index].kind == .poststop && !tasks[index].isHeld {
         tasks[index].end(at: now)
       }
+    }
+    if fetchesDiskForReplacement {
+      // No task will start, so the transfer need not wait for ports.
+      _ = prepareDisk(context, at: now, into: &out)
+      return
     }
     guard !isAwaitingServers, context.isUnblocked || tasks.contains(where: { $0.phase != .waiting }) else { return }
     if case .lasting(let port) = context.portConflict { return refuse(port: port, at: now) }

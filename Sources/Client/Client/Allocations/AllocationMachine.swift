@@ -79,6 +79,10 @@ struct AllocationMachine: Sendable {
   var disk = DiskMove.undecided
   /// Set once its ephemeral disk has been read after its end: garbage collection spares it until then.
   var diskKeptUntil: Instant?
+  /// Set with `diskKeptUntil`: an agent that drains its node before it exits stays until then.
+  var diskServedUntil: Instant?
+  /// Its disk has arrived from another node. The next agent does not know that, and may warn needlessly.
+  var hasFetchedDisk = false
   var turn = RestartTurn.none
   /// The boot during which its tasks were started or recovered.
   var bootID = ""

@@ -14,7 +14,9 @@ extension AllocationTable {
     var next = machine.allocation.previousAllocation
     while let id = next, !holders.contains(id) {
       holders.insert(id, at: 0)
-      next = machines[id].flatMap { $0.hasBuiltDirectories ? nil : $0.allocation.previousAllocation }
+      next = machines[id].flatMap {
+        $0.hasBuiltDirectories || $0.hasFetchedDisk ? nil : $0.allocation.previousAllocation
+      }
     }
     return holders
   }
@@ -34,6 +36,22 @@ extension AllocationTable {
   mutating func noteDiskSent(of allocation: String, isComplete: Bool, at now: Instant) {
     guard let id = AllocationID(allocation), machines[id]?.hasEnded == true else { return }
     machines[id]?.diskKeptUntil = now + (isComplete ? Self.minimumRetention : Self.migrationPatience)
+    machines[id]?.diskServedUntil = now + (isComplete ? Self.diskFlushTime : Self.shutdownPatience)
+  }
+
+  /// How long an agent that is about to exit waits for a replacement to begin, or to continue, the transfer of a disk.
+  static let shutdownPatience = Interval.minutes(1)
+  /// The time for the last pieces of a disk to leave the agent's buffers. The receiver does not acknowledge them.
+  static let diskFlushTime = Interval.seconds(5)
+
+  /// Whether the agent must not exit yet, because a replacement on another node needs a disk from it.
+  func isServingDisk(at now: Moment) -> Bool {
+    machines.values.contains { machine in
+      guard machine.group.disk.migrates, let next = machine.allocation.nextAllocation, listed[next] == nil
+      else { return false }
+      if let until = machine.diskServedUntil { return now.instant < until }
+      return machine.tasks.contains { now.wall < $0.state.finishedAt.wall + Self.shutdownPatience }
+    }
   }
 
   func isDiskMissing(among holders: [AllocationID]) -> Bool { holders.first.map { machines[$0] == nil } ?? false }
@@ -57,8 +75,14 @@ extension AllocationTable {
 }
 
 extension AllocationMachine {
-  /// Whether it has failed, and a replacement that needs its disk may still be waiting for the delay of `reschedule`.
+  /// Whether a replacement that needs its disk may still be waiting for a node, or for the delay of `reschedule`.
   func keepsDiskForReplacement(endedAt end: WallTime, at now: WallTime) -> Bool {
+    // A disk that migrates is spared by `awaitsMigration`.
+    if group.disk.isSticky, !group.disk.migrates, allocation.transition.migrates == true,
+      allocation.nextAllocation == nil
+    {
+      return now < end + AllocationTable.migrationPatience
+    }
     guard hasStickyDisk, !mustStop, status.0 == .failed, let policy = group.reschedulePolicy, policy.isEnabled
     else { return false }
     return now < end + max(policy.delay, policy.maxDelay).bounded + AllocationTable.minimumRetention

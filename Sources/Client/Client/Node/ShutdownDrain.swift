@@ -97,7 +97,7 @@ struct DrainProgress: Sendable {
       return .over(
         failure: stage == .requesting
           ? "the node was not drained (\(lastError)); its tasks keep running"
-          : "the drain did not end within its deadline; tasks may still be running")
+          : "the drain did not end within its deadline; tasks may still be running, or disks migrating")
     }
     nextAt = core.now + Self.spacing
     if stage == .stopping {
@@ -105,6 +105,7 @@ struct DrainProgress: Sendable {
       let isBusy = table.machines.values.contains {
         !$0.hasEnded && ($0.mustStop || !settings.ignoresSystemJobs || $0.job.specification.type != .system)
       }
+      if table.isServingDisk(at: core.clock) { return .underWay }
       return isBusy || isReporting || !table.unreported.isEmpty || !table.missing.ids.isEmpty
         ? .underWay : .over(failure: nil)
     }

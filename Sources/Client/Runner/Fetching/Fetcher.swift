@@ -159,7 +159,10 @@ struct Fetcher {
   private func fetchDisk() throws(TaskFailure) {
     try getDiskWithRetries()
     try unpack(["-p", "--numeric-owner"]).run(watching: Self.tree, bytesMax: request.limits.unpackedBytesMax)
-    if FileTree.names(in: Self.tree).contains(where: { $0.hasPrefix("NOMAD-") && $0.hasSuffix("-ERROR.log") }) {
+    let names = FileTree.names(in: Self.tree)
+    // Even an unused disk has its directories.
+    guard !names.isEmpty else { throw TaskFailure(.setup, "the previous allocation does not have the disk") }
+    if names.contains(where: { $0.hasPrefix("NOMAD-") && $0.hasSuffix("-ERROR.log") }) {
       throw TaskFailure(.setup, "the other node could not read all of it")
     }
     try FetchTool([
