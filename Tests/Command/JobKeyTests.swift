@@ -105,6 +105,17 @@ import Testing
     }
   }
 
+  @Test func `a sticky disk is warned about only if a service has canaries`() {
+    func warnings(type: JSONValue = "service", update: JSONValue = .null, isSticky: JSONValue = true) -> [String] {
+      let group: JSONValue = ["Name": "g", "Update": update, "EphemeralDisk": ["Sticky": isSticky]]
+      return JobWarnings.all(in: ["Type": type, "Update": ["Canary": 1], "TaskGroups": [group]])
+    }
+    #expect(warnings().first?.contains("ephemeral_disk.sticky") == true)
+    #expect(warnings(type: "system").isEmpty)
+    #expect(warnings(update: ["Canary": 0]).isEmpty)
+    #expect(warnings(isSticky: false).isEmpty)
+  }
+
   @Test func `what a server has said is not said twice`() {
     let merged = JobWarnings.merging(["ours", "both"], into: "2 warnings:\n\n* theirs\n* both")
     #expect(merged == "3 warnings:\n\n* ours\n* theirs\n* both")

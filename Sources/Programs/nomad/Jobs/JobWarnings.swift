@@ -10,7 +10,8 @@ enum JobWarnings {
     job.rows("TaskGroups").flatMap { group in
       let place = "group \(group.text("Name").quoted)"
       let ports = labels(of: group.rows("Networks"))
-      return services(of: group, ports, place)
+      let own = services(of: group, ports, place) + diskOfCanaries(in: group, of: job, place)
+      return own
         + group.rows("Tasks").flatMap { task in
           warnings(about: task, ports, "task \(task.text("Name").quoted) in \(place)")
         }
@@ -62,6 +63,18 @@ enum JobWarnings {
       if keys.names.contains(member.name) { return [] }
       return ["key \(member.name.quoted) in \(path)" + (suggestion(for: member.name, keys.names) ?? "")]
     }
+  }
+
+  /// The canary of a service runs beside the allocation that has the disk. That of a system job takes its place.
+  private static func diskOfCanaries(in group: JSONValue, of job: JSONValue, _ place: String) -> [String] {
+    func update(_ key: String) -> UInt64? { group["Update"]?[key]?.unsigned ?? job["Update"]?[key]?.unsigned }
+    guard ["", "service"].contains(job.text("Type")), update("Canary") ?? 0 > 0, update("MaxParallel") != 0,
+      let disk = group["EphemeralDisk"], let key = ["Migrate", "Sticky"].first(where: { disk.flag($0) })
+    else { return [] }
+    return [
+      "\(place): ephemeral_disk.\(key.lowercased()) has no effect on canaries, which start with an empty disk and "
+        + "keep it when they are promoted; to keep the data, remove update.canary or use a volume"
+    ]
   }
 
   // MARK: Ports
