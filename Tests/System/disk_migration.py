@@ -1,4 +1,4 @@
-"""An ephemeral disk that migrates over a slow link survives garbage collection and a restart of its agent."""
+"""A sticky or migrating disk reaches the next allocation, even over a slow link, or an event says why not."""
 import argparse
 import os
 import pathlib
@@ -9,6 +9,7 @@ from page.cluster import NODE, SERVER, agent, job_file, run, running
 
 EAGER = 'client {\n gc_interval = "1s"\n gc_max_allocs = 1\n gc_disk_usage_threshold = 1'
 SIZE = 60 << 20
+DRAINS = 'leave_on_terminate = true\nclient {\n drain_on_shutdown { deadline = "2m" }'
 
 
 def slow_down_curl():
@@ -56,19 +57,126 @@ def migrate(server, nodes, disturb):
     print(f"ok  {disturb.__doc__}")
 
 
+class Instance:
+    """The only allocation of a new job, with data on its disk."""
+
+    def __init__(self, server, nodes, name, key="migrate", canaries=0):
+        self.server = server
+        self.nodes = {node.name: node for node in nodes}
+        self.name = name
+        self.options = {"group": f"ephemeral_disk {{ {key} = true }}", "canaries": canaries}
+        self.register(999)
+        wait("the deployment", lambda: (server.ask(f"job/{name}/deployment") or {}).get("Status") == "successful")
+        self.old = running(server, name)[0]
+        self.source, self.target = sorted(nodes, key=lambda node: node.name != self.old["NodeName"])
+        self.content = os.urandom(SIZE)
+        self.file(self.old).write_bytes(self.content)
+
+    def register(self, seconds):
+        run(self.server, job_file(self.name, f"exec sleep {seconds}", **self.options))
+
+    def file(self, allocation):
+        return self.nodes[allocation["NodeName"]].data / "alloc" / allocation["ID"] / "alloc/data/db"
+
+    def drain(self):
+        self.server.ask(f"node/{self.old['NodeID']}/drain", {"DrainSpec": {"Deadline": -1}})
+
+    def replacement(self):
+        """The next allocation that runs, and its events about an empty disk."""
+        new = wait("the replacement", lambda: [
+            each for each in running(self.server, self.name) if each["ID"] != self.old["ID"]], 120)[0]
+        messages = [event["DisplayMessage"] for event in new["TaskStates"]["main"]["Events"]]
+        return new, [message for message in messages if "empty" in message]
+
+    def expect_kept(self):
+        new, messages = self.replacement()
+        expect(messages, [])
+        expect(self.file(new).read_bytes() == self.content, True)
+        return new
+
+    def expect_event(self, reason):
+        new, messages = self.replacement()
+        expect([reason in message for message in messages], [True])
+        expect(self.file(new).exists(), False)
+
+
+def end_drains(server):
+    for node in server.ask("nodes"):
+        server.ask(f"node/{node['ID']}/drain", {"DrainSpec": None, "MarkEligible": True})
+
+
+def update(server, nodes):
+    """A disk survives an update of the job during its transfer"""
+    instance = Instance(server, nodes, "update")
+    instance.drain()
+    wait("the transfer", lambda: any(instance.target.data.glob("alloc/*.fetch.*/download")))
+    instance.register(998)
+    wait("the third allocation", lambda: len(server.ask("job/update/allocations")) == 3)
+    server.ask("system/gc", {}, "PUT")
+    expect(instance.expect_kept()["JobVersion"], 1)
+
+
+def no_room(server, nodes):
+    """A disk waits for a replacement that has no node at first"""
+    instance = Instance(server, nodes, "no_room")
+    for node in server.ask("nodes"):
+        server.ask(f"node/{node['ID']}/eligibility", {"Eligibility": "ineligible"})
+    instance.drain()
+    wait("the stop", lambda: server.ask(f"allocation/{instance.old['ID']}")["ClientStatus"] == "complete")
+    wait("the queued replacement", lambda: server.ask("job/no_room/summary")["Summary"]["app"]["Queued"])
+    server.ask("system/gc", {}, "PUT")
+    server.ask(f"node/{instance.old['NodeID']}/drain", {"DrainSpec": None, "MarkEligible": True})
+    instance.expect_kept()
+
+
+def canary(server, nodes):
+    """A canary says that its disk is empty"""
+    instance = Instance(server, nodes, "canary", canaries=1)
+    instance.register(998)
+    instance.expect_event("canary")
+
+
+def only_sticky(server, nodes):
+    """An allocation says that its sticky disk has stayed on another node"""
+    instance = Instance(server, nodes, "only_sticky", key="sticky")
+    instance.drain()
+    instance.expect_event("migrate is not set")
+
+
+def shutdown(server, nodes):
+    """With drain_on_shutdown, the agent exits after the transfer"""
+    instance = Instance(server, nodes, "shutdown")
+    instance.source.process.terminate()
+    instance.expect_kept()
+    expect(instance.source.process.wait(30), 0)
+
+
+# Each has a job of its own name. The last one leaves a node without its agent.
+REPLACEMENTS = {part.__name__: part for part in (update, no_room, canary, only_sticky, shutdown)}
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd")
-    parser.add_argument("--part", choices=PARTS, action="append")
+    parser.add_argument("--part", choices=PARTS | REPLACEMENTS, action="append")
     options = parser.parse_args()
     program = os.path.abspath(f"{options.bin}/nomadd")
     sandbox.enter()
     slow_down_curl()
     server = agent(program, "server", 1, SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, "")).start()
-    settings = (NODE % (1000, 1024)).replace("client {", EAGER)
+    settings = (NODE % (1000, 1024)).replace("client {", EAGER).replace("client {", DRAINS)
     nodes = [agent(program, name, number, settings).start() for number, name in enumerate(("ash", "birch"), 11)]
     wait("the nodes", lambda: [node["Status"] for node in server.ask("nodes")] == ["ready"] * 2)
     run(server, job_file("db", "exec sleep 999", group="ephemeral_disk { migrate = true }"))
     wait("the deployment", lambda: (server.ask("job/db/deployment") or {}).get("Status") == "successful")
-    for name in options.part or PARTS:
-        migrate(server, nodes, PARTS[name])
+    chosen = options.part or PARTS | REPLACEMENTS
+    for name, disturb in PARTS.items():
+        if name in chosen:
+            migrate(server, nodes, disturb)
+    server.ask("job/db", method="DELETE")
+    for name, scenario in REPLACEMENTS.items():
+        if name in chosen:
+            end_drains(server)
+            scenario(server, nodes)
+            server.ask(f"job/{name}", method="DELETE")
+            print(f"ok  {scenario.__doc__}")
