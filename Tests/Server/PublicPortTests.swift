@@ -60,7 +60,7 @@ import Wire
   }
 
   @Test(arguments: [1, 2] as [Int64])
-  func `a plan speaks for the later steps of an update, and counts what it leaves out`(atOnce: Int64) throws {
+  func `a plan speaks for later updates and drains, and counts what it leaves out`(atOnce: Int64) throws {
     func job(ports: Int) -> JSONObject {
       let labels = (0..<ports).map { number -> JSONValue in ["Label": .string("p\(number)")] }
       let group: JSONValue = [
@@ -79,8 +79,8 @@ import Wire
     _ = try server.call(.jobRegister, job(ports: 1))
     server.pass(.seconds(1))
     let said = try server.call(.jobPlan, job(ports: 10))["Warnings"]?.string ?? ""
-    #expect(said.contains(#"Port "p1" of group "g" may answer"#) == (atOnce == 1))
-    #expect(said.contains("Further ports that may answer on a public address: 2.") == (atOnce == 1))
+    #expect(said.contains(#"Port "p1" of group "g" may answer"#))
+    #expect(said.contains("Further ports that may answer on a public address: 2."))
   }
 
   @Test(

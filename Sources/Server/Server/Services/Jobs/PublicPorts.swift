@@ -13,7 +13,7 @@ enum PublicPorts {
   static func warnings(for plan: Plan, of job: Job, in state: StateStore) -> [String] {
     var seen: Set<[String]> = []
     var lines = warnings(forPlacedIn: plan, of: job, in: state, seen: &seen)
-    lines += warnings(forUnplacedIn: plan, of: job, in: state, seen: seen)
+    lines += warnings(forLaterAllocationsOf: job, in: state, seen: seen)
     guard lines.count > linesMax else { return lines }
     return lines.prefix(linesMax) + ["Further ports that may answer on a public address: \(lines.count - linesMax)."]
   }
@@ -51,17 +51,9 @@ enum PublicPorts {
     }
   }
 
-  /// For the allocations that come only later: by scaling, when there is room, or in the next steps of an update.
-  private static func warnings(forUnplacedIn plan: Plan, of job: Job, in state: StateStore, seen: Set<[String]>)
-    -> [String]
-  {
-    let planned = Dictionary(grouping: plan.placed + plan.updated, by: \.groupName).mapValues(\.count)
-    let running = Dictionary(grouping: state.allocations(of: job.key).filter { !$0.isTerminal }, by: \.groupName)
-    let groups = job.groups.filter { group in
-      if group.count == 0 || plan.evaluation.failedGroups[group.name] != nil { return true }
-      // The count of a system job says nothing about its number of allocations.
-      return planned[group.name].map { $0 < max(group.count, running[group.name]?.count ?? 0) } ?? false
-    }
+  /// For the allocations that come later: by scaling, in the next steps of an update, or after a drain or a failure.
+  private static func warnings(forLaterAllocationsOf job: Job, in state: StateStore, seen: Set<[String]>) -> [String] {
+    let groups = job.groups.filter { !$0.networks.isEmpty || $0.tasks.contains { !$0.resources.networks.isEmpty } }
     guard !groups.isEmpty else { return [] }
     let offer = publicOffer(for: job.definition, in: state)
     var lines: [String] = []
@@ -74,8 +66,8 @@ enum PublicPorts {
         // A node that maps ports on all its addresses has no other host network than the default one.
         guard isPublic || (isMapped && offer.mapsEverywhere && name == "default") else { continue }
         lines.append(
-          "Port \(port.label.quoted) of group \(group.name.quoted) may answer on a public address once the group is "
-            + "placed. If it is meant to be private, give it a private host_network.")
+          "Port \(port.label.quoted) of group \(group.name.quoted) may answer on a public address if the group is "
+            + "placed on a node that has one. If it is meant to be private, give it a private host_network.")
       }
     }
     return lines
