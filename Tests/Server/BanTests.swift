@@ -43,10 +43,15 @@ import Workload
   }
 
   /// The client claims to have another key and, unless it `isDirect`, to be forwarded.
-  private func register(over connection: ConnectionID, secret: String, former: JSONValue = [], isDirect: Bool = false) {
+  private func register(
+    over connection: ConnectionID, secret: String, former: JSONValue = [], isDirect: Bool = false,
+    name: JSONValue = "box", isNomadd: Bool = false
+  ) {
+    var attributes: JSONObject = ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "2.0.5"]
+    if isNomadd { attributes[ServersChanged.attribute.name] = .string(ServersChanged.attribute.value) }
     let node: JSONValue = [
-      "ID": LoneServer.nodeID, "SecretID": .string(secret), "Name": "box", "Datacenter": "dc1", "Status": "ready",
-      "Attributes": ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "2.0.5"],
+      "ID": LoneServer.nodeID, "SecretID": .string(secret), "Name": name, "Datacenter": "dc1", "Status": "ready",
+      "Attributes": .object(attributes),
       "NodeResources": ["Cpu": ["CpuShares": 4000], "Memory": ["MemoryMB": 4000], "Disk": ["DiskMB": 10000]],
       "Drivers": ["raw_exec": ["Detected": true, "Healthy": true]], "Links": ["nomadd.key": "other"],
     ]
@@ -176,6 +181,39 @@ import Workload
     register(over: fresh, secret: newSecret)
     let record = String(decoding: try #require(node).packed, as: UTF8.self)
     #expect(!record.contains("former_keys"))
+  }
+
+  /// Under another name, the registration waits for the check for clones.
+  @Test(arguments: ["box", "renamed"])
+  func `a new key ends what made the former one count as the node`(name: String) throws {
+    let old = try nodeIdentity()
+    let task = try identity(of: try #require(server.allocation).id, as: old)
+    let fresh = ConnectionID(number: stolen.number + 1)
+    connect(fresh, key: 0xBB)
+    register(over: fresh, secret: newSecret, former: [LoneServer.secret], name: .string(name))
+    register(over: stolen, secret: secret)
+    #expect(node?.keyName == "bbbbbbbbbbbbbbbb")
+    for method in [RPCMethod.nodeGetClientAllocations, .allocationGetAllocations, .nodeUpdateDrain] {
+      #expect(try server.denies(method, aboutNode, as: old), "\(method)")
+    }
+    var heartbeat: JSONObject = ["NodeID": LoneServer.nodeID, "Status": "ready", "AuthToken": .string(old)]
+    #expect(try server.refusal(.nodeUpdateStatus, heartbeat).contains("no longer valid"))
+    heartbeat = ["NodeID": LoneServer.nodeID, "Status": "ready"]
+    try ban()
+    #expect(try server.denies(.aclWhoAmI, as: task))
+    server.pass(.seconds(61))
+    let new = try #require(server.call(.nodeUpdateStatus, heartbeat, as: newSecret)["SignedIdentity"]?.string)
+    #expect(try !server.denies(.nodeGetNode, aboutNode, as: new))
+  }
+
+  @Test(arguments: [false, true])
+  func `a new key needs a new secret from a client that can take one`(isNomadd: Bool) {
+    let fresh = ConnectionID(number: stolen.number + 1)
+    connect(fresh, key: 0xBB)
+    register(over: fresh, secret: secret, isNomadd: isNomadd)
+    #expect(node?.keyName == (isNomadd ? "aaaaaaaaaaaaaaaa" : "bbbbbbbbbbbbbbbb"))
+    register(over: fresh, secret: newSecret, former: [LoneServer.secret], isNomadd: isNomadd)
+    #expect(node?.keyName == "bbbbbbbbbbbbbbbb")
   }
 
   @Test func `a ban ends the identities on a node that was purged before it`() throws {

@@ -17,6 +17,8 @@ struct Authenticator {
     case nodeIsGone
     /// It belongs to a node whose key is banned, or to a task there.
     case banned
+    /// Signed for a node that has registered with another key since.
+    case keyReplaced
     /// It is a global token, and the region would not learn of its deletion (`ReplicationStop`).
     case suspended
   }
@@ -61,6 +63,7 @@ struct Authenticator {
         throw .nodeIsGone
       }
       if state.isBanned(id, signedFor: claims.clientKey) { throw .banned }
+      guard state.hasKey(of: claims, node: id) else { throw .keyReplaced }
       return (.node(id, isSigned: true), .none)
     case .workload(let id, var scope):
       guard let allocation = state.allocation(id), !allocation.clientStatus.hasEnded else { throw .expired }
@@ -77,9 +80,11 @@ struct Authenticator {
     }
   }
 
-  /// Whether `token` is the secret of the node, or an identity that was signed for it, however long ago.
+  /// Whether `token` is the secret of the node, or an identity that was signed for its present key, however long ago.
   mutating func isProof(_ token: String, of node: NodeID, in state: borrowing StateStore) -> Bool {
-    if case .node(node)? = claims(of: token, in: state)?.subject { return true }
+    if let claims = claims(of: token, in: state), case .node(node) = claims.subject {
+      return state.hasKey(of: claims, node: node)
+    }
     return !token.isEmpty && state.node(node)?.secretID == token
   }
 

@@ -14,6 +14,8 @@ import Workload
 struct DelegationToken: Record, Sendable {
   /// The ID of the only node that can use it.
   var node = ""
+  /// The name of the node's key, with which the token ends; empty if none is on record.
+  var clientKey = ""
   /// A digest of the address and the certificate of that node's connection. By it, a server that the node has just
   /// moved to recognises the node before its first heartbeat.
   var peer: [UInt8] = []
@@ -32,6 +34,7 @@ struct DelegationToken: Record, Sendable {
     field("Expiry", &expiry)
     field("KeyID", &keyID)
     field("NodeID", &node)
+    field("ClientKey", &clientKey, .omitEmpty)
     field("Peer", &peer)
     field("Rules", &rules)
   }

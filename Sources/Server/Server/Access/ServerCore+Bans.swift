@@ -21,6 +21,12 @@ extension ServerCore {
     return bans[session].flatMap(replica.state.variable) != nil
   }
 
+  /// Whether the node has given up `key` for another one than that of `session`.
+  func hasReplaced(_ key: String, ofNode id: NodeID, without session: SessionID) -> Bool {
+    guard let present = replica.state.keyName(ofNode: id) else { return false }
+    return present != key && present != keyName(of: session)
+  }
+
   /// Refuses whatever arrives over a session with a banned key.
   mutating func requireUnbanned(_ origin: Origin) throws(RequestError) {
     guard let session = origin.session, isBanned(session) else { return }
@@ -80,6 +86,14 @@ extension ServerCore {
   }
 }
 
+extension Node {
+  /// The name of the key that has registered this version of the node's record.
+  var keyName: String? {
+    let record = packed
+    return (try? record.bytes.field("Links", or: NameMap<String>()))?[StateStore.keyLink]
+  }
+}
+
 extension StateStore {
   private static let banPrefix = JoinService.ban(of: "")
 
@@ -116,6 +130,13 @@ extension StateStore {
   func allocationsOfBannedFormerKeys(on id: NodeID) -> [Allocation] {
     guard let last = lastIndexOfBannedFormerKey(ofNode: id) else { return [] }
     return allocations(on: id).filter { $0.createIndex <= last }
+  }
+
+  /// Whether an identity of the node was signed for the key that the node has now.
+  func hasKey(of claims: IdentityClaims, node id: NodeID) -> Bool {
+    if claims.clientKey == keyName(ofNode: id) { return true }
+    // Nomad's servers sign neither claim, also for a node whose key is on record.
+    return claims.clientKey == nil && claims.nodeCreateIndex == nil && formerKeys(ofNode: id).isEmpty
   }
 
   /// Whether this node was last registered with a key that is banned, or `signedFor` names such a key.

@@ -19,6 +19,7 @@ extension ServerCore {
       if needsCallersToken(node) { return (body.copy(), "") }
       var delegation = DelegationToken()
       delegation.node = "\(node)"
+      delegation.clientKey = replica.state.keyName(ofNode: node) ?? ""
       delegation.peer = peerDigest(of: session) ?? []
       let namespace = target(method.permission.object, of: body, Caller.Target())?.namespace ?? ""
       delegation.rules = DelegationToken.rules(for: method, in: namespace, of: caller.rights)
@@ -63,7 +64,8 @@ extension ServerCore {
     guard case .remote(_, let session) = request.caller, !request.options.forwarded,
       let token = DelegationToken.verified(text, in: replica.state),
       now.wall.unixSeconds <= token.expiry || isInUse(),
-      clients.node(of: session).map({ "\($0)" == token.node }) ?? (peerDigest(of: session) == token.peer)
+      token.clientKey.isEmpty || token.clientKey == (try? NodeID(token.node)).flatMap(replica.state.keyName(ofNode:)),
+      provenNode(of: session).map({ "\($0)" == token.node }) ?? (peerDigest(of: session) == token.peer)
     else { throw .denied }
     var meta = queryMeta
     meta.index = max(1, replica.state.lastIndex)

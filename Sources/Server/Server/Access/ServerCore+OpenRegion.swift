@@ -19,7 +19,7 @@ extension ServerCore {
     if origin.certificate == .server { return }
     // A client's certificate says what it is, wherever it runs.
     if isTrusted(origin.host), origin.certificate == .unchecked || !method.isReport { return }
-    let own = clients.node(of: session)
+    let own = method.isReport ? provenNode(of: session) : clients.node(of: session)
     if method.isReport { return try admit(report: body, options, besides: own) }
     if audience == .members {
       if let own, replica.state.status(ofNode: own) != nil { return }

@@ -135,6 +135,12 @@ extension ServerCore {
     return clients.acceptedSession(of: node, except: session)
   }
 
+  /// The node whose present secret this session has proved.
+  mutating func provenNode(of session: SessionID) -> NodeID? {
+    if let node = clients.node(of: session) { forgetFormerHolders(of: node) }
+    return clients.node(of: session)
+  }
+
   /// When a node's secret is replaced, or another machine registers its ID after a purge, the connections that were
   /// opened with the former secret must not go on getting its `alloc exec` sessions.
   private mutating func forgetFormerHolders(of node: NodeID) {

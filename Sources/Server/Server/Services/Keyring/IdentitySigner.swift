@@ -67,7 +67,8 @@ struct IdentitySigner: Sendable {
     claims.claim("nomad_node_pool", pool)
     claims.claim("nomad_node_class", node.nodeClass)
     claims.claim("nomad_node_datacenter", node.datacenter)
-    claims.claim(IdentityClaims.clientKeyClaim, state.keyName(ofNode: node.id) ?? "")
+    // The state may be newer than the request, and have a key that the caller does not hold.
+    claims.claim(IdentityClaims.clientKeyClaim, node.keyName ?? "")
     claims[IdentityClaims.nodeCreateIndexClaim] = .integer(Int64(clamping: node.createIndex))
     return try WebToken.sign([claims], with: try RootKey(state.activeRootKey)).joined()
   }

@@ -74,6 +74,17 @@ extension NodeService {
     core.noteChange(to: live.map { .report($0.id) })
   }
 
+  /// Refuses a new key with the secret that the holder of the former key knows, so that the client takes a new secret.
+  /// Nomad's clients cannot do that, and must still be able to change their certificates.
+  static func requireNewSecret(withNewKeyIn request: borrowing Request, of id: NodeID, _ state: StateStore) throws {
+    guard let former = state.keyName(ofNode: id),
+      let node = try request.decoded(as: NodeRegistration.self).node.decoded(),
+      node.keyName != former, node.secretID == state.node(id)?.secretID,
+      node.attribute(ServersChanged.attribute.name) == ServersChanged.attribute.value
+    else { return }
+    throw RequestError.refused(NodeSecret.ended + " or, as here, with a new key; the client takes a new one by itself")
+  }
+
   /// Refuses a registration that would bring the secret of a banned node back to life under another key.
   static func requireLivingSecret(_ registration: RawSpan, _ state: StateStore) throws(RequestError) {
     let names = try Names(ofRegistration: registration)

@@ -23,6 +23,8 @@ struct CloneChecks: Sendable {
   var checks: [NodeID: Check] = [:]
   /// Registrations that are proposed and not applied yet.
   var registering: [NodeID: Registrant] = [:]
+  /// The secrets with which those registrations replace the stored ones, and the indexes of their log entries.
+  var newSecrets: [NodeID: (secret: String, index: UInt64)] = [:]
   private var reported: Set<String> = []
   /// When this server began to lead, and the last index of its log then.
   var takeover = (time: Instant.start, index: UInt64(0))
@@ -32,11 +34,15 @@ struct CloneChecks: Sendable {
 
   var isFull: Bool { checks.count >= Self.maximum }
 
-  mutating func registered(_ id: NodeID) {
+  mutating func registered(_ id: NodeID, at index: UInt64) {
+    if let pending = newSecrets[id], pending.index <= index { newSecrets[id] = nil }
     if !registering.isEmpty { registering[id] = nil }
   }
 
-  mutating func forgetRegistrations() { registering = [:] }
+  mutating func forgetRegistrations() {
+    registering = [:]
+    newSecrets = [:]
+  }
 
   /// True the first time.
   mutating func report(_ text: String) -> Bool {
@@ -56,7 +62,7 @@ extension NodeService {
       return refuse(caller, id, other, registrant, connectedFrom: "", &core, &effects)
     }
     guard let rival = change.rival else {
-      return accept(caller, change, presenting: request.options.authToken, &core, &effects)
+      return accept(request, change, &core, &effects)
     }
     let kept = core.keep(request, until: core.now.instant + ServerCore.leaderHold)
     if let check = clones.checks[id] {
@@ -72,7 +78,7 @@ extension NodeService {
       $0.nodes.cloneSurveyed(id, aliveAt: $1?.peer, &$0.core, &$2)
     }
     guard !clones.isFull, core.survey(id, for: .answering, except: own, &effects, then: finish) else {
-      return accept(caller, change, presenting: request.options.authToken, &core, &effects)
+      return accept(request, change, &core, &effects)
     }
     clones.checks[id] = CloneChecks.Check(waiting: [kept], registrant: registrant, rival: rival)
   }
@@ -99,11 +105,13 @@ extension NodeService {
       return
     }
     for kept in check.waiting {
-      do throws(RequestError) {
-        let change = try core.replica.state.prepareRegister(kept.body.bytes, at: core.now.wall)
-        accept(kept.caller, change, presenting: kept.body.bytes.text(at: "AuthToken"), &core, &effects)
+      do {
+        let body = kept.body
+        let request = Request(kept.caller, kept.method, kept.name, body.bytes)
+        let change = try prepareRegistration(request, core)
+        accept(request, change, &core, &effects)
       } catch {
-        core.fail(kept.caller, error.text, &effects)
+        core.fail(kept.caller, RequestError(error).text, &effects)
       }
     }
   }

@@ -9,9 +9,10 @@ import Workload
 /// What the reply to a node tells it to present from now on.
 enum NodeCredential: Hashable, Sendable {
   case unchanged
-  case newIdentity
+  /// Given only if the node still has this secret, because it may change hands before the reply.
+  case newIdentity(secret: String)
   /// Its secret, because this region cannot verify the identity that it has.
-  case secret
+  case secret(String)
 }
 
 extension ServerConfiguration {
@@ -84,10 +85,18 @@ extension NodeService {
   }
 
   /// A registration has proved the node's secret, whatever its token is.
-  static func credential(forRegistrationWith token: String, _ core: borrowing ServerCore) -> NodeCredential {
-    if core.configuration.issuesNodeIdentities { return .newIdentity }
+  static func credential(forRegistrationWith token: String, secret: String, _ core: inout ServerCore)
+    -> NodeCredential
+  {
+    if core.configuration.issuesNodeIdentities { return .newIdentity(secret: secret) }
+    // This registration may change the node's key, which ends the identity that it has.
+    if let claims = core.authenticator.claims(of: token, in: core.replica.state), case .node = claims.subject,
+      claims.clientKey != nil || core.configuration.rpc.tls != nil
+    {
+      return .newIdentity(secret: secret)
+    }
     guard let token = WebToken(token), core.replica.state.rootKey(token.keyID) == nil else { return .unchanged }
-    return .secret
+    return .secret(secret)
   }
 
   mutating func credential(forHeartbeat request: borrowing Request, of id: NodeID?, _ core: inout ServerCore)
@@ -101,7 +110,7 @@ extension NodeService {
       core.authenticator.isProof(token, of: id, in: core.replica.state)
     else { return .unchanged }
     identityTimes[id] = core.now.instant
-    return .newIdentity
+    return .newIdentity(secret: core.replica.state.node(id)?.secretID ?? "")
   }
 
   private static func forcesRenewal(_ heartbeat: RawSpan) -> Bool {
@@ -115,12 +124,12 @@ extension NodeService {
   ) {
     var response = response
     let node = credential == .unchanged ? nil : id.flatMap(core.replica.state.node)
-    if credential == .secret { response.signedIdentity = node?.secretID ?? "" }
+    if case .secret(let secret) = credential { response.signedIdentity = secret }
     if id != nil {
       response.cluster = core.replica.state.cluster?.clusterID ?? ""
       response.raftCluster = core.region.raft.cluster ?? ""
     }
-    if credential == .newIdentity, let node, Self.takesIdentities(node, core) {
+    if let node, credential == .newIdentity(secret: node.secretID), Self.takesIdentities(node, core) {
       core.keyOrders.wantKey(in: core.replica.state)
       if (try? core.keyOrders.add(.nodeIdentity(node, reply: response, caller))) != nil { return }
     }

@@ -28,11 +28,7 @@ struct NodeService: Service {
   mutating func register(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try Self.requireOwnCluster(request.body, core)
     core.rememberClient(request)
-    var change = try core.replica.state.prepareRegister(request.body, at: core.now.wall)
-    if let id = change.nodeID, let body = try core.registrationWithFormerKeys(request, of: id) {
-      change = try core.replica.state.prepareRegister(body.bytes, at: core.now.wall)
-    }
-    try Self.requireLivingSecret(request.body, core.replica.state)
+    let change = try prepareRegistration(request, core)
     let signedPool = core.authenticator.claims(of: request.options.authToken, in: core.replica.state)?.nodePool
     try Self.requireIntroduction(of: change, by: request.from, signedPool: signedPool, core, &effects)
     if let refusal = refusal(of: change, bytes: request.body.byteCount, core) { throw RequestError.refused(refusal) }
@@ -40,7 +36,26 @@ struct NodeService: Service {
     if change.rival != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
       return checkForClone(change, request, &core, &effects)
     }
-    accept(request.caller, change, presenting: request.options.authToken, &core, &effects)
+    accept(request, change, &core, &effects)
+  }
+
+  /// Checks the secret and the key of a registration, and builds its log entry. One that has waited needs this again.
+  func prepareRegistration(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> PreparedChange {
+    let state = core.replica.state
+    let change = try state.prepareRegister(request.body, at: core.now.wall)
+    guard let id = change.nodeID else { return change }
+    try Self.requireLivingSecret(request.body, state)
+    try Self.requireNewSecret(withNewKeyIn: request, of: id, state)
+    // The state still has the secret that an entry in the log replaces, and its holder must not take the node back.
+    if let pending = clones.newSecrets[id], pending.index > state.lastIndex {
+      let secret = try Names(ofRegistration: request.body).secret
+      let former = try request.body.field(NodeSecret.formerField, or: [String]())
+      guard secret == pending.secret || former.contains(pending.secret) else {
+        throw RequestError.refused("the secret of node \(id) is being replaced; try again")
+      }
+    }
+    guard let body = try core.registrationWithFormerKeys(request, of: id) else { return change }
+    return try state.prepareRegister(body.bytes, at: core.now.wall)
   }
 
   /// `Node.UpdateStatus`, the heartbeat.
@@ -123,13 +138,19 @@ struct NodeService: Service {
   }
 
   mutating func accept(
-    _ caller: CallerID, _ change: PreparedChange, presenting token: String, _ core: inout ServerCore,
-    _ effects: inout Effects
+    _ request: borrowing Request, _ change: PreparedChange, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     let before = core.region.raft.lastLogIndex
-    let credential = Self.credential(forRegistrationWith: token, core)
+    let caller = request.caller
+    let secret = (try? Names(ofRegistration: request.body))?.secret ?? ""
+    let credential = Self.credential(forRegistrationWith: request.body.text(at: "AuthToken"), secret: secret, &core)
     propose(change, .update(change.nodeID, status: change.status, credential), caller, &core, &effects)
-    if let id = change.nodeID, core.region.raft.lastLogIndex > before { clones.registering[id] = change.registrant }
+    if let id = change.nodeID, core.region.raft.lastLogIndex > before {
+      clones.registering[id] = change.registrant
+      if let stored = core.replica.state.node(id), stored.secretID != secret {
+        clones.newSecrets[id] = (secret, core.region.raft.lastLogIndex.value)
+      }
+    }
     core.noteChange(to: [.nodePoolUse(change.nodePool)])
   }
 
@@ -180,7 +201,7 @@ struct NodeService: Service {
     response.numNodes = Int32(clamping: core.replica.state.nodeCount)
     response.servers = core.region.serversForClients
     if let nodeID, index > 0 {
-      clones.registered(nodeID)
+      clones.registered(nodeID, at: index)
       Self.markLost(core.replica.state.allocationsOfBannedFormerKeys(on: nodeID), &core, &effects)
     }
     if let nodeID, status != Node.down {

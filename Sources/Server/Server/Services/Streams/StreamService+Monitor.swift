@@ -122,6 +122,7 @@ extension StreamService {
         tasks[id]?.request = delegated.body
         tasks[id]?.delegation = delegated.token
         tasks[id]?.nodeSession = session
+        if let name = core.replica.state.keyName(ofNode: node) { tasks[id]?.nodeKey = (node, name) }
       } catch {
         return failStream(id, RequestError(error), &core, &effects)
       }

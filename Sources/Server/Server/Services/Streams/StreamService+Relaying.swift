@@ -255,7 +255,7 @@ extension StreamService {
     return caller.may(task.method.permission, on: target) ? caller : nil
   }
 
-  /// Ends the streams whose tokens no longer allow them, and those of banned nodes.
+  /// Ends the streams whose tokens no longer allow them, and those to a key that is banned or no longer the node's.
   mutating func review(_ core: inout ServerCore, _ effects: inout Effects) {
     let granted = tasks.filter { $0.value.grant != nil && $0.value.stage != .ending }.keys.sorted()
     reviewAt = granted.isEmpty ? nil : core.now.instant + Self.reviewInterval
@@ -263,9 +263,12 @@ extension StreamService {
     for id in granted {
       // A restored snapshot brings its own tokens, and only the leader knows when that has happened.
       if tasks[id]?.isSnapshot == true, tasks[id]?.stage == .relaying { continue }
-      let isBanned = tasks[id]?.nodeSession.map { core.isBanned($0) } ?? false
-      guard isBanned || reader(of: id, &core).map({ filters[id]?.isAllowed($0) ?? true }) != true else { continue }
-      let denial = isBanned ? Denial.unexplained : .revoked
+      var isKeyEnded = tasks[id]?.nodeSession.map { core.isBanned($0) } ?? false
+      if !isKeyEnded, let session = tasks[id]?.nodeSession, let key = tasks[id]?.nodeKey {
+        isKeyEnded = core.hasReplaced(key.name, ofNode: key.node, without: session)
+      }
+      guard isKeyEnded || reader(of: id, &core).map({ filters[id]?.isAllowed($0) ?? true }) != true else { continue }
+      let denial = isKeyEnded ? Denial.unexplained : .revoked
       if tasks[id]?.stage == .relaying {
         breakOff(id, denial.text, &core, &effects)
       } else {

@@ -124,6 +124,8 @@ struct StreamTask: Sendable {
   var delegation = ""
   /// The connection of the node that serves it. The stream ends when that node's key is banned.
   var nodeSession: SessionID?
+  /// The node of `nodeSession`, and the name of its key when the stream began.
+  var nodeKey: (node: NodeID, name: String)?
   var stage = Stage.request
   /// Received but not yet consumed.
   var input: [UInt8] = []
