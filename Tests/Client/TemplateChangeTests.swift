@@ -168,6 +168,17 @@ import Workload
     #expect(player.messages("main").contains { $0.contains("sprig_lower: function is disabled") })
   }
 
+  @Test(arguments: [
+    ("*Encode", true), ("base64*code", true), ("*64**co*", true), ("*", true), ("*Decode", false),
+    ("base64En*Encode", false), ("base64", false),
+  ])
+  func `a star stands anywhere in the name of a denied function`(pattern: String, isDenied: Bool) throws {
+    var rules = AllocationRules()
+    rules.templates.deniedFunctions = [pattern]
+    let player = try running([block("f", "{{base64Encode `a`}}")], rules: rules)
+    #expect(player.messages("main").contains { $0.contains("function is disabled") } == isDenied)
+  }
+
   @Test(arguments: ["mustEnv `A`", "envOrDefault `A` `b`"])
   func `a function is denied with its variants`(call: String) throws {
     var rules = AllocationRules()

@@ -13,7 +13,7 @@ public struct TemplateInputs {
   public var failsOnMissingKey = false
   /// Whether `service` and `services` ask Consul. Otherwise they read the native catalogue.
   public var usesConsul = false
-  /// Functions that fail when they are called. A name may end in `*`.
+  /// Functions that fail when they are called. Each `*` in a name stands for any text.
   public var deniedFunctions: [String] = []
   /// For `sprig_randInt` and `sprig_shuffle`. With the same seed, rendering again changes nothing.
   public var seed: UInt64 = 0
@@ -31,8 +31,20 @@ public struct TemplateInputs {
   /// A function is denied together with its variants, which read the same thing.
   func denies(_ function: String) -> Bool {
     [function, Self.plainForms[function] ?? function].contains { name in
-      deniedFunctions.contains { $0 == name || ($0.hasSuffix("*") && name.hasPrefix($0.dropLast())) }
+      deniedFunctions.contains { Self.matches(name, pattern: $0) }
     }
+  }
+
+  private static func matches(_ name: String, pattern: String) -> Bool {
+    guard pattern.contains("*") else { return name == pattern }
+    let parts = pattern.split(separator: "*", omittingEmptySubsequences: false)
+    guard name.hasPrefix(parts[0]) else { return false }
+    var rest = name.dropFirst(parts[0].count)
+    for part in parts.dropFirst().dropLast() where !part.isEmpty {
+      guard let found = rest.firstRange(of: part) else { return false }
+      rest = rest[found.upperBound...]
+    }
+    return rest.hasSuffix(parts[parts.count - 1])
   }
 
   private static let plainForms = [
