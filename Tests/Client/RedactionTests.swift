@@ -54,6 +54,21 @@ import Workload
     #expect(shown("no <\(quoted)>", &player) == "no <[redacted]>")
   }
 
+  @Test(arguments: [
+    ("ZQXqa?ZQXqb#ZQXqc", "at mount/appZQXqa", "at mount/app[redacted]"),
+    ("ZQXaa//ZQXbb+ZQXcc", "kv/ZQXaa/ZQXbb%2BZQXcc?", "kv/[redacted]/[redacted]%2B[redacted]?"),
+    ("a b:c:horse", "mode horse", "mode [redacted]"), ("Host7.lan/app", "lookup host7.lan", "lookup [redacted].lan"),
+    ("a?0123456789abc", "cut 012345678", "cut [redacted]"), ("my-secret", "no secret exists", "no secret exists"),
+    ("redis://a:hunter2@b", "pulling redis", "pulling redis"),
+    (String(repeating: "no such host ", count: 50) + "pw1234", "such pw1234", "such [redacted]"),
+  ])
+  func `the words of a secret are removed, and those of the message stay`(
+    secret: String, text: String, expected: String
+  ) throws {
+    var player = try play(secret)
+    #expect(shown(text, &player) == expected)
+  }
+
   @Test(arguments: [true, false])
   func `a secret is known after a restart of the agent, without servers`(isOnce: Bool) throws {
     let before = try play("hunter2", isOnce: isOnce)

@@ -38,18 +38,24 @@ extension TaskRun {
       value.utf8.count >= TemplateSecrets.shortestBytes
         && alphanumericRuns(in: value.utf8.prefix(String.recognizedPrefixCount)).allSatisfy(runs.contains)
     }
-    guard !candidates.isEmpty else { return text }
+    let words = Set(templateSecrets.stored.flatMap(SecretWord.all)).filter { word in
+      alphanumericRuns(in: word.beginning).allSatisfy(runs.contains)
+    }
+    guard !candidates.isEmpty || !words.isEmpty else { return text }
     // What the job itself says is no secret, though a secret may well have such a value, like the name of a database.
     let sources = task.templates.lazy.flatMap(\.data.utf8).prefix(TemplateSecrets.longestBytes)
     let known = String(decoding: Array(sources), as: UTF8.self)
-    guard candidates.count * (text.utf8.count + known.utf8.count) <= Self.comparedBytesMax else {
+    // A long word may be compared far at every position.
+    let searches = words.reduce(candidates.count) { $0 + 1 + $1.bytes.count / 16 }
+    guard searches * (text.utf8.count + known.utf8.count) <= Self.comparedBytesMax else {
       return "[redacted, because the task has too many secrets to search this message for them]"
     }
     let values = candidates.filter { !known.contains($0) }.sorted { $0.utf8.count > $1.utf8.count }
     for value in values where value.utf8.count <= text.utf8.count {
       for form in value.quotedForms { text = text.replacing(form, with: "[redacted]") }
     }
-    return values.reduce(text) { $0.withoutBeginnings(of: $1) }
+    text = values.reduce(text) { $0.withoutBeginnings(of: $1) }
+    return SecretWord.redact(words.filter { !known.contains(String(decoding: $0.bytes, as: UTF8.self)) }, in: text)
   }
 
   /// The values that `${...}` can put into the task's options.

@@ -101,6 +101,9 @@ public final class ConsulAgent {
     switch result {
     case .failure(let failure): return .failure(status: 0, failure.text)
     case .success(let response) where response.status == 200: return .success(result.json ?? .null)
+    case .success(let response) where response.status / 100 == 3:
+      // The body repeats the path in another spelling, and the path may be made of a secret.
+      return .failure(status: response.status, "a redirect, which is not followed")
     case .success(let response):
       let words = String(decoding: response.body.prefix(300), as: UTF8.self).split(whereSeparator: \.isWhitespace)
       return .failure(status: response.status, words.joined(separator: " "))

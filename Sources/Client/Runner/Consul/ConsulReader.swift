@@ -89,6 +89,9 @@ final class ConsulReader {
     case .success(let response) where response.status == 404 && path.hasPrefix("kv/"): return .success(.null)
     case .success(let response) where response.status == 500 && path.hasSuffix("&" + TemplateQuery.optionalParameter):
       return .success(.null)
+    case .success(let response) where response.status / 100 == 3:
+      // The body repeats the path in another spelling, and the path may be made of a secret.
+      problem = "returned \(response.status), a redirect; check its address, and the name for \"//\" and \"..\""
     case .success(let response) where response.status != 200:
       problem = "returned \(response.status): \(String(decoding: response.body.prefix(100), as: UTF8.self))"
     case .success(let response):
