@@ -49,6 +49,21 @@ import Testing
     #expect(resolve(both, hcl: options("exec2, docker,lxc")).warnings.filter { $0.contains(key) }.count == 1)
   }
 
+  @Test(arguments: ["env.denylist", "user.blacklist", "driver.denylist", "user.checked_drivers"])
+  func `a pattern in a list of names stops the start`(key: String) {
+    #expect(refusal(file("client.options", "= { \"\(key)\" = \"a*\" }"), both)?.contains("no patterns") == true)
+  }
+
+  @Test(arguments: [("raw-exec", true), ("Docker", true), ("nomad-driver-exec2", false), ("nomad-driver-pot", false)])
+  func `a misspelt plugin stops the start`(name: String, isRefused: Bool) throws {
+    let text = "plugin \"\(name)\" {\nconfig {\nenabled = true\n}\n}"
+    if isRefused {
+      #expect(refusal(text, both)?.contains("unknown plugin") == true)
+    } else {
+      _ = try accepted(text, both)
+    }
+  }
+
   @Test func `no option is ignored whose setting is enforced or refused`() {
     let heeded = SettingBlock.agent.settings().filter {
       switch $0.setting.use {

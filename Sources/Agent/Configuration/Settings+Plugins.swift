@@ -40,6 +40,9 @@ extension Settings {
     let key = String(path.dropFirst(plugin.count + 1))
     let rows = DriverOption.all.filter { $0.pluginPath?.hasPrefix(plugin + ".") == true }
     guard !rows.isEmpty else {
+      if let meant = Self.driver(misspeltAs: String(plugin.trimmingPrefix("nomad-driver-"))) {
+        throw ConfigurationError("unknown plugin \(plugin.quoted): did you mean \(meant)?", at: place)
+      }
       warn("ignored: \(key) of plugin \(plugin.quoted) (\(place)): nomadd does not have this plugin")
       return nil
     }
@@ -76,6 +79,11 @@ extension Settings {
       }
       if DriverOption.unusedKeyFiles.contains(option.key) { unusedKeyFiles.append(option.value) }
       if row?.help == nil { warn("ignored: \(option.key.quoted) in client.options: nomadd does not use this setting") }
+      if ["env.denylist", "user.denylist", "driver.denylist", "user.checked_drivers"].contains(row?.names.first ?? ""),
+        option.value.contains("*")
+      {
+        throw refused("\(option.key) takes no patterns, so \"*\" would match nothing; list the names", "client.options")
+      }
       if ["driver.denylist", "driver.allowlist", "user.checked_drivers"].contains(row?.names.first ?? "") {
         try checkDriverNames(in: option)
       }
@@ -103,13 +111,21 @@ extension Settings {
     }
   }
 
+  private static let builtInDrivers = ["docker", "podman", "exec", "raw_exec"]
+  private static let foreignDrivers = ["exec2", "java", "qemu"]
+
+  private static func driver(misspeltAs name: String) -> String? {
+    // Short names of other drivers, such as `lxc` and `ecs`, are only alike.
+    guard name.count > 3, !foreignDrivers.contains(name) else { return nil }
+    return Spelling.nearest(to: name, among: builtInDrivers)
+  }
+
   /// A misspelt name would leave the driver that was meant without its restriction.
   private mutating func checkDriverNames(in option: KeyValue) throws(ConfigurationError) {
-    let builtIn = ["docker", "podman", "exec", "raw_exec"]
+    let builtIn = Self.builtInDrivers
     let names = option.value.split { $0 == "," || $0.isWhitespace }.map(String.init)
-    for name in names where !(builtIn + ["exec2", "java", "qemu"]).contains(name) {
-      // Short names of other drivers, such as `lxc` and `ecs`, are only alike.
-      if name.count > 3, let meant = Spelling.nearest(to: name, among: builtIn) {
+    for name in names where !(builtIn + Self.foreignDrivers).contains(name) {
+      if let meant = Self.driver(misspeltAs: name) {
         throw refused("unknown driver \(name.quoted) in \(option.key): did you mean \(meant)?", "client.options")
       }
       warn("ignored: \(name.quoted) in \(option.key): nomadd has only \(builtIn.joined(separator: ", "))")

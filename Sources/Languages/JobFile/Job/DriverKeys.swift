@@ -67,7 +67,7 @@ public struct DriverKeys: Sendable {
       "oom_score_adj": Consent(uses: "a negative score", setting: "allow_privileged"),
       "ulimit": Consent(uses: "a limit for rtprio or nice, or an unknown one,", setting: "allow_privileged"),
       "cap_add": Consent(uses: "a capability beyond the usual ones", setting: "allow_caps"),
-      "runtime": Consent(uses: "a runtime other than runc and nvidia", setting: "allow_runtimes"),
+      "runtime": Consent(uses: "a runtime that the client does not list", setting: "allow_runtimes"),
       "security_opt": Consent(uses: "an option other than no-new-privileges", setting: "allow_security_opts"),
       "pid_mode": Consent(uses: "any mode", setting: "allowed_modes.pid"),
       "ipc_mode": Consent(uses: "any mode", setting: "allowed_modes.ipc"),
