@@ -31,10 +31,10 @@ struct DelegationToken: Record, Sendable {
   static let period: Int64 = 60
 
   mutating func declare(_ field: inout Fields) {
+    field("ClientKey", &clientKey, .omitEmpty)
     field("Expiry", &expiry)
     field("KeyID", &keyID)
     field("NodeID", &node)
-    field("ClientKey", &clientKey, .omitEmpty)
     field("Peer", &peer)
     field("Rules", &rules)
   }
