@@ -67,8 +67,8 @@ struct EverydayRequests {
     return times
   }
 
-  /// Brings the emptiest node to `allocationsOnNode` allocations, and returns its ID. Schedulers pack nodes differently,
-  /// so the list of any other node would have another length with each agent.
+  /// Brings the emptiest node to `allocationsOnNode` allocations, and returns its ID. Schedulers pack nodes
+  /// differently, so the list of any other node would have another length with each agent.
   private func fillNode() throws -> String {
     let lists = try api.ask([.init("/v1/nodes"), .init("/v1/allocations?task_states=false")])
     var counts: [String: Int] = [:]
