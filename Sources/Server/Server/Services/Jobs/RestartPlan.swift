@@ -72,11 +72,7 @@ struct RestartPlan: Record, Sendable {
           "Group \(group.name) has an instance on \(closed.name), which takes no new work. It stays down unless "
             + "another node has room for it\(group.volumes.isEmpty ? "" : ", and its volumes").")
       }
-      let hasStaticPort = group.networks.contains { !$0.reservedPorts.isEmpty }
-      if job.type == .service, hasStaticPort, (group.update?.canary ?? 0) > 0 {
-        warnings.append(
-          "Group \(group.name) has a static port, so the restart waits for a further node for each of its canaries.")
-      }
+      if job.type == .service, (group.update?.canary ?? 0) > 0 { warnings += canaryWarnings(of: group, in: job) }
       if let outage = outage(of: group, job.type, running: allocations) { warnings.append(outage) }
       for (_, volume) in group.volumes
       where job.type == .service && !volume.isSticky && nodeCounts[volume.source, default: 0] > 1 {
@@ -86,6 +82,24 @@ struct RestartPlan: Record, Sendable {
       }
     }
     return RestartPlan(warnings: Array(warnings.prefix(maximumWarnings)))
+  }
+
+  /// A canary runs beside the old instances, so it can take over neither the place nor the disk of one.
+  private static func canaryWarnings(of group: JobGroup, in job: Job) -> [String] {
+    var warnings: [String] = []
+    let hasStaticPort = group.networks.contains { !$0.reservedPorts.isEmpty }
+    let constraints = job.constraints + group.constraints
+    if hasStaticPort || constraints.contains(where: { $0.operand == "distinct_hosts" && $0.right != "false" }) {
+      let reason = hasStaticPort ? "a static port" : "distinct_hosts"
+      warnings.append(
+        "Group \(group.name) has \(reason), so the restart waits for a further node for each of its canaries.")
+    }
+    if group.disk.isSticky || group.disk.migrates {
+      warnings.append(
+        "Group \(group.name) loses files in its sticky ephemeral_disk, because a canary starts with an empty one. "
+          + "Restart it in place to keep them.")
+    }
+    return warnings
   }
 
   /// The gravest reason for which the group would lose requests.
