@@ -136,7 +136,7 @@ export const ofDeleting = volume => foresee([jobsOfVolume(volume), allVolumes()]
 });
 
 export const ofSaving = variable => foresee([jobsOfVariable(variable, '', 'restart')], jobs => !jobs.length ? []
-  : [`Saving restarts the tasks of ${ids(jobs)} whose templates show a changed item, all at about the same time.`]);
+  : [`Saving restarts the tasks of ${ids(jobs)} whose templates show a changed item.`]);
 
 export const ofPurging = variable => foresee([jobsOfVariable(variable)], jobs => !jobs.length ? []
   : [`Templates of ${ids(jobs)} read it. Their tasks cannot start without it.`]);
