@@ -104,6 +104,44 @@ def slow_restart(server):
     eventually(lambda: expect(in_dns("slow"), 2))
 
 
+def restart_beside(server, name, *disturbance):
+    command = os.path.dirname(server.program[0]) + "/nomad"
+    group = 'restart {\n delay = "8s"\n}\n' + CHECKED % (name, "")
+    run(server, job_file(name, f"sleep 8; {HTTPD}", count=2, memory=32, group=group))
+    wait("the deployment", lambda: (server.ask(f"job/{name}/deployment") or {}).get("Status") == "successful")
+    server.run(command, ["alloc", *disturbance, running(server, name)[0]["ID"]])
+    wait("the loss", lambda: len(server.ask(f"service/{name}")) == 1)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        outcome = pool.submit(subprocess.run, [command, "job", "restart", "-yes", name], text=True, timeout=300,
+                              capture_output=True)
+        while not outcome.done():
+            expect(len(server.ask(f"service/{name}")) > 0, True)
+            time.sleep(0.2)
+    expect((outcome.result().stderr, outcome.result().returncode, answer(server, name)), ("", 0, 2))
+    server.ask(f"job/{name}", method="DELETE")
+
+
+def beside_starting(server):
+    """A restart keeps the last working instance until the one that is starting serves"""
+    restart_beside(server, "early", "stop", "-detach")
+
+
+def beside_crashed(server):
+    """A restart keeps the last working instance until the one that has crashed serves"""
+    restart_beside(server, "fallen", "signal", "-s", "SIGKILL")
+
+
+def unchecked_restart(server):
+    """The restart of a job without checks ends at the first instance that exits"""
+    command = os.path.dirname(server.program[0]) + "/nomad"
+    script = "test -e local/ran && exit 3; touch local/ran; exec sleep 999"
+    run(server, job_file("brittle", script, count=2, memory=32))
+    wait("the deployment", lambda: (server.ask("job/brittle/deployment") or {}).get("Status") == "successful")
+    expect_in(server.run(command, ["job", "restart", "-yes", "brittle"], status=1), "has crashed since its restart")
+    expect(min(each["TaskStates"]["main"]["Restarts"] for each in running(server, "brittle")), 0)
+    server.ask("job/brittle", method="DELETE")
+
+
 def task_restart(server):
     """The restart of one task waits for the check of its group"""
     run(server, job_file("part", f"sleep 3; {HTTPD}", memory=32, group=CHECKED % ("part", "")))
@@ -485,7 +523,7 @@ def full_engine(server):
 PARTS = {part.__name__: part for part in (
     native, usual, restart, logs, hung_run, variable, silent_node, broken_first, prestart, full_volume, named_volume,
     full_disk, stopped_engine, overlapping_run, newcomers, rescheduled, nowhere, unsuited, slow_restart, task_restart,
-    late_recovery, relapsed_canary)}
+    late_recovery, relapsed_canary, beside_starting, beside_crashed, unchecked_restart)}
 
 
 def main():

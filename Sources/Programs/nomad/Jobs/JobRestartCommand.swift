@@ -45,9 +45,9 @@ enum JobRestartCommand {
         call.console.print("No allocations to restart")
         return 0
       }
-      // The last instance that works must not stop while others are broken.
-      let works = { (allocation: JSONValue) in allocation.rows("FailingChecks").isEmpty }
-      return JobRestart(match: match, call: call).run(selected.filter { !works($0) } + selected.filter(works))
+      var watch = RestartWatch(match: match, versions: versions, call: call)
+      let ordered = try watch.ordered(selected)
+      return JobRestart(match: match, call: call).run(ordered, &watch)
     } catch {
       return call.fail("Error restarting job: \(error.text)")
     }
@@ -104,7 +104,7 @@ private struct JobRestart {
     return max(1, (count * percentage + 99) / 100)
   }
 
-  func run(_ allocations: [JSONValue]) -> Int32 {
+  func run(_ allocations: [JSONValue], _ watch: inout RestartWatch) -> Int32 {
     let wanted = Self.batchSize(call.flags.string("batch-size"), of: allocations.count) ?? 1
     let size = min(wanted, allocations.count)
     title("Restarting \(Self.count(allocations.count))")
@@ -113,14 +113,26 @@ private struct JobRestart {
     for start in stride(from: 0, to: allocations.count, by: size) {
       let batch = allocations[start..<min(start + size, allocations.count)]
       if start > 0, !waitBetweenBatches(&wait) { break }
+      do throws(ClientError) {
+        try watch.awaitOthers(than: batch, report: detail)
+      } catch {
+        errors.append(error.text)
+        detail(error.text)
+        if !shouldContinue() { break }
+      }
       if wanted > 1 { title("Restarting \(Self.ordinal(start / size + 1)) batch of \(Self.count(batch.count))") }
       if let obstacle = obstacle(to: batch) {
         errors.append(obstacle)
         break
       }
-      let failures = restart(batch)
+      let failures = restart(batch, &watch)
       errors += failures
       if !failures.isEmpty, batch.endIndex < allocations.count, !shouldContinue() { break }
+    }
+    do throws(ClientError) {
+      if errors.isEmpty { try watch.awaitRestarted(report: detail) }
+    } catch {
+      errors.append(error.text)
     }
     guard !errors.isEmpty else {
       title("Job restart finished")
@@ -157,10 +169,15 @@ private struct JobRestart {
   }
 
   /// Returns the errors.
-  private func restart(_ batch: ArraySlice<JSONValue>) -> [String] {
+  private func restart(_ batch: ArraySlice<JSONValue>, _ watch: inout RestartWatch) -> [String] {
     batch.compactMap { allocation in
       do throws(ClientError) {
-        try call.flags.bool("reschedule") ? reschedule(allocation) : restartInPlace(allocation)
+        if call.flags.bool("reschedule") {
+          watch.add(try reschedule(allocation))
+        } else {
+          try restartInPlace(allocation)
+          watch.add(allocation.text("ID"))
+        }
         return nil
       } catch {
         return "Error restarting allocation \"\(id(allocation.text("ID")))\": \(error.text)"
@@ -181,7 +198,8 @@ private struct JobRestart {
     }
   }
 
-  private func reschedule(_ allocation: JSONValue) throws(ClientError) {
+  /// Returns the ID of the replacement.
+  private func reschedule(_ allocation: JSONValue) throws(ClientError) -> String {
     let name = allocation.text("ID")
     detail("Rescheduling allocation \"\(id(name))\" for group \"\(allocation.text("TaskGroup"))\"")
     let query = call.flags.bool("no-shutdown-delay") ? [("no_shutdown_delay", "true")] : []
@@ -197,7 +215,8 @@ private struct JobRestart {
       switch status {
       case "running", "complete":
         detail("Allocation \"\(id(next))\" is \"\(status)\"")
-        return try awaitHealth(of: next)
+        try awaitHealth(of: next)
+        return next
       case "pending": call.system.pause(1000)
       default: throw ClientError(text: "replacement \"\(id(next))\" is \"\(status)\"")
       }
@@ -238,7 +257,7 @@ private struct JobRestart {
   }
 
   /// The defaults of an `update` block, for a group that has none.
-  private static let minimumHealthyTime = Interval.seconds(10), healthyDeadline = Interval.minutes(5)
+  private static let minimumHealthyTime = Interval.seconds(10), healthyDeadline = RestartWatch.healthyDeadline
 
   /// The node has the latest results of its own checks. Those that Consul runs are only among `FailingChecks`.
   private func passesChecks(_ allocation: JSONValue, _ client: APIClient) throws(ClientError) -> Bool {

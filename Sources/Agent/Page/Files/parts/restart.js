@@ -6,6 +6,54 @@ import {change, redraw, state, toast} from '../core/store.js';
 import {button, notice} from './widgets.js';
 
 const PATIENCE = 120000;
+// The default `healthy_deadline`, in nanoseconds.
+const HEALTHY_DEADLINE = 300e9;
+// A program that exits at once is reported as running for a moment, so one good look proves nothing.
+const STEADY_POLLS = 3;
+
+const list = job => call(within(job, path`job/${job.ID}/allocations`));
+const shouldServe = each => each.DesiredStatus === 'run' && ['pending', 'running'].includes(each.ClientStatus);
+const groupOf = (job, allocation) => job.TaskGroups.find(group => group.Name === allocation.TaskGroup);
+
+async function serves(job, allocation) {
+  const isDown = task => task.Lifecycle?.Hook !== 'poststop' && allocation.TaskStates?.[task.Name]?.State === 'pending';
+  if (allocation.ClientStatus !== 'running' || groupOf(job, allocation)?.Tasks.some(isDown)) return false;
+  if (allocation.FailingChecks?.some(check => check.Kind !== 'unready')) return false;
+  // The node knows of a check before the servers do. If it cannot be asked, their word stands.
+  const checks = await call(within(allocation, path`client/allocation/${allocation.ID}/checks`)).catch(() => null);
+  return Object.values(checks ?? {}).every(check => check.Mode === 'readiness' || check.Status === 'success');
+}
+
+/** An election must not leave the job half restarted. */
+async function listPatiently(job) {
+  for (const end = Date.now() + PATIENCE; ;) {
+    const all = await list(job).catch(error =>
+      (!error.status || error.status >= 500) && Date.now() < end ? null : Promise.reject(error));
+    if (all) return all;
+    await new Promise(resolve => setTimeout(resolve, 1000));
+  }
+}
+
+/** `restarted` has the states that the tasks of each restarted instance had before. */
+async function awaitServing(job, isAwaited, restarted, progress) {
+  const began = Date.now();
+  for (let left = restarted.size ? STEADY_POLLS : 0; !progress.isCancelled; left--) {
+    for (const each of (await listPatiently(job)).filter(isAwaited)) {
+      const before = restarted.get(each.ID);
+      const isDownAgain = ([name, task]) => task.State === 'pending' && task.Restarts > before[name]?.Restarts + 1;
+      if (before && (each.ClientStatus === 'failed' || Object.entries(each.TaskStates ?? {}).some(isDownAgain))) {
+        throw new Error(`${each.Name} has crashed since its restart.`);
+      }
+      if (!shouldServe(each) || await serves(job, each)) continue;
+      if (Date.now() - began > (groupOf(job, each)?.Update?.HealthyDeadline ?? HEALTHY_DEADLINE) / 1e6) {
+        throw new Error(`${each.Name} does not serve within its healthy_deadline.`);
+      }
+      left = STEADY_POLLS;
+    }
+    if (!left) return;
+    await new Promise(resolve => setTimeout(resolve, 1000));
+  }
+}
 
 async function restart(allocation, progress) {
   const read = () => call(within(allocation, path`allocation/${allocation.ID}`));
@@ -24,12 +72,22 @@ async function restart(allocation, progress) {
   }
 }
 
-async function proceed(allocations, batch, progress) {
+async function proceed(job, allocations, batch, progress) {
+  const restarted = new Map();
   try {
     for (; progress.done < allocations.length && !progress.isCancelled; progress.done += batch) {
       redraw();
-      await Promise.all(allocations.slice(progress.done, progress.done + batch).map(each => restart(each, progress)));
+      const ids = new Set(allocations.slice(progress.done, progress.done + batch).map(each => each.ID));
+      const next = (await listPatiently(job)).filter(each => ids.has(each.ID) && shouldServe(each));
+      // Only a group that is to lose a working instance waits for its others.
+      const groups = await Promise.all(next.map(async each => await serves(job, each) && each.TaskGroup));
+      await awaitServing(job, each => groups.includes(each.TaskGroup) && !ids.has(each.ID), restarted, progress);
+      if (progress.isCancelled) break;
+      await Promise.all(next.map(each => restart(each, progress)));
+      for (const each of next) restarted.set(each.ID, each.TaskStates ?? {});
     }
+    progress.done = Math.min(progress.done, allocations.length);
+    await awaitServing(job, each => restarted.has(each.ID), restarted, progress);
     toast(progress.isCancelled ? 'The restart is cancelled.' : `All instances of ${progress.name} have restarted.`);
     state.restart = null;
   } catch (error) {
@@ -42,13 +100,14 @@ const isRestarting = () => state.restart && !state.restart.error;
 /** Returns once the restart has begun. It ends at the first instance that does not come back. */
 export async function restartInTurn(job, batch) {
   if (isRestarting()) throw new Error(`This tab is still restarting ${state.restart.name}.`);
-  const allocations = (await call(within(job, path`job/${job.ID}/allocations`)))
+  const whole = await call(within(job, path`job/${job.ID}`));
+  const allocations = (await list(job))
     .filter(each => each.ClientStatus === 'running' && each.DesiredStatus === 'run')
     // The last instance that works must not stop while others are broken.
     .sort((a, b) => Boolean(b.FailingChecks) - Boolean(a.FailingChecks) || byName(a.Name, b.Name));
   if (!allocations.length) throw new Error('No instance is running.');
   state.restart = {name: job.ID, done: 0, total: allocations.length};
-  proceed(allocations, batch, state.restart);
+  proceed(whole, allocations, batch, state.restart);
 }
 
 /** The progress, on whichever page is open. */
