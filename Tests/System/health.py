@@ -162,8 +162,9 @@ def relapsed_canary(server):
 
     run(server, job_file("bird", HTTPD, count=2, memory=32, group=CHECKED % ("bird", "")))
     wait("the deployment", lambda: (server.ask("job/bird/deployment") or {}).get("Status") == "successful")
-    text = job_file("bird", HTTPD.replace("touch", "true"), count=2, memory=32, group=CHECKED % ("bird", ""))
-    run(server, text.replace("max_parallel = 3", "canary = 2\nauto_promote = true"))
+    unready = HTTPD.replace("touch", "true")
+    text = job_file("bird", unready, count=2, memory=32, group=CHECKED % ("bird", ""), canaries=2)
+    run(server, text.replace("max_parallel = 3", "auto_promote = true"))
     wait("the canaries", lambda: len(running(server, "bird")) == 4)
     first, second = (server.data / "alloc" / each / "main/local/www/health" for each in deployed()["PlacedCanaries"])
     wait("their directories", lambda: first.parent.exists() and second.parent.exists())

@@ -40,6 +40,8 @@ struct ServerCore: ~Copyable {
   var audits = AuditLedger<AuditKey>()
   var keyOrders = KeyOrders()
   var backupReports = BackupReports()
+  /// By RPC address, for the servers that gossip shows as Nomad's. `NomadServerService` keeps it.
+  var serverPrograms: [SocketAddress: ServerProgram] = [:]
   var clients = ClientSessions()
   var surveys = ConnectionSurveys()
   var forwardedReads = ForwardedReads()
@@ -79,7 +81,7 @@ struct ServerCore: ~Copyable {
   /// Nomad servers check tokens and claim volumes when they place work, which nomadd cannot do for them. So it
   /// leaves their jobs alone until the last of them has left the region.
   var leavesSchedulingToNomad: Bool {
-    replica.state.hasForeignData && region.directory.local.contains { $0.isNomad && $0.status != .left }
+    replica.state.hasForeignData && !nomadServers.isEmpty
   }
 
   func hasFlaw(_ flaw: PlantedFlaw) -> Bool { configuration.region.deviations.flaw == flaw }
@@ -151,7 +153,7 @@ struct ServerCore: ~Copyable {
 
   /// Refuses while the region has a Nomad server from before this release.
   func requireServers(since release: String) throws(RequestError) {
-    for server in region.directory.local where server.nomaddVersion == 0 && server.status != .left {
+    for server in nomadServers {
       if let build = BuildNumber(server.build), let needed = BuildNumber(release), build >= needed { continue }
       throw .refused(
         "all servers should be running version \(release) or later; \(server.gossipName) runs \(server.build)")

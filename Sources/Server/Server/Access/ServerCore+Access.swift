@@ -137,7 +137,11 @@ extension ServerCore {
   var replicationSuspension: ReplicationStop? {
     guard !ACLAuthority.isHere(self) || ACLService.hasLostAuthoritativeRegion(self) else { return nil }
     // A Nomad leader replicates without ever removing the record.
-    if case .leader(let address) = route, region.directory.server(address: address)?.isNomad == true { return nil }
+    if case .leader(let address) = route, let leader = region.directory.server(address: address),
+      isVerifiedNomad(leader)
+    {
+      return nil
+    }
     if replica.state.variable(ReplicationStop.refused.variable) != nil { return .refused }
     if replica.state.variable(ReplicationStop.restored.variable) != nil { return .restored }
     guard let since = replica.state.variable(ReplicationStop.interrupted.variable)?.createTime else { return nil }

@@ -43,10 +43,7 @@ extension ServerCore {
     guard replica.state.node(node)?.attribute(ServersChanged.attribute.name) != ServersChanged.attribute.value else {
       return false
     }
-    return region.directory.local.contains { server in
-      server.isNomad && server.status == .alive
-        && region.raft.configuration.servers.contains { $0.id == server.id && $0.isVoter }
-    }
+    return region.directory.localAlive.contains { isVerifiedNomad($0) && isVoter(at: $0.address) }
   }
 
   private func peerDigest(of session: SessionID) -> [UInt8]? {

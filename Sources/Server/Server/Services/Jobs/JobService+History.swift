@@ -17,9 +17,7 @@ extension JobService {
       throw JobRejection("job \(key.id.quoted) in namespace \(key.namespace.quoted) at version \(version) not found")
     }
     // Nomad makes the marked version the current one, so the servers would disagree about the job.
-    if version != core.replica.state.job(key)?.version,
-      core.region.directory.local.contains(where: { $0.nomaddVersion == 0 && $0.status != .left })
-    {
+    if version != core.replica.state.job(key)?.version, !core.nomadServers.isEmpty {
       throw JobRejection("only the current version can be marked while the region has Nomad servers", status: 400)
     }
     let message = JobStability(key, version: version, isStable: request.body.isStable)

@@ -41,7 +41,7 @@ struct NodePingService: Service {
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
     roundAt = core.now.instant + Self.interval
     // Nomad's servers do not ping the clients that are connected to them.
-    guard !core.region.directory.localAlive.contains(where: \.isNomad) else { return }
+    guard !core.nomadServers.contains(where: { $0.status == .alive }) else { return }
     for id in chooseNodes(in: core.replica.state) where pinging.insert(id).inserted {
       let isAsking = core.survey(id, for: .answering, &effects) { $0.pings.finish(id, $1, &$0.core, &$2) }
       if !isAsking { finish(id, nil, &core, &effects) }
