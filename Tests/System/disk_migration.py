@@ -129,7 +129,7 @@ def no_room(server, nodes):
     instance.expect_kept()
 
 
-def canary(server, nodes):
+def disk_of_canary(server, nodes):
     """A canary says that its disk is empty"""
     instance = Instance(server, nodes, "canary", canaries=1)
     instance.register(998)
@@ -152,7 +152,7 @@ def shutdown(server, nodes):
 
 
 # Each has a job of its own name. The last one leaves a node without its agent.
-REPLACEMENTS = {part.__name__: part for part in (update, no_room, canary, only_sticky, shutdown)}
+REPLACEMENTS = {part.__name__: part for part in (update, no_room, disk_of_canary, only_sticky, shutdown)}
 
 
 def main():
