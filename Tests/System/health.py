@@ -142,6 +142,20 @@ def unchecked_restart(server):
     server.ask("job/brittle", method="DELETE")
 
 
+def undelayed_crashes(server):
+    """A restart leaves out an instance that has ended, and ends at one that crashes and is started again at once"""
+    command = os.path.dirname(server.program[0]) + "/nomad"
+    script = "test $NOMAD_ALLOC_INDEX = 0 && exit; test -e local/ran && sleep 1 && exit 3; touch local/ran; sleep 999"
+    policy = 'restart {\ndelay = "0s"\nattempts = 200\n}'
+    run(server, job_file("hasty", script, count=3, memory=32, top='type = "batch"', group=policy))
+    wait("the instances", lambda: sorted(each["ClientStatus"] for each in server.ask("job/hasty/allocations"))
+         == ["complete", "running", "running"])
+    folders = [server.data / "alloc" / each["ID"] for each in running(server, "hasty")]
+    wait("their first runs", lambda: all((folder / "main/local/ran").exists() for folder in folders))
+    expect_in(server.run(command, ["job", "restart", "-yes", "hasty"], status=1), "has crashed since its restart")
+    server.ask("job/hasty", method="DELETE")
+
+
 def task_restart(server):
     """The restart of one task waits for the check of its group"""
     run(server, job_file("part", f"sleep 3; {HTTPD}", memory=32, group=CHECKED % ("part", "")))
@@ -524,7 +538,7 @@ def full_engine(server):
 PARTS = {part.__name__: part for part in (
     native, usual, restart, logs, hung_run, variable, silent_node, broken_first, prestart, full_volume, named_volume,
     full_disk, stopped_engine, overlapping_run, newcomers, rescheduled, nowhere, unsuited, slow_restart, task_restart,
-    late_recovery, relapsed_canary, beside_starting, beside_crashed, unchecked_restart)}
+    late_recovery, relapsed_canary, beside_starting, beside_crashed, unchecked_restart, undelayed_crashes)}
 
 
 def main():

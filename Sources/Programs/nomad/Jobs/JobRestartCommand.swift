@@ -41,12 +41,12 @@ enum JobRestartCommand {
       let versions = try match.client.get(match.path + "/versions", [("diffs", "false")]).rows("Versions")
       let all = try match.client.get(match.path + "/allocations", [("all", "true")]).array ?? []
       let selected = all.newestFirst.filter { isSelected($0, versions, call.flags) }
-      guard !selected.isEmpty else {
+      var watch = RestartWatch(match: match, versions: versions, call: call)
+      let ordered = selected.isEmpty ? [] : try watch.ordered(selected)
+      guard !ordered.isEmpty else {
         call.console.print("No allocations to restart")
         return 0
       }
-      var watch = RestartWatch(match: match, versions: versions, call: call)
-      let ordered = try watch.ordered(selected)
       return JobRestart(match: match, call: call).run(ordered, &watch)
     } catch {
       return call.fail("Error restarting job: \(error.text)")

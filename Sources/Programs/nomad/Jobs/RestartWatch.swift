@@ -28,9 +28,12 @@ struct RestartWatch {
     self.call = call
   }
 
-  /// Puts the instances that do not serve first, since restarting them takes nothing away.
+  /// Puts the instances that do not serve first, since restarting them takes nothing away. Those that have ended
+  /// can only be rescheduled, and are otherwise left out.
   mutating func ordered(_ selected: [JSONValue]) throws(ClientError) -> [JSONValue] {
     try read()
+    let ended = Set(allocations.filter { !$0.isLiveAllocation }.map { $0.text("ID") })
+    let selected = selected.filter { call.flags.bool("reschedule") || !ended.contains($0.text("ID")) }
     var idle: Set<String> = []
     for allocation in allocations where allocation.isLiveAllocation {
       if problem(of: allocation) != nil || !allocation.rows("FailingChecks").isEmpty {
@@ -106,13 +109,15 @@ struct RestartWatch {
     return version?.rows("TaskGroups").first { $0.text("Name") == allocation.text("TaskGroup") } ?? .null
   }
 
-  /// Whether it has failed, or a task is down for a further restart than the one that was asked for.
+  /// Whether it has failed, or a task has needed a further restart than the one that was asked for.
   private func hasCrashed(_ allocation: JSONValue) -> Bool {
     guard let before = restarted[allocation.text("ID")] else { return false }
     if allocation.text("ClientStatus") == "failed" { return true }
     return (allocation["TaskStates"]?.object?.members ?? []).contains { task in
       let expected = (before[task.name] ?? .null).integer("Restarts") + 1
-      return task.value.text("State") == "pending" && task.value.integer("Restarts") > expected
+      // Without a delay, no poll may find the task down. Only a restart by policy gives a reason.
+      let reason = task.value.rows("Events").last { $0.text("Type") == "Restarting" }?.text("RestartReason") ?? ""
+      return task.value.integer("Restarts") > expected && (task.value.text("State") == "pending" || !reason.isEmpty)
     }
   }
 

@@ -40,7 +40,8 @@ async function awaitServing(job, isAwaited, restarted, progress) {
   for (let left = restarted.size ? STEADY_POLLS : 0; !progress.isCancelled; left--) {
     for (const each of (await listPatiently(job)).filter(isAwaited)) {
       const before = restarted.get(each.ID);
-      const isDownAgain = ([name, task]) => task.State === 'pending' && task.Restarts > before[name]?.Restarts + 1;
+      const isDownAgain = ([name, task]) => task.Restarts > before[name]?.Restarts + 1 &&
+        (task.State === 'pending' || task.Events?.findLast(event => event.Type === 'Restarting')?.RestartReason);
       if (before && (each.ClientStatus === 'failed' || Object.entries(each.TaskStates ?? {}).some(isDownAgain))) {
         throw new Error(`${each.Name} has crashed since its restart.`);
       }
