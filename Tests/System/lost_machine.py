@@ -89,6 +89,8 @@ def main():
     is_green(first, "Cluster")
     first.ask("job/web/scale", {"Count": 4, "Target": {"Group": "app"}})
     eventually(lambda: expect(len(first.ask("service/web")), 4))
+    # The service is registered before its allocation is reported as running, and the leader pings only for those.
+    wait("the fourth instance", lambda: len(running(first, "web")) == 4)
     with frozen(node):
         eventually(lambda: expect(len(first.ask("service/web")), 3), 90)
     eventually(lambda: expect(len(first.ask("service/web")), 4))
