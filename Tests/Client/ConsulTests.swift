@@ -14,6 +14,8 @@ private struct SimulatedConsul {
   var discardsOutput = false
   var refusal: Int?
   var writes: [String] = []
+  /// How many of the next registrations meet an anti-entropy sync, which puts the former tags back.
+  var tagReversals = 0
 
   mutating func probe(_ status: String) {
     for member in checks.members {
@@ -37,7 +39,13 @@ private struct SimulatedConsul {
     if let refusal { return .failure(status: refusal, "no") }
     switch (parts[0], parts[1]) {
     case ("service", "register"):
-      services[body["ID"]?.string ?? ""] = body
+      let id = body["ID"]?.string ?? ""
+      var stored = body.object ?? JSONObject()
+      if tagReversals > 0 {
+        tagReversals -= 1
+        stored["Tags"] = services[id]?["Tags"]
+      }
+      services[id] = .object(stored)
       for check in body["Checks"]?.array ?? [] { add(check, id: check["CheckID"], to: body["ID"]) }
     case ("check", "register"): add(body, id: body["ID"], to: body["ServiceID"])
     case ("service", "deregister"):
@@ -337,6 +345,18 @@ private struct ConsulPlayer {
     world.machine = ConsulMachine(isNamed: true)
     world.run(seconds: 2)
     #expect(world.consul.services.members.map { $0.value["Tags"] } == [["b"]])
+  }
+
+  @Test(arguments: [(0, 1, "b"), (1, 2, "b"), (100, 3, "a")])
+  func `new tags that Consul undoes are sent again, but not for ever`(reversals: Int, writes: Int, tag: String) throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.tagReversals = reversals
+    world.consul.writes = []
+    try world.player.update(ConsulPlayer.allocation(tag: "b"))
+    world.run(seconds: 30)
+    #expect(world.consul.services.members.map { $0.value["Tags"] } == [[.string(tag)]])
+    #expect(world.consul.writes.count { $0 == "service register" } == writes)
   }
 
   @Test func `a check of an earlier version passes its state on to its successor`() throws {

@@ -75,8 +75,15 @@ def services_whose_names_become_equal_keep_their_checks(site):
 
 
 def override_tags(site, service):
-    site.consul.ask("agent/service/register", {"Name": service["Service"], "Tags": ["primary"]} | {
-        key: service[key] for key in ("ID", "Address", "Port", "Meta", "Weights", "EnableTagOverride")})
+    """Consul 1.7.3 undoes the tags of a registration that meets its full sync, as in its first seconds."""
+    def register():
+        site.consul.ask("agent/service/register", {"Name": service["Service"], "Tags": ["primary"]} | {
+            key: service[key] for key in ("ID", "Address", "Port", "Meta", "Weights", "EnableTagOverride")})
+        expect([each["Service"]["Tags"] for each in site.consul.instances(service["Service"])
+                if each["Service"]["ID"] == service["ID"]], [["primary"]])
+        expect(site.consul.ask("agent/services")[service["ID"]]["Tags"], ["primary"])
+
+    eventually(register)
 
 
 def maintenance_and_overridden_tags_move_with_a_service(site):

@@ -59,6 +59,10 @@ public struct ConsulMachine: Sendable {
     var isAccepted = false
     /// The job has changed its tags, which then replace those that others have set.
     var hasNewTags = false
+    /// The tags that the last registration should have replaced, until the next round has shown whether it did.
+    var replacedTags: [JSONValue]?
+    /// How often Consul has put those tags back.
+    var tagReversals = 0
     /// The job has changed the service in place, and Consul does not have all of the change yet.
     var isRevised = false
     /// Until then it is not registered again, so that neither a refusal nor a rival makes the client spin.
@@ -110,6 +114,8 @@ public struct ConsulMachine: Sendable {
   private static let resultLife = Interval.seconds(10)
   /// After so many failed rounds, the node takes no further services.
   private static let failuresMax = 3
+  /// Tags that come back more often are the wish of another program, which `enable_tag_override` respects.
+  private static let tagReversalsMax = 2
 
   /// `isNamed`: the operator has told the client of this Consul, so its absence is a fault.
   public init(isNamed: Bool) { self.isNamed = isNamed }
@@ -234,6 +240,7 @@ public struct ConsulMachine: Sendable {
     withdrawn = withdrawn.filter { services[$0] != nil }
     sentResults = sentResults.filter { checks[$0.key] != nil && $0.value.expiresAt > now }
     results.update(from: checks, of: entries.values.map(\.service), at: now)
+    retryReversedTags()
     for entry in entries.values where entry.isRevised && isRegistered(entry) {
       entries[entry.service.id]?.isRevised = false
     }
@@ -243,6 +250,20 @@ public struct ConsulMachine: Sendable {
     }
     // With many changes to send, allocations must not wait for the last of them.
     reportStatuses()
+  }
+
+  /// Under `EnableTagOverride`, the full anti-entropy sync of Consul 1.7.3 copies the catalogue's tags to the agent. It
+  /// thereby undoes the tags of a registration that arrives at the same time, and that was answered with 200.
+  private mutating func retryReversedTags() {
+    for var entry in entries.values {
+      guard let replaced = entry.replacedTags.take() else { continue }
+      if services[entry.service.id]?["Tags"]?.array ?? [] == replaced, entry.tagReversals < Self.tagReversalsMax {
+        entry.tagReversals += 1
+        entry.hasNewTags = true
+        entry.quietUntil = .start
+      }
+      entries[entry.service.id] = entry
+    }
   }
 
   private mutating func fail(_ reason: String, at now: Instant) {
@@ -400,6 +421,7 @@ public struct ConsulMachine: Sendable {
       let isResult = status != "critical" && checks[ConsulService.formerID(ofCheck: id)] != nil
       results.begin(id, status: status, isResult: isResult, at: now)
     }
+    let former = services[service.id]
     if isWhole { services[service.id] = .object(service.definition) }
     // Their states are unknown until the next round.
     for id in ids where checks[id] == nil {
@@ -409,6 +431,12 @@ public struct ConsulMachine: Sendable {
     guard entries[service.id]?.service.revision == service.revision else { return }
     entries[service.id]?.refusal = nil
     guard isWhole else { return }
+    if let former, service.allowsTagOverride, former["Tags"] != service.tags,
+      entries[service.id]?.hasNewTags == true || !service.keepsTags(of: former)
+    {
+      entries[service.id]?.replacedTags = former["Tags"]?.array ?? []
+      roundAt = min(roundAt, now + Self.watchInterval)
+    }
     entries[service.id]?.isAccepted = true
     entries[service.id]?.hasNewTags = false
     entries[service.id]?.quietUntil = now + Self.idleInterval
