@@ -112,7 +112,7 @@ extension AgentMachine {
   /// The leader's answer about the use of a token.
   mutating func useRecorded(for id: ConnectionID, _ result: Result<[UInt8], RPCErrorMessage>) {
     switch result {
-    case .failure(let error): recorded(id, error.text.hasSuffix(JoinService.usedUp) ? .usedUp : .failed(error.text))
+    case .failure(let error): recorded(id, error.code == .joinTokenUsedUp ? .usedUp : .failed(error.text))
     case .success(let reply):
       recorded(id, JoinService.isRecorded(reply) ? .recorded : .failed("another machine used it at the same moment"))
     }

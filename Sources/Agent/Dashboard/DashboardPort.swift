@@ -185,7 +185,7 @@ extension Record {
 
 extension APIFailure {
   /// Whether the token is wrong, has ended, or allows too little. Servers have several words for the second.
-  var isDenial: Bool { httpStatus == 403 || text.hasSuffix("ACL token expired") }
+  var isDenial: Bool { httpStatus == 403 || code == .tokenExpired }
 
   var asDenial: APIFailure { APIFailure(text, status: 403) }
 }

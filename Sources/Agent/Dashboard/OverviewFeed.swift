@@ -135,14 +135,14 @@ final class OverviewFeed: DashboardSession {
 
   private func fail(_ failure: APIFailure, _ port: inout DashboardPort) {
     if failure.isDenial { return end(failure.asDenial, &port) }
-    if failure.text.contains("No path to region") { return end(failure, &port) }
+    if failure.code == .noPathToRegion { return end(failure, &port) }
     var overview = latest ?? Overview()
     var cluster = overview.cluster
     (cluster.state, cluster.region, cluster.leader) = (.unreachable, key.region, "")
     // It names addresses, which are not for whoever has shown no token that allows them.
     cluster.cause = overview.grants.showsServers || !port.settings.hasACLs ? failure.text : ""
     // A server has answered, but not with what it knows of the others.
-    if failure.text.contains("No cluster leader") { (cluster.state, cluster.voters) = (.leaderless, 0) }
+    if failure.code == .noLeader { (cluster.state, cluster.voters) = (.leaderless, 0) }
     overview.set(cluster)
     if overview.asOf == 0 { overview.asOf = currentAt ?? 0 }
     adopt(overview, &port)

@@ -263,14 +263,16 @@ enum Answer: Hashable, Sendable {
   var isOutage: Bool {
     switch self {
     case .reply: false
-    case .remoteError(let text): ServerFailure.isLeaderless(text)
+    case .remoteError: errorCode?.isLeaderless == true
     case .failure(.dial, _), .failure(.noStream, _), .failure(.tooManyCalls, _): true
     case .failure: false
     }
   }
 
   /// Whether a server has refused the caller's token.
-  var isDenial: Bool { errorText.contains(ServerFailure.permissionDenied) }
+  var isDenial: Bool { errorCode == .permissionDenied }
+
+  var errorCode: RPCErrorCode? { RPCErrorCode(parsing: errorText) }
 
   /// The error as shown in the log; empty for a reply.
   var errorText: String {

@@ -1,3 +1,5 @@
+import Wire
+
 /// How a client agent replaces the secret of its node without becoming another node.
 ///
 /// It registers with the new secret, and names its earlier ones. A leader that has stored one of those takes the new
@@ -6,5 +8,5 @@ public enum NodeSecret {
   /// The field of `Node.Register` with the earlier secrets. Nomad's servers do not know it.
   public static let formerField: StaticString = "FormerSecretIDs"
   /// Part of the refusal of a registration whose secret a ban has ended.
-  public static let ended = "the secret of this node has ended with the ban of its key"
+  public static let ended = RPCErrorCode.nodeSecretEnded.rawValue
 }

@@ -40,12 +40,17 @@ public struct APIFailure: Error, Hashable, Sendable {
     let prefix = "RPC Error:: "
     if text.hasPrefix(prefix), let comma = text.firstIndex(of: ",") {
       self.init(String(text[text.index(after: comma)...]), status: Int(text[..<comma].dropFirst(prefix.count)))
-    } else if ["Unknown node", "Unknown allocation", "No path to node"].contains(where: { text.contains($0) }) {
-      self.init(text, status: 404)
     } else {
-      self.init(text, status: text.contains("rpc: can't find") ? 501 : nil)
+      switch RPCErrorCode(parsing: text) {
+      case .unknownNode, .unknownAllocation, .noPathToNode: self.init(text, status: 404)
+      case .unknownMethod: self.init(text, status: 501)
+      default: self.init(text)
+      }
     }
   }
+
+  /// The code of the RPC error that this failure passes on; nil for other failures.
+  public var code: RPCErrorCode? { RPCErrorCode(parsing: text) }
 
   /// The status that is sent.
   public var httpStatus: Int {

@@ -72,7 +72,7 @@ struct AllocationPoll: Sendable {
     awaitsHeartbeat = answer.isOutage || answer == .failure(.ended, address)
     failure.prolong(by: answer, from: address, &core, &effects)
     effects.log.log(.debug, ClientCore.logModule, "error querying node allocations", ["error": answer.errorText])
-    return answer.errorText.contains(ServerFailure.secretMismatch) ? .disowned : .nothing
+    return answer.errorCode == .nodeSecretMismatch ? .disowned : .nothing
   }
 
   mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {

@@ -13,7 +13,7 @@ struct FetchFailure: Sendable {
   mutating func prolong(
     by answer: Answer, from server: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
   ) {
-    if ServerFailure.isLeaderless(answer.errorText) { return }
+    if answer.errorCode?.isLeaderless == true { return }
     guard let since else { return since = core.now }
     // The next heartbeat tries another server.
     core.servers.moveToEnd(server)

@@ -99,7 +99,7 @@ struct PeerQueries: Sendable {
       .warn, ClientCore.logModule, "error querying other allocations", ["alloc_id": "\(id)", "error": failure],
       at: now.instant)
     // Nomad's servers with ACLs never reveal the queue, so only the template's splay applies.
-    for id in asking where failure.contains(ServerFailure.permissionDenied) {
+    for id in asking where RPCErrorCode(parsing: failure) == .permissionDenied {
       core.allocations.change(id) { if case .waiting(let task, _, _) = $0.turn { $0.turn = .granted(task: task) } }
     }
   }

@@ -98,7 +98,7 @@ struct TokenCache: Sendable {
       lookups[token]?.servers.removeFirst()
       ask(token, &core, &effects)
     // Servers have many words for a bad token.
-    case .remoteError(let text) where !answer.isOutage && !text.contains(RPCErrorText.coded(429, "")): refuse(token)
+    case .remoteError where !answer.isOutage && answer.errorCode != .tooManyRequests: refuse(token)
     // Callers can cause these, so they must not pass for an outage.
     case .failure(.tooManyCalls, _), .failure(.noStream, _): end(token, answer.errorText)
     case .remoteError(let text) where !answer.isOutage: end(token, text)

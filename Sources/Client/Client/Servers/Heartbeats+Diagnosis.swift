@@ -72,7 +72,7 @@ extension Heartbeats {
     let (error, remedy) = summary(of: failures, core)
     core.lastFailure = remedy.isEmpty ? error : "\(error); \(remedy)"
     // Only the operator can fix this, so it is logged once.
-    if error.contains(NodeIDTaken.prefix) {
+    if RPCErrorCode(parsing: error) == .nodeIDTaken {
       guard !hasLoggedIDConflict else { return }
       hasLoggedIDConflict = true
     }

@@ -278,30 +278,31 @@ extension Heartbeats {
   private mutating func refused(
     _ kind: Round.Kind, _ failure: ServerFailure, _ text: String, _ core: inout ClientCore, _ effects: inout Effects
   ) {
+    let code = RPCErrorCode(parsing: text)
     switch kind {
-    case .heartbeat where text.contains(ServerFailure.nodeNotFound): registerAgain(&core, &effects)
-    case .heartbeat where text.contains(ServerFailure.permissionDenied):
+    case .heartbeat where code == .nodeNotFound: registerAgain(&core, &effects)
+    case .heartbeat where code == .permissionDenied:
       // The record is gone, or the signed identity has expired or belongs to another region.
       keep(identity: "", &core)
       registerAgain(&core, &effects)
-    case .registration where text.contains(ServerFailure.permissionDenied) && !core.persisted.signedIdentity.isEmpty:
+    case .registration where code == .permissionDenied && !core.persisted.signedIdentity.isEmpty:
       keep(identity: "", &core)
       nextRound = core.now
-    case .registration where text.contains(NodeIDTaken.prefix) && hasAcceptedSessions:
+    case .registration where code == .nodeIDTaken && hasAcceptedSessions:
       endAcceptedSessions(&core, &effects)
       nextRound = core.now
     case .registration, .heartbeat:
-      if text.contains(ServerFailure.secretMismatch) { takeSecretRefusal(&core, &effects) }
+      if code == .nodeSecretMismatch { takeSecretRefusal(&core, &effects) }
       // Without random numbers the next round is refused again, and tries again.
-      if text.contains(NodeSecret.ended) { _ = replaceSecret(&core) }
-      if text.contains(ServerFailure.permissionDenied) {
+      if code == .nodeSecretEnded { _ = replaceSecret(&core) }
+      if code == .permissionDenied {
         skipsIntroduction.toggle()
         effects.log.logSparingly(
           .error, ClientCore.logModule,
           "the servers refuse this node: it needs a client certificate of their region, or a valid introduction token",
           ["remedy": "run `nomad node intro create`, and pass the token as NOMAD_CLIENT_INTRO_TOKEN"], at: core.now)
       }
-      if text.contains(NodeIDTaken.prefix), core.status.refusal.isEmpty { takeRefusal(&core, &effects) }
+      if code == .nodeIDTaken, core.status.refusal.isEmpty { takeRefusal(&core, &effects) }
       let wait = backoff.next(using: &effects.random)
       nextRound = core.now + wait
       logFailure(kind, [failure], wait, &core, &effects)
@@ -366,12 +367,10 @@ extension Round.Kind {
 
   /// Whether every server of the region would answer with this error.
   func isFinal(_ text: String) -> Bool {
-    switch self {
-    case .registration:
-      text.contains(ServerFailure.secretMismatch) || text.contains(NodeIDTaken.prefix)
-        || text.contains(ServerFailure.permissionDenied) || text.contains(NodeSecret.ended)
-    case .heartbeat:
-      text.contains(ServerFailure.nodeNotFound) || text.contains(ServerFailure.permissionDenied)
+    let code = RPCErrorCode(parsing: text)
+    return switch self {
+    case .registration: [.nodeSecretMismatch, .nodeIDTaken, .permissionDenied, .nodeSecretEnded].contains(code)
+    case .heartbeat: [.nodeNotFound, .permissionDenied].contains(code)
     }
   }
 }

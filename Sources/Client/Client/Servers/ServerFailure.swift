@@ -1,5 +1,6 @@
 import Base
 import RPC
+import Wire
 
 /// Why an address did not take a registration or a heartbeat, in words for the operator.
 struct ServerFailure: Hashable, Sendable {
@@ -64,27 +65,15 @@ struct ServerFailure: Hashable, Sendable {
       return "this client stays with its own cluster and keeps its tasks; correct the address, or, to move the client "
         + "to that cluster, drain it and run `nomadd join` on it with a token of that cluster, or, where there are no "
         + "ACLs, `nomad node config -update-servers \(address)`"
-    case .refusal(let text) where text.contains("No path to region"):
+    case .refusal(let text) where RPCErrorCode(parsing: text) == .noPathToRegion:
       return "this client has region = \"\(region)\"; set it to the region of its servers"
-    case .refusal(let text) where Self.isLeaderless(text):
+    case .refusal(let text) where RPCErrorCode(parsing: text)?.isLeaderless == true:
       return "the client keeps trying and its tasks keep running; `nomad operator quorum` on a server says why"
-    case .refusal(let text) where text.contains(ServerFailure.secretMismatch):
+    case .refusal(let text) where RPCErrorCode(parsing: text) == .nodeSecretMismatch:
       return "the servers know this node ID with another secret; `nomad node status` shows which machine has it. If "
         + "this disk is a copy or was put back to an earlier state, make it a new node: run `nomadd join`, or stop "
         + "the agent, remove client/client-state from its data directory, and start it again"
     case .refusal: return ""
     }
   }
-
-  /// Whether an error says only that the region has no working leader at the moment.
-  static func isLeaderless(_ error: String) -> Bool {
-    ["No cluster leader", "Not ready to serve", "leadership lost", "not the leader"].contains { error.contains($0) }
-  }
-}
-
-/// Errors of servers that the client acts on.
-extension ServerFailure {
-  static let nodeNotFound = "node not found"
-  static let permissionDenied = "Permission denied"
-  static let secretMismatch = "node secret ID does not match"
 }

@@ -188,7 +188,7 @@ struct ServiceCatalogue: Sendable {
     entry.call = nil
     callCount -= 1
     let error = answer.errorText
-    if error.isEmpty || error.contains("service registration not found") {
+    if error.isEmpty || RPCErrorCode(parsing: error) == .serviceNotFound {
       entry.backoff.reset()
     } else {
       entry.isSent = false

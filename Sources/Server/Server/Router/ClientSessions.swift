@@ -107,7 +107,7 @@ struct ClientSessions: Sendable {
       case .remote(_, let session) = relay.caller
     else { return }
     guard let error else { return noted(session, .accepted) }
-    if error.contains(NodeIDTaken.prefix) { noted(session, .refused) }
+    if RPCErrorCode(parsing: error) == .nodeIDTaken { noted(session, .refused) }
   }
 
   mutating func nextListIndex() -> UInt64 {

@@ -78,7 +78,7 @@ struct ConnectionSurveys: Sendable {
 }
 
 extension ServerCore {
-  static let noPathToNode = "No path to node"
+  static let noPathToNode = RPCErrorCode.noPathToNode.rawValue
 
   /// Calls a client on this server's own account: over its connection here, or else through the server that has one,
   /// where the method has `Client` before its name. False if there is no way, and then `finish` does not run.

@@ -14,7 +14,7 @@ import Workload
 /// bans are variables, which every release of Nomad since 1.4 replicates.
 public enum JoinService {
   /// The end of the error of `Nomadd.UseJoinToken` when other machines have taken all uses.
-  public static let usedUp = "the join token is used up"
+  public static let usedUp = RPCErrorCode.joinTokenUsedUp.rawValue
 
   /// Whether a reply of `Nomadd.UseJoinToken` says that the use is recorded. If not, another machine was faster, and
   /// the call can be repeated.

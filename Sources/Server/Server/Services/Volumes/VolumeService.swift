@@ -205,7 +205,7 @@ struct VolumeService: Service {
       operations[number]?.volume.site.bytes = made.bytes
     case .none(let text), .refused(let text):
       // Force is for a node that cannot be reached, not for one that says no.
-      let isUnreachable = answer == .none(text) || text.hasSuffix(ServerCore.noPathToNode)
+      let isUnreachable = answer == .none(text) || RPCErrorCode(parsing: text) == .noPathToNode
       if operation.isForced, isUnreachable { break }
       // Other endpoints answer this with 404, which here would mean that there is no such volume.
       if text == ServerCore.noPathToNode { return fail(number, RPCErrorText.coded(500, text), &core, &effects) }
