@@ -29,8 +29,8 @@ QUIET := 2>&1 | sed -u '/^remark: Incremental compilation has been disabled/d'
 SHELL := bash
 .SHELLFLAGS := -o pipefail -c
 
-.PHONY: help deps build release tools test up down bench bench-gossip fuzz simulator sim sim-soak torture conformance \
-  install deb archive clean
+.PHONY: help deps build release tools test up down bench bench-gossip fuzz simulator sim sim-soak sim-flaws torture \
+  conformance install deb archive clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -83,6 +83,11 @@ sim: simulator ## Simulate whole agents under load with RUNS=200 seeds from SEED
 
 sim-soak: simulator ## Simulate for MINUTES=10 from a random seed
 	$(OPTIMISED)/release/nomad-simulate --scenario $(SCENARIO) --seed $(SEED) --minutes $(MINUTES)
+
+sim-flaws: deps ## Plant one bug at a time, in a build of its own, and fail if the simulator misses one
+	NOMADD_PLANTED_BUGS=1 $(SWIFT) build -c release -debug-info-format none --scratch-path $(SCRATCH)/planted \
+	  --product nomad-simulate
+	$(SCRATCH)/planted/release/nomad-simulate --flaw all --runs 2000
 
 torture: release ## Break real clusters under load for MINUTES=10, from SEED=...; ROUND=n repeats one. Needs root
 	python3 Tests/System torture --seed $(SEED) --minutes $(MINUTES) --bin $(DIST) \

@@ -187,6 +187,13 @@ for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 }
 
+// A release has no planted bugs (Base/PlantedBugs.swift), unless the nightly search for them asks for them.
+let plantedBugs: BuildSettingCondition? =
+  Context.environment["NOMADD_PLANTED_BUGS"] == "1" ? nil : .when(configuration: .debug)
+for target in package.targets where target.name == "Base" {
+  target.swiftSettings = settings + [.define("PLANTED_BUGS", plantedBugs)]
+}
+
 // `NOMADD_SUITES=Raft,Server` builds only those folders of Tests. A filter alone would still compile all of them.
 if let suites = Context.environment["NOMADD_SUITES"]?.split(separator: ",").map({ "\($0)Tests" }) {
   package.targets.removeAll { $0.type == .test && !suites.contains($0.name) }

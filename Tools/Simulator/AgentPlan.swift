@@ -60,9 +60,7 @@ public struct AgentPlan: Sendable {
     public var routes: [SocketAddress: SocketAddress] = [:]
     /// `drain_on_shutdown`, with `leave_on_terminate`.
     public var shutdownDrain: ShutdownDrain?
-    var forgetsDetours = false
-    var skipsRestartPauses = false
-    var answersRestartsEarly = false
+    var flaws: Set<ClientFlaw> = []
 
     public init(servers: [SocketAddress]) { self.servers = servers }
   }
@@ -143,8 +141,8 @@ public struct AgentPlan: Sendable {
     result.machineID = machineID
     result.servesStatistics = true
     result.serverNames = plan.names.keys.sorted()
-    (result.shutdownDrain, result.forgetsDetours) = (plan.shutdownDrain, plan.forgetsDetours)
-    (result.skipsRestartPauses, result.answersRestartsEarly) = (plan.skipsRestartPauses, plan.answersRestartsEarly)
+    result.shutdownDrain = plan.shutdownDrain
+    result.plantedFlaws = plan.flaws
     result.servers = (server == nil ? [] : [rpcAddress]) + plan.servers
     return result
   }

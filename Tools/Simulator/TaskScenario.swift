@@ -43,8 +43,8 @@ public final class TaskScenario: Scenario {
     self.ledger = ledger
     clients = (0..<(1 + simulation.random.below(3))).map { number in
       var plan = AgentPlan.ClientPlan(servers: servers.map { SocketAddress($0, port: AgentPlan.rpcPort) })
-      plan.skipsRestartPauses = flaw == .restartsDoNotPause
-      plan.answersRestartsEarly = flaw == .restartAnsweredEarly
+      if flaw == .restartsDoNotPause { plan.flaws.insert(.skipsRestartPauses) }
+      if flaw == .restartAnsweredEarly { plan.flaws.insert(.answersRestartsEarly) }
       let agent = simulation.add(AgentPlan(name: "client-\(number)", host: AgentPlan.host(20 + number), client: plan))
       agent.runner = VirtualRunner(agent, ledger, in: simulation)
       agent.runner?.forgetsExits = flaw == .exitForgotten

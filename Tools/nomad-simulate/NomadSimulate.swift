@@ -1,3 +1,4 @@
+import Base
 import Flags
 import Glibc
 import Raft
@@ -35,6 +36,10 @@ import Simulator
       let simulation = NomadSimulate(
         stage: Stage.all.first { $0.name == name } ?? .operation, seed: UInt64(flags.integer("seed")),
         runs: UInt64(flags.integer("runs")), jobs: flags.integer("jobs"))
+      guard PlantedBugs.areCompiledIn || !flags.isGiven("flaw") else {
+        print("nomad-simulate: this build has no planted bugs; `make sim-flaws` builds one that has, and finds them")
+        exit(1)
+      }
       let flaw = PlantedFlaw(rawValue: flags.string("flaw"))
       if flags.bool("trace") {
         let played = (flaw.map(Stage.finding) ?? simulation.stage).play(simulation.seed, flaw) { print($0) }

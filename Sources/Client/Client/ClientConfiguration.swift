@@ -46,11 +46,7 @@ public struct ClientConfiguration: Sendable {
   public var hostReport: HostReport?
   /// Times the client's work, for metrics.
   public var stopwatch = Stopwatch()
-  /// A deliberate bug that simulations must find: only heartbeats use an address that the servers do not list.
-  package var forgetsDetours = false
-  /// Two more: a failed task starts again in the same turn, and a restart is answered before it has begun.
-  package var skipsRestartPauses = false
-  package var answersRestartsEarly = false
+  package var plantedFlaws: Set<ClientFlaw> = []
 
   public init(node: NodeDescription) { self.node = node }
 

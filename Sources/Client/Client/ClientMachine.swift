@@ -414,7 +414,7 @@ public struct ClientMachine: Sendable {
 
   /// Lets every allocation, or `only` one, take its steps, and brings what follows from them up to date.
   private mutating func settle(only: AllocationID? = nil, _ effects: inout Effects) {
-    if configuration.skipsRestartPauses { core.allocations.skipRestartPauses(at: core.now) }
+    if configuration.has(.skipsRestartPauses) { core.allocations.skipRestartPauses(at: core.now) }
     core.emit(core.allocations.settle(only: only, at: core.clock, &effects))
     volumes.advance(&core, &effects)
     if volumes.isChanged { heartbeats.revise(core) }
@@ -487,7 +487,7 @@ public struct ClientMachine: Sendable {
         settle(&effects)
       }
     }
-    let cannotFetch = (poll.failure.isLasting || pull.failure.isLasting) && !core.configuration.forgetsDetours
+    let cannotFetch = (poll.failure.isLasting || pull.failure.isLasting) && !core.configuration.has(.forgetsDetours)
     heartbeats.announce(status: cannotFetch ? "initializing" : "ready", core)
   }
 

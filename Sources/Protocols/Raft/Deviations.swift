@@ -1,8 +1,14 @@
+import Base
+
 /// Deviations for simulations and tests. No configuration file, flag or peer can set them: the property has package
 /// access, and a server never uses it.
 package struct Deviations: Hashable, Sendable {
-  /// A deliberate bug, to show that the checkers find it.
-  package var flaw: PlantedFlaw?
+  /// A deliberate bug, to show that the checkers find it. In a release it is always nil.
+  package var flaw: PlantedFlaw? {
+    get { PlantedBugs.areCompiledIn ? requestedFlaw : nil }
+    set { requestedFlaw = newValue }
+  }
+  private var requestedFlaw: PlantedFlaw?
   /// Behaves like older versions, without pre-votes and server IDs in headers: closes the connection on a pre-vote,
   /// starts elections without one, and never sends its ID.
   package var isOldGeneration = false
@@ -10,7 +16,7 @@ package struct Deviations: Hashable, Sendable {
   package var isNomad = false
 
   package init(flaw: PlantedFlaw? = nil, isOldGeneration: Bool = false) {
-    self.flaw = flaw
+    requestedFlaw = flaw
     self.isOldGeneration = isOldGeneration
   }
 }

@@ -84,7 +84,9 @@ struct ServerCore: ~Copyable {
     replica.state.hasForeignData && !nomadServers.isEmpty
   }
 
-  func hasFlaw(_ flaw: PlantedFlaw) -> Bool { configuration.region.deviations.flaw == flaw }
+  func hasFlaw(_ flaw: PlantedFlaw) -> Bool {
+    PlantedBugs.areCompiledIn && configuration.region.deviations.flaw == flaw
+  }
 
   // MARK: Answers
 

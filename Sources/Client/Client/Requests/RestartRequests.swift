@@ -81,7 +81,7 @@ struct RestartRequests: Sendable {
     let (waiting, registering) = (pending, registering())
     pending = []
     for var restart in waiting {
-      let machine = core.configuration.answersRestartsEarly ? nil : core.allocations.machines[restart.allocation]
+      let machine = core.configuration.has(.answersRestartsEarly) ? nil : core.allocations.machines[restart.allocation]
       if let machine, let check = restart.probation.awaitedChecks(in: machine.services).first {
         if machine.hasEnded || core.now >= restart.probation.endsAt {
           core.answer(restart.request, .error(machine.restartFailure(awaiting: check)), &effects)

@@ -212,7 +212,7 @@ extension Heartbeats {
       adopt(response.servers, leader: response.leaderRPCAddress, &core, &effects)
     }
     core.servers.answered(at: address, failed: failures.map(\.address))
-    if core.configuration.forgetsDetours, let head = core.servers.listed.first {
+    if core.configuration.has(.forgetsDetours), let head = core.servers.listed.first {
       core.servers.answered(at: head, failed: [])
     }
     logBypassed(failures, by: address, &core, &effects)

@@ -13,7 +13,7 @@ public struct HeartbeatTimers: Sendable {
   /// With the bug of an earlier version: a deadline that moves nearer gets a further entry, which stays for as long
   /// as the node lives.
   package init(growing: Bool) {
-    if growing { leftovers = ([:], DeadlineQueue(), 0) }
+    if PlantedBugs.areCompiledIn, growing { leftovers = ([:], DeadlineQueue(), 0) }
   }
 
   /// The number of armed timers.
@@ -27,7 +27,7 @@ public struct HeartbeatTimers: Sendable {
 
   /// Arms or re-arms the timer of one node. O(1) when it moves into the future, as heartbeats do.
   public mutating func arm(_ node: NodeID, at deadline: Instant) {
-    if let next = leftovers?.next, let previous = queue[node], deadline < previous {
+    if PlantedBugs.areCompiledIn, let next = leftovers?.next, let previous = queue[node], deadline < previous {
       leftovers?.nodes[next] = node
       leftovers?.queue.set(next, at: deadline)
       leftovers?.next += 1
@@ -46,7 +46,7 @@ public struct HeartbeatTimers: Sendable {
 
   /// The next node whose time is up at `now`; its timer is gone.
   public mutating func popExpired(at now: Instant) -> NodeID? {
-    while let number = leftovers?.queue.popDue(at: now) {
+    while PlantedBugs.areCompiledIn, let number = leftovers?.queue.popDue(at: now) {
       guard let node = leftovers?.nodes.removeValue(forKey: number), let due = queue[node], due > now else { continue }
       leftovers?.nodes[number] = node
       leftovers?.queue.set(number, at: due)
