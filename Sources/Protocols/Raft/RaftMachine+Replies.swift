@@ -35,9 +35,10 @@ extension RaftMachine {
   ///
   /// Of two voters, each has every committed entry, and the one that is left could never admit the replacement alone.
   private func isFromReplacement(_ reply: RaftReply, of id: String) -> Bool {
-    guard let sender = reply.response?.header.identity, sender.id != id, history.latest.voterCount > 2 else {
-      return false
-    }
+    guard let sender = reply.response?.header.identity, sender.id != id else { return false }
+    // A relay to another server must not earn a vote with that server's replies.
+    if let asked = history.latest.server(id: id), !asked.isVoter, asked.address != sender.address { return true }
+    guard history.latest.voterCount > 2 else { return false }
     // Raft protocol 2 names servers by their addresses.
     return sender.id != sender.address && history.latest.server(id: id)?.address != id
   }
