@@ -48,6 +48,15 @@ import Testing
     #expect(machine.directives == [.reply(BootstrapRequestToken(number: 1), BootstrapReply(.yes))])
   }
 
+  @Test func `makes no promise on behalf of a member that relays to it`() {
+    var accept = request(.accept, from: 0, counter: 1)
+    accept.recipient = BootstrapNetwork.server(1)
+    var machine = promised(accept)
+    #expect(answer(&machine, to: accept)?.answer == .yes)
+    accept.recipient = BootstrapNetwork.server(2)
+    #expect(answer(&machine, to: accept)?.answer == .no)
+  }
+
   @Test func `repeats a promise but never makes a second one`() {
     let accept = request(.accept, from: 0, counter: 1)
     var machine = promised(accept)

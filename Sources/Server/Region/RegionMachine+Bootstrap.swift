@@ -82,6 +82,8 @@ extension RegionMachine {
     guard let address = SocketAddress(server.address) else {
       return bootstrap.handleNoReply(to: id, reason: "bad address", at: now.instant, random: &effects.random)
     }
+    var request = request
+    request.recipient = server
     var body: [UInt8] = []
     request.pack(into: &body)
     queries.append(

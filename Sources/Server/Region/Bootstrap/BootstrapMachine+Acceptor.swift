@@ -7,7 +7,11 @@ extension BootstrapMachine {
   public mutating func handle(
     request: BootstrapRequest, token: BootstrapRequestToken, isFromSender: Bool = true, at now: Instant
   ) {
+    let isForAnother = !request.recipient.id.isEmpty && request.recipient != configuration.own
     switch request.kind {
+    case .prepare where isForAnother, .accept where isForAnother:
+      // A member that only relays to this server would otherwise get a vote in the first configuration.
+      reply(token, BootstrapReply(.no, reason: "\(configuration.name) answers at its address"))
     case .accept where !isFromSender:
       // The source may be NATed or forged: verify the ballot at the sender's address.
       guard isPresent(request.sender), unproven.count < Self.maximumServers else {

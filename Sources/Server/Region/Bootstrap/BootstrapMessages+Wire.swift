@@ -28,6 +28,8 @@ extension BootstrapRequest: Record {
     field("Proposer", &ballot.proposer)
     field("SenderID", &sender.id)
     field("SenderAddress", &sender.address)
+    field("RecipientID", &recipient.id, .omitEmpty)
+    field("RecipientAddress", &recipient.address, .omitEmpty)
     field("Expect", &expect)
     field("Servers", &servers, .neverNil)
   }

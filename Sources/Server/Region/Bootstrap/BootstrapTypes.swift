@@ -138,6 +138,8 @@ public struct BootstrapRequest: Hashable, Sendable {
   public var cluster = ""
   /// The proposer's `BootstrapView.isForced`, so that an operator need not say it on every server.
   public var isForced = false
+  /// The server that the sender means to ask. Its fields are empty from earlier versions.
+  public var recipient = BootstrapServer()
 
   public init(kind: Kind, ballot: Ballot, sender: BootstrapServer, expect: Int, servers: [BootstrapServer]) {
     self.kind = kind
