@@ -10,6 +10,7 @@ import Testing
   @Test func `a server is present if it confirms its identity`() {
     #expect(holds(.isThere, ServerIdentity(id: "x", address: "a")))
     #expect(!holds(.isThere, ServerIdentity(id: "y", address: "a")))
+    #expect(!holds(.isThere, ServerIdentity(id: "x", address: "behind a relay")))
     #expect(!holds(.isThere, nil))
     // Nomad servers do not report their identity.
     #expect(holds(.isThere, ServerIdentity()))

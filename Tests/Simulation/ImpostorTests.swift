@@ -28,7 +28,8 @@ import Testing
     story.run(.minutes(2))
     #expect(leader.server?.region.raft.role == .leader && !impostor.hasRaftState)
     #expect(leader.server?.region.raft.configuration.servers.count { $0.isVoter } == 3)
-    #expect((1...9).contains(story.logs(sentence).count))
+    // Each of the three servers asks the impostor who it is, and logs the failure sparingly.
+    #expect((1...27).contains(story.logs(sentence).count))
   }
 
   @Test func `a false server does not count for the first quorum`() throws {

@@ -6,7 +6,7 @@ import Wire
 public struct ServerHealth: Hashable, Sendable {
   /// Its entry in the configuration: ID, address and suffrage.
   public var server: RaftServer
-  /// What gossip says about the server; nil if gossip does not show it.
+  /// What the server has said about itself over TLS, or else what gossip says; nil if neither is known.
   public var entry: ServerEntry?
   /// Whether this server leads the region.
   public var isLeader: Bool
@@ -97,10 +97,10 @@ extension RegionMachine {
   public var serverHealth: [ServerHealth] {
     let settings = autopilotSettings
     let progress = raft.peers(at: now.instant)
-    let members = directory.local
     let healthIndex = duties?.healthIndex ?? .none
     return raft.configuration.servers.map { server in
-      let entry = entry(of: server, in: members)
+      let verified = verifiedEntry(of: server)
+      let entry = verified ?? gossipedEntry(of: server)
       var health = ServerHealth(
         server: server, entry: entry, isLeader: true, lastContact: .zero, lastIndex: raft.lastLogIndex,
         isHealthy: raft.diskStall(at: now.instant) == nil, stableSince: duties?.healthySince[server.id])
@@ -112,7 +112,7 @@ extension RegionMachine {
       let behind = healthIndex.value - min(health.lastIndex.value, healthIndex.value)
       // Heartbeats are up to 200 ms apart, so a healthy server's last answer may be that old.
       health.isHealthy =
-        entry?.status == .alive && behind <= settings.maxTrailingLogs && peer?.isStalled != true
+        verified?.status == .alive && behind <= settings.maxTrailingLogs && peer?.isStalled != true
         && health.lastContact <= settings.lastContactThreshold + .milliseconds(200)
       // A new leader has no history of its peers, and in a short log even a server that stores nothing is not far
       // behind. So a server is healthy only once it has stored an entry for this leader.
@@ -127,12 +127,6 @@ extension RegionMachine {
     let voters = health.filter(\.server.isVoter)
     let tolerance = voters.count { $0.isHealthy } - (voters.count / 2 + 1)
     return (health.allSatisfy(\.isHealthy), max(0, tolerance))
-  }
-
-  /// By its ID, whichever server had its address before.
-  private func entry(of server: RaftServer, in members: [ServerEntry]) -> ServerEntry? {
-    let own = members.filter { $0.raftID == server.id }
-    return own.first { $0.status == .alive } ?? own.first ?? members.first { "\($0.address)" == server.address }
   }
 
   mutating func checkHealth(_ effects: inout Effects) {

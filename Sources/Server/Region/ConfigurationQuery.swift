@@ -1,16 +1,21 @@
 import Base
+import Membership
 import Metrics
 import Raft
 import Wire
 
 /// A server's identity, in its reply to `Status.RaftStats`. All fields are empty for Nomad servers.
-public struct ServerIdentity: Record, Hashable {
+public struct ServerIdentity: Record, Hashable, Sendable {
   var id = ""
   var address = ""
   /// `RaftNode.cluster`
   var cluster = ""
   /// `RaftNode.committedConfigurationIndex`
   var configurationIndex: UInt64 = 0
+  /// What the server announces in gossip. The three are empty without TLS, and from earlier versions.
+  var gossipName = ""
+  var gossipAddress = ""
+  var tags: NameMap<String> = [:]
 
   public init() {}
   /// `address` is that of Raft, and empty for a server that is leaving.
@@ -25,7 +30,18 @@ public struct ServerIdentity: Record, Hashable {
     field("Address", &address)
     field("Cluster", &cluster)
     field("ConfigurationIndex", &configurationIndex)
+    field("GossipAddress", &gossipAddress, .omitEmpty)
+    field("GossipName", &gossipName, .omitEmpty)
     field("ID", &id)
+    field("Tags", &tags, .omitEmpty)
+  }
+
+  /// The member that gossip should show for this server; nil if the answer does not describe one.
+  var entry: ServerEntry? {
+    guard let address = SocketAddress(gossipAddress) else { return nil }
+    var announced = SerfTags()
+    for (key, value) in tags { announced[key] = value }
+    return try? ServerEntry(name: gossipName, gossipAddress: address, tags: announced, status: .alive)
   }
 }
 
@@ -33,6 +49,7 @@ public struct ServerIdentity: Record, Hashable {
 /// may be; only the server itself says who it is.
 public struct IdentityClaim: Hashable, Sendable {
   enum Expectation: Hashable {
+    /// The server answers, and names this address as its own, which it does not behind a relay.
     case isThere
     /// No server answers, or another one does, or the server itself says that its address is `to` now; a leaving server
     /// gives none. `isTaken`: gossip shows another server there, so an answer without a name comes from that one.
@@ -50,7 +67,7 @@ public struct IdentityClaim: Hashable, Sendable {
   /// `answer` is nil when no server answered.
   func holds(_ answer: ServerIdentity?) -> Bool {
     switch expectation {
-    case .isThere: answer.map { $0.id.isEmpty || $0.id == id } ?? false
+    case .isThere: answer.map { $0.id.isEmpty || ($0.id == id && $0.address == address) } ?? false
     case .belongs(let cluster): answer?.id == id && answer?.cluster == cluster
     case .isNotAhead(let index, let cluster):
       answer.map { $0.cluster != cluster || $0.configurationIndex <= index.value } ?? false
@@ -97,9 +114,13 @@ extension RegionMachine {
   }
 
   private var nextConfigurationStep: ConfigurationPlan.Step? {
+    // No claim is checked for the leader's own move, so only the leader says where it is.
+    let members = directory.local.filter {
+      $0.raftID != configuration.raftID || $0.address == configuration.raftAddress
+    }
     var plan = ConfigurationPlan(
       configuration: raft.configuration, own: configuration.raftID,
-      members: directory.local.filter { !mustWait($0) }, departed: departed.sorted { $0.key < $1.key }.map(\.value),
+      members: members.filter { !mustWait($0) }, departed: departed.sorted { $0.key < $1.key }.map(\.value),
       foreign: directory.foreign)
     plan.configurationIndex = raft.configurationIndex
     plan.refused = duties?.refusedSteps(at: now.instant) ?? []
@@ -138,6 +159,7 @@ extension RegionMachine {
     case .identity(let claim): handleIdentity(answer, of: claim, &effects)
     case .voters(let id): handleVoters(answer, of: id, &effects)
     case .claimant(let name): handleClaimantProbe(answer, of: name)
+    case .probe(let address): handleProbe(answer, at: address, &effects)
     case .removal: handleRemovalAnswer(answer, &effects)
     }
   }
@@ -155,6 +177,10 @@ extension RegionMachine {
     {
       effects.log.log(.error, "nomad", Self.outgrownSummary, ["remedy": Self.outgrownRemedy])
       raft.yieldToGrownCluster(at: now.instant, effects: &effects)
+    }
+    // An error names no server, and must not pass for the nameless answer of Nomad.
+    if case .refused = answer, verifiesServers, SocketAddress(claim.address).flatMap(program(at:)) == .nomadd {
+      duties?.configurationQuery?.isRefuted = true
     }
     if !claim.holds(identity) { duties?.configurationQuery?.isRefuted = true }
     guard let configurationQuery = duties?.configurationQuery, configurationQuery.waiting.isEmpty else { return }

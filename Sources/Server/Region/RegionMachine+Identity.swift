@@ -48,6 +48,8 @@ extension RegionMachine {
   mutating func checkIdentities(_ effects: inout Effects) {
     askNomadServers()
     directory.exclude(Set(directory.all.filter(isOfAnotherCluster).map(\.gossipName)))
+    directory.reserve(raft.configuration.servers.compactMap { SocketAddress($0.address) })
+    probeServers()
     let alive = directory.localAlive
     raft.stateCluster = facts.cluster
     raft.movedServers = movedServers(alive)
@@ -85,11 +87,28 @@ extension RegionMachine {
   }
 
   /// Clients only get servers that Raft has: no other could serve them, and one that turns out to have a cluster of its
-  /// own would take their tasks away.
+  /// own would take their tasks away. Witnesses are left out, unless there are only witnesses.
+  private var entriesForClients: [ServerEntry] {
+    let members =
+      verifiesServers && !raft.configuration.isEmpty
+      ? raft.configuration.servers.compactMap(entryForClients).sorted { $0.gossipName < $1.gossipName }
+      : directory.localAlive.filter { mixesClusters || raft.configuration.isEmpty || configured($0) != nil }
+    let full = members.filter { !$0.isWitness }
+    return full.isEmpty ? members : full
+  }
+
+  /// A voter that has not answered yet is listed as gossip shows it. A non-voter is not, because it may be invented.
+  private func entryForClients(_ server: RaftServer) -> ServerEntry? {
+    let current = RaftServer(id: server.id, address: raft.movedServers[server.id] ?? server.address)
+    guard let entry = verifiedEntry(of: current) ?? (server.isVoter ? gossipedEntry(of: server) : nil) else {
+      return nil
+    }
+    return entry.status == .alive && configured(entry) != nil ? entry : nil
+  }
+
   private mutating func listServersForClients() {
     var seen: Set<SocketAddress> = []
-    let list = directory.forClients { mixesClusters || raft.configuration.isEmpty || configured($0) != nil }
-      .filter { seen.insert($0.clientAddress).inserted }
+    let list = entriesForClients.filter { seen.insert($0.clientAddress).inserted }
       .map { ServerInfo(rpcAdvertiseAddress: "\($0.clientAddress)", datacenter: $0.datacenter) }
     guard list != serversForClients else { return }
     serversForClients = list
@@ -100,11 +119,10 @@ extension RegionMachine {
   public func serversNotFollowing(at now: Instant) -> [SocketAddress] {
     let silent = raft.silentServers(at: now)
     let following = raft.peers(at: now).filter { $0.matchIndex > 0 && !silent.contains($0.id) }.map(\.id)
-    return directory.forClients { configured($0) != nil }
-      .filter { entry in
-        entry.raftID != configuration.raftID && !following.contains { $0 == configured(entry)?.id }
-      }
-      .map(\.clientAddress)
+    return entriesForClients.filter { entry in
+      entry.raftID != configuration.raftID && !following.contains { $0 == configured(entry)?.id }
+    }
+    .map(\.clientAddress)
   }
 
   private mutating func complainAboutClusters(_ effects: inout Effects) {
@@ -207,11 +225,15 @@ extension RegionMachine {
   }
 
   /// Servers of the configuration that gossip shows alive at another address, except those whose ID two claim.
+  /// Raft sends its requests there, so with TLS the server must have confirmed the address.
   private func movedServers(_ alive: [ServerEntry]) -> [String: String] {
     var moved: [String: String] = [:]
     for server in raft.configuration.servers where server.id != configuration.raftID {
       let claimants = alive.filter { $0.raftID == server.id }
       guard claimants.count == 1, let entry = claimants.first, "\(entry.address)" != server.address else { continue }
+      guard !verifiesServers || probes[entry.address]?.isAnswering == true,
+        verifiedEntry(of: RaftServer(id: server.id, address: "\(entry.address)")) != nil
+      else { continue }
       moved[server.id] = "\(entry.address)"
     }
     return moved

@@ -24,9 +24,15 @@ extension RegionMachine {
   }
 
   private func aptitude(_ raftID: String) -> Aptitude {
-    guard let entry = directory.local.first(where: { $0.raftID == raftID }) else { return .nomadd }
+    guard let entry = raft.configuration.server(id: raftID).flatMap(verifiedEntry), entry.raftID == raftID else {
+      return .nomadd
+    }
     if entry.isWitness { return .witness }
     return entry.isNomad ? .original : .nomadd
+  }
+
+  private func isAlive(_ server: RaftServer) -> Bool {
+    verifiedEntry(of: server).map { $0.raftID == server.id && $0.status == .alive } ?? false
   }
 
   /// Raft ID of the voter that should lead after this server: the best that answers, and of those the one with the
@@ -47,12 +53,11 @@ extension RegionMachine {
   /// Decides again whether others should lead rather than this server. The last leader does not count: if there is an
   /// election, it is the one that is missing.
   public mutating func updateStanding() {
-    let alive = directory.localAlive
     raft.standsLast =
       configuration.isWitness
       || raft.configuration.servers.contains { server in
         server.isVoter && server.id != configuration.raftID && server.address != lastLeader
-          && aptitude(server.id) > ownAptitude && alive.contains { $0.raftID == server.id }
+          && aptitude(server.id) > ownAptitude && isAlive(server)
       }
     guard raft.role == .leader, let duties else { return }
     let isLowPriority = raft.standsLast || facts.holdsForeignData && ownAptitude != .original

@@ -46,6 +46,10 @@ public struct RegionMachine {
   public internal(set) var isBetweenClusters = false
   /// What Nomad servers outside of our Raft configuration say about theirs, by server ID.
   var nomadVoters: [String: NomadVoters] = [:]
+  /// What servers have said about themselves over TLS, by RPC address.
+  var probes: [SocketAddress: ServerProbe] = [:]
+  /// When `probeServers` last ran.
+  var probedAt = Instant.start
   /// Other servers that claim a name which is taken.
   var rivals: Set<SocketAddress> = []
   static let maximumRivals = 64
@@ -222,6 +226,7 @@ public struct RegionMachine {
     performDuties(&effects)
     announceTrouble(&effects)
     probeNameClaimants()
+    if instant - probedAt >= ServerProbe.intervalMin / 4 { probeServers() }
     // Without a leader, who is reachable over Raft changes without any other sign.
     if raft.leader == nil { status.isStale = true }
   }

@@ -86,6 +86,8 @@ public struct RegionQuery: Sendable {
     case voters(of: String)
     /// Whether the server that claims this gossip name in vain is running.
     case claimant(of: String)
+    /// What the server at this address says about itself.
+    case probe(SocketAddress)
   }
 
   /// Why it is asked; comes back with the answer.

@@ -14,6 +14,7 @@ public struct ServerDirectory: Sendable {
   /// The regions of the alive servers that are not in ours, by RPC address. They cannot claim one of our addresses.
   public private(set) var otherRegions: [SocketAddress: String] = [:]
   private var foreignNames: Set<String> = []
+  private var raftAddresses: [SocketAddress] = []
   let ownRegion: String
 
   public init(ownRegion: String) { self.ownRegion = ownRegion }
@@ -55,6 +56,13 @@ public struct ServerDirectory: Sendable {
     refresh()
   }
 
+  /// Sets the addresses of the Raft configuration, which stay in our region whatever gossip says.
+  mutating func reserve(_ addresses: [SocketAddress]) {
+    guard addresses != raftAddresses else { return }
+    raftAddresses = addresses
+    refresh()
+  }
+
   private func position(of name: String) -> Int {
     var low = 0
     var high = all.count
@@ -73,14 +81,7 @@ public struct ServerDirectory: Sendable {
     for server in all where server.region != ownRegion && server.status == .alive {
       otherRegions[server.address] = server.region
     }
-    for server in localAlive { otherRegions[server.address] = nil }
-  }
-
-  /// The list that clients get: the alive members, without witnesses unless there are only witnesses.
-  func forClients(where isMember: (ServerEntry) -> Bool) -> [ServerEntry] {
-    let members = localAlive.filter(isMember)
-    let full = members.filter { !$0.isWitness }
-    return full.isEmpty ? members : full
+    for address in localAlive.map(\.address) + raftAddresses { otherRegions[address] = nil }
   }
 
   /// The alive servers of a region; empty if the region is unknown.

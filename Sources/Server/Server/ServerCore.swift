@@ -40,8 +40,6 @@ struct ServerCore: ~Copyable {
   var audits = AuditLedger<AuditKey>()
   var keyOrders = KeyOrders()
   var backupReports = BackupReports()
-  /// By RPC address, for the servers that gossip shows as Nomad's. `NomadServerService` keeps it.
-  var serverPrograms: [SocketAddress: ServerProgram] = [:]
   var clients = ClientSessions()
   var surveys = ConnectionSurveys()
   var forwardedReads = ForwardedReads()

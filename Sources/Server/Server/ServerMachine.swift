@@ -33,7 +33,6 @@ public struct ServerMachine: ~Copyable {
   var backups = BackupService()
   var pings = NodePingService()
   var alerts = AlertService()
-  var nomadServers = NomadServerService()
   var backlog = Backlog()
   /// Reused for the events of each turn.
   private var batch = RPCEventBatch()

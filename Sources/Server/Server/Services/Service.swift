@@ -56,7 +56,6 @@ extension ServerMachine {
     evaluations.handle(event, &core, &effects)
     backups.handle(event, &core, &effects)
     alerts.handle(event, &core, &effects)
-    nomadServers.handle(event, &core, &effects)
   }
 
   var deadlineOfServices: Instant? {
@@ -72,7 +71,6 @@ extension ServerMachine {
     first = earliest(first, evaluations.deadline(core))
     first = earliest(first, backups.deadline(core))
     first = earliest(first, alerts.deadline(core))
-    first = earliest(first, nomadServers.deadline(core))
     return first
   }
 }

@@ -23,13 +23,8 @@ struct StatusService {
   }
 
   static func raftStatistics(_ core: borrowing ServerCore) -> EncodedFields {
-    let own = core.configuration.region
-    let address = core.region.isLeaving ? "" : "\(own.raftAddress)"
     let silence = core.region.raft.lastContact(at: core.now.instant).map { "\(max(0, $0.nanoseconds / 1000))µs" }
-    var reply = EncodedFields(
-      of: ServerIdentity(
-        id: own.raftID, address: address, cluster: core.region.raft.cluster ?? "",
-        configurationIndex: core.region.raft.committedConfigurationIndex))
+    var reply = EncodedFields(of: core.region.identity)
     reply.append("LastContact", core.region.raft.role == .leader ? "0" : silence ?? "never")
     reply.append("LastIndex", core.region.raft.lastLogIndex.value)
     reply.append("LastTerm", core.region.raft.lastLogTerm.value)
