@@ -85,7 +85,8 @@ struct SearchService {
   func byPrefix() throws -> EncodedFields {
     var (matches, truncations) = (NameMap<[String]?>(), NameMap<Bool>())
     let isHexadecimal = query.options.prefix.allSatisfy { $0.isHexDigit || $0 == "-" }
-    for context in try contexts() where isHexadecimal || !context.hasUUIDs {
+    let request = try query.decoded(as: SearchRequest.self)
+    for context in try contexts(named: request.context) where isHexadecimal || !context.hasUUIDs {
       var ids: [String] = []
       forEach(in: context, withPrefix: query.options.prefix) { id, _, _ in
         ids.append(id())
@@ -100,7 +101,8 @@ struct SearchService {
   func fuzzy() throws -> EncodedFields {
     let settings = query.configuration.search
     guard settings.isEnabled else { throw RequestError.refused("fuzzy search is not enabled") }
-    let text = try query.decoded(as: SearchRequest.self).text.lowercased()
+    let request = try query.decoded(as: SearchRequest.self)
+    let text = request.text.lowercased()
     guard text.utf8.count >= settings.lengthMin else {
       throw RequestError.refused(
         "fuzzy search query must be at least \(settings.lengthMin) characters, got \(text.utf8.count)")
@@ -116,7 +118,7 @@ struct SearchService {
       }
     }
     var (matches, truncations) = (NameMap<[Match]>(), NameMap<Bool>())
-    for context in try contexts() {
+    for context in try contexts(named: request.context) {
       let (kind, hasNames) = (context.rawValue, context.hasNames)
       truncations[kind] = false
       if !hasNames { found[kind] = [] }
@@ -134,12 +136,10 @@ struct SearchService {
         }
         consider(kind, name(), context == .namespaces ? [] : [namespace, id()].compactMap { $0 })
         return true
-      }
-      if context == .jobs {
-        forEachJob(limit: settings.objectsMax) { job in
-          for part in job.specification.components {
-            consider(part.kind, part.name, [job.key.namespace, job.key.id] + part.scope)
-          }
+      } thenInside: { job in
+        let parts = job.specification.components
+        for index in parts.indices {
+          consider(parts[index].kind, parts[index].name, [job.key.namespace, job.key.id] + parts[index].scope)
         }
       }
     }
@@ -156,8 +156,7 @@ struct SearchService {
     return reply
   }
 
-  private func contexts() throws -> [Context] {
-    let name = try query.decoded(as: SearchRequest.self).context
+  private func contexts(named name: String) throws -> [Context] {
     let contexts = Context.allCases.filter { name == "all" || name == $0.rawValue }
     if contexts.isEmpty {
       let names = Context.allCases.map(\.rawValue).joined(separator: " ")
@@ -189,10 +188,11 @@ struct SearchService {
   }
 
   /// Visits what the caller may see, and whose ID has this prefix, while `take` returns true. Writing an ID or a name
-  /// takes time, so that is left to `take`.
+  /// takes time, so that is left to `take`. `open` gets each job for which `take` has returned true.
   private func forEach(
     in context: Context, withPrefix prefix: String,
-    while take: (_ id: () -> String, _ name: () -> String, _ namespace: String?) -> Bool
+    while take: (_ id: () -> String, _ name: () -> String, _ namespace: String?) -> Bool,
+    thenInside open: (Job) -> Void = { _ in }
   ) {
     let rights = query.caller.rights
     var shows = NamespaceCheck(query)
@@ -205,28 +205,30 @@ struct SearchService {
     switch context {
     case .allocations:
       visit(query.state.allocations(idPrefix: prefix)) { one in
-        !shows(one.jobKey.namespace) || take({ "\(one.id)" }, { one.name }, one.jobKey.namespace)
+        !shows(one.jobKey.namespace) || take({ one.id.description }, { one.name }, one.jobKey.namespace)
       }
     case .evaluations:
       visit(query.state.evaluations(idPrefix: prefix)) { one in
-        !shows(one.jobKey.namespace) || take({ "\(one.id)" }, { "" }, one.jobKey.namespace)
+        !shows(one.jobKey.namespace) || take({ one.id.description }, { "" }, one.jobKey.namespace)
       }
     case .deployment:
       visit(query.state.deployments(idPrefix: prefix)) { one in
-        !shows(one.jobKey.namespace) || take({ "\(one.id)" }, { "" }, one.jobKey.namespace)
+        !shows(one.jobKey.namespace) || take({ one.id.description }, { "" }, one.jobKey.namespace)
       }
     case .jobs:
       visit(query.state.jobs(in: query.namespace, narrowedTo: prefix)) { one in
         let key = one.key
         guard prefix.isEmpty || key.id.hasPrefix(prefix), shows(key.namespace) else { return true }
-        return take({ key.id }, { one.name }, key.namespace)
+        guard take({ key.id }, { one.name }, key.namespace) else { return false }
+        open(one)
+        return true
       }
     case .variables:
       visit(query.state.variables(in: query.namespace, narrowedTo: prefix)) { one in
         guard one.key.name.hasPrefix(prefix), query.caller.may(.list, onVariable: one.key) else { return true }
         return take({ one.key.name }, { one.key.name }, one.key.namespace)
       }
-    case .nodes: visit(query.state.nodes(idPrefix: prefix)) { one in take({ "\(one.id)" }, { one.name }, nil) }
+    case .nodes: visit(query.state.nodes(idPrefix: prefix)) { one in take({ one.id.description }, { one.name }, nil) }
     case .nodePools: visit(names: query.state.nodePools.map(\.name).filter { rights.allows(.read, nodePool: $0) })
     case .namespaces: visit(names: query.state.namespaces.map(\.name).filter { rights.allowsSeeing(namespace: $0) })
     case .scalingPolicy:
@@ -237,21 +239,6 @@ struct SearchService {
       visit(names: volumes.map(\.site.id))
     // `contexts` has verified that the region has none.
     case .plugins, .volumes: break
-    }
-  }
-
-  /// Visits the first jobs that the caller may read.
-  private func forEachJob(limit: Int, _ body: (Job) -> Void) {
-    var shows = NamespaceCheck(query)
-    var left = limit
-    let jobs = query.state.jobs(in: query.namespace, narrowedTo: "")
-    for position in jobs.indices {
-      guard left > 0 else { return }
-      jobs.read(at: position) { job in
-        guard shows(job.key.namespace) else { return }
-        left -= 1
-        body(job)
-      }
     }
   }
 }
