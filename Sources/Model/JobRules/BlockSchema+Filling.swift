@@ -7,11 +7,14 @@ extension BlockSchema {
   func posted(_ object: JSONObject) -> JSONObject {
     var members: [JSONObject.Member] = []
     members.reserveCapacity(fields.count)
+    var knownCount = 0
     for field in fields {
-      let value = field.posted(object[field.name])
+      let given = object[field.name]
+      if case .some = given { knownCount += 1 }
+      let value = field.posted(given)
       if field.unset != .omitted || !value.isNull { members.append(.init(name: field.name, value: value)) }
     }
-    return finished(members, object)
+    return finished(members, object, knownCount: knownCount)
   }
 
   /// The object as it is stored: every field is present, sorted by name; empty lists and maps are null. A draft
@@ -19,16 +22,20 @@ extension BlockSchema {
   func stored(_ object: JSONObject, isDraft: Bool) -> JSONObject {
     var members: [JSONObject.Member] = []
     members.reserveCapacity(fields.count)
+    var knownCount = 0
     for field in fields where field.stage != .posted {
-      let value = field.stored(object[field.name], isDraft: isDraft)
+      let given = object[field.name]
+      if case .some = given { knownCount += 1 }
+      let value = field.stored(given, isDraft: isDraft)
       if traits.contains(.omitsEmpty) || field.isOwn, value.isZero { continue }
       members.append(.init(name: field.name, value: value))
     }
-    return finished(members, object)
+    return finished(members, object, knownCount: knownCount)
   }
 
-  /// Adds the members that are not in the schema.
-  private func finished(_ members: [JSONObject.Member], _ object: JSONObject) -> JSONObject {
+  /// Adds the members that are not in the schema. At least `knownCount` of the object's members are in it.
+  private func finished(_ members: [JSONObject.Member], _ object: JSONObject, knownCount: Int) -> JSONObject {
+    guard knownCount < object.members.count else { return JSONObject(members: members) }
     let unknown = object.members.filter { !has($0.name) }
     let whole = JSONObject(members: members + unknown)
     return unknown.isEmpty ? whole : whole.sorted

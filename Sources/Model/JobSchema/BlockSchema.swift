@@ -25,6 +25,8 @@ public final class BlockSchema: Sendable {
   public let declared: [FieldDeclaration]
   /// The fields of the API, sorted by name, which is the order in which a job is returned and stored.
   public let fields: [FieldDeclaration]
+  /// The names of the fields that only job files have.
+  public let shorthandNames: [String]
   /// Indexes into `fields` by exact and lowercase name. An untrusted job may have a million members.
   private let places: [String: Int]
 
@@ -33,6 +35,7 @@ public final class BlockSchema: Sendable {
     declared = list.map(\.declaration)
     self.traits = declared.contains(where: \.isLabel) ? traits.union(.labelled) : traits
     fields = declared.filter { $0.stage != .file }.sorted { $0.name < $1.name }
+    shorthandNames = declared.filter { $0.stage == .file }.map(\.name)
     var places: [String: Int] = [:]
     for (index, field) in fields.enumerated() {
       places[field.name.lowercased()] = index

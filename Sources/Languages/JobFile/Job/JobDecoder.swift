@@ -21,6 +21,7 @@ struct JobDecoder {
   mutating func object(_ schema: BlockSchema, from block: BodyContent.Block) -> JSONObject {
     let content = content(of: block.body, BodySchema(schema), in: block.scope)
     var object = JSONObject()
+    object.members.reserveCapacity(schema.declared.count)
     for field in schema.declared {
       let given =
         field.isLabel ? block.labels.first.map { .string($0.text) } : value(of: field, in: content, scope: block.scope)
@@ -29,7 +30,7 @@ struct JobDecoder {
       }
     }
     expandShorthand(in: &object, schema, of: block)
-    for field in schema.declared where field.stage == .file { object[field.name] = nil }
+    for name in schema.shorthandNames { object[name] = nil }
     return object
   }
 
