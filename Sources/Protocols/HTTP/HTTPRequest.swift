@@ -99,6 +99,8 @@ public struct HTTPRequest: Hashable, Sendable {
   /// Whether `Accept-Encoding` names gzip with a weight above zero (RFC 9110, section 12.5.3).
   public var acceptsGzip: Bool {
     guard let offers = header("accept-encoding") else { return false }
+    // Most programs send one of these two.
+    if offers == "gzip" || offers == "identity" { return offers == "gzip" }
     return offers.utf8.split(separator: UInt8(ascii: ",")).contains { offer in
       let text = String(decoding: offer.filter { $0 != 0x20 && $0 != 0x09 }, as: UTF8.self).lowercased()
       return text == "gzip" || (text.hasPrefix("gzip;q=") && Double(text.dropFirst("gzip;q=".count)) ?? 0 > 0)

@@ -11,10 +11,10 @@ struct HTTPTarget {
 
   init(_ target: String) throws(HTTPTargetError) {
     var rest = Substring(target)
-    if let fragment = rest.firstIndex(of: "#") { rest = rest[..<fragment] }
+    if let fragment = rest.utf8.firstIndex(of: UInt8(ascii: "#")) { rest = rest[..<fragment] }
     var queryText: Substring = ""
-    if let mark = rest.firstIndex(of: "?") {
-      queryText = rest[rest.index(after: mark)...]
+    if let mark = rest.utf8.firstIndex(of: UInt8(ascii: "?")) {
+      queryText = rest[rest.utf8.index(after: mark)...]
       rest = rest[..<mark]
     }
     if rest.first != "/", rest != "*" {
@@ -50,10 +50,10 @@ public struct HTTPQuery: Hashable, Sendable {
   /// Pairs with an invalid escape are dropped, as in Go.
   public init(_ text: String = "") {
     self.text = text
-    for pair in text.split(separator: "&", omittingEmptySubsequences: true).prefix(Self.maximumItems) {
-      let halves = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-      guard let name = percentDecoded(halves[0], plusIsSpace: true),
-        let value = percentDecoded(halves.count > 1 ? halves[1] : "", plusIsSpace: true)
+    for pair in text.utf8.split(separator: UInt8(ascii: "&")).prefix(Self.maximumItems) {
+      let halves = pair.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
+      guard let name = percentDecoded(Substring(halves[0]), plusIsSpace: true),
+        let value = percentDecoded(halves.count > 1 ? Substring(halves[1]) : "", plusIsSpace: true)
       else { continue }
       items.append(Item(name: name, value: value))
     }

@@ -22,6 +22,10 @@ public struct Sender: Sendable {
   /// As in Nomad, other schemes are ignored: `Basic` belongs to a proxy in between.
   public init(_ request: HTTPRequest, handshake: String? = nil) {
     hasShakenHands = handshake != nil
+    guard handshake != nil || request.header("authorization") != nil else {
+      token = request.header("x-nomad-token")?.trimmed { $0 == " " || $0 == "\t" } ?? ""
+      return
+    }
     let authorization = (request.header("authorization") ?? "").split(separator: " ")
     let isBearer = authorization.count == 2 && String(authorization[0]).equalsIgnoringCase("bearer")
     let offers = [handshake ?? "", request.header("x-nomad-token") ?? "", isBearer ? String(authorization[1]) : ""]
