@@ -275,3 +275,5 @@ void csystem_return_large_blocks(void) {
   // Each arena keeps the small blocks that were freed in it, and by default each thread gets its own.
   mallopt(M_ARENA_MAX, 2);
 }
+
+void csystem_return_free_pages(void) { malloc_trim(0); }

@@ -50,6 +50,7 @@ final class AgentShell: LoopDelegate {
   var commitMarkSync = CommitMarkSync(allowedAt: .start)
   var host = HostStatistics()
   let taskMeter = TaskMeter()
+  var trimmer = HeapTrimmer()
   var saturation = Saturation()
   var gossipWrites = Series()
   var exitStatus: Int32?
@@ -123,6 +124,7 @@ final class AgentShell: LoopDelegate {
     }
     if reloadDue.map({ $0 <= now.instant }) ?? false { reload() }
     synchronizeCommitMark()
+    trimmer.handleTimeout(at: now.instant)
   }
 
   /// Measures the machine, and registers the node again if something has become nearly full or no longer is.
@@ -205,7 +207,7 @@ final class AgentShell: LoopDelegate {
     feedFollowers()
     var deadline = earliest(earliest(agent.deadline, notifier?.deadline), nextSample)
     deadline = earliest(deadline, earliest(directoriesCheckedNext, reloadDue))
-    loop.setDeadline(earliest(deadline, commitMarkSync.deadline))
+    loop.setDeadline(earliest(deadline, earliest(commitMarkSync.deadline, trimmer.deadline)))
     agent.beginTurn()
     printer.print(&agent.effects.log, at: loop.wall, from: agent.settings.logLevel)
     // What must be sent before the end (answers, the leave message) was handed to the network above.
@@ -224,6 +226,7 @@ final class AgentShell: LoopDelegate {
       ServerStorage.perform(directives, log: log, snapshots: snapshots)
     } completion: { [unowned self] results in
       isDiskBusy = false
+      trimmer.noteWork(at: loop.now)
       agent.storageCompleted(directives, results, at: loop.moment)
     }
   }
@@ -265,6 +268,7 @@ final class AgentShell: LoopDelegate {
       loop.submitWork {
         work.carryOut()
       } completion: { [unowned self] in
+        trimmer.noteWork(at: loop.now)
         agent.finished($0, at: loop.moment)
       }
     case .resolve(let query): resolve(query)

@@ -95,4 +95,7 @@ int csystem_send_to_unix(const char *name, size_t name_bytes, const void *bytes,
 /// each larger block that it sees, and then every thread keeps tens of megabytes after one large reply.
 void csystem_return_large_blocks(void);
 
+/// Returns the free pages inside the heaps to the system.
+void csystem_return_free_pages(void);
+
 #endif

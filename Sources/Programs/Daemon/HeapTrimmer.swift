@@ -1,0 +1,35 @@
+import Base
+import Glibc
+import Reactor
+
+/// Returns freed memory to the system when a burst of work has ended. By itself, glibc only shortens a heap at its end.
+struct HeapTrimmer {
+  /// When the agent counts as resting; nil if it has not worked since the last time.
+  private(set) var deadline: Instant?
+  /// The least memory that was seen since the last trim.
+  private var restingBytes = 0
+
+  private static let rest = Interval.milliseconds(500)
+  /// Returned pages cost a fault when they are needed again, so a small growth is left alone.
+  private static let growthBytesMin = 2 << 20
+  /// No thread can allocate during a trim, whose duration grows with the heap.
+  private static let heapBytesMax = 128 << 20
+
+  mutating func noteWork(at now: Instant) { deadline = now + Self.rest }
+
+  mutating func handleTimeout(at now: Instant) {
+    guard let due = deadline, due <= now else { return }
+    deadline = nil
+    guard let bytes = Self.anonymousBytes else { return }
+    restingBytes = min(restingBytes, bytes)
+    guard bytes - restingBytes >= Self.growthBytesMin, bytes <= Self.heapBytesMax else { return }
+    HostSystem.returnFreePages()
+    restingBytes = Self.anonymousBytes ?? bytes
+  }
+
+  /// The resident pages without those of files; nil without `/proc`.
+  private static var anonymousBytes: Int? {
+    let pages = HostStatistics.read("/proc/self/statm").split(separator: " ").compactMap { Int($0) }
+    return pages.count > 2 ? (pages[1] - pages[2]) * Int(getpagesize()) : nil
+  }
+}
