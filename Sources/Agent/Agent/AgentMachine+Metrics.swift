@@ -93,9 +93,7 @@ extension AgentMachine {
       var metrics = all
       reportWork?(&metrics)
       metrics.filter(by: options.prefixFilter, keepingOthers: options.filterDefault)
-      for index in metrics.entries.indices where metrics.entries[index].name.hasPrefix("nomad.") {
-        metrics.entries[index].labels.insert(contentsOf: options.labels, at: 0)
-      }
+      metrics.add(options.labels, toNamesWithPrefix: "nomad.")
       return ScrapeQueue.Format.allCases.flatMap { format -> [(LocalCallID, APIAnswer)] in
         let calls = query.scrapes.filter { $0.format == format }.map(\.call)
         guard !calls.isEmpty else { return [] }

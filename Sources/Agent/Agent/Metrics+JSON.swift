@@ -8,25 +8,31 @@ extension Metrics {
   func json(at time: WallTime, pretty: Bool) -> [UInt8] {
     let families = families.filter { $0.name.hasPrefix("nomad.") }
     var json = JSONWriter(pretty: pretty, reserving: 160 * entries.count)
-    func section(_ name: String, _ row: ((Entry, inout JSONWriter) -> Void)? = nil) {
+    var counters: [Int] = []
+    var gauges: [Int] = []
+    var samples: [Int] = []
+    for position in families.flatMap(\.positions) {
+      switch entries[position].value {
+      case .counter: counters.append(position)
+      case .gauge: gauges.append(position)
+      case .sample: samples.append(position)
+      }
+    }
+    let sections: KeyValuePairs<String, [Int]> = [
+      "Counters": counters, "Gauges": gauges, "Points": [], "PrecisionGauges": [], "Samples": samples,
+    ]
+    json.beginObject()
+    for (name, positions) in sections {
       json.name(name)
       json.beginArray()
-      for family in families where row != nil {
-        for position in family.positions { row?(entries[position], &json) }
+      for position in positions {
+        switch entries[position].value {
+        case .counter(_, let interval): json.write(interval, of: entries[position])
+        case .gauge(let value): json.write(gauge: value, of: entries[position])
+        case .sample(let series): json.write(series.last(at: now), of: entries[position])
+        }
       }
       json.endArray()
-    }
-    json.beginObject()
-    section("Counters") { entry, json in
-      if case .counter(_, let interval) = entry.value { json.write(interval, of: entry) }
-    }
-    section("Gauges") { entry, json in
-      if case .gauge(let value) = entry.value { json.write(gauge: value, of: entry) }
-    }
-    section("Points")
-    section("PrecisionGauges")
-    section("Samples") { entry, json in
-      if case .sample(let series) = entry.value { json.write(series.last(at: now), of: entry) }
     }
     let stamp = GoTime(time).text ?? ""
     json.name("Timestamp")

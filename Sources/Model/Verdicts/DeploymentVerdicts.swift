@@ -5,7 +5,7 @@ import Workload
 /// The verdicts on the deployments of one job.
 struct DeploymentVerdicts {
   let tally: JobTally
-  let now: WallTime
+  let now: SurveyClock
 
   /// How much longer than `min_healthy_time` an instance may take to become healthy without a word.
   private static let patience = Interval.seconds(30)
@@ -111,7 +111,7 @@ struct DeploymentVerdicts {
     (verdict.cause, verdict.since) = (sentences(verdict.cause, progress), culprit.createTime.unixMilliseconds)
     verdict.remedy = "Look at that instance. Correct the job and run it again, or fail the deployment."
     verdict.expect(
-      "Fails", at: groups.map(\.requireProgressBy).filter { !$0.isZero }.map(\.wall).filter { $0 > now }.min())
+      "Fails", at: groups.map(\.requireProgressBy).filter { !$0.isZero }.map(\.wall).filter { $0 > now.wall }.min())
     if version > 0 { verdict.actions.append(verdict.diff(version)) }
     verdict.actions.append(verdict.change(.fail, "Fail"))
     return verdict

@@ -58,7 +58,7 @@ final class JobTally {
   }
 
   let job: JobOutline
-  private let now: WallTime
+  let now: SurveyClock
   private(set) var groups: [Group] = []
   private(set) var held = Overview.Amounts()
   private(set) var index: UInt64
@@ -93,7 +93,9 @@ final class JobTally {
   private static let rollbackMemory = Interval.hours(1)
 
   init(_ job: JobOutline, at now: WallTime) {
-    (self.job, self.now, index) = (job, now, job.modifyIndex)
+    self.job = job
+    self.now = SurveyClock(now)
+    index = job.modifyIndex
     guard !job.isParent else { return }
     groups = (job.details?.job.groups ?? []).map {
       var group = Group(name: $0.name, count: job.type.runsEverywhere ? nil : $0.count, hasOneTask: $0.tasks.count == 1)
@@ -368,7 +370,9 @@ final class JobTally {
     guard age > (usual.max() ?? .zero) * 2 else { return nil }
     var time = job.prohibitsOverlap ? max(run.job.submitTime, job.submitTime) : run.job.submitTime
     var launches = 0
-    while launches < Self.maximumLaunches, let launch = schedule.next(after: time)?.time, launch <= now {
+    // Launches come due by the calendar, and not at an age.
+    now.expectChange(in: .zero)
+    while launches < Self.maximumLaunches, let launch = schedule.next(after: time)?.time, launch <= now.wall {
       time = launch
       launches += 1
     }

@@ -6,8 +6,8 @@ import Workload
 struct JobVerdicts {
   let tally: JobTally
   let nodes: NodeDirectory
-  let now: WallTime
 
+  private var now: SurveyClock { tally.now }
   private var job: JobOutline { tally.job }
 
   var all: [Verdict] {
@@ -387,7 +387,7 @@ struct JobVerdicts {
   /// Runs that fit nowhere or do not start, as one verdict on their parent.
   private var waitingRun: Verdict? {
     let waiting = tally.runs.filter { $0.row.unplaced + $0.row.starting > 0 }.compactMap { run in
-      JobVerdicts(tally: run, nodes: nodes, now: now).all.first { $0.kind == .unplaced || $0.kind == .stalled }
+      JobVerdicts(tally: run, nodes: nodes).all.first { $0.kind == .unplaced || $0.kind == .stalled }
     }
     guard var verdict = waiting.first else { return nil }
     (verdict.subject, verdict.jobID) = (job.key.id, job.key.id)

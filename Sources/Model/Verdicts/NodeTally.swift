@@ -2,6 +2,28 @@ import Base
 import Wire
 import Workload
 
+/// What a node's own record tells about whether `NodeTally` may find a verdict on it.
+public struct NodeSigns: Sendable {
+  /// The node's name, which need not be unique.
+  public let name: String
+  /// If not, the node has a verdict only when an allocation needs one of `unhealthyDrivers`.
+  public let isTroubled: Bool
+  /// The names of the drivers that it reports as unhealthy.
+  public let unhealthyDrivers: [String]
+  /// What the node has announced, in the text form of `Expiry`.
+  public let expiries: String?
+
+  /// Decodes the node's drivers and events. Each new verdict of `NodeTally` needs a sign here.
+  public init(_ node: Node) {
+    name = node.name
+    isTroubled =
+      node.status != Node.ready || node.eligibility == Node.ineligible || node.isDraining || node.silentSince != nil
+      || node.attribute(Pressure.attribute) != nil
+    unhealthyDrivers = Array(node.unhealthyDrivers.names)
+    expiries = node.attribute(Expiry.attribute)
+  }
+}
+
 /// All that a survey has gathered about one node.
 struct NodeTally {
   let node: Node

@@ -6,7 +6,7 @@ import Workload
 /// Makes an `Overview` from one pass over a region's records, leaving out what `rights` may not see.
 ///
 /// Calling order: add all nodes and jobs, then deployments, then evaluations, allocations, services and claims,
-/// then `finish`.
+/// then `finish`. The order matters only among the records of one job and their nodes.
 /// Time is linear in the records, and memory in the jobs and nodes.
 public struct Survey {
   private let rights: Rights
@@ -83,6 +83,17 @@ public struct Survey {
     if !allocation.isTerminal { totals.allocations += 1 }
   }
 
+  /// Counts the allocation only for its node, in a survey with management rights that leaves out the jobs.
+  public mutating func addToNode(_ allocation: Allocation, of job: @autoclosure () -> Job?) {
+    guard let id = allocation.nodeID, let position = nodePositions[id] else { return }
+    nodes[position].add(allocation)
+    guard !nodes[position].unhealthyDrivers.isEmpty, let job = job(), !job.isStopped else { return }
+    nodes[position].noteDrivers(of: allocation, job: job.parentID.isEmpty ? job.key.id : job.parentID)
+  }
+
+  /// Whether the node has been added, and was not ignored.
+  public func hasNode(_ id: RecordID<NodeProfile>) -> Bool { nodePositions[id] != nil }
+
   /// A job's row counts the instances of its first few services, and names the first addresses.
   public mutating func add(_ registration: ServiceRegistration) {
     effort += 1
@@ -138,10 +149,23 @@ public struct Survey {
     return HealthReport(verdicts, jobs: top)
   }
 
+  /// Instead of `finish`: the part of `healthReport` for each job, which is empty for a run that has a parent. Without
+  /// a write, its kinds and severities stay the same for `steadyFor` of the job and of its runs; nil means for ever.
+  ///
+  /// Kinds and severities depend only on the nodes of allocations that are unhealthy or whose job has a volume, and on
+  /// no service or claim. `HealthLedger` relies on that.
+  public func healthOfJobs() -> [(job: JobKey, report: HealthReport, steadyFor: Interval?)] {
+    let (all, top) = linkChildren()
+    let directory = NodeDirectory(nodes, positions: nodePositions)
+    var reports: [JobKey: HealthReport] = [:]
+    for tally in top { reports[tally.job.key] = HealthReport(jobVerdicts(on: [tally], directory), jobs: [tally]) }
+    return all.map { ($0.job.key, reports[$0.job.key] ?? HealthReport([], jobs: []), $0.now.steadyFor) }
+  }
+
   /// A run that has ended, and whose parent was purged, needs nobody's attention.
   private func jobVerdicts(on top: [JobTally], _ directory: NodeDirectory) -> [Verdict] {
     top.filter { $0.job.parentID.isEmpty || $0.job.isParent || !$0.job.type.ends || $0.isLive || $0.awaitsPlacement }
-      .flatMap { JobVerdicts(tally: $0, nodes: directory, now: now).all }
+      .flatMap { JobVerdicts(tally: $0, nodes: directory).all }
   }
 
   private var nodesByName: [NodeTally] { nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) } }

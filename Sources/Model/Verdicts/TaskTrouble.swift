@@ -3,7 +3,8 @@ import Wire
 import Workload
 
 /// Why a task does not run as it should, read from its events. Nomad's clients write the same ones.
-struct TaskTrouble {
+/// It is a class because a survey passes it around for each allocation, which it would otherwise copy.
+final class TaskTrouble {
   enum Problem {
     /// A `Terminated` event.
     case exit(TaskEvent)
@@ -58,7 +59,7 @@ struct TaskTrouble {
   ]
 
   /// The trouble of each task that has one. Tasks that were only stopped because another failed have none.
-  static func all(in allocation: Allocation, at now: WallTime) -> [TaskTrouble] {
+  static func all(in allocation: Allocation, at now: SurveyClock) -> [TaskTrouble] {
     let states = allocation.taskStates()
     if allocation.wasCutShort {
       let problem = Problem.cutShort(isExpired: allocation.transition.isNotReplaced != true)
@@ -85,7 +86,7 @@ struct TaskTrouble {
   }
 
   /// A kill for memory within `longestProbation`, even if the task is well again.
-  static func recentMemoryKill(in allocation: Allocation, at now: WallTime) -> TaskTrouble? {
+  static func recentMemoryKill(in allocation: Allocation, at now: SurveyClock) -> TaskTrouble? {
     guard now - allocation.modifyTime <= longestProbation, let trouble = last(in: allocation),
       case .exit(let event) = trouble.problem, event.details["oom_killed"] == "true"
     else { return nil }
@@ -103,7 +104,7 @@ struct TaskTrouble {
     }
   }
 
-  private init?(failureOf task: String, _ state: TaskState, in allocation: Allocation, at now: WallTime) {
+  private init?(failureOf task: String, _ state: TaskState, in allocation: Allocation, at now: SurveyClock) {
     guard state.hasFailed || state.restarts > 0 else { return nil }
     let events = state.decodedEvents()
     let failures = Self.failures(in: events, hasFailed: state.hasFailed)
@@ -125,7 +126,7 @@ struct TaskTrouble {
       let isRecurring = failures.count > 1 && last.ran < Self.longestProbation
       let needed = isRecurring ? min(max(least, last.ran * 2), Self.longestProbation) : least
       let age = now - state.startedAt.wall
-      guard age + Self.longestProbation >= .zero, startsSince <= 1, age < needed else { return nil }
+      guard age >= Interval.zero - Self.longestProbation, startsSince <= 1, age < needed else { return nil }
       phase = .probation
     case .pending, .unset:
       // After an operator's restart, an old failure says nothing.
@@ -182,7 +183,8 @@ struct TaskTrouble {
     return found
   }
 
-  private static func wait(in allocation: Allocation, _ states: NameMap<TaskState>, at now: WallTime) -> TaskTrouble? {
+  private static func wait(in allocation: Allocation, _ states: NameMap<TaskState>, at now: SurveyClock) -> TaskTrouble?
+  {
     // A task that has run before waits since its last event.
     let restarts = states.values.filter { $0.state == .pending && !$0.startedAt.isZero }
     let since = restarts.compactMap { $0.decodedEvents().last?.time }.max() ?? allocation.createTime

@@ -2,6 +2,7 @@ import Base
 import Metrics
 import Raft
 import State
+import Synchronization
 import Workload
 
 /// A server's metrics, under Nomad's names.
@@ -18,9 +19,13 @@ extension ServerMachine {
     if isLeader { locks.report(core.replica.state, into: &metrics) }
     let work = WorkMetrics(state: state, planning: core.activity.planning.map { ($0.id, $0.type) }, now: core.now.wall)
     let health = HealthSurvey(core)
-    return {
-      work.report(isLeader: isLeader, withDispatchedJobs: withDispatchedJobs, into: &$0)
-      health?.measure(into: &$0)
+    if health == nil { scrapedHealth = HealthLedger.Shared() }
+    let scraped = scrapedHealth
+    return { metrics in
+      work.report(isLeader: isLeader, withDispatchedJobs: withDispatchedJobs, into: &metrics)
+      var ledger = scraped.ledger.withLock { $0 }
+      health?.measure(into: &metrics, updating: &ledger)
+      scraped.ledger.withLock { [ledger] in $0 = ledger }
     }
   }
 
@@ -70,6 +75,8 @@ private struct WorkMetrics: Sendable {
 
   private func reportJobs(_ withDispatchedJobs: Bool, into metrics: inout Metrics) {
     var statuses: [String: Int] = [:]
+    // Most jobs have one group, and so seven series. The rest is room for their problems.
+    metrics.entries.reserveCapacity(metrics.entries.count + 9 * state.workCounts.jobs)
     state.forEachJob { job in
       statuses[job.status, default: 0] += 1
       guard withDispatchedJobs || !job.isDispatched, let summary = state.summary(of: job.key) else { return }

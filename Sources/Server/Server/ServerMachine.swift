@@ -33,6 +33,7 @@ public struct ServerMachine: ~Copyable {
   var backups = BackupService()
   var pings = NodePingService()
   var alerts = AlertService()
+  var scrapedHealth = HealthLedger.Shared()
   var backlog = Backlog()
   /// Reused for the events of each turn.
   private var batch = RPCEventBatch()

@@ -32,7 +32,7 @@ extension StateStore {
     var history = work.histories[job.key] ?? JobHistory(job.key)
     let earlier = history.versions
     history.add(job, keeping: change.historyLength)
-    work.histories.store(history)
+    work.store(history: history)
     // A stopped, scaled or reverted job still has the number of the version it was copied from.
     keep(file ?? submission(of: job.key, version: wanted.version), for: job, earlier: earlier)
     var summary = work.summaries[job.key] ?? JobSummary(of: job, at: change.index)
@@ -129,7 +129,7 @@ extension StateStore {
     job.isStable = isStable
     job.modifyIndex = change.index
     history.replace(job)
-    work.histories.store(history)
+    work.store(history: history)
     if var current = work.jobs[key], current.version == version {
       current.isStable = isStable
       current.modifyIndex = change.index
@@ -373,7 +373,7 @@ extension StateStore {
       work.store(job)
       if var history = work.histories[key] {
         history.replace(job)
-        work.histories.store(history)
+        work.store(history: history)
       }
       indexes[TableIndexes.jobs] = change.index
     }

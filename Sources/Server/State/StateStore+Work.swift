@@ -72,6 +72,10 @@ extension StateStore {
   public func forEachEvaluation(_ body: (Evaluation) -> Void) { work.evaluations.forEach(body) }
   /// Visits every allocation of all namespaces, in the order of their IDs.
   public func forEachAllocation(_ body: (Allocation) -> Void) { work.allocations.forEach(body) }
+  /// Visits the job's stored allocations in the order of their IDs, without copying them.
+  public func forEachAllocation(of job: JobKey, _ body: (Allocation) -> Void) {
+    for id in work.allocationsOfJob[job] { work.allocations.read(id) { body($0) } }
+  }
   /// Visits every deployment of all namespaces, in the order of their IDs.
   public func forEachDeployment(_ body: (Deployment) -> Void) { work.deployments.forEach(body) }
 

@@ -53,6 +53,13 @@ struct Table<Record: TableRecord>: Hashable, Sendable {
     }
   }
 
+  func forEachRevision(_ body: (Key, Revision) -> Void) {
+    boxes.forEach { key, box in
+      body(key, Revision(mark: box))
+      return true
+    }
+  }
+
   /// The records from the first whose key is not below `start`, for as long as `body` returns true. Returns the key at
   /// which it stopped, nil at the end.
   func forEach(from start: Key, while body: (Record) -> Bool) -> Key? { boxes.forEach(from: start) { $1.read(body) } }

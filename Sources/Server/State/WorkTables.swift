@@ -96,10 +96,12 @@ struct WorkTables: Hashable, Sendable {
   private(set) var signingKeys = Tally<String>()
   private(set) var busyNamespaces = Tally<String>()
   private(set) var unsignedCount = 0
+  private(set) var revisions = JobRevisions()
   private var pool = AllocationPool()
 
   mutating func store(_ job: Job) {
     jobsByChange.store(job, in: &jobs)
+    revisions.renew(job.key)
     if job.scalingPolicies.isEmpty { scaledJobs.remove(job.key) } else { scaledJobs.store(job) }
     if let parent = job.parentKey { childrenOfJob.insert(job.key, into: parent) }
   }
@@ -108,6 +110,7 @@ struct WorkTables: Hashable, Sendable {
   mutating func removeJob(_ key: JobKey) -> Job? {
     guard let job = jobsByChange.remove(key, from: &jobs) else { return nil }
     scaledJobs.remove(key)
+    revise(key)
     if let parent = job.parentKey { childrenOfJob.remove(key, from: parent) }
     return job
   }
@@ -115,12 +118,14 @@ struct WorkTables: Hashable, Sendable {
   mutating func store(_ evaluation: Evaluation) {
     if evaluations[evaluation.id] == nil { evaluationsOfJob.insert(evaluation.id, into: evaluation.jobKey) }
     evaluationsByAge.store(evaluation, in: &evaluations)
+    revise(evaluation.jobKey)
   }
 
   @discardableResult
   mutating func removeEvaluation(_ id: EvaluationID) -> Evaluation? {
     guard let evaluation = evaluationsByAge.remove(id, from: &evaluations) else { return nil }
     evaluationsOfJob.remove(id, from: evaluation.jobKey)
+    revise(evaluation.jobKey)
     return evaluation
   }
 
@@ -136,6 +141,7 @@ struct WorkTables: Hashable, Sendable {
       if let node = allocation.nodeID { allocationsOnNode.insert(allocation.id, into: NodeID(node)) }
     }
     allocationsByAge.store(allocation, in: &allocations)
+    revisions.renew(allocation.jobKey)
     return allocation
   }
 
@@ -157,6 +163,7 @@ struct WorkTables: Hashable, Sendable {
     guard let allocation = allocationsByAge.remove(id, from: &allocations) else { return nil }
     count(nil, replacing: allocation)
     allocationsOfJob.remove(id, from: allocation.jobKey)
+    revise(allocation.jobKey)
     if let node = allocation.nodeID { allocationsOnNode.remove(id, from: NodeID(node)) }
     return allocation
   }
@@ -164,11 +171,23 @@ struct WorkTables: Hashable, Sendable {
   mutating func store(_ deployment: Deployment) {
     if deployments[deployment.id] == nil { deploymentsOfJob.insert(deployment.id, into: deployment.jobKey) }
     deploymentsByAge.store(deployment, in: &deployments)
+    revise(deployment.jobKey)
   }
 
   mutating func removeDeployment(_ id: DeploymentID) {
     guard let deployment = deploymentsByAge.remove(id, from: &deployments) else { return }
     deploymentsOfJob.remove(id, from: deployment.jobKey)
+    revise(deployment.jobKey)
+  }
+
+  mutating func store(history: JobHistory) {
+    histories.store(history)
+    revise(history.key)
+  }
+
+  private mutating func revise(_ job: JobKey) {
+    let isKnown = allocationsOfJob.count(in: job) > 0 || jobs[job] != nil
+    if isKnown { revisions.renew(job) } else { revisions.remove(job) }
   }
 
   func evaluations(of job: JobKey) -> [Evaluation] { evaluationsOfJob[job].compactMap { evaluations[$0] } }

@@ -62,6 +62,19 @@ public struct Metrics: Sendable {
     entries.append(Entry(name: name, labels: labels, value: .sample(series)))
   }
 
+  /// Adds labels to the entries whose names begin with `prefix`. Neighbours with equal labels share the result.
+  public mutating func add(_ common: Labels, toNamesWithPrefix prefix: String) {
+    var own: Labels = []
+    var joined = common
+    for position in entries.indices where entries[position].name.hasPrefix(prefix) {
+      if !entries[position].labels.elementsEqual(own, by: { $0 == $1 }) {
+        own = entries[position].labels
+        joined = common + own
+      }
+      entries[position].labels = joined
+    }
+  }
+
   /// Applies `prefix_filter`: each rule is `+` or `-` and a prefix, and the longest one that fits decides.
   public mutating func filter(by rules: [String], keepingOthers: Bool) {
     if rules.isEmpty, keepingOthers { return }

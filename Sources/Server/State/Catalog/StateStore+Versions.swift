@@ -48,7 +48,7 @@ extension StateStore {
     }
     tagged.modifyIndex = change.index
     history.replace(tagged)
-    work.histories.store(history)
+    work.store(history: history)
     if let current = job(key), current.version == tagged.version {
       tagged.status = current.status
       work.store(tagged)

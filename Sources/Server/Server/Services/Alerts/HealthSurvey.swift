@@ -8,7 +8,7 @@ import Verdicts
 import Workload
 
 /// A copy of all that the region's problems are found from, for notifications and metrics. Finding them takes
-/// O(records), and is done off the loop.
+/// up to O(records), and is done off the loop.
 struct HealthSurvey: Sendable {
   private let state: StateStore
   private let zones: TimeZones
@@ -29,58 +29,61 @@ struct HealthSurvey: Sendable {
   }
 
   func report() -> HealthReport {
-    var survey = Survey(rights: .management, at: now)
-    for server in servers {
-      survey.add(expiries: server.expiries, of: Overview.Cluster.name(server.gossipName, in: server.region))
-    }
+    var survey = surveyOfServers()
     survey.addRecords(of: state, zones: zones, at: now)
     return survey.healthReport(cluster, backups: backups)
   }
 
   /// These series are open to anybody, so they hold kinds, IDs and counts, and none of a verdict's sentences.
-  func measure(into metrics: inout Metrics) {
-    let report = report()
+  func measure(into metrics: inout Metrics, updating ledger: inout HealthLedger) {
+    ledger.update(from: state, zones: zones, at: now)
+    var survey = surveyOfServers()
+    ledger.addNodes(of: state, to: &survey)
+    let problems =
+      survey.healthReport(cluster, backups: backups).verdicts.map(\.labels) + ledger.jobs.flatMap(\.problems)
     for severity in [Verdict.Severity.error, .warning, .notice] {
-      let count = report.verdicts.count { $0.severity == severity }
-      metrics.gauge("nomad.health.problems", count, [("severity", severity.rawValue)])
+      let label = (key: "severity", value: severity.rawValue)
+      metrics.gauge("nomad.health.problems", problems.count { $0.contains { $0 == label } }, [label])
     }
-    var problems = LabelledCounts("kind", "severity", "namespace", "job", "node_id")
-    for verdict in report.verdicts {
-      // A job's verdict may name any of its nodes, and its series must stay the same while the problem lasts.
-      let node = verdict.jobID.isEmpty ? verdict.nodeID : ""
-      problems.add(verdict.kind.rawValue, verdict.severity.rawValue, verdict.namespace, verdict.jobID, node)
-    }
-    problems.report("nomad.health.problem", into: &metrics)
+    metrics.gauges("nomad.health.problem", counting: problems)
+    metrics.gauges("nomad.health.failing_checks", counting: ledger.jobs.flatMap(\.failingChecks))
 
-    var checks = LabelledCounts("namespace", "job", "task_group")
-    state.forEachAllocation { allocation in
-      for check in allocation.failingChecks where check.kind == .unhealthy && !allocation.isTerminal {
-        checks.add(allocation.jobKey.namespace, allocation.jobKey.id, allocation.groupName)
-      }
-    }
-    checks.report("nomad.health.failing_checks", into: &metrics)
-
-    for runs in report.runs {
+    for runs in ledger.jobs.compactMap(\.runs) {
       let labels: Metrics.Labels = [("job", runs.job.id), ("namespace", runs.job.namespace)]
       metrics.gauge("nomad.health.failed_runs", runs.failures, labels)
       guard let time = runs.lastSuccess else { continue }
       metrics.gauge("nomad.health.last_success_timestamp_seconds", time.unixSeconds, labels)
     }
   }
+
+  private func surveyOfServers() -> Survey {
+    var survey = Survey(rights: .management, at: now)
+    for server in servers {
+      survey.add(expiries: server.expiries, of: Overview.Cluster.name(server.gossipName, in: server.region))
+    }
+    return survey
+  }
 }
 
-/// Counts by the values of some labels. Prometheus refuses two series with the same labels.
-private struct LabelledCounts {
-  private let keys: [String]
-  private var counts: [[String]: Int] = [:]
+extension Verdict {
+  /// A job's verdict may name any of its nodes, and its series must stay the same while the problem lasts.
+  var labels: Metrics.Labels {
+    [
+      ("kind", kind.rawValue), ("severity", severity.rawValue), ("namespace", namespace), ("job", jobID),
+      ("node_id", jobID.isEmpty ? nodeID : ""),
+    ]
+  }
+}
 
-  init(_ keys: String...) { self.keys = keys }
-
-  mutating func add(_ values: String...) { counts[values, default: 0] += 1 }
-
-  func report(_ name: String, into metrics: inout Metrics) {
-    for values in counts.keys.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
-      metrics.gauge(name, counts[values] ?? 0, zip(keys, values).map { (key: $0, value: $1) })
+extension Metrics {
+  /// Adds how often each set of labels occurs. Prometheus refuses two series with the same labels.
+  fileprivate mutating func gauges(_ name: String, counting all: [Labels]) {
+    let sorted = all.sorted { $0.lexicographicallyPrecedes($1) { $0.value < $1.value } }
+    var rest = sorted[...]
+    while let labels = rest.first {
+      let count = rest.prefix { $0.elementsEqual(labels) { $0.value == $1.value } }.count
+      gauge(name, count, labels)
+      rest = rest.dropFirst(count)
     }
   }
 }

@@ -1,0 +1,182 @@
+import Base
+import JobRules
+import Metrics
+import State
+import Synchronization
+import Verdicts
+import Wire
+import Workload
+
+/// What the last scrape has found about each job and node, so that the next surveys only those that may have changed,
+/// by a write or by the passing of time. It holds kinds and severities. A verdict's sentences depend on more records.
+struct HealthLedger: Sendable {
+  /// Hands the ledger from one scrape to the next, on whichever threads they run.
+  final class Shared: Sendable {
+    let ledger = Mutex(HealthLedger())
+  }
+
+  struct JobEntry: Sendable {
+    let key: JobKey
+    let revision: Revision
+    /// Nil until the job has been surveyed.
+    var surveyedAt: WallTime?
+    var steadyFor: Interval?
+    var parent: JobKey?
+    var dependsOnNodes = false
+    var problems: [Metrics.Labels] = []
+    var failingChecks: [Metrics.Labels] = []
+    var runs: HealthReport.Runs?
+    /// The drivers that its live and its failed allocations may need.
+    var drivers: [String] = []
+
+    func holds(at now: WallTime) -> Bool {
+      guard let surveyedAt, surveyedAt <= now else { return false }
+      return steadyFor.map { now - surveyedAt < $0 } ?? true
+    }
+  }
+
+  private struct NodeEntry: Sendable {
+    let id: NodeID
+    let revision: Revision
+    let signs: NodeSigns
+  }
+
+  /// In the order of their keys.
+  private(set) var jobs: [JobEntry] = []
+  /// In the order of their IDs.
+  private var nodes: [NodeEntry] = []
+
+  /// Returns how many jobs it had to survey. O(jobs + nodes + the records of those jobs).
+  @discardableResult
+  mutating func update(from state: StateStore, zones: TimeZones, at now: WallTime) -> Int {
+    let haveNodesChanged = updateNodes(from: state)
+    var pending = alignJobs(with: state)
+    for job in jobs where !job.holds(at: now) || (haveNodesChanged && job.dependsOnNodes) { pending.append(job.key) }
+    // A parent is judged by its runs, and a run by whether it has a parent.
+    var due: Set<JobKey> = []
+    while let key = pending.popLast() {
+      guard due.insert(key).inserted else { continue }
+      if let parent = state.job(key)?.parentKey { pending.append(parent) }
+      pending += state.children(of: key).map(\.specification.key)
+    }
+    let positions = due.compactMap { position(of: $0) }.sorted()
+    survey(positions, in: state, zones: zones, at: now)
+    return positions.count
+  }
+
+  /// Adds the nodes that may have a verdict, with their allocations, and what the others have announced.
+  func addNodes(of state: StateStore, to survey: inout Survey) {
+    var drivers: Set<String> = []
+    for job in jobs { drivers.formUnion(job.drivers) }
+    let troubled = Set(nodes.lazy.filter { $0.signs.isTroubled }.map { $0.signs.name })
+    for (position, entry) in nodes.enumerated() {
+      // A survey without nodes says that there are none, and a node that is down is excused by a ready namesake.
+      let matters =
+        position == 0 || troubled.contains(entry.signs.name)
+        || entry.signs.unhealthyDrivers.contains(where: drivers.contains)
+      if matters, let node = state.node(entry.id) {
+        survey.add(NodeOutline(node))
+        for allocation in state.allocations(on: entry.id) {
+          survey.addToNode(allocation, of: state.job(allocation.jobKey))
+        }
+      } else if let expiries = entry.signs.expiries {
+        survey.add(expiries: expiries, of: entry.signs.name)
+      }
+    }
+  }
+
+  /// Returns whether any node is new, changed or gone.
+  private mutating func updateNodes(from state: StateStore) -> Bool {
+    let old = nodes
+    var current: [NodeEntry] = []
+    current.reserveCapacity(old.count)
+    var next = 0
+    var hasNews = false
+    state.forEachNodeRevision { id, revision in
+      while next < old.count, old[next].id < id { next += 1 }
+      if next < old.count, old[next].revision == revision {
+        current.append(old[next])
+      } else if let node = state.node(id) {
+        current.append(NodeEntry(id: id, revision: revision, signs: NodeSigns(node)))
+        hasNews = true
+      }
+    }
+    nodes = current
+    return hasNews || current.count != old.count
+  }
+
+  /// Gives each new or changed job a blank entry. Returns the jobs whose entries it has dropped, and their parents.
+  private mutating func alignJobs(with state: StateStore) -> [JobKey] {
+    let old = jobs
+    var current: [JobEntry] = []
+    current.reserveCapacity(old.count)
+    var dropped: [JobEntry] = []
+    var next = 0
+    state.forEachJobRevision { key, revision in
+      while next < old.count, old[next].revision != revision, old[next].key <= key {
+        dropped.append(old[next])
+        next += 1
+      }
+      if next < old.count, old[next].revision == revision {
+        current.append(old[next])
+        next += 1
+      } else {
+        current.append(JobEntry(key: key, revision: revision))
+      }
+    }
+    jobs = current
+    dropped += old[next...]
+    return dropped.map(\.key) + dropped.compactMap(\.parent)
+  }
+
+  private func position(of key: JobKey) -> Int? {
+    let position = firstPosition(of: jobs.count) { jobs[$0].key >= key }
+    return position < jobs.count && jobs[position].key == key ? position : nil
+  }
+
+  private mutating func survey(_ positions: [Int], in state: StateStore, zones: TimeZones, at now: WallTime) {
+    var survey = Survey(rights: .management, at: now)
+    for position in positions {
+      var entry = JobEntry(key: jobs[position].key, revision: jobs[position].revision, surveyedAt: now)
+      entry.addRecords(of: state, to: &survey, zones: zones, at: now)
+      jobs[position] = entry
+    }
+    for health in survey.healthOfJobs() {
+      guard let position = position(of: health.job) else { continue }
+      jobs[position].problems = health.report.verdicts.map(\.labels)
+      jobs[position].runs = health.report.runs.first
+      jobs[position].steadyFor = health.steadyFor
+    }
+  }
+}
+
+extension HealthLedger.JobEntry {
+  /// Adds the job's records to the survey, and notes what follows from them directly.
+  fileprivate mutating func addRecords(
+    of state: StateStore, to survey: inout Survey, zones: TimeZones, at now: WallTime
+  ) {
+    let key = key
+    var hasVolumes = false
+    if let job = state.job(key) {
+      parent = job.parentKey
+      hasVolumes = job.groups.contains { !$0.volumes.isEmpty }
+      survey.add(JobOutline(job, versions: state.versions(of: key), zones: zones, at: now))
+    }
+    for deployment in state.deployments(of: key) { survey.add(deployment) }
+    for evaluation in state.evaluations(of: key) { survey.add(evaluation) }
+    var versions: [ObjectIdentifier: JobSpecification] = [:]
+    state.forEachAllocation(of: key) { allocation in
+      if hasVolumes || allocation.health?.isHealthy == false, let id = allocation.nodeID {
+        dependsOnNodes = true
+        if !survey.hasNode(id), let node = state.node(NodeID(id)) { survey.add(NodeOutline(node)) }
+      }
+      survey.add(allocation)
+      guard !allocation.isTerminal || allocation.clientStatus == .failed else { return }
+      if let version = allocation.job?.specification { versions[ObjectIdentifier(version)] = version }
+      for check in allocation.failingChecks where check.kind == .unhealthy && !allocation.isTerminal {
+        failingChecks.append([("namespace", key.namespace), ("job", key.id), ("task_group", allocation.groupName)])
+      }
+    }
+    drivers = Set(versions.values.flatMap { $0.groups }.flatMap { $0.tasks }.map { $0.driver }).sorted()
+  }
+}
