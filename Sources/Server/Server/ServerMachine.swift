@@ -37,7 +37,7 @@ public struct ServerMachine: ~Copyable {
   var backlog = Backlog()
   /// Reused for the events of each turn.
   private var batch = RPCEventBatch()
-  /// Last, for the reason given there.
+  /// The largest property comes last, which compiles faster (docs/internals/build-time.md).
   var core: ServerCore
 
   /// `restored` is what the disk held; the replicated state in it must come from the snapshot that it names.

@@ -2,7 +2,7 @@ import Base
 import Raft
 
 /// A part of the server that answers some methods, and owns the state that this takes. `ServerCore` is lent to it for
-/// each call. It implements what it needs of these; the rest does nothing.
+/// each call. Every requirement has a default that does nothing.
 ///
 /// A service that keeps nothing between requests is an `enum` of functions, and appears only in the method table.
 protocol Service {
@@ -39,38 +39,36 @@ enum ServiceEvent {
   case applied(through: LogIndex)
 }
 
-/// The list of services. Each is a property of `ServerMachine`, and has a line in both of these.
 extension ServerMachine {
-  /// The keyring comes before the planner, which waits for keys that it has ordered.
+  private typealias DeadlineReader = (borrowing ServerMachine) -> Instant?
+  private typealias EventHandler = (inout ServerMachine, ServiceEvent, inout Effects) -> Void
+
+  /// The list of services, in the order in which they get events. The keyring comes before the planner, which waits for
+  /// keys that it has ordered. The rows are closures because a key path cannot start at a noncopyable type.
+  @inline(__always)
+  private static func forEachService(_ visit: (DeadlineReader, EventHandler) -> Void) {
+    visit({ $0.checks.deadline($0.core) }, { $0.checks.handle($1, &$0.core, &$2) })
+    visit({ $0.streams.deadline($0.core) }, { $0.streams.handle($1, &$0.core, &$2) })
+    visit({ $0.keyring.deadline($0.core) }, { $0.keyring.handle($1, &$0.core, &$2) })
+    visit({ $0.locks.deadline($0.core) }, { $0.locks.handle($1, &$0.core, &$2) })
+    visit({ $0.acl.deadline($0.core) }, { $0.acl.handle($1, &$0.core, &$2) })
+    visit({ $0.nodes.deadline($0.core) }, { $0.nodes.handle($1, &$0.core, &$2) })
+    visit({ $0.pings.deadline($0.core) }, { $0.pings.handle($1, &$0.core, &$2) })
+    visit({ $0.planning.deadline($0.core) }, { $0.planning.handle($1, &$0.core, &$2) })
+    visit({ $0.volumes.deadline($0.core) }, { $0.volumes.handle($1, &$0.core, &$2) })
+    visit({ $0.operators.deadline($0.core) }, { $0.operators.handle($1, &$0.core, &$2) })
+    visit({ $0.evaluations.deadline($0.core) }, { $0.evaluations.handle($1, &$0.core, &$2) })
+    visit({ $0.backups.deadline($0.core) }, { $0.backups.handle($1, &$0.core, &$2) })
+    visit({ $0.alerts.deadline($0.core) }, { $0.alerts.handle($1, &$0.core, &$2) })
+  }
+
   mutating func tellServices(_ event: ServiceEvent, _ effects: inout Effects) {
-    checks.handle(event, &core, &effects)
-    streams.handle(event, &core, &effects)
-    keyring.handle(event, &core, &effects)
-    locks.handle(event, &core, &effects)
-    acl.handle(event, &core, &effects)
-    nodes.handle(event, &core, &effects)
-    pings.handle(event, &core, &effects)
-    planning.handle(event, &core, &effects)
-    volumes.handle(event, &core, &effects)
-    operators.handle(event, &core, &effects)
-    evaluations.handle(event, &core, &effects)
-    backups.handle(event, &core, &effects)
-    alerts.handle(event, &core, &effects)
+    Self.forEachService { _, handle in handle(&self, event, &effects) }
   }
 
   var deadlineOfServices: Instant? {
-    var first = checks.deadline(core)
-    first = earliest(first, streams.deadline(core))
-    first = earliest(first, keyring.deadline(core))
-    first = earliest(first, locks.deadline(core))
-    first = earliest(first, acl.deadline(core))
-    first = earliest(first, nodes.deadline(core))
-    first = earliest(first, pings.deadline(core))
-    first = earliest(first, planning.deadline(core))
-    first = earliest(first, operators.deadline(core))
-    first = earliest(first, evaluations.deadline(core))
-    first = earliest(first, backups.deadline(core))
-    first = earliest(first, alerts.deadline(core))
+    var first: Instant?
+    Self.forEachService { deadline, _ in first = earliest(first, deadline(self)) }
     return first
   }
 }

@@ -24,7 +24,7 @@ extension PlanningService {
       let caused = toWrite.filter(isCaused)
       toWrite.removeAll(where: isCaused)
       let before = core.region.raft.lastLogIndex
-      write(caused, &core, &effects)
+      EvaluationBroker.write(caused, &core, &effects)
       let index = core.region.raft.lastLogIndex
       guard index > before else {
         core.respond(change.caller, &effects) { change.response.pack(into: &$0) }

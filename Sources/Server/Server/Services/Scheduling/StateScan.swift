@@ -5,23 +5,23 @@ import Wire
 import Workload
 
 /// Leader work that may have to read every allocation. If the state is large, it runs off the loop.
-enum Sweep: Sendable {
+enum StateScan: Sendable {
   case drain([NodeProfile])
   /// `steadyTime`: how long the leader has watched its clock run without being set.
   case collect(Retention, purgeLimit: Int, steadyTime: Interval)
-  case takeOver
+  case leaderRestore
   /// Signs the identities that a server of the region could not sign itself.
   case identities(issuer: String)
 
-  /// Too slow for the loop however small the state is.
+  /// Whether the scan is too slow for the loop however small the state is.
   var isSlow: Bool { if case .identities = self { true } else { false } }
 
-  func carryOut(on state: StateStore, at now: WallTime) -> SweepResult {
+  func carryOut(on state: StateStore, at now: WallTime) -> ScanResult {
     switch self {
     case .drain(let nodes): .drain(DrainStep(nodes, in: state, at: now))
     case .collect(let retention, let limit, let steadyTime):
       .garbage(Garbage(in: state, keeping: retention, purgeLimit: limit, steadyTime: steadyTime, at: now))
-    case .takeOver: .inheritance(Inheritance(in: state))
+    case .leaderRestore: .leaderRestore(LeaderRestore(in: state))
     case .identities(let issuer): .signed(Self.signSome(IdentitySigner(state: state, issuer: issuer, now: now)))
     }
   }
@@ -38,18 +38,18 @@ enum Sweep: Sendable {
 }
 
 /// What a pass over the state has found.
-public enum SweepResult: Sendable {
+public enum ScanResult: Sendable {
   case drain(DrainStep)
   case garbage(Garbage)
-  case inheritance(Inheritance)
+  case leaderRestore(LeaderRestore)
   case signed([Allocation])
 }
 
 /// What a new leader has to know of the allocations.
-public struct Inheritance: Sendable {
+public struct LeaderRestore: Sendable {
   /// Jobs with an allocation on a node that is not ready.
   private(set) var strandedJobs: Set<JobKey> = []
-  /// Those that matter to the review of a deployment that is not finished.
+  /// The allocations that matter to the review of a deployment that is not finished.
   private(set) var watched: [AllocationID] = []
 
   init(in state: StateStore) {
@@ -72,24 +72,5 @@ extension StateStore {
   func isStranded(_ allocation: Allocation) -> Bool {
     guard !allocation.clientStatus.hasEnded, let node = allocation.nodeID else { return false }
     return status(ofNode: NodeID(node)) != Node.ready
-  }
-}
-
-/// Which allocations leave their draining nodes next, and which of these nodes are empty.
-public struct DrainStep: Sendable {
-  let nodes: [NodeProfile]
-  private(set) var marks: [(id: AllocationID, transition: DesiredTransition)] = []
-  private(set) var done: [NodeID] = []
-
-  init(_ nodes: [NodeProfile], in state: StateStore, at now: WallTime) {
-    self.nodes = nodes
-    var round = DrainRound(at: now)
-    for node in nodes {
-      let decision = round.decide(node, allocations: state.allocations(on: NodeID(node.id))) { key, group in
-        state.allocations(of: key).filter { $0.groupName == group }
-      }
-      marks += decision.marks.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
-      if decision.isDone { done.append(NodeID(node.id)) }
-    }
   }
 }

@@ -12,7 +12,7 @@ public struct PlanningWork: Sendable {
     case evaluations([Evaluation], allocationsPerWrite: Int, region: String)
     /// For a job that is not stored.
     case dryRun(UInt64, Evaluation, Job, wantsDiff: Bool)
-    case sweep(Sweep)
+    case scan(StateScan)
   }
 
   let task: Task
@@ -23,11 +23,11 @@ public struct PlanningWork: Sendable {
   var hasACLs = false
   var storesIdentities = false
 
-  /// The plans of a batch, the plan and diff of a dry run, or the result of a sweep.
+  /// The plans of a batch, the plan and diff of a dry run, or the result of a scan.
   public enum Outcome: Sendable {
     case batch(PlanBatch, seed: UInt64)
     case dryRun(UInt64, Plan, JobDiff?, warnings: [String])
-    case sweep(SweepResult, seed: UInt64)
+    case scan(ScanResult, seed: UInt64)
   }
 
   func begin(_ core: inout ServerCore) {
@@ -38,7 +38,7 @@ public struct PlanningWork: Sendable {
   public func carryOut() -> Outcome {
     var random = RandomSource(seed: seed)
     switch task {
-    case .sweep(let sweep): return .sweep(sweep.carryOut(on: snapshot.state, at: now), seed: seed)
+    case .scan(let scan): return .scan(scan.carryOut(on: snapshot.state, at: now), seed: seed)
     case .dryRun(let number, let evaluation, let job, let wantsDiff):
       let snapshot = snapshot.refreshed
       // Nothing goes on after a dry run, and only other dry runs wait for it.

@@ -12,7 +12,7 @@ struct UnreportedHealth {
   private var healthyAt: [AllocationID: WallTime] = [:]
   private(set) var deadline: WallTime?
 
-  mutating func note(_ allocation: Allocation, at now: WallTime) {
+  mutating func track(_ allocation: Allocation, at now: WallTime) {
     healthyAt[allocation.id] = nil
     guard allocation.health?.isHealthy == nil, allocation.clientStatus == .running, allocation.desiredStatus == .run,
       let update = allocation.group?.update, update.healthCheck != "manual"

@@ -1,0 +1,13 @@
+/// The result of giving one of the leader's duties a step. It tells `PlanningService` when the next step may begin.
+enum DutyOutcome {
+  /// The duty has no work, so the next duty gets the step.
+  case notDue
+  /// The step is complete, and has written nothing.
+  case done
+  /// The next step must wait until the log is applied.
+  case awaitsWrites
+  /// The step continues with the result of this scan.
+  case needsScan(StateScan)
+  /// The step continues when the child of a large periodic job has been drafted off the loop.
+  case needsDraft(DueLaunch)
+}

@@ -1,0 +1,61 @@
+import Base
+import State
+import Wire
+import Workload
+
+/// Deletes terminal jobs, evaluations, allocations and deployments that are older than their thresholds.
+struct GarbageCollector {
+  /// When the next collection is due; nil unless this server leads.
+  private(set) var deadline: Instant?
+  private var isForced = false
+
+  /// Schedules the next collection one interval from now.
+  mutating func schedule(_ core: borrowing ServerCore) {
+    deadline = core.now.instant + core.configuration.retention.interval
+  }
+
+  /// Makes a collection due that ignores the thresholds.
+  mutating func force(at now: Instant) {
+    deadline = now
+    isForced = true
+  }
+
+  /// Asks for a scan, whose result goes to `beginDeleting` and then to `deleteDeploymentsAndJobs`.
+  mutating func step(_ clock: ClockWatch, _ core: borrowing ServerCore) -> DutyOutcome {
+    guard let due = deadline, due <= core.now.instant else { return .notDue }
+    schedule(core)
+    let retention = isForced ? .nothing : core.configuration.retention
+    let steadyTime = clock.steadyTime(at: core.now.instant)
+    return .needsScan(.collect(retention, purgeLimit: core.configuration.allocationsPerWrite, steadyTime: steadyTime))
+  }
+
+  /// Returns the log entries that delete evaluations and allocations. After a partial scan, the next is due at once.
+  mutating func beginDeleting(_ garbage: Garbage, _ core: borrowing ServerCore) -> [[UInt8]] {
+    if garbage.isPartial { deadline = core.now.instant }
+    if let deadline, deadline > core.now.instant { isForced = false }
+    let limit = core.configuration.allocationsPerWrite
+    var entries: [[UInt8]] = []
+    for start in stride(from: 0, to: max(garbage.evaluations.count, garbage.allocations.count), by: limit) {
+      let deletion = WorkDeletion(
+        evaluations: Array(garbage.evaluations.dropFirst(start).prefix(limit)),
+        allocations: Array(garbage.allocations.dropFirst(start).prefix(limit)))
+      entries.append(core.workEntry(.evaluationDelete, deletion))
+    }
+    return entries
+  }
+
+  func deleteDeploymentsAndJobs(of garbage: Garbage, _ core: inout ServerCore, _ effects: inout Effects) {
+    if !garbage.deployments.isEmpty {
+      core.writeOwn(.deploymentDelete, DeploymentDeletion(garbage.deployments), &effects)
+    }
+    // Skip jobs that were registered again in the meantime, or are about to be.
+    for (job, purges) in garbage.jobs
+    where core.replica.state.job(job.key)?.modifyIndex == job.modifyIndex && !core.isChanging(job.key)
+      && core.replica.state.versions(of: job.key).allSatisfy({ $0.tagName == nil })
+    {
+      // Nomad's entry for collected jobs, which determines the event type.
+      core.writeOwn(.jobBatchDeregister, JobBatchDeregistration(job.key, purges: purges), &effects)
+      core.noteChange(to: [.job(job.key)])
+    }
+  }
+}

@@ -1,0 +1,109 @@
+import Base
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// Migrates allocations off draining nodes, and completes the drain of each node that has become empty.
+struct NodeDrainer {
+  private var draining: [NodeID: NodeProfile] = [:]
+  /// The deadline of each drain as it is stored, and as this leader enforces it.
+  private var deadlines: [NodeID: (stored: GoTime, due: WallTime)] = [:]
+  private var isDue = false
+  private var lastStepAt = WallTime(unixNanoseconds: 0)
+
+  /// The first drain deadline that no step has acted on yet.
+  var deadline: WallTime? { draining.keys.lazy.compactMap { deadlines[$0]?.due }.filter { $0 > lastStepAt }.min() }
+
+  func isDraining(_ id: NodeID) -> Bool { draining.keys.contains(id) }
+
+  /// Starts or stops tracking a node. `profile` is nil if the node was deleted.
+  mutating func track(_ id: NodeID, _ profile: NodeProfile?) { draining[id] = profile?.drain == nil ? nil : profile }
+
+  /// A node's drain has been started, changed or ended.
+  mutating func drainChanged() { isDue = true }
+
+  /// Makes a step due if any node is draining.
+  mutating func recheck() {
+    if !draining.isEmpty { isDue = true }
+  }
+
+  /// The wall clock has been set by `step`, which must neither shorten nor lengthen a drain.
+  mutating func followClock(step: Interval) {
+    deadlines = deadlines.mapValues { ($0.stored, $0.due + step) }
+    lastStepAt = lastStepAt + step
+  }
+
+  /// Asks for a scan of the draining nodes, whose result goes to `write`.
+  mutating func step(at now: WallTime) -> DutyOutcome {
+    guard isDue else { return .notDue }
+    isDue = false
+    lastStepAt = now
+    let nodes = drainingNodes(at: now)
+    return nodes.isEmpty ? .notDue : .needsScan(.drain(nodes))
+  }
+
+  /// Writes the migrations and the completed drains that a scan has found.
+  mutating func write(_ step: DrainStep, _ core: inout ServerCore, _ effects: inout Effects) -> DutyOutcome {
+    // If a drain has changed in the meantime, run the step again.
+    let drains = Dictionary(drainingNodes(at: core.now.wall).map { ($0.id, $0.drain) }) { first, _ in first }
+    guard step.nodes.allSatisfy({ drains[$0.id] == $0.drain }) else {
+      isDue = true
+      return .done
+    }
+    // A new drain that is in the log already would be ended by the completion of the old one.
+    guard step.done.isEmpty || core.requests.changingNodes.isDisjoint(with: step.done) else {
+      isDue = true
+      return .awaitsWrites
+    }
+    let marks = step.marks
+    let done = step.done
+    let now = core.now.wall
+    guard !marks.isEmpty || !done.isEmpty else { return .done }
+    if !marks.isEmpty {
+      let moved = Set(marks.compactMap { core.replica.state.allocation($0.id)?.jobKey })
+      let evaluations = moved.sorted().compactMap { core.replica.state.job($0) }.map {
+        EvaluationCauses.evaluation(of: $0, Trigger.nodeDrain, at: now, using: &effects.random)
+      }
+      core.writeOwn(.allocationTransition, TransitionUpdate(marks, evaluations), &effects)
+    }
+    if !done.isEmpty {
+      core.proposeOwn(StateMessage.drainsComplete(nodeIDs: done, at: now, write: core.ownWrite), &effects)
+    }
+    return .awaitsWrites
+  }
+
+  /// The draining nodes in the order of their IDs. No drain lasts longer than its deadline from the first time that
+  /// this leader sees it, whatever time a wrong clock has stored.
+  private mutating func drainingNodes(at now: WallTime) -> [NodeProfile] {
+    deadlines = deadlines.filter { isDraining($0.key) }
+    return draining.keys.sorted().compactMap { id in
+      guard var node = draining[id] else { return nil }
+      guard let drain = node.drain, drain.deadline > .zero, !drain.forceDeadline.isZero else { return node }
+      let known = deadlines[id].flatMap { $0.stored == drain.forceDeadline ? $0.due : nil }
+      let due = known ?? min(drain.forceDeadline.wall, now + drain.deadline)
+      deadlines[id] = (drain.forceDeadline, due)
+      node.drain?.forceDeadline = GoTime(due)
+      return node
+    }
+  }
+}
+
+/// Which allocations leave their draining nodes next, and which of these nodes are empty.
+public struct DrainStep: Sendable {
+  let nodes: [NodeProfile]
+  private(set) var marks: [(id: AllocationID, transition: DesiredTransition)] = []
+  private(set) var done: [NodeID] = []
+
+  init(_ nodes: [NodeProfile], in state: StateStore, at now: WallTime) {
+    self.nodes = nodes
+    var round = DrainRound(at: now)
+    for node in nodes {
+      let decision = round.decide(node, allocations: state.allocations(on: NodeID(node.id))) { key, group in
+        state.allocations(of: key).filter { $0.groupName == group }
+      }
+      marks += decision.marks.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+      if decision.isDone { done.append(NodeID(node.id)) }
+    }
+  }
+}

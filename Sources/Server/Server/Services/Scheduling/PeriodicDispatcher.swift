@@ -1,0 +1,184 @@
+import Base
+import JobRules
+import State
+import Wire
+import Workload
+
+/// Launches the children of periodic jobs on their schedules.
+struct PeriodicDispatcher {
+  private var launches: [JobKey: NextLaunch] = [:]
+  /// After a launch the other duties go first, so that launches that are always due do not starve them.
+  private var hasJustLaunched = false
+
+  var deadline: WallTime? { launches.values.lazy.map(\.time).min() }
+
+  // MARK: Schedules
+
+  /// `job` is nil if the job was purged.
+  mutating func jobChanged(_ key: JobKey, _ job: Job?, _ core: borrowing ServerCore) {
+    launches[key] = nil
+    if let job { scheduleLaunch(of: job, core) }
+    if let parent = job?.parentKey { skipCoveredLaunch(of: parent, core) }
+  }
+
+  /// A restored state was prepared a moment ago, and lacks the launches that `previous` has made since.
+  mutating func skipLaunches(madeBy previous: PeriodicDispatcher) {
+    for (key, former) in previous.launches {
+      if let next = launches[key], next.time <= former.last {
+        launches[key] = NextLaunch(next.schedule, after: former.last)
+      }
+    }
+  }
+
+  /// The wall clock has been set, and the schedules continue from the new time.
+  mutating func followClock(_ core: borrowing ServerCore) {
+    let now = core.now.wall
+    for (key, next) in launches where next.last.isAhead(of: now) {
+      launches[key] = NextLaunch(next.schedule, after: now)
+    }
+    for key in Array(launches.keys) { skipLostLaunch(of: key, core) }
+  }
+
+  /// Schedules the first launch after the previous one.
+  mutating func scheduleLaunch(of job: Job, _ core: borrowing ServerCore) {
+    launches[job.key] = nil
+    // Of a job that is parameterized too, only the dispatched children are launched.
+    let launchesParents = core.hasFlaw(.parentsLaunch)
+    guard job.isPeriodic, !job.isStopped, !job.isParameterized || job.isDispatched || launchesParents,
+      let periodic = job.periodic, periodic.isEnabled,
+      let schedule = PeriodicSchedule(periodic, zones: core.configuration.timeZones)
+    else { return }
+    // A launch that was missed while there was no leader is run late, once.
+    let recorded = core.replica.state.lastLaunch(of: job.key)?.wall
+    // A time in the future comes from a wrong clock, and must not keep the job waiting until then.
+    let now = core.now.wall
+    let last = [recorded ?? job.submitTime, job.submitTime].filter { !$0.isAhead(of: now) }.max()
+    launches[job.key] = NextLaunch(schedule, after: recorded?.isAhead(of: now) == true ? now : last ?? now)
+    skipLostLaunch(of: job.key, core)
+  }
+
+  /// After a restore or a recovery, a launch that is overdue when a leader begins, or when its clock is corrected, may
+  /// have been made by the lost servers. One that is only as late as an election makes it is still run.
+  private mutating func skipLostLaunch(of job: JobKey, _ core: borrowing ServerCore) {
+    guard let next = launches[job], core.now.wall - next.time > NextLaunch.electionDelay,
+      core.replica.state.mayHaveLostLaunches(of: job)
+    else { return }
+    launches[job] = NextLaunch(next.schedule, after: core.now.wall)
+  }
+
+  /// A forced launch stands for the scheduled one of the same second, and for any that is overdue.
+  private mutating func skipCoveredLaunch(of parent: JobKey, _ core: borrowing ServerCore) {
+    guard let next = launches[parent], let last = core.replica.state.lastLaunch(of: parent)?.wall, next.time <= last,
+      !last.isAhead(of: core.now.wall)
+    else { return }
+    launches[parent] = NextLaunch(next.schedule, after: last)
+  }
+
+  // MARK: Launching
+
+  /// Like `step`, but gives way to the other duties once after each launch.
+  mutating func stepOrYield(_ core: inout ServerCore, _ effects: inout Effects) -> DutyOutcome {
+    guard hasJustLaunched else { return step(&core, &effects) }
+    hasJustLaunched = false
+    return .notDue
+  }
+
+  /// Makes or skips the launch that has been due longest.
+  mutating func step(_ core: inout ServerCore, _ effects: inout Effects) -> DutyOutcome {
+    let now = core.now.wall
+    let due = launches.filter { $0.value.time <= now && !core.isChanging($0.key) }
+    guard let (key, next) = due.min(by: { ($0.value.time, $0.key) < ($1.value.time, $1.key) }) else { return .notDue }
+    // The recorded launch was ahead of a slow clock when this one was scheduled, and may have covered it.
+    skipCoveredLaunch(of: key, core)
+    guard launches[key]?.time == next.time else { return .done }
+    let isLate = now - next.time > .seconds(1)
+    // A launch under a slow clock sets the record back, and only the children still show what has run since then.
+    if isLate, let last = core.replica.state.children(of: key).compactMap(\.launchTime).filter({ $0 <= now }).max(),
+      next.time <= last
+    {
+      launches[key] = NextLaunch(next.schedule, after: last)
+      return .done
+    }
+    // A late launch counts as now, so that it covers all missed launches.
+    let time = isLate ? now : next.time
+    launches[key] = NextLaunch(next.schedule, after: time)
+    guard let job = core.replica.state.job(key) else { return .done }
+    if job.periodic?.prohibitsOverlap == true,
+      core.replica.state.children(of: key).contains(where: { $0.status != JobStatus.dead.rawValue })
+    {
+      effects.log.log(.info, "nomad.periodic", "not launching, the last child is still running", ["job": key.id])
+      return .done
+    }
+    let launch = DueLaunch(parent: job, time: time, drafter: JobDrafter(core, &effects))
+    hasJustLaunched = true
+    if job.byteCount > DraftQueue.smallBytesMax { return .needsDraft(launch) }
+    return write(launch.draft(), of: key, &core, &effects)
+  }
+
+  /// Writes a child that was drafted off the loop. If its parent has changed meanwhile, schedules the launch again.
+  mutating func finish(
+    _ launch: DueLaunch, child: Result<JobDraft, JobRejection>, _ core: inout ServerCore, _ effects: inout Effects
+  ) -> DutyOutcome {
+    let key = launch.parent.key
+    let state = core.replica.state
+    if !core.isChanging(key), launch.drafter.agrees(with: state, about: [.job(key)]),
+      state.lastLaunch(of: key) == launch.drafter.state.lastLaunch(of: key)
+    {
+      return write(child, of: key, &core, &effects)
+    }
+    if let job = state.job(key) { scheduleLaunch(of: job, core) }
+    return .done
+  }
+
+  private func write(
+    _ child: Result<JobDraft, JobRejection>, of parent: JobKey, _ core: inout ServerCore, _ effects: inout Effects
+  ) -> DutyOutcome {
+    switch child {
+    case .success(let draft): JobService.launch(draft, for: nil, &core, &effects)
+    case .failure(let error):
+      effects.log.log(
+        .error, "nomad.periodic", "cannot launch a periodic job", ["job": parent.id, "error": error.text])
+    }
+    return .awaitsWrites
+  }
+}
+
+/// One launch of a periodic job, with everything needed to draft the child on any thread.
+struct DueLaunch: Sendable {
+  let parent: Job
+  let time: WallTime
+  let drafter: JobDrafter
+
+  func draft() -> Result<JobDraft, JobRejection> {
+    var drafter = drafter
+    return Result { () throws(JobRejection) in try drafter.child(of: parent, at: time) }
+  }
+}
+
+/// When a periodic job is launched next. The schedule is kept, because reading it means decoding the whole job.
+private struct NextLaunch {
+  static let electionDelay = Interval.seconds(5)
+
+  let schedule: PeriodicSchedule
+  let time: WallTime
+  /// `time` is the first launch of the schedule after this time.
+  let last: WallTime
+
+  /// Nil if the schedule has no launch after `last`.
+  init?(_ schedule: PeriodicSchedule, after last: WallTime) {
+    guard let launch = schedule.next(after: last) else { return nil }
+    self.schedule = schedule
+    self.last = last
+    time = WallTime(unixNanoseconds: launch.unixSeconds &* 1_000_000_000)
+  }
+}
+
+extension Job {
+  /// The launch time in the ID of a periodic job's child.
+  fileprivate var launchTime: WallTime? {
+    guard let name = key.id.split(separator: "/").last, let seconds = Int64(name.trimmingPrefix("periodic-")) else {
+      return nil
+    }
+    return GoTime(unixSeconds: seconds).wall
+  }
+}
