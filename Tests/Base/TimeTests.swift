@@ -43,6 +43,8 @@ import Testing
     #expect(earliest(.start, nil) == .start)
     #expect(earliest(.start, .start + .seconds(1)) == .start)
     #expect(earliest(.start + .seconds(1), .start) == .start)
+    #expect(earliest(of: [nil, nil]) == nil)
+    #expect(earliest(of: [.start + .seconds(1), nil, .start]) == .start)
   }
 
   @Test func `wall-clock seconds round down, even before 1970`() {

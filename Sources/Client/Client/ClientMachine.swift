@@ -66,17 +66,17 @@ public struct ClientMachine: Sendable {
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
     guard !core.isStopped else { return core.rpc.deadline }
-    let fetching = earliest(poll.query.nextAt, earliest(pull.nextAt, reports.nextAt))
-    let due = earliest(earliest(core.rpc.deadline, heartbeats.deadline), earliest(fetching, drain?.deadline))
-    let services = earliest(core.allocations.checks.deadline, catalogue.deadline)
-    return earliest(earliest(due, served.checkAt), earliest(services, settlingDeadline))
+    return earliest(of: [
+      core.rpc.deadline, heartbeats.deadline, poll.query.nextAt, pull.nextAt, reports.nextAt, drain?.deadline,
+      core.allocations.checks.deadline, catalogue.deadline, served.checkAt, settlingDeadline,
+    ])
   }
 
   private var settlingDeadline: Instant? {
     // A call can fail immediately, and its event must not wait for the next packet.
     if core.rpc.hasEvents { return core.now }
-    let due = earliest(core.allocations.deadline, earliest(peerQueries.deadline, watches.deadline))
-    return earliest(due, earliest(restarts.deadline, volumes.deadline))
+    let allocations = core.allocations.deadline
+    return earliest(of: [allocations, peerQueries.deadline, watches.deadline, restarts.deadline, volumes.deadline])
   }
 
   /// Whether the connection is one of this machine's.

@@ -42,3 +42,10 @@ public struct Instant: Comparable, Hashable, Sendable {
   guard let b else { return a }
   return min(a, b)
 }
+
+/// The earliest of a fixed list of deadlines; nil if none is set. The list is not allocated.
+@inlinable public func earliest<let count: Int>(of deadlines: InlineArray<count, Instant?>) -> Instant? {
+  var first: Instant?
+  for position in deadlines.indices { first = earliest(first, deadlines[position]) }
+  return first
+}
