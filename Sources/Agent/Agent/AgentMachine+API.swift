@@ -24,19 +24,19 @@ extension AgentMachine {
       switch event {
       case .request(let id, let request): queue(id, request)
       case .message(let id, let bytes): received(message: bytes, id)
-      case .abandoned(let id):
-        webSockets.removeValue(forKey: id)
-        unlogged[id] = nil
-        acceptingGzip.remove(id)
-        abandonAudit(of: id)
-        if let call = calls.removeValue(forKey: id) {
-          cancel(call, forward: waiting.removeValue(forKey: call)?.forward)
-        }
-        dashboard.handleAbandoned(id, at: now)
-        closeStream(of: id)
+      case .abandoned(let id): abandon(id)
       }
     }
     return !raised.isEmpty
+  }
+
+  /// Stops the work for a request whose caller has hung up.
+  private mutating func abandon(_ id: HTTPRequestID) {
+    let exchange = exchanges.end(id)
+    abandonAudit(of: id, awaiting: exchange.callID)
+    if let call = exchange.call { cancel(call.id, forward: call.forward) }
+    dashboard.handleAbandoned(id, at: now)
+    if let stream = exchange.stream { close(stream.source) }
   }
 
   private mutating func queue(_ id: HTTPRequestID, _ request: HTTPRequest) {
@@ -46,7 +46,8 @@ extension AgentMachine {
     http.end(id.connection, effects: &effects)
   }
 
-  /// False if there is none, or no time for one. The shell first does its part of the last request, which counts too.
+  /// Returns false if no request is queued, or if the turn has no time left. The shell first does its part of the last
+  /// request, which counts against the same budget.
   mutating func serveNextRequest() -> Bool {
     guard !requests.isEmpty, events.isEmpty, budget.admits(), let (id, request) = requests.popFirst() else {
       return false
@@ -56,12 +57,12 @@ extension AgentMachine {
   }
 
   private mutating func serve(_ id: HTTPRequestID, _ request: HTTPRequest) {
-    if effects.log.minimum <= .debug { unlogged[id] = (request, now.instant) }
-    if request.acceptsGzip { acceptingGzip.insert(id) }
+    let isLogged = effects.log.minimum <= .debug
+    exchanges.begin(id, acceptsGzip: request.acceptsGzip, logEntry: isLogged ? (request, now.instant) : nil)
     route(id, request, sender(of: request))
   }
 
-  /// Also when more has become known about the sender.
+  /// Routes a request. Called again whenever more has become known about the sender.
   mutating func route(_ id: HTTPRequestID, _ request: HTTPRequest, _ sender: Sender) {
     guard request.isLarge else { return proceed(id, request, sender, api.handle(request, from: sender)) }
     guard largeRequests.append((id, request, sender), bytes: request.heldBytes, to: request.remote.host.network) else {
@@ -71,7 +72,7 @@ extension AgentMachine {
     routeNextLargeRequest()
   }
 
-  /// One at a time, so that they leave threads for the planner and for snapshots.
+  /// Large requests are routed one at a time, so that they leave threads for the planner and for snapshots.
   private mutating func routeNextLargeRequest() {
     while !isRoutingLargeRequest, let (id, request, sender) = largeRequests.popFirst() {
       guard http.isOpen(id.connection) else { continue }
@@ -100,10 +101,10 @@ extension AgentMachine {
     case .call(let call, let context):
       beginAudit(id, request, sender, call)
       carryOut(call, id, context)
-      if request.isPartial { uploads.insert(id) }
+      if request.isPartial { exchanges.beginUpload(id) }
     }
-    // Neither answered nor waiting for an answer: a stream, which may never end.
-    if calls[id] == nil, unlogged.removeValue(forKey: id) != nil {
+    // A request that is neither answered nor waiting for a call is a stream, which may never end.
+    if exchanges.takeLogEntry(of: id) != nil {
       effects.log.log(
         .debug, "http", "stream started", ["method": request.method.rawValue, "path": request.loggedTarget])
     }
@@ -185,18 +186,20 @@ extension AgentMachine {
 
   mutating func send(_ id: HTTPRequestID, _ response: HTTPResponse) {
     audit.requests.end(.request(id)) { $0.settle(status: response.status, body: response.body) }
-    if let (request, since) = unlogged.removeValue(forKey: id) {
+    let exchange = exchanges.end(id)
+    if let (request, since) = exchange.logEntry {
       api.log(request, response, took: now.instant - since, into: &effects.log)
     }
-    if webSockets.keys.contains(id) {
+    if exchange.encoding == .webSocket {
       let reason = String(decoding: response.body, as: UTF8.self)
       return closeWebSocket(id, response.status == 500 ? .internalError : .policyViolation, reason: reason)
     }
-    guard acceptingGzip.remove(id) != nil, !response.body.isEmpty, renderingBytes < Self.maximumRenderingBytes
+    guard exchange.encoding == .gzip, !response.body.isEmpty, renderingBytes < Self.maximumRenderingBytes
     else { return http.respond(id, response, at: now.instant, effects: &effects) }
     guard response.body.count > Self.largeBodyBytes else {
       return http.respond(id, response.compressed, at: now.instant, effects: &effects)
     }
+    // The compressed response comes back here, and is sent as it is because its exchange has ended.
     renderingBytes += response.body.count
     events.append(.work(.compress(response, id)))
   }
@@ -209,11 +212,10 @@ extension AgentMachine {
   }
 
   private mutating func expect(
-    _ id: HTTPRequestID, _ context: APIContext, _ kind: WaitingRequest.Kind = .reply
+    _ id: HTTPRequestID, _ context: APIContext, _ kind: PendingCall.Kind = .reply
   ) -> LocalCallID {
     let call = makeCallID(for: context.host)
-    calls[id] = call
-    waiting[call] = WaitingRequest(request: id, context: context, kind: kind)
+    exchanges.beginCall(PendingCall(id: call, request: id, context: context, kind: kind))
     return call
   }
 
@@ -237,11 +239,11 @@ extension AgentMachine {
     {
       forwards[id] = call
       // A write runs its course. A blocking query would keep its place for minutes after its caller has gone.
-      if Self.isBlocking(body) { waiting[call]?.forward = id }
+      if Self.isBlocking(body) { exchanges.setForward(id, of: call) }
     }
   }
 
-  /// `forward`: under which this agent's client has passed it on, if that is to end too.
+  /// Cancels a call, and also `forward`, the query as which this agent's client has passed the call on.
   mutating func cancel(_ call: LocalCallID, forward: ForwardID?) {
     if let forward, forwards.removeValue(forKey: forward) != nil {
       client?.cancel(forward, at: now.instant, effects: &effects)
@@ -270,18 +272,17 @@ extension AgentMachine {
       return dashboard.handleAnswer(ticket, result.mapError { APIFailure(rpcError: $0.text) }, at: now)
     }
     endAudit(of: call, result)
-    guard let request = waiting.removeValue(forKey: call) else { return }
-    calls[request.request] = nil
-    switch request.kind {
+    guard let pending = exchanges.endCall(call) else { return }
+    switch pending.kind {
     case .reply, .list:
-      if case .list(let rpc) = request.kind, case .failure(let error) = result,
+      if case .list(let rpc) = pending.kind, case .failure(let error) = result,
         error.text.hasSuffix(ListInPieces.invitation)
       {
-        return open(APIStream(list: rpc), request.request, request.context)
+        return open(APIStream(list: rpc), pending.request, pending.context)
       }
       switch result {
-      case .success(let bytes): respond(request.request, request.context, .reply(bytes))
-      case .failure(let error): respond(request.request, request.context, .failure(APIFailure(rpcError: error.text)))
+      case .success(let bytes): respond(pending.request, pending.context, .reply(bytes))
+      case .failure(let error): respond(pending.request, pending.context, .failure(APIFailure(rpcError: error.text)))
       }
     case .health(var answer):
       switch result {
@@ -294,14 +295,13 @@ extension AgentMachine {
       case .failure(let error): answer.server = HealthAnswer.Check(isHealthy: false, message: error.text)
       }
       answer.server = answer.server.map { withExpiry($0) }
-      respond(request.request, request.context, .health(answer))
+      respond(pending.request, pending.context, .health(answer))
     }
   }
 
   mutating func answer(_ call: LocalCallID, _ answer: APIAnswer) {
-    guard let request = waiting.removeValue(forKey: call) else { return }
-    calls[request.request] = nil
-    respond(request.request, request.context, answer)
+    guard let pending = exchanges.endCall(call) else { return }
+    respond(pending.request, pending.context, answer)
   }
 
   // MARK: Endpoints of the agent

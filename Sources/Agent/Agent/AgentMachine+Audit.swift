@@ -43,15 +43,15 @@ extension AgentMachine {
   }
 
   /// The sender of a request has hung up.
-  mutating func abandonAudit(of id: HTTPRequestID) {
-    guard let call = calls[id] else { return audit.requests.end(.request(id)) { _ in } }
+  mutating func abandonAudit(of id: HTTPRequestID, awaiting call: LocalCallID?) {
+    guard let call else { return audit.requests.end(.request(id)) { _ in } }
     audit.requests.abandon(.request(id), awaiting: .call(call), at: now.instant)
   }
 
   /// The RPC of a request has its answer, whether or not the sender still waits.
   mutating func endAudit(of call: LocalCallID, _ result: Result<[UInt8], RPCErrorMessage>) {
     guard !audit.requests.isEmpty else { return }
-    audit.requests.end(waiting[call].map { .request($0.request) } ?? .call(call)) { entry in
+    audit.requests.end(exchanges.request(awaiting: call).map { .request($0) } ?? .call(call)) { entry in
       switch result {
       case .success(let reply): entry.settle(reply: reply.bytes)
       case .failure(let error): entry.settle(error: error.text)

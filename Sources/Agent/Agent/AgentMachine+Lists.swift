@@ -6,7 +6,7 @@ import Region
 import Server
 import Wire
 
-/// What is written of a list in pieces. It goes to another thread with each of them, and comes back.
+/// The state of the JSON and gzip encoders of a long list. It goes to another thread with each piece, and comes back.
 public struct ListText: Sendable {
   fileprivate var body: ListBody
   fileprivate var gzip: GzipWriter?
@@ -23,7 +23,7 @@ public struct ListText: Sendable {
   }
 }
 
-/// Where a list in pieces stands. While one piece is converted, the server makes the next.
+/// The progress of a list that comes in pieces. While one piece is converted, the server makes the next.
 struct ListTransfer {
   /// Nil before the head has come, and while another thread has it.
   fileprivate var text: ListText?
@@ -40,33 +40,29 @@ struct ListTransfer {
 extension AgentMachine {
   /// This agent's server answers a call by a stream.
   mutating func takeList(of call: LocalCallID, from stream: LocalStreamID) {
-    guard let request = waiting.removeValue(forKey: call), case .list(let rpc) = request.kind else {
+    guard let pending = exchanges.endCall(call), case .list(let rpc) = pending.kind else {
       return close(.server(stream))
     }
-    let id = request.request
-    calls[id] = nil
-    streams[id] = HTTPStream(source: .server(stream), method: rpc.method, form: .list, context: request.context)
-    streamRequests[.server(stream)] = id
+    let list = HTTPStream(source: .server(stream), method: rpc.method, form: .list, context: pending.context)
+    exchanges.beginStream(list, for: pending.request)
   }
 
   mutating func received(listPiece piece: [UInt8], _ id: HTTPRequestID) {
-    guard let hasBegun = streams[id]?.hasBegun else { return }
+    guard let hasBegun = exchanges.stream(of: id)?.hasBegun else { return }
     guard hasBegun else { return beginList(piece, id) }
-    if streams[id]?.list.waiting.isEmpty == true {
-      streams[id]?.list.waiting = piece
-    } else {
-      streams[id]?.list.waiting += piece
+    exchanges.updateStream(of: id) { stream in
+      if stream.list.waiting.isEmpty { stream.list.waiting = piece } else { stream.list.waiting += piece }
     }
     convertList(id)
   }
 
   private mutating func beginList(_ piece: [UInt8], _ id: HTTPRequestID) {
-    guard let context = streams[id]?.context, let head = try? ListInPieces(decoding: piece.bytes),
+    guard let context = exchanges.stream(of: id)?.context, let head = try? ListInPieces(decoding: piece.bytes),
       let body = ListBody(count: head.count, head.meta, for: context)
     else { return end(id, .init(text: "the head of a list cannot be decoded")) }
-    let isCompressed = acceptingGzip.contains(id)
-    streams[id]?.list.text = ListText(body: body, gzip: isCompressed ? GzipWriter() : nil)
-    if let (request, since) = unlogged.removeValue(forKey: id) {
+    let isCompressed = exchanges.encoding(of: id) == .gzip
+    exchanges.updateStream(of: id) { $0.list.text = ListText(body: body, gzip: isCompressed ? GzipWriter() : nil) }
+    if let (request, since) = exchanges.takeLogEntry(of: id) {
       api.log(request, HTTPResponse(status: 200), took: now.instant - since, into: &effects.log)
     }
     beginStreaming(id, body.headers + (isCompressed ? [HTTPHeader("Content-Encoding", "gzip")] : []))
@@ -74,10 +70,11 @@ extension AgentMachine {
   }
 
   private mutating func convertList(_ id: HTTPRequestID) {
-    if let list = streams[id]?.list, let text = list.text {
+    if let list = exchanges.stream(of: id)?.list, let text = list.text {
       var next = ListTransfer()
-      (next.isConverting, next.hasEnded) = (true, list.hasEnded)
-      streams[id]?.list = next
+      next.isConverting = true
+      next.hasEnded = list.hasEnded
+      exchanges.updateStream(of: id) { $0.list = next }
       events.append(.work(.list(text, list.waiting, id)))
     }
     pace(id)
@@ -85,16 +82,16 @@ extension AgentMachine {
 
   /// The outcome of `LongWork.list`.
   mutating func listed(_ text: ListText, _ piece: [UInt8]?, _ id: HTTPRequestID) {
-    streams[id]?.list.isConverting = false
-    guard let list = streams[id]?.list else { return }
+    exchanges.updateStream(of: id) { $0.list.isConverting = false }
+    guard let list = exchanges.stream(of: id)?.list else { return }
     guard let piece else { return end(id, .init(text: "a list cannot be converted")) }
     fedConnections.insert(id.connection)
     http.stream(id, piece, at: now.instant, effects: &effects)
     guard !text.body.isComplete else {
       closeStream(of: id)
-      return http.endStreaming(id, at: now.instant, effects: &effects)
+      return endStreaming(id)
     }
-    streams[id]?.list.text = text
+    exchanges.updateStream(of: id) { $0.list.text = text }
     if !list.waiting.isEmpty { convertList(id) } else if list.hasEnded { end(id, nil) }
   }
 }

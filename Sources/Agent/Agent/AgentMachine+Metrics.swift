@@ -67,8 +67,8 @@ extension AgentMachine {
   public mutating func outputSent(at now: @autoclosure () -> Instant) { server?.outputSent(at: now()) }
 
   mutating func askForMetrics(_ call: LocalCallID, isPrometheus: Bool) {
-    let json: ScrapeQueue.Format = waiting[call]?.context.isPretty == true ? .prettyJSON : .json
-    scrapes.add(call, isPrometheus ? .prometheus : json) { [waiting] in waiting[$0] != nil }
+    let json: ScrapeQueue.Format = exchanges.pendingCall(call)?.context.isPretty == true ? .prettyJSON : .json
+    scrapes.add(call, isPrometheus ? .prometheus : json) { [exchanges] in exchanges.request(awaiting: $0) != nil }
     measureIfDue()
   }
 

@@ -10,31 +10,6 @@ import RPC
 import Server
 import Wire
 
-/// An answer over HTTP that comes out of a streaming RPC.
-struct HTTPStream {
-  /// Which machine carries it.
-  enum Source: Hashable {
-    case server(LocalStreamID)
-    case client(ForwardID)
-  }
-
-  let source: Source
-  let method: RPCMethod
-  let form: APIStream.Form
-  let context: APIContext
-  /// The status has been sent, so an error can only end the body.
-  var hasBegun = false
-  /// The reader is slower than the source.
-  var isCongested = false
-  /// What the source has been told.
-  var isPaused = false
-  /// Arrived and not used.
-  var bytes: [UInt8] = []
-  /// Of an archive: the digest that was announced, and that of the bytes so far.
-  var digests: (expected: String, running: RunningSHA256)?
-  var list = ListTransfer()
-}
-
 /// Files, logs, events, programs in tasks and snapshots over HTTP, by streaming RPCs to whoever answers them.
 extension AgentMachine {
   mutating func open(_ stream: APIStream, _ id: HTTPRequestID, _ context: APIContext) {
@@ -42,14 +17,14 @@ extension AgentMachine {
       return respond(id, context, .failure(APIFailure(refusal, status: 429)))
     }
     guard let source = openSource(stream.method, stream.request, input: stream.input, for: context.host) else { return }
-    streams[id] = HTTPStream(source: source, method: stream.method, form: stream.form, context: context)
-    streamRequests[source] = id
+    let response = HTTPStream(source: source, method: stream.method, form: stream.form, context: context)
+    exchanges.beginStream(response, for: id)
   }
 
   /// Why the address may not have one more stream of this agent's client. A server counts its own.
   func refusal(of method: RPCMethod, _ request: [UInt8], for host: IPAddress) -> String? {
     guard server == nil || client?.serves(method, request: request) == true else { return nil }
-    let count = streams.values.count { $0.context.host == host } + dashboardLinks.streamCounts[host, default: 0]
+    let count = exchanges.streamCount(of: host) + dashboardLinks.streamCounts[host, default: 0]
     return settings.streams.refusal(open: 0, ofAddress: count)
   }
 
@@ -69,9 +44,7 @@ extension AgentMachine {
 
   /// Stops the source of an answer, because its reader has gone or has been given its end.
   mutating func closeStream(of id: HTTPRequestID) {
-    guard let source = streams.removeValue(forKey: id)?.source else { return }
-    streamRequests[source] = nil
-    close(source)
+    if let source = exchanges.endStream(of: id) { close(source) }
   }
 
   mutating func close(_ source: HTTPStream.Source) {
@@ -83,28 +56,41 @@ extension AgentMachine {
 
   /// Only lists are compressed, so that each piece of another stream can be used when it arrives.
   mutating func beginStreaming(_ id: HTTPRequestID, _ headers: [HTTPHeader]) {
-    acceptingGzip.remove(id)
-    streams[id]?.hasBegun = true
+    exchanges.updateStream(of: id) { $0.hasBegun = true }
     http.beginStreaming(id, status: 200, headers: headers + api.commonHeaders, at: now.instant, effects: &effects)
   }
 
-  // MARK: What comes back
+  /// Completes a streamed response whose source is closed.
+  mutating func endStreaming(_ id: HTTPRequestID) {
+    exchanges.end(id)
+    http.endStreaming(id, at: now.instant, effects: &effects)
+  }
+
+  /// Resets the connection of a streamed response whose source is closed, so that the body does not look complete.
+  private mutating func abortStreaming(_ id: HTTPRequestID) {
+    exchanges.end(id)
+    http.end(id.connection, effects: &effects)
+  }
+
+  // MARK: Output of the sources
 
   mutating func received(_ source: HTTPStream.Source, _ bytes: [UInt8]) {
     if let ticket = dashboardLinks.tickets[.stream(source)] { return dashboard.handleStream(ticket, bytes, at: now) }
-    guard let id = streamRequests[source] else { return }
+    guard let id = exchanges.request(fedBy: source) else { return }
     audit.requests.observe(bytes, of: .request(id))
-    if streams[id]?.bytes.isEmpty == true { streams[id]?.bytes = bytes } else { streams[id]?.bytes += bytes }
-    switch streams[id]?.form {
+    exchanges.updateStream(of: id) { stream in
+      if stream.bytes.isEmpty { stream.bytes = bytes } else { stream.bytes += bytes }
+    }
+    switch exchanges.stream(of: id)?.form {
     case .body, .webSocket, .list: passOnPieces(id)
     case .snapshot, .acknowledgement: passOnArchive(id)
     case nil: break
     }
   }
 
-  /// A `SnapshotReply` comes first, and after that of a save the archive.
+  /// A `SnapshotReply` comes first, followed by the archive if a snapshot is being saved.
   private mutating func passOnArchive(_ id: HTTPRequestID) {
-    guard let stream = streams[id] else { return }
+    guard let stream = exchanges.stream(of: id) else { return }
     var reader = MessagePackReader(stream.bytes.bytes)
     if !stream.hasBegun {
       let reply: SnapshotReply
@@ -117,14 +103,16 @@ extension AgentMachine {
         let failure = APIFailure(reply.errorText, status: Int(clamping: reply.errorCode))
         return respond(id, stream.context, reply.errorText.isEmpty ? .done : .failure(failure))
       }
-      streams[id]?.digests = (reply.checksum, RunningSHA256())
+      exchanges.updateStream(of: id) { $0.digests = (reply.checksum, RunningSHA256()) }
       var headers = [HTTPHeader("Content-Type", "application/x-gzip"), HTTPHeader("Digest", reply.checksum)]
       if !reply.meta.knownLeader { headers.append(HTTPHeader("X-Nomad-KnownLeader", "false")) }
       beginStreaming(id, headers)
     }
     let piece = Array(stream.bytes[reader.offset...])
-    streams[id]?.bytes = []
-    streams[id]?.digests?.running.add(piece.bytes)
+    exchanges.updateStream(of: id) { stream in
+      stream.bytes = []
+      stream.digests?.running.add(piece.bytes)
+    }
     fedConnections.insert(id.connection)
     http.stream(id, piece, at: now.instant, effects: &effects)
   }
@@ -132,9 +120,9 @@ extension AgentMachine {
   /// Passes on what has arrived of large snapshots, as far as their streams take it. False if there was nothing.
   mutating func feedUploads() -> Bool {
     var hasFed = false
-    for id in uploads.sorted() where !isBehind(id) {
-      let piece = streams[id] == nil ? nil : http.takeBody(id, at: now.instant, effects: &effects)
-      if piece?.isLast != false { uploads.remove(id) }
+    for id in exchanges.uploads.sorted() where !isBehind(id) {
+      let piece = http.takeBody(id, at: now.instant, effects: &effects)
+      if piece?.isLast != false { exchanges.endUpload(id) }
       guard let piece, piece.isLast || !piece.bytes.isEmpty else { continue }
       var input: [UInt8] = []
       StreamPiece.encode(piece.bytes, isLast: piece.isLast, into: &input)
@@ -145,7 +133,7 @@ extension AgentMachine {
   }
 
   private mutating func send(_ input: [UInt8], toSourceOf id: HTTPRequestID) {
-    switch streams[id]?.source {
+    switch exchanges.stream(of: id)?.source {
     case .server(let stream): server?.sendStream(stream, input, at: now, effects: &effects)
     case .client(let stream): client?.sendStream(stream, input, at: now.instant, effects: &effects)
     case nil: break
@@ -154,11 +142,11 @@ extension AgentMachine {
 
   mutating func ended(_ source: HTTPStream.Source, _ text: String?) {
     if let ticket = dashboardLinks.remove(.stream(source)) { return dashboard.handleStreamEnd(ticket, text, at: now) }
-    if let id = streamRequests[source] { end(id, text.map { .init(text: $0) }) }
+    if let id = exchanges.request(fedBy: source) { end(id, text.map { .init(text: $0) }) }
   }
 
   private mutating func passOnPieces(_ id: HTTPRequestID) {
-    guard let stream = streams[id] else { return }
+    guard let stream = exchanges.stream(of: id) else { return }
     var offset = 0
     while offset < stream.bytes.count {
       var reader = MessagePackReader(stream.bytes.bytes, at: offset)
@@ -173,42 +161,44 @@ extension AgentMachine {
         received(listPiece: piece.payload, id)
         continue
       }
-      if case .body(let headers, _) = stream.form, streams[id]?.hasBegun == false { beginStreaming(id, headers) }
+      if case .body(let headers, _) = stream.form, !stream.hasBegun, exchanges.stream(of: id)?.hasBegun == false {
+        beginStreaming(id, headers)
+      }
       fedConnections.insert(id.connection)
       http.stream(id, piece.payload, at: now.instant, effects: &effects)
     }
-    if offset > 0 { streams[id]?.bytes = Array(stream.bytes[offset...]) }
+    if offset > 0 { exchanges.updateStream(of: id) { $0.bytes = Array(stream.bytes[offset...]) } }
   }
 
   /// Gives the reader the end of a stream, in the way that its form allows.
   mutating func end(_ id: HTTPRequestID, _ error: StreamPiece.Failure?) {
-    guard let stream = streams[id] else { return }
+    guard let stream = exchanges.stream(of: id) else { return }
     // What has arrived of a list is still to be converted.
     if stream.form == .list, error == nil, stream.list.isConverting {
-      streams[id]?.list.hasEnded = true
+      exchanges.updateStream(of: id) { $0.list.hasEnded = true }
       return
     }
     closeStream(of: id)
     if let error, !stream.hasBegun { return respond(id, stream.context, Self.answer(error, stream.form)) }
     switch stream.form {
     // The body must not look complete. Subscribers expect an end when their subscription is closed, and come back.
-    case .body where error != nil && stream.method != .eventStream: http.end(id.connection, effects: &effects)
+    case .body where error != nil && stream.method != .eventStream: abortStreaming(id)
     case .body(let headers, _):
       // An empty file has no piece.
       if !stream.hasBegun { beginStreaming(id, headers) }
-      http.endStreaming(id, at: now.instant, effects: &effects)
+      endStreaming(id)
     case .webSocket: closeWebSocket(id, .normal, reason: "")
-    case .list where stream.hasBegun: http.end(id.connection, effects: &effects)
+    case .list where stream.hasBegun: abortStreaming(id)
     case .snapshot, .acknowledgement, .list:
       guard let digests = stream.digests else {
         return respond(id, stream.context, .failure(APIFailure("rpc error: EOF")))
       }
       if (try? SnapshotArchive.digest(digests.running)) == digests.expected {
-        return http.endStreaming(id, at: now.instant, effects: &effects)
+        return endStreaming(id)
       }
       // Only a broken connection keeps a caller who checks nothing from taking it for a backup.
       effects.log.log(.warn, "http", "a snapshot arrived incomplete or damaged, closing the connection")
-      http.end(id.connection, effects: &effects)
+      abortStreaming(id)
     }
   }
 
@@ -229,23 +219,21 @@ extension AgentMachine {
 
   /// Accepts the WebSocket that `request` asks for, unless that has been done. False: it was answered with an error.
   mutating func upgrade(_ id: HTTPRequestID, _ request: HTTPRequest, awaitsHandshake: Bool) -> Bool {
-    if webSockets.keys.contains(id) { return true }
+    if exchanges.encoding(of: id) == .webSocket { return true }
     guard let acceptance = request.webSocketKey.flatMap({ WebSocket.acceptance(of: $0, sha1: Digest.sha1.of) }) else {
       respond(id, .plain, .failure(APIFailure("WebSockets need SHA-1, which this machine's OpenSSL refuses")))
       return false
     }
-    acceptingGzip.remove(id)
-    // A stranger decides how long it is kept.
+    // The body is dropped, because an unauthenticated peer decides how long the request is kept.
     var head = request
     head.body = []
-    webSockets.updateValue(awaitsHandshake ? head : nil, forKey: id)
+    exchanges.upgrade(id, awaitingHandshakeFor: awaitsHandshake ? head : nil)
     http.upgrade(id, acceptance: acceptance, awaitsMessage: awaitsHandshake, at: now.instant, effects: &effects)
     return true
   }
 
   mutating func received(message: [UInt8], _ id: HTTPRequestID) {
-    if case let request?? = webSockets[id] {
-      webSockets.updateValue(nil, forKey: id)
+    if let request = exchanges.endHandshake(of: id) {
       do throws(APIFailure) {
         return route(id, request, sender(of: request, handshake: try ExecMessage.token(inHandshake: message)))
       } catch {
@@ -254,27 +242,27 @@ extension AgentMachine {
     }
     let input = ExecMessage.input(message)
     if !input.isEmpty { send(input, toSourceOf: id) }
-    guard isBehind(id), !heldInputs.contains(id) else { return }
-    heldInputs.append(id)
+    guard isBehind(id), !pausedWebSockets.contains(id) else { return }
+    pausedWebSockets.append(id)
     effects.outbox.pauseReading(id.connection)
   }
 
   private func isBehind(_ id: HTTPRequestID) -> Bool {
-    switch streams[id]?.source {
+    switch exchanges.stream(of: id)?.source {
     case .server(let stream): server?.unsentInput(of: stream) ?? 0 > Self.maximumInput
     case .client(let stream): client?.unsentInput(of: stream) ?? 0 > Self.maximumInput
     case nil: false
     }
   }
 
-  mutating func releaseInputs() {
-    let held = heldInputs.filter { isBehind($0) }
-    for id in heldInputs where !held.contains(id) { effects.outbox.resumeReading(id.connection) }
-    heldInputs = held
+  mutating func resumeWebSockets() {
+    let held = pausedWebSockets.filter { isBehind($0) }
+    for id in pausedWebSockets where !held.contains(id) { effects.outbox.resumeReading(id.connection) }
+    pausedWebSockets = held
   }
 
   mutating func closeWebSocket(_ id: HTTPRequestID, _ status: WebSocket.Status, reason: String) {
-    webSockets.removeValue(forKey: id)
+    exchanges.end(id)
     backlogs[id.connection] = nil
     audit.requests.end(.request(id)) { _ in }
     // A close frame holds 123 bytes, and programs look for the ending of a denial.
@@ -289,11 +277,11 @@ extension AgentMachine {
   /// With more input than this waiting for its receiver, no more is read from a WebSocket or an upload.
   private static let maximumInput = 256 << 10
 
-  /// One line of events, or one element of a list.
+  /// The largest piece of a stream, which is one line of events or one element of a list.
   private static let maximumPiece = 512 << 20
 
   /// Whether the shell must report backlogs.
-  public var hasFollowers: Bool { !followers.isEmpty || !streams.isEmpty || dashboard.hasViewers }
+  public var hasFollowers: Bool { !followers.isEmpty || exchanges.hasStreams || dashboard.hasViewers }
 
   /// Connections that streams have written to since the last call, or whose backlog may have shrunk: `noteBacklog` for
   /// each of them. Idle streams cost nothing.
@@ -318,7 +306,7 @@ extension AgentMachine {
 
   private mutating func pauseStreams(of connection: ConnectionID, _ isCongested: Bool) {
     for id in http.openRequests(of: connection) {
-      streams[id]?.isCongested = isCongested
+      exchanges.updateStream(of: id) { $0.isCongested = isCongested }
       pace(id)
     }
     dashboard.handleBacklog(of: connection, isFull: isCongested, at: now)
@@ -327,10 +315,10 @@ extension AgentMachine {
 
   /// Pauses the source of a stream while its reader, or the conversion of its list, is behind.
   mutating func pace(_ id: HTTPRequestID) {
-    guard let stream = streams[id], case let isPaused = stream.isCongested || stream.list.isBehind,
+    guard let stream = exchanges.stream(of: id), case let isPaused = stream.isCongested || stream.list.isBehind,
       isPaused != stream.isPaused
     else { return }
-    streams[id]?.isPaused = isPaused
+    exchanges.updateStream(of: id) { $0.isPaused = isPaused }
     pause(stream.source, isPaused)
   }
 

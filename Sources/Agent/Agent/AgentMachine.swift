@@ -25,37 +25,24 @@ public struct AgentMachine: ~Copyable {
   var dashboardLinks = DashboardLinks()
   var now: Moment
   let startedAt: Instant
-  /// What the shell must do; drained by it.
+  /// The work for the shell, which takes it with `takeEvents`.
   var events: [AgentEvent] = []
 
   /// Requests of the HTTP API that have not been looked at yet.
   var requests = FairQueue<IPAddress, (HTTPRequestID, HTTPRequest)>(capacity: 128 << 20)
-  /// Those that wait to be routed off the loop.
+  /// Requests that wait to be routed off the loop.
   var largeRequests = FairQueue<IPAddress, (HTTPRequestID, HTTPRequest, Sender)>(capacity: 128 << 20)
   var isRoutingLargeRequest = false
-  /// Those that wait for the client to learn whose token they have.
+  /// Requests that wait for the client to learn whose token they have.
   var unidentified = UnidentifiedRequests()
   var budget: TurnBudget
-  /// Requests of the HTTP API that wait for the server, a peer or the shell.
-  var waiting: [LocalCallID: WaitingRequest] = [:]
-  /// The same by request, for callers that hang up.
-  var calls: [HTTPRequestID: LocalCallID] = [:]
-  /// Requests that get a line in the log when they are answered; only at level DEBUG.
-  var unlogged: [HTTPRequestID: (request: HTTPRequest, since: Instant)] = [:]
-  /// Requests whose answer may be compressed.
-  var acceptingGzip: Set<HTTPRequestID> = []
-  /// Calls of `call`.
+  var exchanges = HTTPExchangeTable()
+  /// WebSockets that are not read, because their programs are behind with their input. A pause can outlast its
+  /// exchange, and is lifted at the end of that turn.
+  var pausedWebSockets: [HTTPRequestID] = []
+  /// The calls that were made through `call(_:_:at:)`.
   var ownCalls: Set<LocalCallID> = []
   var forwards: [ForwardID: LocalCallID] = [:]
-  /// Requests of the HTTP API that are answered out of streaming RPCs.
-  var streams: [HTTPRequestID: HTTPStream] = [:]
-  /// WebSockets that are not read, because their programs are behind with their input.
-  var heldInputs: [HTTPRequestID] = []
-  var streamRequests: [HTTPStream.Source: HTTPRequestID] = [:]
-  /// Those of `streams` whose body is still arriving.
-  var uploads: Set<HTTPRequestID> = []
-  /// Requests that have become WebSockets; with the request while its handshake is awaited.
-  var webSockets: [HTTPRequestID: HTTPRequest?] = [:]
   var followers: [LogFollower] = [] {
     didSet { followersDue = followers.map(\.dueAt).min() }
   }
@@ -91,21 +78,6 @@ public struct AgentMachine: ~Copyable {
   public internal(set) var client: ClientMachine?
   var server: ServerMachine?
 
-  struct WaitingRequest {
-    var request: HTTPRequestID
-    var context: APIContext
-    var kind: Kind
-    /// The query that this agent's client has passed on, to be cancelled if the caller hangs up.
-    var forward: ForwardID?
-
-    enum Kind {
-      case reply
-      /// A reply that may come in pieces, for which the request is sent again.
-      case list(APIRPC)
-      case health(HealthAnswer)
-    }
-  }
-
   /// Joins the machines of the roles that the agent has, nil for one that it lacks. Its uptime counts from `now`.
   public init(
     settings: AgentSettings, server: consuming ServerMachine?, client: ClientMachine?, effects: consuming Effects,
@@ -120,7 +92,7 @@ public struct AgentMachine: ~Copyable {
     http = HTTPMachine(limits: settings.http)
     api = APIMachine(settings: settings.api)
     dashboard = DashboardMachine(settings.api)
-    // One for each port, so that neither starves the other.
+    // The HTTP and the RPC port each get a budget, so that neither starves the other.
     self.budget = budget
     self.server?.budget = budget
   }
@@ -208,9 +180,11 @@ public struct AgentMachine: ~Copyable {
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
     guard requests.isEmpty else { return now.instant }
-    let machines = earliest(earliest(readServer { $0.deadline } ?? nil, client?.deadline), dashboard.deadline)
-    let own = earliest(earliest(followersDue, scrapes.deadline), settings.audit.isEnabled ? audit.deadline : nil)
-    return earliest(earliest(machines, membership.deadline), earliest(http.deadline, own))
+    let serverDeadline: Instant? = readServer { $0.deadline } ?? nil
+    return earliest(of: [
+      serverDeadline, client?.deadline, dashboard.deadline, membership.deadline, http.deadline, followersDue,
+      scrapes.deadline, settings.audit.isEnabled ? audit.deadline : nil,
+    ])
   }
 
   /// Borrows the server; nil if this agent has none.
@@ -222,7 +196,7 @@ public struct AgentMachine: ~Copyable {
     }
   }
 
-  /// What only simulations ask of a server.
+  /// Lets a simulation change the server directly.
   package mutating func changeServer(_ body: (inout ServerMachine, Moment, inout Effects) -> Void) {
     server?.change { body(&$0, now, &effects) }
   }
@@ -235,7 +209,7 @@ public struct AgentMachine: ~Copyable {
     while drainServer() || drainClient() || drainJoining() || drainHTTP() || drainDashboard() || serveNextRequest()
       || feedUploads() || drainAudit()
     {}
-    if !heldInputs.isEmpty { releaseInputs() }
+    if !pausedWebSockets.isEmpty { resumeWebSockets() }
     if !gossipLines.isEmpty {
       events.append(.appendGossip(gossipLines))
       gossipLines.removeAll(keepingCapacity: true)
