@@ -57,6 +57,8 @@ final class ScaleRun {
     try registerNodes()
     // The first evaluation after new nodes have arrived pays for reading them, and for making the root key.
     try place(["warm-up-\(name)"], count: 1)
+    // Both readings are taken at rest, because a server may return freed memory only then.
+    try api.wait(.seconds(1))
     let before = server?.memory ?? 0
     let placing = try watch("placing") { try place(jobIDs, count: size.count) }
     note(.placed, Double(size.allocations) / placing)
