@@ -53,7 +53,7 @@ enum OtherCommands {
   private static func agentInfo(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying agent info: failed querying self endpoint") {
       let answer = try client.get("/v1/agent/self")
       if call.wantsData {
         return call.printData(answer)
@@ -65,8 +65,6 @@ enum OtherCommands {
         }
       }
       return 0
-    } catch {
-      return call.fail("Error querying agent info: failed querying self endpoint: \(error.text)")
     }
   }
 
@@ -131,21 +129,17 @@ enum OtherCommands {
 
   private static func collectGarbage(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error running system garbage-collection") {
       try client.put("/v1/system/gc")
       return 0
-    } catch {
-      return call.fail("Error running system garbage-collection: \(error.text)")
     }
   }
 
   private static func reconcile(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error running system summary reconciliation") {
       try client.put("/v1/system/reconcile/summaries")
       return 0
-    } catch {
-      return call.fail("Error running system summary reconciliation: \(error.text)")
     }
   }
 }

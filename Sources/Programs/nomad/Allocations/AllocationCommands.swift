@@ -47,14 +47,12 @@ enum AllocationCommands {
       ["batch", "sysbatch"].contains(allocation["Job"]?.text("Type") ?? "")
       ? [("reschedule", "true")] : []
     if call.flags.bool("no-shutdown-delay") { query.append(("no_shutdown_delay", "true")) }
-    do throws(ClientError) {
+    return call.attempt("Error stopping allocation") {
       let path = "/v1/allocation/\(allocation.text("ID").percentEncoded())/stop"
       let evaluation = try client.json(client.put(path, query)).text("EvalID")
       guard call.flags.bool("detach") else { return EvaluationMonitor(client, call).follow(evaluation) }
       call.console.print(evaluation)
       return 0
-    } catch {
-      return call.fail("Error stopping allocation: \(error.text)")
     }
   }
 
@@ -88,7 +86,7 @@ enum AllocationCommands {
   private static func checks(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("An allocation ID is required") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying service checks") {
       let found = try AllocationLookup.matches(call.arguments[0], client)
       guard let match = found.first else { return call.fail(AllocationLookup.absence(call.arguments[0])) }
       guard found.count == 1 else { return call.fail(AllocationLookup.ambiguity(found, call.arguments[0], call)) }
@@ -99,8 +97,6 @@ enum AllocationCommands {
       call.console.print("Status of \(checks.count) Nomad Service Checks\n")
       for check in checks { call.console.print(text(check) + "\n") }
       return 0
-    } catch {
-      return call.fail("Error querying service checks: \(error.text)")
     }
   }
 
@@ -127,12 +123,10 @@ enum AllocationCommands {
     guard let client = call.client(), let allocation = AllocationLookup.find(call.arguments[0], client, call),
       AllocationLookup.has(task, allocation, call)
     else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error signalling allocation") {
       let path = "/v1/client/allocation/\(allocation.text("ID").percentEncoded())/signal"
       try client.put(path, [], ["Task": .string(task), "Signal": .string(call.flags.string("s"))])
       return 0
-    } catch {
-      return call.fail("Error signalling allocation: \(error.text)")
     }
   }
 }

@@ -72,14 +72,12 @@ private struct LogRequest {
       ("follow", "\(tail.follows)"), ("offset", "\(tail.isTail ? tail.bytes : 0)"),
       ("origin", tail.isTail || tail.follows ? "end" : "start"), ("task", task), ("type", stream.rawValue),
     ]
-    do throws(ClientError) {
+    return call.attempt("Failed to read \(stream.rawValue) file: error reading file") {
       let path = "/v1/client/fs/logs/\(allocation.text("ID").percentEncoded())"
       let node = try NodeClient(of: allocation, client)
       let response = try node.send(path, query, sink: tail.follows ? show : nil)
       if !tail.follows { show(response.body) }
       return 0
-    } catch {
-      return call.fail("Failed to read \(stream.rawValue) file: error reading file: \(error.text)")
     }
   }
 }

@@ -25,12 +25,10 @@ enum AllocationPauseCommand {
     guard let client = call.client(), let allocation = AllocationLookup.find(call.arguments[0], client, call),
       AllocationLookup.has(task, allocation, call)
     else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error setting pause state") {
       let path = "/v1/client/allocation/\(allocation.text("ID").percentEncoded())/pause"
       try client.put(path, [], ["Task": .string(task), "ScheduleState": .string(state)])
       return 0
-    } catch {
-      return call.fail("Error setting pause state: \(error.text)")
     }
   }
 }

@@ -21,7 +21,7 @@ enum AllocationStatusCommand {
           + " * No arguments, with output format specified")
     }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying allocation") {
       guard let argument = call.arguments.first else { return call.printData(try client.get("/v1/allocations")) }
       let found = try AllocationLookup.matches(argument, client)
       guard let first = found.first else { return call.fail(AllocationLookup.absence(argument)) }
@@ -37,8 +37,6 @@ enum AllocationStatusCommand {
       try AllocationStatusOutput(allocation: allocation, client: client, call: call).print()
       call.hint("View allocation details", page: "allocations/" + allocation.text("ID"), client)
       return 0
-    } catch {
-      return call.fail("Error querying allocation: \(error.text)")
     }
   }
 }

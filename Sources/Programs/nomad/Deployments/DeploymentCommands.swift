@@ -56,14 +56,12 @@ enum DeploymentCommands {
   }
 
   private static func list(_ client: APIClient, _ call: Invocation) -> Int32 {
-    do throws(ClientError) {
+    call.attempt("Error retrieving deployments") {
       let filter = call.flags.isGiven("filter") ? [("filter", call.flags.string("filter"))] : []
       let deployments = try client.get("/v1/deployments", filter).array ?? []
       if call.wantsData { return call.printData(JSONValue.array(deployments.newestFirst).without("EvalPriority")) }
       call.console.print(deploymentTable(deployments, id: IDLength(isVerbose: call.flags.bool("verbose"))))
       return 0
-    } catch {
-      return call.fail("Error retrieving deployments: \(error.text)")
     }
   }
 
@@ -110,11 +108,9 @@ enum DeploymentCommands {
   private static func promote(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <deployment id>") }
     guard let client = call.client(), let deployment = find(call.arguments[0], client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error promoting deployment") {
       let answer = try promote(deployment.text("ID"), groups: call.flags.strings("group"), client)
       return JobChangeCommands.finish(answer.text("EvalID"), client, call)
-    } catch {
-      return call.fail("Error promoting deployment: \(error.text)")
     }
   }
 
@@ -135,7 +131,7 @@ enum DeploymentCommands {
     let id = deployment.text("ID")
     var body = fields
     body["DeploymentID"] = .string(id)
-    do throws(ClientError) {
+    return call.attempt("Error \(failure) deployment") {
       let answer = try client.json(
         client.put("/v1/deployment/\(word)/\(id.percentEncoded())", [], .object(body)))
       call.console.print("Deployment \"\(id)\" \(result(answer))")
@@ -144,8 +140,6 @@ enum DeploymentCommands {
       guard !evaluation.isEmpty else { return 0 }
       if !call.flags.bool("detach") { call.console.print("") }
       return JobChangeCommands.finish(evaluation, client, call)
-    } catch {
-      return call.fail("Error \(failure) deployment: \(error.text)")
     }
   }
 }

@@ -22,6 +22,15 @@ struct Invocation {
     return command.errorCode
   }
 
+  /// Returns the exit code of `body`. If it throws, prints `failure`, a colon and the error, and fails.
+  func attempt(_ failure: String, _ body: () throws -> Int32) -> Int32 {
+    do {
+      return try body()
+    } catch {
+      return fail("\(failure): \((error as? ClientError)?.text ?? "\(error)")")
+    }
+  }
+
   /// Prints what is wrong with the arguments and where to find help.
   func misuse(_ text: String) -> Int32 {
     console.error(text)

@@ -27,7 +27,7 @@ enum EvaluationCommands {
   private static func list(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying evaluations") {
       let query = Paging.query(call) + Paging.parameters([("job", "job"), ("status", "status")], call)
       let response = try client.send("GET", "/v1/evaluations", query)
       let rows = (try client.json(response).array ?? []).latestFirst
@@ -37,8 +37,6 @@ enum EvaluationCommands {
       Paging.printNext(response, call)
       call.hint("View evaluations", page: "evaluations", client)
       return 0
-    } catch {
-      return call.fail("Error querying evaluations: \(error.text)")
     }
   }
 
@@ -48,7 +46,7 @@ enum EvaluationCommands {
     let argument = call.arguments[0]
     if argument.count == 1 { return call.fail("Identifier must contain at least two characters.") }
     let id = IDLength(isVerbose: call.flags.bool("verbose"))
-    do throws(ClientError) {
+    return call.attempt("Error querying evaluation") {
       let found = try client.get("/v1/evaluations", [("prefix", NodeLookup.sanitized(argument))]).array ?? []
       guard let first = found.first else {
         return call.fail("No evaluation(s) with prefix or id \"\(argument)\" found")
@@ -63,8 +61,6 @@ enum EvaluationCommands {
       if call.wantsData { return call.printData(evaluation) }
       show(evaluation, try client.get(path + "/allocations").array ?? [], id, call)
       return 0
-    } catch {
-      return call.fail("Error querying evaluation: \(error.text)")
     }
   }
 

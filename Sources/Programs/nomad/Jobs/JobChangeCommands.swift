@@ -62,7 +62,7 @@ enum JobChangeCommands {
       return call.misuse("This command takes two arguments: <job> <version|tag>")
     }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error retrieving job versions") {
       var number = Int64(call.arguments[1])
       if number == nil { number = try taggedVersion(call.arguments[1], of: call.arguments[0], client) }
       guard let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
@@ -74,8 +74,6 @@ enum JobChangeCommands {
       let answer = try match.client.json(
         match.client.put(match.path + "/revert", [], ["JobID": .string(match.id), "JobVersion": .integer(version)]))
       return finish(answer.text("EvalID"), client, call)
-    } catch {
-      return call.fail("Error retrieving job versions: \(error.text)")
     }
   }
 
@@ -106,10 +104,8 @@ enum JobChangeCommands {
     if source.status == 200 {
       body["Submission"] = try client.json(source).without("JobID", "JobModifyIndex", "Namespace", "Version")
     }
-    do throws(ClientError) {
-      return finish(try client.json(client.put("/v1/jobs", [], .object(body))).text("EvalID"), client, call)
-    } catch {
-      return call.fail("Error reverting job: \(error.text)")
+    return call.attempt("Error reverting job") {
+      finish(try client.json(client.put("/v1/jobs", [], .object(body))).text("EvalID"), client, call)
     }
   }
 
@@ -130,7 +126,7 @@ enum JobChangeCommands {
       return call.fail("Failed to convert count string to int: \(NumberText.parseError(last, function: "Atoi"))")
     }
     guard let client = call.client(), let match = JobLookup.find(arguments[0], client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error submitting scaling request") {
       let groups = try match.client.get(match.path + "/scale").members("TaskGroups").map(\.name)
       let group: String
       if arguments.count == 3 {
@@ -151,8 +147,6 @@ enum JobChangeCommands {
       RegistrationOutput.printWarnings(answer, call)
       let job = try match.client.get(match.path)
       return RegistrationOutput.finish(answer, of: job, verb: "scale", client, call)
-    } catch {
-      return call.fail("Error submitting scaling request: \(error.text)")
     }
   }
 
@@ -182,7 +176,7 @@ enum JobChangeCommands {
     else { return 1 }
     body["JobID"] = .string(match.id)
     let token = call.flags.string("idempotency-token")
-    do throws(ClientError) {
+    return call.attempt("Failed to dispatch job") {
       let query = token.isEmpty ? [] : [("idempotency_token", token)]
       let answer = try match.client.json(match.client.put(match.path + "/dispatch", query, .object(body)))
       let evaluation = answer.text("EvalID")
@@ -197,8 +191,6 @@ enum JobChangeCommands {
       call.hint("View this job", page: page, client, endsParagraph: true)
       call.console.print("")
       return EvaluationMonitor(client, call).follow(evaluation)
-    } catch {
-      return call.fail("Failed to dispatch job: \(error.text)")
     }
   }
 
@@ -206,19 +198,17 @@ enum JobChangeCommands {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job id>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call, .periodic)
     else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error forcing periodic job \"\(match.id)\"") {
       let answer = try match.client.json(match.client.put(match.path + "/periodic/force"))
       if call.flags.bool("detach") { call.console.print("Force periodic successful") }
       return finish(answer.text("EvalID"), client, call)
-    } catch {
-      return call.fail("Error forcing periodic job \"\(match.id)\": \(error.text)")
     }
   }
 
   private static func evaluate(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error evaluating job") {
       let options: JSONValue = ["ForceReschedule": .bool(call.flags.bool("force-reschedule"))]
       let body: JSONValue = ["JobID": .string(match.id), "EvalOptions": options]
       let answer = try match.client.json(match.client.put(match.path + "/evaluate", [], body))
@@ -227,8 +217,6 @@ enum JobChangeCommands {
       let id = IDLength(isVerbose: call.flags.bool("verbose"))
       call.console.print("Created eval ID: \"\(id(evaluation))\" ")
       return 0
-    } catch {
-      return call.fail("Error evaluating job: \(error.text)")
     }
   }
 
@@ -243,11 +231,9 @@ enum JobChangeCommands {
     }
     guard !deployment.isNull else { return call.fail("Job \"\(match.id)\" has no deployment to promote") }
     let id = deployment.text("ID")
-    do throws(ClientError) {
+    return call.attempt("Error promoting deployment \"\(id)\" for job \"\(match.id)\"") {
       let answer = try DeploymentCommands.promote(id, groups: call.flags.strings("group"), match.client)
       return finish(answer.text("EvalID"), client, call)
-    } catch {
-      return call.fail("Error promoting deployment \"\(id)\" for job \"\(match.id)\": \(error.text)")
     }
   }
 }

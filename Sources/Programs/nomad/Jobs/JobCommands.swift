@@ -42,7 +42,7 @@ enum JobListCommands {
   private static func allocations(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error retrieving allocations") {
       _ = try match.client.get(match.path)
       let all = [("all", "\(call.flags.bool("all"))")]
       let allocations = try match.client.get(match.path + "/allocations", all)
@@ -50,8 +50,6 @@ enum JobListCommands {
       let rows = allocations.array ?? []
       call.console.print(allocationTable(rows, isVerbose: call.flags.bool("verbose"), now: call.system.now()))
       return 0
-    } catch {
-      return call.fail("Error retrieving allocations: \(error.text)")
     }
   }
 
@@ -59,7 +57,7 @@ enum JobListCommands {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     let id = IDLength(isVerbose: call.flags.bool("verbose"))
-    do throws(ClientError) {
+    return call.attempt("Error retrieving deployments") {
       guard call.flags.bool("latest") else {
         let all = [("all", "\(call.flags.bool("all"))")]
         let deployments = try match.client.get(match.path + "/deployments", all)
@@ -71,8 +69,6 @@ enum JobListCommands {
       if call.wantsData { return call.printData(latest.without("EvalPriority")) }
       call.console.print(latest.isNull ? "No deployment found" : deploymentText(latest, for: call.console, id: id))
       return 0
-    } catch {
-      return call.fail("Error retrieving deployments: \(error.text)")
     }
   }
 }
@@ -100,7 +96,7 @@ enum JobStopCommand {
 
   private static func stop(_ argument: String, _ client: APIClient, _ call: Invocation) -> Int32 {
     guard let match = JobLookup.find(argument, client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error deregistering job") {
       _ = try match.client.get(match.path)
       if match.id != argument, !call.flags.bool("yes") {
         call.console.print("Are you sure you want to stop job \"\(match.id)\"? [y/N] ", terminator: "")
@@ -124,8 +120,6 @@ enum JobStopCommand {
       guard call.flags.bool("detach") else { return EvaluationMonitor(client, call).follow(evaluation) }
       call.console.print(evaluation)
       return 0
-    } catch {
-      return call.fail("Error deregistering job: \(error.text)")
     }
   }
 }

@@ -27,13 +27,11 @@ enum JobPlanCommand {
     ] where call.flags.bool(option) {
       body[name] = true
     }
-    do throws(ClientError) {
+    return call.attempt("Error during plan") {
       let path = "/v1/job/\(submitted.id.percentEncoded())/plan"
       let plan = try client.json(client.put(path, [], .object(body)))
       show(plan, of: submitted, call)
       return hasChanges(plan) ? 1 : 0
-    } catch {
-      return call.fail("Error during plan: \(error.text)")
     }
   }
 

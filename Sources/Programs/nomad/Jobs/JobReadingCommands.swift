@@ -78,7 +78,7 @@ enum JobInspectCommand {
     let wantsSource = call.flags.bool("hcl")
     if call.flags.bool("with-vars"), !wantsSource { return call.fail("can only use -with-vars with -hcl") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error inspecting job") {
       let job: JSONValue
       if let number = call.flags.ifGiven("version", call.flags.integer) {
         let versions = try match.client.get(match.path + "/versions", [("diffs", "false")]).rows("Versions")
@@ -92,8 +92,6 @@ enum JobInspectCommand {
       if wantsSource { return try printSource(of: job, match, call) }
       let shown = job.without("TaskGroups.Services.Namespace")
       return call.printData(call.flags.isGiven("t") ? shown : ["Job": shown])
-    } catch {
-      return call.fail("Error inspecting job: \(error.text)")
     }
   }
 
@@ -152,7 +150,7 @@ enum JobHistoryCommand {
     for (option, name) in [("diff-version", "diff_version"), ("diff-tag", "diff_tag")] where flags.isGiven(option) {
       query.append((name, flags.string(option)))
     }
-    do throws(ClientError) {
+    return call.attempt("Error retrieving job versions") {
       let answer = try match.client.get(match.path + "/versions", query)
       let versions = answer.rows("Versions")
       var texts = versions.enumerated().map { text($0.element, answer.rows("Diffs"), $0.offset, call) }
@@ -169,8 +167,6 @@ enum JobHistoryCommand {
       if call.wantsData { return call.printData(.array(shown)) }
       call.console.print(texts.joined(separator: "\n\n"))
       return 0
-    } catch {
-      return call.fail("Error retrieving job versions: \(error.text)")
     }
   }
 

@@ -34,7 +34,7 @@ enum JobRestartCommand {
     if call.flags.bool("detach") { return call.misuse("The -detach option needs -rolling") }
     if let error = usageError(call) { return call.misuse(error) }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error restarting job") {
       if try match.client.get(match.path).text("Type") == "sysbatch", call.flags.bool("reschedule") {
         return call.fail("The allocations of a sysbatch job are never replaced. Leave out -reschedule.")
       }
@@ -48,8 +48,6 @@ enum JobRestartCommand {
         return 0
       }
       return JobRestart(match: match, call: call).run(ordered, &watch)
-    } catch {
-      return call.fail("Error restarting job: \(error.text)")
     }
   }
 

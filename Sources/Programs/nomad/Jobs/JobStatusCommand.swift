@@ -22,20 +22,18 @@ enum JobStatusCommand {
     guard let client = call.client() else { return 1 }
     guard let argument = call.arguments.first else { return list(client, call) }
     guard let match = JobLookup.find(argument, client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying job") {
       let job = try match.client.get(match.path)
       if call.wantsData { return call.printData(.array([try report(match, call)])) }
       let code = try JobStatusReport(job: job, match: match, call: call).print()
       call.hint(
         "View job details and metrics", page: WebInterface.page(ofJob: match.id, in: match.client.namespace), client)
       return code
-    } catch {
-      return call.fail("Error querying job: \(error.text)")
     }
   }
 
   static func list(_ client: APIClient, _ call: Invocation) -> Int32 {
-    do throws(ClientError) {
+    call.attempt("Error querying jobs") {
       let jobs = try client.get("/v1/jobs").array ?? []
       if jobs.isEmpty {
         call.console.print("No running jobs")
@@ -48,8 +46,6 @@ enum JobStatusCommand {
       }
       if !call.wantsData { call.hint("View and manage Nomad jobs", page: "jobs", client) }
       return 0
-    } catch {
-      return call.fail("Error querying jobs: \(error.text)")
     }
   }
 

@@ -30,7 +30,7 @@ enum JobVersionCommands {
   private static func start(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error starting job") {
       guard case .object(var job) = try match.client.get(match.path), JSONValue.object(job).flag("Stop") else {
         return call.fail("Job \"\(match.id)\" has not been stopped")
       }
@@ -43,8 +43,6 @@ enum JobVersionCommands {
       if let submission { body["Submission"] = submission.without("JobID", "JobModifyIndex", "Namespace", "Version") }
       let answer = try client.json((client.namespace == "*" ? match.client : client).put("/v1/jobs", [], .object(body)))
       return RegistrationOutput.finish(answer, of: value, verb: "start", client, call)
-    } catch {
-      return call.fail("Error starting job: \(error.text)")
     }
   }
 
@@ -53,7 +51,7 @@ enum JobVersionCommands {
     guard !name.isEmpty else { return call.misuse("A version tag name is required") }
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error tagging job version") {
       var version = call.flags.ifGiven("version", call.flags.integer).map(Int64.init)
       if version == nil { version = try match.client.get(match.path).integer("Version") }
       try client.put(
@@ -61,8 +59,6 @@ enum JobVersionCommands {
         ["Version": .integer(version ?? 0), "Description": .string(call.flags.string("description"))])
       call.console.print("Job version \(version ?? 0) tagged with name \"\(name)\"")
       return 0
-    } catch {
-      return call.fail("Error tagging job version: \(error.text)")
     }
   }
 
@@ -71,12 +67,10 @@ enum JobVersionCommands {
     guard !name.isEmpty else { return call.misuse("A version tag name is required") }
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error tagging job version") {
       try client.delete("\(match.path)/versions/\(name.percentEncoded())/tag", [])
       call.console.print("Tag \"\(name)\" removed from job \"\(match.id)\"")
       return 0
-    } catch {
-      return call.fail("Error tagging job version: \(error.text)")
     }
   }
 
@@ -84,7 +78,7 @@ enum JobVersionCommands {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job_id>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     let isVerbose = call.flags.bool("verbose")
-    do throws(ClientError) {
+    return call.attempt("Error listing scaling events") {
       var events: [(time: Int64, row: [String])] = []
       for group in try match.client.get(match.path + "/scale").members("TaskGroups") {
         for event in group.value.rows("Events") {
@@ -98,8 +92,6 @@ enum JobVersionCommands {
       let rows = events.sorted { $0.time > $1.time }.map(\.row)
       call.console.print(rows.isEmpty ? "No events found" : table([header] + rows))
       return 0
-    } catch {
-      return call.fail("Error listing scaling events: \(error.text)")
     }
   }
 }

@@ -22,14 +22,12 @@ enum ScalingCommands {
   private static func list(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error listing scaling policies") {
       let query = Paging.parameters([("job", "job"), ("type", "type")], call)
       let found = try client.get("/v1/scaling/policies", query).array ?? []
       if call.wantsData { return call.printData(.array(found)) }
       call.console.print(found.isEmpty ? "No policies found" : overview(found, call))
       return 0
-    } catch {
-      return call.fail("Error listing scaling policies: \(error.text)")
     }
   }
 
@@ -38,7 +36,7 @@ enum ScalingCommands {
     let prefix = call.arguments[0]
     if prefix.count == 1 { return call.fail("Identifier must contain at least two characters.") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying scaling policy") {
       let found = try client.get("/v1/scaling/policies", [("prefix", NodeLookup.sanitized(prefix))]).array ?? []
       if found.isEmpty { throw ClientError(text: "no scaling policies with prefix or ID \(prefix.goQuoted) found") }
       if found.count > 1 { return call.fail("Prefix matched multiple scaling policies\n\n" + overview(found, call)) }
@@ -52,8 +50,6 @@ enum ScalingCommands {
         ]))
       call.console.print("\nPolicy:")
       return call.printData(policy["Policy"] ?? nil)
-    } catch {
-      return call.fail("Error querying scaling policy: \(error.text)")
     }
   }
 

@@ -14,7 +14,7 @@ struct DrainMonitor {
     var known: [String: JSONValue] = [:]
     var query: [Parameter] = []
     var isComplete = false
-    do throws(ClientError) {
+    return call.attempt("Error monitoring node") {
       while true {
         let (list, index) = try client.getIndexed(path + "/allocations", query)
         // A short wait, because the node can change without its allocations.
@@ -36,8 +36,6 @@ struct DrainMonitor {
         log("All allocations on node \"\(id)\" have stopped")
         return 0
       }
-    } catch {
-      return call.fail("Error monitoring node: \(error.text)")
     }
   }
 

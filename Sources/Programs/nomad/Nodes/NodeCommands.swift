@@ -36,15 +36,13 @@ enum NodeCommands {
     guard let client = call.client() else { return 1 }
     guard let node = target(client, call, failure: "Error updating scheduling eligibility") else { return 1 }
     let id = node.text("ID")
-    do throws(ClientError) {
+    return call.attempt("Error updating scheduling eligibility") {
       try client.put(
         "/v1/node/\(id.percentEncoded())/eligibility", [],
         ["Eligibility": enable ? "eligible" : "ineligible", "NodeID": .string(id)])
       call.console.print(
         "Node \"\(id)\" scheduling eligibility set: \(enable ? "eligible" : "ineligible") for scheduling")
       return 0
-    } catch {
-      return call.fail("Error updating scheduling eligibility: \(error.text)")
     }
   }
 
@@ -90,11 +88,9 @@ enum NodeCommands {
       }
     }
     guard call.flags.bool("servers") else { return 0 }
-    do throws(ClientError) {
+    return call.attempt("Error querying server list") {
       for server in try client.get("/v1/agent/servers").array ?? [] { call.console.print(server.string ?? "") }
       return 0
-    } catch {
-      return call.fail("Error querying server list: \(error.text)")
     }
   }
 

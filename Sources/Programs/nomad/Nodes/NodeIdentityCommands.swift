@@ -35,7 +35,7 @@ enum NodeIdentityCommands {
       case .found(let id) = NodeLookup.find(
         call.arguments[0], noun: "prefix or id", length: 36, failure: "Error querying node", client, call)
     else { return 1 }
-    do throws(ClientError) { return try body(client, id, call) } catch { return call.fail("\(failure): \(error.text)") }
+    return call.attempt(failure) { try body(client, id, call) }
   }
 
   private static func show(_ call: inout Invocation) -> Int32 {
@@ -75,13 +75,11 @@ enum NodeIdentityCommands {
       "NodeName": .string(call.flags.string("node-name")), "NodePool": .string(call.flags.string("node-pool")),
       "TTL": .string(lifetime),
     ]
-    do throws(ClientError) {
+    return call.attempt("Error generating introduction token") {
       let answer = try client.json(client.put("/v1/acl/identity/client-introduction-token", [], body))
       if call.wantsData { return call.printData(answer) }
       call.console.print("Successfully generated client introduction token:\n\n\(answer.text("JWT"))")
       return 0
-    } catch {
-      return call.fail("Error generating introduction token: \(error.text)")
     }
   }
 }

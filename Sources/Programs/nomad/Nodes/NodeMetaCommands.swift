@@ -34,7 +34,7 @@ enum NodeMetaCommands {
   private static func show(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client(), let query = target(client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error reading dynamic node metadata") {
       let answer = try client.get("/v1/client/metadata", query)
       if call.wantsData { return call.printData(answer) }
       for (title, name) in [("All Meta", "Meta"), ("\nDynamic Meta", "Dynamic"), ("\nStatic Meta", "Static")] {
@@ -42,8 +42,6 @@ enum NodeMetaCommands {
         call.console.print(keyValues(answer.members(name).map { ($0.name, $0.value.string ?? "<unset>") }))
       }
       return 0
-    } catch {
-      return call.fail("Error reading dynamic node metadata: \(error.text)")
     }
   }
 
@@ -56,12 +54,10 @@ enum NodeMetaCommands {
     for key in call.flags.string("unset").split(separator: ",") { meta[String(key)] = JSONValue.null }
     guard !meta.members.isEmpty else { return call.misuse("Must specify -unset or at least 1 key=value pair") }
     guard let client = call.client(), let query = target(client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error applying dynamic node metadata") {
       let body: JSONValue = ["Meta": .object(meta)]
       _ = try client.send("POST", "/v1/client/metadata", query, body: Array(body.text().utf8))
       return 0
-    } catch {
-      return call.fail("Error applying dynamic node metadata: \(error.text)")
     }
   }
 }

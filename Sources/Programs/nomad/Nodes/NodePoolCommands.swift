@@ -33,15 +33,13 @@ enum NodePoolCommands {
   private static func pools(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying node pools") {
       let response = try client.send("GET", "/v1/node/pools", Paging.query(call))
       let found = try client.json(response).array ?? []
       if call.wantsData { return call.printData(.array(found.map(shownPool))) }
       call.console.print(ObjectCommands.names(found))
       Paging.printNext(response, call)
       return 0
-    } catch {
-      return call.fail("Error querying node pools: \(error.text)")
     }
   }
 
@@ -106,7 +104,7 @@ enum NodePoolCommands {
   ) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <node-pool>") }
     guard let client = call.client(), let pool = find(client, call) else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying \(kind) in node pool") {
       let path = "/v1/node/pool/\(pool.text("Name").percentEncoded())/\(kind)"
       let response = try client.send("GET", path, Paging.query(call))
       let found = try client.json(response)
@@ -114,8 +112,6 @@ enum NodePoolCommands {
       call.console.print(text(found.array ?? [], call))
       Paging.printNext(response, call, margin: call.command.words.last == "jobs" ? " " : "")
       return 0
-    } catch {
-      return call.fail("Error querying \(kind) in node pool: \(error.text)")
     }
   }
 
@@ -124,12 +120,10 @@ enum NodePoolCommands {
     guard let client = call.client() else { return 1 }
     let pool: JSONValue
     do throws(SettingsFile.Failure) { pool = try readPool(call) } catch { return call.fail(error.text) }
-    do throws(ClientError) {
+    return call.attempt("Error applying node pool") {
       try client.put("/v1/node/pools", [], pool)
       call.console.print("Successfully applied node pool \(pool.text("Name").goQuoted)!")
       return 0
-    } catch {
-      return call.fail("Error applying node pool: \(error.text)")
     }
   }
 
@@ -154,12 +148,10 @@ enum NodePoolCommands {
   private static func delete(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <node-pool>") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error deleting node pool") {
       try client.delete("/v1/node/pool/\(call.arguments[0].percentEncoded())", [])
       call.console.print("Successfully deleted node pool \"\(call.arguments[0])\"!")
       return 0
-    } catch {
-      return call.fail("Error deleting node pool: \(error.text)")
     }
   }
 }

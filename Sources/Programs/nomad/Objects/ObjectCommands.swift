@@ -64,13 +64,11 @@ enum ObjectCommands {
   private static func namespaces(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error retrieving namespaces") {
       let found = try client.get("/v1/namespaces").array ?? []
       if call.wantsData { return call.printData(.array(found.newestFirst.map(shown))) }
       call.console.print(names(found))
       return 0
-    } catch {
-      return call.fail("Error retrieving namespaces: \(error.text)")
     }
   }
 
@@ -86,16 +84,14 @@ enum ObjectCommands {
 
   private static func inspectNamespace(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <namespace>") }
-    do throws(ClientError) {
-      return try findNamespace(call).map(call.printData) ?? 1
-    } catch {
-      return call.fail("Error retrieving namespaces: \(error.text)")
+    return call.attempt("Error retrieving namespaces") {
+      try findNamespace(call).map(call.printData) ?? 1
     }
   }
 
   private static func namespace(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <namespace>") }
-    do throws(ClientError) {
+    return call.attempt("Error retrieving namespaces") {
       guard let namespace = try findNamespace(call) else { return 1 }
       if call.wantsData { return call.printData(namespace) }
       let capabilities = namespace["Capabilities"] ?? nil
@@ -116,8 +112,6 @@ enum ObjectCommands {
         call.console.section("Metadata", keyValues(meta.map { ($0.name, $0.value.string ?? "") }))
       }
       return 0
-    } catch {
-      return call.fail("Error retrieving namespaces: \(error.text)")
     }
   }
 
@@ -135,7 +129,7 @@ enum ObjectCommands {
       }
       name = JSONValue.object(namespace).text("Name")
     }
-    do throws(ClientError) {
+    return call.attempt("Error applying namespace") {
       if !isFile {
         let old = try client.sendAny("GET", "/v1/namespace/\(name.percentEncoded())")
         guard old.status == 200 || old.status == 404 else { throw ClientError(text: APIClient.errorMessage(old)) }
@@ -148,8 +142,6 @@ enum ObjectCommands {
       try client.put("/v1/namespace", [], .object(namespace))
       call.console.print("Successfully applied namespace \"\(name)\"!")
       return 0
-    } catch {
-      return call.fail("Error applying namespace: \(error.text)")
     }
   }
 
@@ -203,12 +195,10 @@ enum ObjectCommands {
   private static func deleteNamespace(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <namespace>") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error deleting namespace") {
       try client.delete("/v1/namespace/\(call.arguments[0].percentEncoded())", [])
       call.console.print("Successfully deleted namespace \"\(call.arguments[0])\"!")
       return 0
-    } catch {
-      return call.fail("Error deleting namespace: \(error.text)")
     }
   }
 
@@ -219,7 +209,7 @@ enum ObjectCommands {
   private static func services(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error listing service registrations") {
       let namespaces = try client.get("/v1/services")
       if call.wantsData { return call.printData(namespaces) }
       let withNamespace = client.namespace == "*"
@@ -234,8 +224,6 @@ enum ObjectCommands {
       call.console.print(
         rows.isEmpty ? "No service registrations found" : table([header] + rows.sorted { $0[0] < $1[0] }))
       return 0
-    } catch {
-      return call.fail("Error listing service registrations: \(error.text)")
     }
   }
 
@@ -244,7 +232,7 @@ enum ObjectCommands {
     guard var client = call.client() else { return 1 }
     let name = call.arguments[0]
     let filter = Paging.parameters([("filter", "filter")], call)
-    do throws(ClientError) {
+    return call.attempt("Error listing service registrations") {
       let found = try client.get("/v1/services", [("prefix", name)] + filter).array ?? []
       let namespace = found.first { $0.rows("Services").contains { $0.text("ServiceName") == name } }
       client.namespace = namespace?.text("Namespace") ?? client.namespace
@@ -267,8 +255,6 @@ enum ObjectCommands {
       }
       Paging.printNext(response, call, before: call.arguments[0])
       return 0
-    } catch {
-      return call.fail("Error listing service registrations: \(error.text)")
     }
   }
 
@@ -277,12 +263,10 @@ enum ObjectCommands {
       return call.misuse("This command takes two arguments: <service_name> and <service_id>")
     }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error deleting service registration") {
       try client.delete("/v1/service/" + call.arguments.map { $0.percentEncoded() }.joined(separator: "/"), [])
       call.console.print("Successfully deleted service registration")
       return 0
-    } catch {
-      return call.fail("Error deleting service registration: \(error.text)")
     }
   }
 

@@ -17,12 +17,10 @@ enum AlertCommand {
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error sending a test") {
       let reply = try client.json(client.put("/v1/agent/test-alert"))
       call.console.print("Test sent from \(reply.text("Server")): \(reply.text("Outcome"))".withoutControls())
       return 0
-    } catch {
-      return call.fail("Error sending a test: \(error.text)")
     }
   }
 }

@@ -17,13 +17,11 @@ enum BackupCommand {
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error taking a backup") {
       let reply = try client.json(client.put("/v1/operator/backup"))
       if call.wantsData { return call.printData(reply) }
       call.console.print("Backup written to \(reply.text("Path")) on \(reply.text("Server"))".withoutControls())
       return 0
-    } catch {
-      return call.fail("Error taking a backup: \(error.text)")
     }
   }
 }

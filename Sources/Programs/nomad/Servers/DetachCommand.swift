@@ -22,7 +22,7 @@ enum DetachCommand {
     guard let client = call.client() else { return 1 }
     let region = call.arguments[0]
     let isDryRun = call.flags.bool("dry-run")
-    do throws(ClientError) {
+    return call.attempt("Error detaching region \(region)") {
       let answer = try client.get("/v1/agent/members")
       let own = answer.text("ServerRegion")
       guard region != own else {
@@ -37,8 +37,6 @@ enum DetachCommand {
       }
       report(answer.rows("Members"), own: own, region: region, isDryRun: isDryRun, call)
       return 0
-    } catch {
-      return call.fail("Error detaching region \(region): \(error.text)")
     }
   }
 

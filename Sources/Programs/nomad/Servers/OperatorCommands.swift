@@ -81,7 +81,7 @@ enum OperatorCommands {
 
   private static func listPeers(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Failed to retrieve raft configuration") {
       let query: [Parameter] = call.flags.bool("stale") ? [("stale", "")] : []
       let servers = try client.get("/v1/operator/raft/configuration", query).rows("Servers")
       let rows = servers.map { server in
@@ -93,8 +93,6 @@ enum OperatorCommands {
       let header = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol"]
       call.console.print(table([header] + rows.sorted { $0[0] < $1[0] }, emptyCell: ""))
       return 0
-    } catch {
-      return call.fail("Failed to retrieve raft configuration: \(error.text)")
     }
   }
 
@@ -106,12 +104,10 @@ enum OperatorCommands {
       return call.fail("Error removing peer: an address or id is required for the peer to remove")
     }
     if !address.isEmpty, !id.isEmpty { return call.fail("Error removing peer: cannot give both an address and id") }
-    do throws(ClientError) {
+    return call.attempt("Error removing peer") {
       try client.delete("/v1/operator/raft/peer", [address.isEmpty ? ("id", id) : ("address", address)])
       call.console.print("Removed peer with " + (address.isEmpty ? "id \"\(id)\"" : "address \"\(address)\""))
       return 0
-    } catch {
-      return call.fail("Error removing peer: \(error.text)")
     }
   }
 
@@ -119,19 +115,17 @@ enum OperatorCommands {
     guard let client = call.client() else { return 1 }
     let address = call.flags.string("peer-address")
     let id = call.flags.string("peer-id")
-    let prefix = "Error transferring leadership to peer: "
+    let prefix = "Error transferring leadership to peer"
     if address.isEmpty, id.isEmpty {
-      return call.fail(prefix + "an address or id is required for the destination peer")
+      return call.fail("\(prefix): an address or id is required for the destination peer")
     }
-    if !address.isEmpty, !id.isEmpty { return call.fail(prefix + "cannot give both an address and id") }
-    do throws(ClientError) {
+    if !address.isEmpty, !id.isEmpty { return call.fail("\(prefix): cannot give both an address and id") }
+    return call.attempt(prefix) {
       try client.put(
         "/v1/operator/raft/transfer-leadership", [address.isEmpty ? ("id", id) : ("address", address)])
       call.console.print(
         "Transferred leadership to peer with " + (address.isEmpty ? "id \"\(id)\"" : "address \"\(address)\""))
       return 0
-    } catch {
-      return call.fail(prefix + error.text)
     }
   }
 
@@ -163,7 +157,7 @@ enum OperatorCommands {
 
   private static func getAutopilot(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying Autopilot configuration") {
       let settings = try client.get("/v1/operator/autopilot/configuration")
       let fields = [
         "CleanupDeadServers", "LastContactThreshold", "MaxTrailingLogs", "MinQuorum", "ServerStabilizationTime",
@@ -171,8 +165,6 @@ enum OperatorCommands {
       ]
       for field in fields { call.console.print("\(field) = \(settings.text(field))") }
       return 0
-    } catch {
-      return call.fail("Error querying Autopilot configuration: \(error.text)")
     }
   }
 
@@ -192,7 +184,7 @@ enum OperatorCommands {
         default: .string(call.flags.string(option.name))
         }
     }
-    do throws(ClientError) {
+    return call.attempt("Error setting Autopilot configuration") {
       let index = settings["ModifyIndex"]?.unsigned ?? 0
       let answer = try client.json(
         client.put("/v1/operator/autopilot/configuration", [("cas", "\(index)")], .object(settings)))
@@ -202,14 +194,12 @@ enum OperatorCommands {
       }
       call.console.print("Configuration updated!")
       return 0
-    } catch {
-      return call.fail("Error setting Autopilot configuration: \(error.text)")
     }
   }
 
   private static func health(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying Autopilot health") {
       // An unhealthy cluster answers 429, with the same body.
       let response = try client.sendAny("GET", "/v1/operator/autopilot/health")
       guard response.status == 200 || response.status == 429 else {
@@ -224,8 +214,6 @@ enum OperatorCommands {
         printHealth(health, call)
       }
       return health.flag("Healthy") ? 0 : 1
-    } catch {
-      return call.fail("Error querying Autopilot health: \(error.text)")
     }
   }
 
@@ -247,7 +235,7 @@ enum OperatorCommands {
 
   private static func getScheduler(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying scheduler configuration") {
       let answer = try client.get("/v1/operator/scheduler/configuration")
       if call.wantsData {
         return call.printData(answer)
@@ -268,8 +256,6 @@ enum OperatorCommands {
           ("Modify Index", settings.text("ModifyIndex")),
         ]))
       return 0
-    } catch {
-      return call.fail("Error querying scheduler configuration: \(error.text)")
     }
   }
 
@@ -278,13 +264,11 @@ enum OperatorCommands {
   private static func quorum(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying the quorum report") {
       let report = try QuorumReportLookup.find(client)
       if call.wantsData { return call.printData(report) }
       call.console.print(QuorumOutput.text(report))
       return 0
-    } catch {
-      return call.fail("Error querying the quorum report: \(error.text)")
     }
   }
 
@@ -323,7 +307,7 @@ enum OperatorCommands {
       return 0
     }
     if call.flags.bool("verbose") { call.console.error("> \(method) \(path)") }
-    do throws(ClientError) {
+    return call.attempt("Error performing request") {
       // Event streams and followed logs never end. The bytes of a character that may be incomplete are held back.
       var heldBack: [UInt8]?
       let response = try client.sendAny(method, path, query, headers: headers, body: body) { [call] part in
@@ -338,8 +322,6 @@ enum OperatorCommands {
         for header in response.headers { call.console.error("< \(header.name): \(header.value)") }
       }
       return 0
-    } catch {
-      return call.fail("Error performing request: \(error.text)")
     }
   }
 }

@@ -17,7 +17,7 @@ enum RegionsCommand {
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error querying regions") {
       let members = try client.get("/v1/agent/members").rows("Members")
       let listed = try client.get("/v1/regions").array?.compactMap(\.string) ?? []
       let present = members.filter { $0.text("Status") != "left" }.map { ServerCommands.tag($0, "region") }
@@ -32,8 +32,6 @@ enum RegionsCommand {
           table([fields] + rows.map { row in fields.map { JSONValue.object(row).text($0) } }, emptyCell: "-"))
       }
       return rows.allSatisfy { JSONValue.object($0).text("State") == "ok" } ? 0 : 1
-    } catch {
-      return call.fail("Error querying regions: \(error.text)")
     }
   }
 

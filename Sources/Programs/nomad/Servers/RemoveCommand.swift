@@ -24,7 +24,7 @@ enum RemoveCommand {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <server>") }
     guard let client = call.client() else { return 1 }
     let name = call.arguments[0]
-    do throws(ClientError) {
+    return call.attempt("Error removing server \(name)") {
       let members = try client.get("/v1/agent/members").rows("Members")
       let peers = try client.get("/v1/operator/raft/configuration", [("stale", "")]).rows("Servers")
       let member = ServerCommands.member(name, of: members)
@@ -55,8 +55,6 @@ enum RemoveCommand {
         return call.fail(obstacle)
       }
       return try remove(member, peer, client, call)
-    } catch {
-      return call.fail("Error removing server \(name): \(error.text)")
     }
   }
 

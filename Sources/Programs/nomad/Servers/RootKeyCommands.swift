@@ -29,11 +29,9 @@ enum RootKeyCommands {
   private static func list(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("error") {
       show(try client.get("/v1/operator/keyring/keys").array ?? [], call)
       return 0
-    } catch {
-      return call.fail("error: \(error.text)")
     }
   }
 
@@ -46,11 +44,9 @@ enum RootKeyCommands {
     guard let client = call.client() else { return 1 }
     var query = call.flags.bool("full") ? [("full", "true")] : []
     if delay > .zero { query.append(("publish_time", "\((delay + .nanoseconds(unixNanosecondsNow())).nanoseconds)")) }
-    do throws(ClientError) {
+    return call.attempt("error") {
       show([try client.json(client.put("/v1/operator/keyring/rotate", query))["Key"] ?? .null], call)
       return 0
-    } catch {
-      return call.fail("error: \(error.text)")
     }
   }
 
@@ -58,12 +54,10 @@ enum RootKeyCommands {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <key ID>") }
     guard let client = call.client() else { return 1 }
     let id = call.arguments[0]
-    do throws(ClientError) {
+    return call.attempt("error") {
       try client.delete("/v1/operator/keyring/key/\(id.percentEncoded())", [("force", "\(call.flags.bool("force"))")])
       call.console.print("Removed encryption key \(id)")
       return 0
-    } catch {
-      return call.fail("error: \(error.text)")
     }
   }
 

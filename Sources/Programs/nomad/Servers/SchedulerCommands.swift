@@ -50,15 +50,13 @@ enum SchedulerCommands {
     for (name, field, _) in preemptions where flags.isGiven(name) { preemption[field] = .bool(flags.bool(name)) }
     if let name = flags.ifGiven("scheduler-algorithm", flags.string) { settings["SchedulerAlgorithm"] = .string(name) }
     settings["PreemptionConfig"] = .object(preemption)
-    do throws(ClientError) {
+    return call.attempt("Error setting scheduler configuration") {
       let index = flags.ifGiven("check-index", flags.string) ?? old.text("ModifyIndex")
       guard try client.json(client.put(path, [("cas", index)], .object(settings))).flag("Updated") else {
         return call.fail("Scheduler configuration could not be atomically updated, please try again")
       }
       call.console.print("Scheduler configuration updated!")
       return 0
-    } catch {
-      return call.fail("Error setting scheduler configuration: \(error.text)")
     }
   }
 
@@ -74,13 +72,11 @@ enum SchedulerCommands {
       call.console.print("After the deletion is complete, unpause \(how)=false\"")
       return 1
     }
-    do throws(ClientError) {
+    return call.attempt("Error deleting evaluations") {
       let count = try deleteEvaluations(client, call)
       call.console.print(
         count == 0 ? "No evaluations were deleted" : "Successfully deleted \(count) evaluation\(count == 1 ? "" : "s")")
       return 0
-    } catch {
-      return call.fail("Error deleting evaluations: \(error.text)")
     }
   }
 

@@ -156,12 +156,10 @@ enum ServerCommands {
   private static func leave(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error leaving") {
       try client.put("/v1/agent/leave", call.flags.bool("force") ? [("force", "true")] : [])
       call.console.print("The server is leaving")
       return 0
-    } catch {
-      return call.fail("Error leaving: \(error.text)")
     }
   }
 
@@ -174,12 +172,10 @@ enum ServerCommands {
     // The member list is only used for the report; the command works without it.
     var members: [JSONValue]?
     do throws(ClientError) { members = try client.get("/v1/agent/members").rows("Members") } catch { members = nil }
-    do throws(ClientError) {
+    return call.attempt("Error force-leaving server \(name)") {
       try client.put("/v1/agent/force-leave", query)
       if let members { report(name, members, call) }
       return 0
-    } catch {
-      return call.fail("Error force-leaving server \(name): \(error.text)")
     }
   }
 

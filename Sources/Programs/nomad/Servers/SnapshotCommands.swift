@@ -265,7 +265,7 @@ enum SnapshotCommands {
     case "use": call.console.print("Changing primary gossip encryption key...")
     default: call.console.print("Removing gossip encryption key...")
     }
-    do throws(ClientError) {
+    return call.attempt("error") {
       guard let key else {
         let keys = try client.get("/v1/agent/keyring/list").members("Keys")
         call.console.print(table([["Key"]] + keys.map { [$0.name] }))
@@ -273,8 +273,6 @@ enum SnapshotCommands {
       }
       try client.put("/v1/agent/keyring/\(action)", [], ["Key": .string(key)])
       return 0
-    } catch {
-      return call.fail("error: \(error.text)")
     }
   }
 
@@ -283,7 +281,7 @@ enum SnapshotCommands {
   private static func metrics(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error getting metrics") {
       if call.wantsData {
         return call.printData(try client.get("/v1/metrics"))
       }
@@ -293,8 +291,6 @@ enum SnapshotCommands {
       let response = try client.send("GET", "/v1/metrics", query)
       call.console.print(String(decoding: response.body, as: UTF8.self))
       return 0
-    } catch {
-      return call.fail("Error getting metrics: \(error.text)")
     }
   }
 }

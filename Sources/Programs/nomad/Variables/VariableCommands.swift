@@ -69,7 +69,7 @@ enum VariableCommands {
     if call.flags.isGiven("filter") {
       call.console.error("Filter queries require a full scan of the data; use prefix searching where possible")
     }
-    do throws(ClientError) {
+    return call.attempt("Error retrieving vars") {
       let query = call.arguments.map { ("prefix", $0) } + Paging.query(call)
       let response = try client.send("GET", "/v1/vars", query)
       let variables = try client.json(response)
@@ -93,15 +93,13 @@ enum VariableCommands {
         call.console.error("Next page token: \(token)")
       }
       return 0
-    } catch {
-      return call.fail("Error retrieving vars: \(error.text)")
     }
   }
 
   private static func get(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <path>") }
     guard let format = format(call, of: formats), let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error retrieving variable") {
       let response = try client.sendAny("GET", path(call.arguments[0]))
       if response.status == 404 { return call.fail("Variable not found") }
       guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
@@ -112,8 +110,6 @@ enum VariableCommands {
       }
       call.console.print(value, terminator: "")
       return 0
-    } catch {
-      return call.fail("Error retrieving variable: \(error.text)")
     }
   }
 
@@ -215,15 +211,13 @@ enum VariableCommands {
     }
     guard var client = call.client() else { return 1 }
     if !variable.namespace.isEmpty, !call.flags.isGiven("namespace") { client.namespace = variable.namespace }
-    do throws(ClientError) {
+    return call.attempt("Error creating variable") {
       let query = call.flags.bool("force") ? [] : [("cas", "\(variable.index)")]
       let body = Array(variable.json.text().utf8)
       let response = try client.sendAny("PUT", path(variable.path), query, body: body)
       if response.status == 409 { return conflict(variable.index, try client.json(response), call) }
       guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
       return print(try client.json(response), format, call)
-    } catch {
-      return call.fail("Error creating variable: \(error.text)")
     }
   }
 
@@ -232,14 +226,12 @@ enum VariableCommands {
     let index = call.flags.ifGiven("check-index", call.flags.string)
     if let index, UInt64(index) == nil { return invalidIndex(index, call) }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error purging variable") {
       let response = try client.sendAny("DELETE", path(call.arguments[0]), index.map { [("cas", $0)] } ?? [])
       if response.status == 409 { return conflict(Int64(index ?? "") ?? 0, try client.json(response), call) }
       guard (200..<300).contains(response.status) else { throw ClientError(text: APIClient.errorMessage(response)) }
       call.console.print("Successfully purged variable \"\(call.arguments[0])\"!")
       return 0
-    } catch {
-      return call.fail("Error purging variable: \(error.text)")
     }
   }
 

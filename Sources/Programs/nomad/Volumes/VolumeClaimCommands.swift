@@ -42,20 +42,18 @@ enum VolumeClaimCommands {
       ("job_id", call.flags.string("job")), ("prefix", call.arguments.first ?? ""),
       ("task_group", call.flags.string("group")), ("volume_name", call.flags.string("volume-name")),
     ]
-    do throws(ClientError) {
+    return call.attempt("Error listing task group host volume claims") {
       let found = try claims(query, client)
       if call.wantsData { return call.printData(.array(found)) }
       call.console.print(found.isEmpty ? "No task group host volume claims found" : rows(found, call))
       return 0
-    } catch {
-      return call.fail("Error listing task group host volume claims: \(error.text)")
     }
   }
 
   private static func delete(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <claim_id>") }
     guard var client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error deleting claim") {
       let found = try claims([("prefix", call.arguments[0])], client)
       guard let claim = found.first else {
         return call.fail("No claim(s) with prefix or id \(call.arguments[0].goQuoted) found")
@@ -73,8 +71,6 @@ enum VolumeClaimCommands {
       try client.delete("/v1/volumes/claim/" + claim.text("ID").percentEncoded(), [])
       call.console.print("Task group host volume claim \(claim.text("ID")) successfully deleted")
       return 0
-    } catch {
-      return call.fail("Error deleting claim: \(error.text)")
     }
   }
 }

@@ -52,7 +52,7 @@ enum VolumeCommands {
       return call.fail("Error decoding the volume definition: \(error.text)")
     }
     guard let client = call.client() else { return 1 }
-    do throws(ClientError) {
+    return call.attempt("Error \(isNew ? "creating" : "registering") volume") {
       if call.flags.isGiven("id") {
         guard let (id, _) = try VolumeKind.host.find(call.flags.string("id"), client, call) else { return 1 }
         wanted["ID"] = .string(id)
@@ -81,8 +81,6 @@ enum VolumeCommands {
       call.console.print("\(verb) host volume \(volume.text("Name")) with ID \(volume.text("ID"))")
       if waits { try follow(volume, from: client.index(response), client, call) }
       return 0
-    } catch {
-      return call.fail("Error \(isNew ? "creating" : "registering") volume: \(error.text)")
     }
   }
 
