@@ -89,7 +89,8 @@ enum AuthMethodCommands {
       guard isValid else { throw ClientError(text: text) }
       method[field] = value
     }
-    let (locality, type) = (flags.string("token-locality"), flags.string("type").uppercased())
+    let locality = flags.string("token-locality")
+    let type = flags.string("type").uppercased()
     try set(
       "token-locality", "TokenLocality", .string(locality), if: ["local", "global"].contains(locality),
       else: "Token locality must be set to either 'local' or 'global'")

@@ -50,7 +50,8 @@ enum PolicyCommands {
   private static func apply(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 2 else { return call.misuse("This command takes two arguments: <name> and <path>") }
     return call.withClient { call, client throws(ClientError) in
-      let (name, flags) = (call.arguments[0], call.flags)
+      let name = call.arguments[0]
+      let flags = call.flags
       var policy: JSONObject = [
         "Name": .string(name), "Description": .string(flags.string("description")),
         "Rules": .string(try call.text(ofFile: call.arguments[1], failing: "Failed to read file")),

@@ -6,7 +6,9 @@ import HTTP
 enum AllocationCommands {
   static var all: [Subcommand] {
     let task = Option("task", .string, "<name>", "Task name.")
-    let (status, logs, files) = (AllocationStatusCommand.make(), AllocationLogsCommand.make(), FilesCommand.make())
+    let status = AllocationStatusCommand.make()
+    let logs = AllocationLogsCommand.make()
+    let files = FilesCommand.make()
     let exec = AllocationExecCommand.make()
     return [
       status, status.also("alloc-status"), logs, logs.also("logs"), files, files.also("fs"),

@@ -92,7 +92,8 @@ enum JobActionCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    let (job, name) = (call.flags.string("job"), call.flags.string("alloc"))
+    let job = call.flags.string("job")
+    let name = call.flags.string("alloc")
     guard let action = call.arguments.first else { return call.misuse("An action name is required") }
     guard !job.isEmpty else { return call.misuse("A job ID is required") }
     if name.isEmpty, call.flags.string("group").isEmpty {
@@ -141,7 +142,8 @@ private struct ExecTerminal {
     case .tick: return resized()
     case .input(let bytes):
       if hasTerminal, isEscape(bytes) {
-        (failure, exitCode) = (nil, 0)
+        failure = nil
+        exitCode = 0
         return nil
       }
       return resized() + [Self.message(["stdin": ["data": .string(Base64.encode(bytes.bytes))]])]
@@ -157,7 +159,8 @@ private struct ExecTerminal {
         }
       }
       guard message.flag("exited") else { return [] }
-      (failure, exitCode) = (nil, Int32(clamping: message["result"]?.integer("exit_code") ?? 0))
+      failure = nil
+      exitCode = Int32(clamping: message["result"]?.integer("exit_code") ?? 0)
       return nil
     }
   }

@@ -18,7 +18,8 @@ enum AllocationPauseCommand {
     guard (1...2).contains(call.arguments.count) else {
       return call.misuse("This command takes up to two arguments: <alloc-id> <task>")
     }
-    let (state, task) = (call.flags.string("state"), AllocationCommands.taskName(call))
+    let state = call.flags.string("state")
+    let task = AllocationCommands.taskName(call)
     guard ["pause", "run", "scheduled"].contains(state) else {
       return call.fail("Pause action must be one of \"pause\", \"run\", or \"scheduled\" but got \(state.goQuoted)")
     }

@@ -29,7 +29,8 @@ enum TLSCommands {
       usesAPI: false
     ) { call in
       guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
-      let (domain, additional) = (call.flags.string("domain"), call.flags.strings("additional-domain"))
+      let domain = call.flags.string("domain")
+      let additional = call.flags.strings("additional-domain")
       let isLimited = call.flags.bool("name-constraint")
       guard isLimited || (domain == "nomad" && additional.isEmpty) else {
         return call.fail("Please provide the -name-constraint flag to use a custom domain constraint")
@@ -81,7 +82,8 @@ enum TLSCommands {
   }
 
   private static func issue(_ role: PeerIdentity.Role, _ call: Invocation) throws {
-    let (region, domain) = (call.flags.string("region"), call.flags.string("domain"))
+    let region = call.flags.string("region")
+    let domain = call.flags.string("domain")
     let addresses = try call.flags.strings("additional-ipaddress").map { text in
       guard let address = IPAddress(text) else {
         throw SystemError(text: "\(text.quoted) is not an IP address; for a name use -additional-dnsname")
@@ -159,7 +161,8 @@ enum TLSCommands {
   private static func save(
     _ certificate: Certificate, _ key: PrivateKey, as name: String, _ noun: String, _ call: Invocation
   ) throws(SystemError) {
-    let (file, keyFile) = (name + ".pem", name + "-key.pem")
+    let file = name + ".pem"
+    let keyFile = name + "-key.pem"
     if call.system.exists(file) { throw SystemError(text: "\(noun) file '\(file)' already exists") }
     if call.system.exists(keyFile) { throw SystemError(text: "\(noun) key file '\(keyFile)' already exists") }
     try writeFile(call.system.absolute(keyFile), Array(key.pem.utf8))

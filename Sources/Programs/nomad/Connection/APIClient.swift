@@ -104,7 +104,8 @@ struct APIClient {
       .joined(separator: "&")
     let target = path + (text.isEmpty ? "" : (path.contains("?") ? "&" : "?") + text)
     var request = OutgoingRequest(method: method, address: address, target: target, headers: headers, body: body)
-    (request.timeouts, request.tls) = (timeouts, tls)
+    request.timeouts = timeouts
+    request.tls = tls
     if !token.isEmpty { request.headers.append(HTTPHeader("X-Nomad-Token", token)) }
     let basic = address.userInfo ?? credentials
     if !basic.isEmpty {

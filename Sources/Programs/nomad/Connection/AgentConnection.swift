@@ -10,7 +10,8 @@ final class AgentConnection {
 
   /// Connects, and shakes hands.
   init(for request: OutgoingRequest) throws(TransportError) {
-    let (address, timeouts) = (request.address, request.timeouts)
+    let address = request.address
+    let timeouts = request.timeouts
     guard ["http", "https", "unix"].contains(address.scheme) else {
       throw TransportError(text: "unsupported protocol scheme \"\(address.scheme)\"")
     }
@@ -54,7 +55,8 @@ final class AgentConnection {
   }
 
   private func decrypt(_ ciphertext: [UInt8], _ tls: TLSSession) throws(TransportError) -> [UInt8] {
-    var (plain, reply) = ([UInt8](), [UInt8]())
+    var plain = [UInt8]()
+    var reply = [UInt8]()
     tls.receive(ciphertext.bytes, into: &plain, replying: &reply)
     try write(reply)
     if plain.isEmpty, case .failed(let failure) = tls.ending { throw TransportError(failure) }

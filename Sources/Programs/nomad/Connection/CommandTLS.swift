@@ -27,7 +27,8 @@ extension Invocation {
   func readTLS(_ setting: (String, String) -> String) throws(SystemError) -> CommandTLS {
     var tls = CommandTLS(serverName: setting("tls-server-name", "NOMAD_TLS_SERVER_NAME"))
     tls.verifies = !["1", "t", "true"].contains(setting("tls-skip-verify", "NOMAD_SKIP_VERIFY").lowercased())
-    let (file, directory) = (setting("ca-cert", "NOMAD_CACERT"), setting("ca-path", "NOMAD_CAPATH"))
+    let file = setting("ca-cert", "NOMAD_CACERT")
+    let directory = setting("ca-path", "NOMAD_CAPATH")
     if !file.isEmpty {
       tls.authorities = try system.readPEM(file, Certificate.all(inPEM:))
     } else if !directory.isEmpty {
@@ -38,7 +39,8 @@ extension Invocation {
       guard !found.isEmpty else { throw SystemError(text: "\(directory) is not a directory with PEM certificates") }
       tls.authorities = found
     }
-    let (certificate, key) = (setting("client-cert", "NOMAD_CLIENT_CERT"), setting("client-key", "NOMAD_CLIENT_KEY"))
+    let certificate = setting("client-cert", "NOMAD_CLIENT_CERT")
+    let key = setting("client-key", "NOMAD_CLIENT_KEY")
     guard certificate.isEmpty == key.isEmpty else {
       throw SystemError(text: "Both client cert and client key must be provided")
     }

@@ -132,7 +132,10 @@ func runWebSocketOverTCP(
         isReading = (try? send(answer)) != nil && !bytes.isEmpty
       }
       if events[0].revents & ~Int16(POLLOUT) != 0 {
-        guard let bytes = try? connection.receive() else { return _ = handle(.closed(reason: "")) }
+        guard let bytes = try? connection.receive() else {
+          _ = handle(.closed(reason: ""))
+          return
+        }
         reader.append(bytes.bytes)
       }
     }

@@ -70,7 +70,8 @@ struct TailOptions {
     follows = flags.bool("f")
     isTail = flags.bool("tail")
     if let count = flags.ifGiven("c", flags.integer) {
-      (lines, bytes) = (nil, count)
+      lines = nil
+      bytes = count
     } else {
       let count = flags.ifGiven("n", flags.integer) ?? 10
       lines = count

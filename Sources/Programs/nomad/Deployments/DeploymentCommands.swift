@@ -4,7 +4,9 @@ import HTTP
 /// The subcommands of `nomad deployment`.
 enum DeploymentCommands {
   static var all: [Subcommand] {
-    let (detach, verbose, json) = (JobCommands.detach, JobCommands.verbose, JobCommands.json)
+    let detach = JobCommands.detach
+    let verbose = JobCommands.verbose
+    let json = JobCommands.json
     func change(
       _ word: String, _ synopsis: String, _ help: String, _ options: [Option] = [],
       _ run: @escaping (inout Invocation) -> Int32

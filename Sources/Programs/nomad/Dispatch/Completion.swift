@@ -97,7 +97,8 @@ struct Completion {
 
   /// Edits the startup files that exist, and returns the exit code.
   func setInstalled(_ isWanted: Bool) -> Int32 {
-    let (console, home) = (dispatcher.console, dispatcher.environment("HOME") ?? "")
+    let console = dispatcher.console
+    let home = dispatcher.environment("HOME") ?? ""
     let found = Self.startupLines.filter { fileExists(home + "/" + $0.key) }
     guard !found.isEmpty else {
       console.error("There is no ~/.bashrc or ~/.zshrc. This line turns completion on: \(Self.startupLines[0].value)")
@@ -106,7 +107,8 @@ struct Completion {
     for (name, line) in found {
       let path = home + "/" + name
       do throws(SystemError) {
-        let (old, own) = (try readFile(path), Array((line + "\n").utf8))
+        let old = try readFile(path)
+        let own = Array((line + "\n").utf8)
         let newline: [UInt8] = old.isEmpty || old.last == 10 ? [] : [10]
         var new = old.replacing(own, with: [UInt8]())
         if isWanted { new = new.count < old.count ? old : old + newline + own }

@@ -87,7 +87,8 @@ struct EvaluationMonitor {
       detail("Evaluation within deployment: \"\(id(deployment))\"")
     }
     for allocation in allocations {
-      let (name, status) = (allocation.text("ID"), allocation.text("ClientStatus"))
+      let name = allocation.text("ID")
+      let status = allocation.text("ClientStatus")
       if let old = last.allocations[name] {
         if old != status {
           detail(

@@ -48,7 +48,8 @@ enum ExampleCommands {
 
   private static func job(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
-    let (name, prefix) = (call.arguments.first ?? "example.nomad.hcl", "nomad/job-templates/")
+    let name = call.arguments.first ?? "example.nomad.hcl"
+    let prefix = "nomad/job-templates/"
     let example = call.flags.bool("connect") ? connectText : jobText
     let lines = example.split(separator: "\n", omittingEmptySubsequences: false)
     var text = lines.filter { !call.flags.bool("short") || !$0.contains("#") }.joined(separator: "\n")

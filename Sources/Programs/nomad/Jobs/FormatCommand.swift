@@ -57,7 +57,9 @@ struct FormatCommand {
     }
     let old = try call.system.read(file)
     guard let new = format(old, name: file) else { return }
-    let (lists, writes, checks) = (call.flags.bool("list"), call.flags.bool("write"), call.flags.bool("check"))
+    let lists = call.flags.bool("list")
+    let writes = call.flags.bool("write")
+    let checks = call.flags.bool("check")
     if !lists, !writes, !checks { call.console.print(bytes: new) }
     guard new != old else { return }
     if lists { call.console.print(file) }

@@ -5,7 +5,8 @@ import HTTP
 /// The commands that change a running job without a job file.
 enum JobChangeCommands {
   static var all: [Subcommand] {
-    let (detach, verbose) = (JobCommands.detach, JobCommands.verbose)
+    let detach = JobCommands.detach
+    let verbose = JobCommands.verbose
     return [
       Subcommand(
         words: ["job", "revert"], synopsis: "Revert to a prior version of the job",

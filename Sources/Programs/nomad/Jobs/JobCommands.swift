@@ -8,8 +8,12 @@ enum JobCommands {
   static let json = Option("json", help: "Print JSON.")
 
   static var all: [Subcommand] {
-    let (run, plan, status) = (JobRunCommand.make(), JobPlanCommand.make(), JobStatusCommand.make())
-    let (stop, inspect, validate) = (JobStopCommand.make(), JobInspectCommand.make(), JobValidateCommand.make())
+    let run = JobRunCommand.make()
+    let plan = JobPlanCommand.make()
+    let status = JobStatusCommand.make()
+    let stop = JobStopCommand.make()
+    let inspect = JobInspectCommand.make()
+    let validate = JobValidateCommand.make()
     let action = JobActionCommand.make()
     return [
       action, action.also("action"), run, run.also("run", isHidden: false), plan, plan.also("plan"), status, stop,

@@ -57,7 +57,8 @@ struct JobDiffFormatter {
   }
 
   private func object(_ value: JSONValue, at column: Int, _ width: Int) -> [String] {
-    let (fields, objects) = (value.rows("Fields"), value.rows("Objects"))
+    let fields = value.rows("Fields")
+    let objects = value.rows("Objects")
     let inner = Self.width(fields + objects)
     let start = column + 2 + width - Self.mark(value).count
     let content = self.fields(fields, at: start, inner) + objects.flatMap { object($0, at: start, inner) }
@@ -69,7 +70,8 @@ struct JobDiffFormatter {
     let longest = fields.map { $0.text("Name").count }.max() ?? 0
     return fields.map { field in
       let name = field.text("Name")
-      let (old, new) = (field.text("Old").goQuoted, field.text("New").goQuoted)
+      let old = field.text("Old").goQuoted
+      let new = field.text("New").goQuoted
       let value =
         switch field.text("Type") {
         case "Added": new

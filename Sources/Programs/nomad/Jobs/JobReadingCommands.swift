@@ -29,7 +29,8 @@ enum JobValidateCommand {
   private static func validateLocally(_ submitted: SubmittedJob, _ call: Invocation) -> Int32 {
     var admission = Admission()
     // Only the servers know their limits; assume the most permissive ones.
-    (admission.settings.priorityMax, admission.settings.countMax) = (32_766, 0)
+    admission.settings.priorityMax = 32_766
+    admission.settings.countMax = 0
     admission.settings.totalBytesMax = 0
     do {
       let verdict = admission.verdict(
@@ -162,7 +163,8 @@ enum JobHistoryCommand {
         guard let position = versions.firstIndex(where: { $0["Version"]?.unsigned == number }) else {
           return call.fail("Version \(number) not found")
         }
-        (texts, shown) = ([texts[position]], [versions[position]])
+        texts = [texts[position]]
+        shown = [versions[position]]
       }
       if call.wantsData { return call.printData(.array(shown)) }
       call.console.print(texts.joined(separator: "\n\n"))

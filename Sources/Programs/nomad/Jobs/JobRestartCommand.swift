@@ -53,7 +53,9 @@ enum JobRestartCommand {
 
   private static func usageError(_ call: Invocation) -> String? {
     let flags = call.flags
-    let (size, wait, action) = (flags.string("batch-size"), flags.string("batch-wait"), flags.string("on-error"))
+    let size = flags.string("batch-size")
+    let wait = flags.string("batch-wait")
+    let action = flags.string("on-error")
     let isInteractive = call.system.terminalSize() != nil
     let restriction = "\"ask\" cannot be used when terminal is not interactive"
     if JobRestart.batchSize(size, of: 1) == nil {
@@ -76,7 +78,8 @@ enum JobRestartCommand {
   }
 
   private static func isSelected(_ allocation: JSONValue, _ versions: [JSONValue], _ flags: Flags) -> Bool {
-    let (groups, tasks) = (flags.strings("group"), flags.strings("task"))
+    let groups = flags.strings("group")
+    let tasks = flags.strings("task")
     let name = allocation.text("TaskGroup")
     guard allocation.text("DesiredStatus") == "run", groups.isEmpty || groups.contains(name) else { return false }
     let version = versions.first { $0.integer("Version") == allocation.integer("JobVersion") }
@@ -255,7 +258,8 @@ private struct JobRestart {
   }
 
   /// The defaults of an `update` block, for a group that has none.
-  private static let minimumHealthyTime = Interval.seconds(10), healthyDeadline = RestartWatch.healthyDeadline
+  private static let minimumHealthyTime = Interval.seconds(10)
+  private static let healthyDeadline = RestartWatch.healthyDeadline
 
   /// The node has the latest results of its own checks. Those that Consul runs are only among `FailingChecks`.
   private func passesChecks(_ allocation: JSONValue, _ client: APIClient) throws(ClientError) -> Bool {

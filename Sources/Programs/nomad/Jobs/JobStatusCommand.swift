@@ -51,7 +51,8 @@ enum JobStatusCommand {
 
   /// What `-json` prints for each job.
   private static func report(_ match: JobLookup.Match, _ call: Invocation) throws(ClientError) -> JSONValue {
-    let (client, path) = (match.client, match.path)
+    let client = match.client
+    let path = match.path
     let summary = try client.get(path + "/summary")
     let allocations = try client.get(path + "/allocations", [("all", "\(call.flags.bool("all-allocs"))")])
     let deployment = try client.get(path + "/deployment")
@@ -144,7 +145,8 @@ private struct JobStatusReport {
   // MARK: Other jobs
 
   private func details() throws(ClientError) {
-    let (client, path) = (match.client, match.path)
+    let client = match.client
+    let path = match.path
     let all = [("all", "\(call.flags.bool("all-allocs"))")]
     let allocations = try client.get(path + "/allocations", all).array ?? []
     let evaluations = (try client.get(path + "/evaluations").array ?? []).newestFirst

@@ -32,7 +32,8 @@ enum JobWarnings {
 
   private static func warnings(about task: JSONValue, _ groupPorts: [String], _ place: String) -> [String] {
     let ports = groupPorts + labels(of: task["Resources"]?.rows("Networks") ?? [])
-    let (driver, config) = (task.text("Driver"), task["Config"] ?? .null)
+    let driver = task.text("Driver")
+    let config = task["Config"] ?? .null
     var found = services(of: task, ports, place) + portVariables(in: [config, task["Env"] ?? .null], ports, place)
     guard let keys = DriverKeys.all[driver] else {
       if driver.isEmpty { return found }

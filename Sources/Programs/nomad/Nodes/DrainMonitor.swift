@@ -44,7 +44,8 @@ struct DrainMonitor {
     let name = "Alloc \"\(new.text("ID"))\""
     if migrates(new), !migrates(old) { log(name + " marked for migration") }
     if migrates(new), new.text("DesiredStatus") != old.text("DesiredStatus") { log(name + " draining") }
-    let (before, after) = (old.text("ClientStatus"), new.text("ClientStatus"))
+    let before = old.text("ClientStatus")
+    let after = new.text("ClientStatus")
     if before != after { log("\(name) status \(before) -> \(after)") }
   }
 }

@@ -5,7 +5,8 @@ import HTTP
 /// The commands for namespaces and services.
 enum ObjectCommands {
   static var all: [Subcommand] {
-    let (json, verbose) = (JobCommands.json, JobCommands.verbose)
+    let json = JobCommands.json
+    let verbose = JobCommands.verbose
     return [
       Subcommand(
         words: ["namespace", "list"], synopsis: "List namespaces", usage: "[options]", help: "Lists the namespaces.",

@@ -93,7 +93,8 @@ extension [JSONValue] {
   /// Newest first, by `CreateIndex`. Ties keep their order.
   var newestFirst: [JSONValue] {
     enumerated().sorted {
-      let (a, b) = ($0.element.integer("CreateIndex"), $1.element.integer("CreateIndex"))
+      let a = $0.element.integer("CreateIndex")
+      let b = $1.element.integer("CreateIndex")
       return a == b ? $0.offset < $1.offset : a > b
     }.map(\.element)
   }

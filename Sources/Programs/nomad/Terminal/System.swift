@@ -135,7 +135,9 @@ final class NewFile {
     let temporary = path + ".tmp"
     let descriptor = unsafe open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
     guard descriptor >= 0 else { throw SystemError(text: "open \(temporary): \(systemMessage(errno))") }
-    (self.path, self.temporary, self.descriptor) = (path, temporary, descriptor)
+    self.path = path
+    self.temporary = temporary
+    self.descriptor = descriptor
   }
 
   deinit {

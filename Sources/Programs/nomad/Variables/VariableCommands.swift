@@ -288,7 +288,8 @@ private struct VariableInput {
       throw SettingsFile.Failure(
         text: "Failed to parse K=V data: invalid key/value pair \(argument.goQuoted): format must be key=value")
     }
-    let (key, value) = (halves[0], halves[1])
+    let key = halves[0]
+    let value = halves[1]
     switch value {
     case "": items.members.removeAll { $0.name == key }
     case "-": items[key] = .string(String(decoding: system.standardInput(), as: UTF8.self))

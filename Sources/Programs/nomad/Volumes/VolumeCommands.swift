@@ -173,7 +173,8 @@ enum VolumeCommands {
     var result: JSONObject = names["operator"] == nil ? [:] : ["Operand": "="]
     for key in block.object?.members.map(\.name) ?? [] {
       if names["operator"] != nil, ["version", "semver", "regexp", "set_contains"].contains(key) {
-        (result["Operand"], result["RTarget"]) = (.string(key), .string(block.text(key)))
+        result["Operand"] = .string(key)
+        result["RTarget"] = .string(block.text(key))
         continue
       }
       guard let name = names[key] else { throw SettingsFile.Failure(text: "unknown setting \(key.goQuoted)") }

@@ -80,7 +80,8 @@ struct VolumeStatusCommand {
     if call.flags.bool("short") { return }
     let modes = volume.rows("RequestedCapabilities").map { [$0.text("AccessMode"), $0.text("AttachmentMode")] }
     call.console.section("Capabilities", table([["Access Mode", "Attachment Mode"]] + modes))
-    let (allocations, isVerbose) = (volume.rows("Allocations"), call.flags.bool("verbose"))
+    let allocations = volume.rows("Allocations")
+    let isVerbose = call.flags.bool("verbose")
     call.console.section("Allocations", allocationTable(allocations, isVerbose: isVerbose, now: call.system.now()))
   }
 }
