@@ -15,22 +15,22 @@ enum OtherCommands {
       Subcommand(
         words: ["agent-info"], synopsis: "Display status information about the local agent", usage: "[options]",
         help: "Shows the agent's statistics.",
-        options: [.init("json", help: "Print as JSON.")], run: agentInfo),
+        options: [Option(.json, help: "Print as JSON.")], run: agentInfo),
       Subcommand(
         words: ["check"], synopsis: "Check health of the local agent", usage: "[options]",
         help: "Exits 0 if the agent is healthy, 2 if not.",
         options: [
-          .init("min-peers", .integer(), "<n>", default: "0", "Minimum number of Raft peers."),
-          .init("min-servers", .integer(), "<n>", default: "1", "Minimum number of servers known to a client."),
+          Option(.minPeers, .integer(), "<n>", default: "0", "Minimum number of Raft peers."),
+          Option(.minServers, .integer(), "<n>", default: "1", "Minimum number of servers known to a client."),
         ], isHidden: true, run: check),
       Subcommand(
         words: ["monitor"], synopsis: "Stream logs from a Nomad agent", usage: "[options]",
         help: "Streams an agent's logs.",
         options: [
-          .init("log-level", .string, "<level>", "trace, debug, info, warn or error. Default: info"),
-          .init("node-id", .string, "<node>", "Client node to read logs from."),
-          .init("server-id", .string, "<server>", "Server to read logs from: name, ID or leader."),
-          .init("json", help: "Print log lines as JSON."),
+          Option(.logLevel, .string, "<level>", "trace, debug, info, warn or error. Default: info"),
+          Option(.nodeID, .string, "<node>", "Client node to read logs from."),
+          Option(.serverID, .string, "<server>", "Server to read logs from: name, ID or leader."),
+          Option(.json, help: "Print log lines as JSON."),
         ], run: monitor),
       StatusCommand.make(),
       Subcommand(
@@ -82,14 +82,14 @@ enum OtherCommands {
     }
     if let raft = stats["raft"] {
       let peers = Int(raft.text("num_peers")) ?? 0
-      let wanted = call.flags.integer("min-peers")
+      let wanted = call.flags.integer(.minPeers)
       if peers < wanted {
         return critical("known peers: \(peers), is less than expected number of peers: \(wanted)")
       }
     }
     if let own = stats["client"] {
       let servers = own.text("known_servers").split(separator: ",").count
-      let wanted = call.flags.integer("min-servers")
+      let wanted = call.flags.integer(.minServers)
       if servers < wanted {
         return critical("known servers: \(servers), is less than expected number of servers: \(wanted)")
       }
@@ -108,13 +108,13 @@ enum OtherCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     var query: [Parameter] = [("plain", "true")]
-    guard let node = NodeLookup.wholeID(call.flags.string("node-id"), client, call) else { return 1 }
+    guard let node = NodeLookup.wholeID(call.flags.string(.nodeID), client, call) else { return 1 }
     if !node.isEmpty { query.append(("node_id", node)) }
-    for (option, parameter) in [("log-level", "log_level"), ("server-id", "server_id")] {
+    for (option, parameter) in [(FlagName.logLevel, "log_level"), (.serverID, "server_id")] {
       let value = call.flags.string(option)
       if !value.isEmpty { query.append((parameter, value)) }
     }
-    if call.flags.bool("json") { query.append(("log_json", "true")) }
+    if call.flags.bool(.json) { query.append(("log_json", "true")) }
     let console = call.console
     exitQuietlyOnInterrupt()
     do throws(ClientError) {

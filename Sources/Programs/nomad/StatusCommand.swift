@@ -73,10 +73,10 @@ enum StatusCommand {
 
   private static func show(_ id: String, _ command: [String], _ call: Invocation) -> Int32 {
     var words = command
-    for option in ["verbose", "json", "no-color", "force-color"] where call.flags.bool(option) {
-      words.append("-" + option)
+    for option in [FlagName.verbose, .json, .noColor, .forceColor] where call.flags.bool(option) {
+      words.append("-\(option)")
     }
-    for option in ["address", "region", "namespace", "token", "t"] where call.flags.isGiven(option) {
+    for option in [FlagName.address, .region, .namespace, .token, .t] where call.flags.isGiven(option) {
       words.append("-\(option)=\(call.flags.string(option))")
     }
     return Dispatcher(

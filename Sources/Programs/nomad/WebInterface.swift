@@ -8,8 +8,8 @@ enum WebInterface {
       words: ["ui"], synopsis: "Open the web page", usage: "[options] [<identifier>]",
       help: "Opens the web page, optionally at a job, allocation or node.",
       options: [
-        .init("show-url", help: "Print the URL instead of opening it."),
-        .init("authenticate", help: "Exchange the token for a one-time token in the URL."),
+        Option(.showURL, help: "Print the URL instead of opening it."),
+        Option(.authenticate, help: "Exchange the token for a one-time token in the URL."),
       ], run: run)
   }
 
@@ -34,7 +34,7 @@ enum WebInterface {
     guard !client.address.isSocket else {
       return call.fail("A browser cannot open \(client.address.text); set NOMAD_ADDR or -address to an HTTP address.")
     }
-    if call.flags.bool("authenticate") {
+    if call.flags.bool(.authenticate) {
       do throws(ClientError) {
         let token = try client.json(client.put("/v1/acl/token/onetime"))["OneTimeToken"]
         query = [("ott", token?.text("OneTimeSecretID") ?? "")]
@@ -43,7 +43,7 @@ enum WebInterface {
       }
     }
     let url = client.address.text + client.request("GET", path, query).target
-    guard call.flags.bool("show-url") else {
+    guard call.flags.bool(.showURL) else {
       call.console.print("Opening URL \((client.address.text + client.request("GET", path, []).target).goQuoted)")
       return query.isEmpty ? open(url, call) : open(secret: url, call)
     }

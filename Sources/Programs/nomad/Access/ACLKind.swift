@@ -55,7 +55,7 @@ struct ACLKind {
     command("info", "Fetch information on an existing \(noun)", help: "Shows it.", takesKey: true, options: options) {
       call, client throws(ClientError) in
       let key = call.arguments[0]
-      let path = call.flags.bool("by-name") ? path("name") + "/" + key.percentEncoded() : path(key)
+      let path = call.flags.bool(.byName) ? path("name") + "/" + key.percentEncoded() : path(key)
       return show(try client.ask("GET", path, failing: failing ?? "Error reading \(noun)"), call)
     }
   }
@@ -126,7 +126,7 @@ extension Invocation {
       one["ExpirationTime"] == .null ? one.without("Hash", "ExpirationTime") : one.without("Hash")
     }
     let value = value.array.map { .array($0.map(shown)) } ?? shown(value)
-    guard !flags.isGiven("t"), value["SecretID"] != nil || value["MaxTokenTTL"] != nil else { return printData(value) }
+    guard !flags.isGiven(.t), value["SecretID"] != nil || value["MaxTokenTTL"] != nil else { return printData(value) }
     console.print(value.text())
     return 0
   }

@@ -8,7 +8,7 @@ enum AuthMethodCommands {
     [
       kind.command(
         "create", "Create a new ACL auth method", help: "Says whose JWTs 'nomad login' accepts.", takesKey: false,
-        options: [Option("name", .string, "<name>", "Its name."), JobCommands.json] + options, run: create),
+        options: [Option(.name, .string, "<name>", "Its name."), JobCommands.json] + options, run: create),
       kind.command(
         "update", "Update an existing ACL auth method", help: "Changes an auth method.", takesKey: true,
         options: options + [JobCommands.json], run: update),
@@ -17,12 +17,12 @@ enum AuthMethodCommands {
   }
 
   private static let options = [
-    Option("type", .string, "<type>", "JWT. Only Nomad's servers can use OIDC."),
-    Option("max-token-ttl", .duration, "<duration>", "How long the token of a login lives."),
-    Option("token-locality", .string, "<locality>", "Whether such a token is local or global."),
-    Option("token-name-format", .string, "<format>", "Its name. Default: ${auth_method_type}-${auth_method_name}"),
-    Option("default", help: "Use this method when a login names none."),
-    Option("config", .string, "<json>", "Keys, issuers and claims, as JSON, @file, or - for standard input."),
+    Option(.type, .string, "<type>", "JWT. Only Nomad's servers can use OIDC."),
+    Option(.maxTokenTTL, .duration, "<duration>", "How long the token of a login lives."),
+    Option(.tokenLocality, .string, "<locality>", "Whether such a token is local or global."),
+    Option(.tokenNameFormat, .string, "<format>", "Its name. Default: ${auth_method_type}-${auth_method_name}"),
+    Option(.default, help: "Use this method when a login names none."),
+    Option(.config, .string, "<json>", "Keys, issuers and claims, as JSON, @file, or - for standard input."),
   ]
 
   private static var kind: ACLKind {
@@ -62,14 +62,14 @@ enum AuthMethodCommands {
   }
 
   private static func create(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
-    let name = call.flags.string("name")
+    let name = call.flags.string(.name)
     guard !name.isEmpty else { return call.fail("ACL auth method name must be specified using the -name flag") }
     return try kind.save(try changed(["Name": .string(name)], call) { _ in true }, call, client)
   }
 
   private static func update(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
     var method = try kind.current(call, client)
-    guard options.contains(where: { call.flags.isGiven($0.name) }) else {
+    guard options.contains(where: { call.flags.parsed.isGiven($0.name) }) else {
       return call.fail("Please provide at least one flag to update the ACL auth method")
     }
     // Servers keep the old one, and with it the secrets that they do not show.
@@ -78,33 +78,33 @@ enum AuthMethodCommands {
   }
 
   private static func changed(
-    _ old: JSONObject, _ call: Invocation, sets: (String) -> Bool
+    _ old: JSONObject, _ call: Invocation, sets: (FlagName) -> Bool
   ) throws(ClientError) -> JSONObject {
     var method = old
     let flags = call.flags
-    func set(_ option: String, _ field: String, _ value: JSONValue, if isValid: Bool = true, else text: String = "")
+    func set(_ option: FlagName, _ field: String, _ value: JSONValue, if isValid: Bool = true, else text: String = "")
       throws(ClientError)
     {
       guard sets(option) else { return }
       guard isValid else { throw ClientError(text: text) }
       method[field] = value
     }
-    let locality = flags.string("token-locality")
-    let type = flags.string("type").uppercased()
+    let locality = flags.string(.tokenLocality)
+    let type = flags.string(.type).uppercased()
     try set(
-      "token-locality", "TokenLocality", .string(locality), if: ["local", "global"].contains(locality),
+      .tokenLocality, "TokenLocality", .string(locality), if: ["local", "global"].contains(locality),
       else: "Token locality must be set to either 'local' or 'global'")
     try set(
-      "max-token-ttl", "MaxTokenTTL", .string(flags.string("max-token-ttl")),
-      if: flags.duration("max-token-ttl") > .zero,
+      .maxTokenTTL, "MaxTokenTTL", .string(flags.string(.maxTokenTTL)),
+      if: flags.duration(.maxTokenTTL) > .zero,
       else: "Max token TTL must be set to a value between min and max TTL configured for the server.")
     try set(
-      "type", "Type", .string(type), if: ["OIDC", "JWT"].contains(type),
+      .type, "Type", .string(type), if: ["OIDC", "JWT"].contains(type),
       else: "ACL auth method type must be set to 'OIDC' or 'JWT'")
-    try set("token-name-format", "TokenNameFormat", .string(flags.string("token-name-format")))
-    try set("default", "Default", .bool(flags.bool("default")))
-    guard sets("config") else { return method }
-    var text = flags.string("config")
+    try set(.tokenNameFormat, "TokenNameFormat", .string(flags.string(.tokenNameFormat)))
+    try set(.default, "Default", .bool(flags.bool(.default)))
+    guard sets(.config) else { return method }
+    var text = flags.string(.config)
     guard !text.isEmpty else { throw ClientError(text: "Must provide ACL auth method config in JSON format") }
     if text == "-" || text.hasPrefix("@") {
       let path = text == "-" ? text : String(text.dropFirst())
@@ -121,18 +121,18 @@ enum AuthMethodCommands {
 enum BindingRuleCommands {
   static var all: [Subcommand] {
     let options = [
-      Option("description", .string, "<text>", "A description for people."),
-      Option("selector", .string, "<expression>", "Which logins it applies to, by value.<name> and list.<name>."),
-      Option("bind-type", .string, "<type>", "What they get: role, policy or management."),
-      Option("bind-name", .string, "<name>", "The role or policy. May contain ${value.<name>}."), JobCommands.json,
+      Option(.description, .string, "<text>", "A description for people."),
+      Option(.selector, .string, "<expression>", "Which logins it applies to, by value.<name> and list.<name>."),
+      Option(.bindType, .string, "<type>", "What they get: role, policy or management."),
+      Option(.bindName, .string, "<name>", "The role or policy. May contain ${value.<name>}."), JobCommands.json,
     ]
     return [
       kind.command(
         "create", "Create a new ACL binding rule", help: "Says what a login by an auth method gives.", takesKey: false,
-        options: [Option("auth-method", .string, "<name>", "The auth method.")] + options, run: create),
+        options: [Option(.authMethod, .string, "<name>", "The auth method.")] + options, run: create),
       kind.command(
         "update", "Update an existing ACL binding rule", help: "Changes a binding rule.", takesKey: true,
-        options: options + [Option("no-merge", help: "Replace all of the rule.")], run: update),
+        options: options + [Option(.noMerge, help: "Replace all of the rule.")], run: update),
       kind.list, kind.info(), kind.delete(),
     ]
   }
@@ -153,13 +153,13 @@ enum BindingRuleCommands {
       })
   }
 
-  private static let fields: [(option: String, name: String)] = [
-    ("description", "Description"), ("selector", "Selector"), ("bind-type", "BindType"),
-    ("bind-name", "BindName"),
+  private static let fields: [(option: FlagName, name: String)] = [
+    (.description, "Description"), (.selector, "Selector"), (.bindType, "BindType"),
+    (.bindName, "BindName"),
   ]
 
   private static func create(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
-    let method = call.flags.string("auth-method")
+    let method = call.flags.string(.authMethod)
     guard !method.isEmpty else {
       return call.fail("ACL binding rule auth method must be specified using the -auth-method flag")
     }
@@ -167,7 +167,7 @@ enum BindingRuleCommands {
   }
 
   private static func update(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
-    try save(try kind.current(call, client), merging: !call.flags.bool("no-merge"), call, client)
+    try save(try kind.current(call, client), merging: !call.flags.bool(.noMerge), call, client)
   }
 
   private static func save(
@@ -175,7 +175,7 @@ enum BindingRuleCommands {
   ) throws(ClientError) -> Int32 {
     let changed = fields.filter { !merging || !call.flags.string($0.option).isEmpty }
     guard !changed.isEmpty else { return call.misuse("Please provide at least one update for the ACL binding rule") }
-    guard merging || !call.flags.string("bind-type").isEmpty else {
+    guard merging || !call.flags.string(.bindType).isEmpty else {
       return call.fail("ACL binding rule bind type must be specified using the -bind-type flag")
     }
     var rule = old

@@ -12,17 +12,17 @@ enum InvitationCommands {
         help: "Creates a token, and prints it as an invitation, together with the server's address and the CA. The "
           + "policies viewer, deployer and admin are created when they are first used; -namespace limits them.",
         options: [
-          Option("policy", .strings, "<name>", "viewer, deployer, admin or one of your own. May be repeated."),
-          Option("ttl", .string, "<duration>", "Let the token expire after this time."),
-          Option("global", help: "Make it valid in all regions."),
-          Option("url", .string, "<url>", "Where the invited reach a server. Default: the address that it advertises."),
+          Option(.policy, .strings, "<name>", "viewer, deployer, admin or one of your own. May be repeated."),
+          Option(.ttl, .string, "<duration>", "Let the token expire after this time."),
+          Option(.global, help: "Make it valid in all regions."),
+          Option(.url, .string, "<url>", "Where the invited reach a server. Default: the address that it advertises."),
           TokenCommands.force,
         ]
       ) { call in
         guard call.arguments.count == 1, !call.arguments[0].isEmpty else {
           return call.misuse("This command takes one argument: the name of the person or the system")
         }
-        guard call.flags.isGiven("policy") else {
+        guard call.flags.isGiven(.policy) else {
           return call.misuse("Say what the invited may do: -policy viewer, deployer, admin or a policy of your own")
         }
         return call.withClient(invite)
@@ -32,15 +32,15 @@ enum InvitationCommands {
         usage: "[options] [<invitation>]",
         help: "Tries an invitation, and keeps it in ~/.config/nomadd for all later commands. It is the argument, "
           + "standard input for -, or else \(Invitation.variable). With that variable set, commands need no 'accept'.",
-        options: [Option("forget", help: "Remove the invitation that is kept.")], usesAPI: false
+        options: [Option(.forget, help: "Remove the invitation that is kept.")], usesAPI: false
       ) { call in
-        guard call.arguments.count <= (call.flags.bool("forget") ? 0 : 1) else {
+        guard call.arguments.count <= (call.flags.bool(.forget) ? 0 : 1) else {
           return call.misuse("This command takes one invitation, or -forget")
         }
         guard let file = Invitation.file(in: call.environment) else {
           return call.fail("This user has no home directory. Set \(Invitation.variable) to the invitation instead.")
         }
-        do { return try call.flags.bool("forget") ? forget(file, call) : accept(into: file, call) } catch {
+        do { return try call.flags.bool(.forget) ? forget(file, call) : accept(into: file, call) } catch {
           return call.fail((error as? ClientError)?.text ?? (error as? SystemError)?.text ?? "\(error)")
         }
       },
@@ -83,7 +83,7 @@ enum InvitationCommands {
       throw ClientError(
         text: "This agent is a client, which must not be sent tokens. Run the command against a server.")
     }
-    var url = call.flags.string("url")
+    var url = call.flags.string(.url)
     if url.isEmpty {
       let advertised = agent["AdvertiseAddrs"]?.text("HTTP") ?? ""
       url = isLocal(client.address) ? "\(client.address.scheme)://\(advertised)" : client.address.text

@@ -10,17 +10,17 @@ enum PolicyCommands {
         help: "Creates or replaces a policy. Its rules are in the file, or in standard input for -. With -namespace, "
           + "the tasks there have the policy without any token.",
         options: [
-          Option("description", .string, "<text>", "A description for people."),
-          Option("job", .string, "<id>", "Only the tasks of this job have it. Needs -namespace."),
-          Option("group", .string, "<name>", "Only the tasks of this group have it. Needs -job."),
-          Option("task", .string, "<name>", "Only this task has it. Needs -group."),
+          Option(.description, .string, "<text>", "A description for people."),
+          Option(.job, .string, "<id>", "Only the tasks of this job have it. Needs -namespace."),
+          Option(.group, .string, "<name>", "Only the tasks of this group have it. Needs -job."),
+          Option(.task, .string, "<name>", "Only this task has it. Needs -group."),
         ], run: apply),
       Subcommand(
         words: ["acl", "policy", "ready"], synopsis: "Print the rules of a ready policy",
         usage: "[options] <viewer, deployer or admin>",
         help: "Prints the rules that 'acl invite' and 'acl token create' store under this name, as a start for a "
           + "policy of your own.",
-        options: [Option("namespace", .string, "<name>", "For this namespace only.")], usesAPI: false, run: ready),
+        options: [Option(.namespace, .string, "<name>", "For this namespace only.")], usesAPI: false, run: ready),
       kind.command(
         "self", "Lookup self ACL policy assigned to the workload identity or ACL token",
         help: "Lists the policies of the token or identity in use.", takesKey: false, options: [JobCommands.json],
@@ -43,8 +43,8 @@ enum PolicyCommands {
       })
   }
 
-  private static let binding: [(option: String, field: String)] = [
-    ("namespace", "Namespace"), ("job", "JobID"), ("group", "Group"), ("task", "Task"),
+  private static let binding: [(option: FlagName, field: String)] = [
+    (.namespace, "Namespace"), (.job, "JobID"), (.group, "Group"), (.task, "Task"),
   ]
 
   private static func apply(_ call: inout Invocation) -> Int32 {
@@ -53,14 +53,14 @@ enum PolicyCommands {
       let name = call.arguments[0]
       let flags = call.flags
       var policy: JSONObject = [
-        "Name": .string(name), "Description": .string(flags.string("description")),
+        "Name": .string(name), "Description": .string(flags.string(.description)),
         "Rules": .string(try call.text(ofFile: call.arguments[1], failing: "Failed to read file")),
       ]
       for (outer, inner) in zip(binding, binding.dropFirst())
       where flags.string(outer.option).isEmpty && !flags.string(inner.option).isEmpty {
         return call.fail("-\(outer.option) is required if -\(inner.option) is set")
       }
-      if !flags.string("namespace").isEmpty {
+      if !flags.string(.namespace).isEmpty {
         let members = binding.map { JSONObject.Member(name: $0.field, value: .string(flags.string($0.option))) }
         policy["JobACL"] = .object(JSONObject(members: members))
       }
@@ -107,9 +107,9 @@ enum PolicyCommands {
 enum RoleCommands {
   static var all: [Subcommand] {
     let options = [
-      Option("name", .string, "<name>", "Its name: letters, digits and hyphens."),
-      Option("description", .string, "<text>", "A description for people."),
-      Option("policy", .strings, "<name>", "A policy of the role. May be repeated."), JobCommands.json,
+      Option(.name, .string, "<name>", "Its name: letters, digits and hyphens."),
+      Option(.description, .string, "<text>", "A description for people."),
+      Option(.policy, .strings, "<name>", "A policy of the role. May be repeated."), JobCommands.json,
     ]
     return [
       kind.command(
@@ -118,8 +118,8 @@ enum RoleCommands {
       ) { call, client throws(ClientError) in try replace([:], call, client) },
       kind.command(
         "update", "Update an existing ACL role", help: "Changes a role. Policies are added to the old ones.",
-        takesKey: true, options: options + [Option("no-merge", help: "Replace all of the role.")], run: update),
-      kind.list, kind.info(options: [Option("by-name", help: "The argument is a name."), JobCommands.json]),
+        takesKey: true, options: options + [Option(.noMerge, help: "Replace all of the role.")], run: update),
+      kind.list, kind.info(options: [Option(.byName, help: "The argument is a name."), JobCommands.json]),
       kind.delete(),
     ]
   }
@@ -139,30 +139,31 @@ enum RoleCommands {
 
   private static func replace(_ old: JSONObject, _ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
     let flags = call.flags
-    guard !flags.string("name").isEmpty else {
+    guard !flags.string(.name).isEmpty else {
       return call.fail("ACL role name must be specified using the -name flag")
     }
-    guard flags.isGiven("policy") else {
+    guard flags.isGiven(.policy) else {
       return call.fail("At least one policy name must be specified using the -policy flag")
     }
     let role: JSONObject = [
-      "ID": old["ID"] ?? "", "Name": .string(flags.string("name")), "Description": .string(flags.string("description")),
-      "Policies": links(flags.strings("policy")),
+      "ID": old["ID"] ?? "", "Name": .string(flags.string(.name)), "Description": .string(flags.string(.description)),
+      "Policies": links(flags.strings(.policy)),
     ]
     return try kind.save(role, call, client)
   }
 
   private static func update(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
     var role = try kind.current(call, client)
-    if call.flags.bool("no-merge") { return try replace(role, call, client) }
-    guard ["name", "description", "policy"].contains(where: call.flags.isGiven) else {
+    if call.flags.bool(.noMerge) { return try replace(role, call, client) }
+    guard [FlagName.name, .description, .policy].contains(where: call.flags.isGiven) else {
       return call.misuse("Please provide at least one flag to update the ACL role")
     }
-    for (option, field) in [("name", "Name"), ("description", "Description")] where !call.flags.string(option).isEmpty {
+    for (option, field) in [(FlagName.name, "Name"), (.description, "Description")]
+    where !call.flags.string(option).isEmpty {
       role[field] = .string(call.flags.string(option))
     }
     let old = policies(of: .object(role))
-    role["Policies"] = links(old + call.flags.strings("policy").filter { !old.contains($0) })
+    role["Policies"] = links(old + call.flags.strings(.policy).filter { !old.contains($0) })
     return try kind.save(role, call, client)
   }
 }

@@ -63,9 +63,9 @@ struct PolicyChoice {
   /// The namespace to which ready policies are limited. Only the option counts: `NOMAD_NAMESPACE` is somebody's habit,
   /// and not a decision about rights.
   static func namespace(of call: Invocation) throws(ClientError) -> String? {
-    let name = call.flags.string("namespace")
+    let name = call.flags.string(.namespace)
     // An unset variable of the shell must not widen a policy.
-    if name.isEmpty, call.flags.isGiven("namespace") {
+    if name.isEmpty, call.flags.isGiven(.namespace) {
       throw ClientError(text: "-namespace is empty; name a namespace, or leave the option out for all")
     }
     return name.isEmpty || name == "*" ? nil : name
@@ -76,11 +76,11 @@ struct PolicyChoice {
   func resolve() throws(ClientError) -> [String] {
     var names: [String] = []
     var missing: [ReadyPolicy] = []
-    for name in call.flags.strings("policy") {
+    for name in call.flags.strings(.policy) {
       let stored = try policy(name)
       let isOperators = stored.map { !$0.text("Description").hasPrefix(ReadyPolicy.descriptionPrefix) } ?? false
       guard let kind = ReadyPolicy.Kind(rawValue: name) else {
-        if stored == nil, !call.flags.bool("force") { throw unknown(name) }
+        if stored == nil, !call.flags.bool(.force) { throw unknown(name) }
         names.append(name)
         continue
       }
@@ -112,7 +112,7 @@ struct PolicyChoice {
   }
 
   private func requireNamespace(of ready: ReadyPolicy) throws(ClientError) {
-    guard let name = ready.namespace, !call.flags.bool("force"),
+    guard let name = ready.namespace, !call.flags.bool(.force),
       try find("/v1/namespace/" + name.percentEncoded(), failing: "Error looking up the namespace") == nil
     else { return }
     throw ClientError(

@@ -4,21 +4,21 @@ import HTTP
 
 /// `nomad acl bootstrap`, `nomad acl token` and `nomad login`.
 enum TokenCommands {
-  static var force: Option { Option("force", help: "Accept a policy or a namespace that does not exist yet.") }
+  static var force: Option { Option(.force, help: "Accept a policy or a namespace that does not exist yet.") }
 
   static var all: [Subcommand] {
     let contents = [
-      Option("name", .string, "<name>", "A name for people."),
-      Option("type", .string, "<type>", "client, which is the default, or management."),
+      Option(.name, .string, "<name>", "A name for people."),
+      Option(.type, .string, "<type>", "client, which is the default, or management."),
       Option(
-        "policy", .strings, "<name>", "A policy of the token, such as viewer, deployer or admin. May be repeated."),
+        .policy, .strings, "<name>", "A policy of the token, such as viewer, deployer or admin. May be repeated."),
       force,
-      Option("role-id", .strings, "<id>", "A role of the token. May be repeated."),
-      Option("role-name", .strings, "<name>", "The same, by its name."),
+      Option(.roleID, .strings, "<id>", "A role of the token. May be repeated."),
+      Option(.roleName, .strings, "<name>", "The same, by its name."),
     ]
     let fixed = [
-      Option("global", help: "Make it valid in all regions."),
-      Option("ttl", .string, "<duration>", "Let it expire after this time."), JobCommands.json,
+      Option(.global, help: "Make it valid in all regions."),
+      Option(.ttl, .string, "<duration>", "Let it expire after this time."), JobCommands.json,
     ]
     return [
       Subcommand(
@@ -39,9 +39,9 @@ enum TokenCommands {
         words: ["login"], synopsis: "Login to Nomad using an auth method", usage: "[options]",
         help: "Exchanges a JWT of another issuer, such as a CI system, for a token.",
         options: [
-          Option("method", .string, "<name>", "The auth method, if it is not the default one."),
-          Option("login-token", .string, "<jwt>", "The JWT."),
-          Option("oidc-callback-addr", .string, "", "", use: .ignored("there is no login by OIDC")), JobCommands.json,
+          Option(.method, .string, "<name>", "The auth method, if it is not the default one."),
+          Option(.loginToken, .string, "<jwt>", "The JWT."),
+          Option(.oidcCallbackAddr, .string, "", "", use: .ignored("there is no login by OIDC")), JobCommands.json,
         ],
         run: { $0.arguments.isEmpty ? $0.withClient(login) : $0.misuse("This command takes no arguments") }),
     ]
@@ -88,25 +88,25 @@ enum TokenCommands {
   {
     let flags = call.flags
     var token = token
-    for (option, field) in [("name", "Name"), ("type", "Type")] where !flags.string(option).isEmpty {
+    for (option, field) in [(FlagName.name, "Name"), (.type, "Type")] where !flags.string(option).isEmpty {
       token[field] = .string(flags.string(option))
     }
-    if flags.isGiven("policy") {
+    if flags.isGiven(.policy) {
       token["Policies"] = .array(try PolicyChoice(call: call, client: client).resolve().map(JSONValue.string))
     }
     let roles: [JSONValue] =
-      flags.strings("role-name").map { ["Name": .string($0)] } + flags.strings("role-id").map { ["ID": .string($0)] }
+      flags.strings(.roleName).map { ["Name": .string($0)] } + flags.strings(.roleID).map { ["ID": .string($0)] }
     if !roles.isEmpty { token["Roles"] = .array(roles) }
     return token
   }
 
   /// A client token with what `-ttl` and `-global` say.
   static func newToken(_ call: Invocation) throws(ClientError) -> JSONObject {
-    let lifetime = call.flags.string("ttl")
+    let lifetime = call.flags.string(.ttl)
     guard lifetime.isEmpty || GoDuration.parse(lifetime) != nil else {
       throw ClientError(text: "Failed to parse TTL as time duration: time: invalid duration \(lifetime.goQuoted)")
     }
-    return ["Type": "client", "Global": .bool(call.flags.bool("global")), "ExpirationTTL": .string(lifetime)]
+    return ["Type": "client", "Global": .bool(call.flags.bool(.global)), "ExpirationTTL": .string(lifetime)]
   }
 
   private static func create(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
@@ -123,7 +123,7 @@ enum TokenCommands {
   }
 
   private static func login(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
-    let name = call.flags.string("method")
+    let name = call.flags.string(.method)
     let methods = try client.ask("GET", "/v1/acl/auth-methods", failing: "Error listing ACL auth methods").array ?? []
     guard let method = methods.first(where: { name.isEmpty ? $0.flag("Default") : $0.text("Name") == name }) else {
       return call.fail(
@@ -135,9 +135,9 @@ enum TokenCommands {
     guard method.text("Type") == "JWT" else {
       return call.fail("This program has no login by OIDC; use an auth method of type JWT, or a token.")
     }
-    guard !call.flags.string("login-token").isEmpty else { return call.fail("You need to provide a login token.") }
+    guard !call.flags.string(.loginToken).isEmpty else { return call.fail("You need to provide a login token.") }
     let body: JSONValue = [
-      "AuthMethodName": .string(method.text("Name")), "LoginToken": .string(call.flags.string("login-token")),
+      "AuthMethodName": .string(method.text("Name")), "LoginToken": .string(call.flags.string(.loginToken)),
     ]
     let token = try client.ask("PUT", "/v1/acl/login", body, failing: "Error performing login")
     if !call.wantsData { call.console.print("Successfully logged in via JWT and \(method.text("Name"))\n") }

@@ -5,7 +5,7 @@ import HTTP
 /// The subcommands of `nomad alloc`.
 enum AllocationCommands {
   static var all: [Subcommand] {
-    let task = Option("task", .string, "<name>", "Task name.")
+    let task = Option(.task, .string, "<name>", "Task name.")
     let status = AllocationStatusCommand.make()
     let logs = AllocationLogsCommand.make()
     let files = FilesCommand.make()
@@ -17,21 +17,21 @@ enum AllocationCommands {
         words: ["alloc", "stop"], synopsis: "Stop and reschedule a running allocation",
         usage: "[options] <alloc-id>", help: "Stops an allocation. The scheduler replaces it.",
         options: [
-          JobCommands.detach, .init("no-shutdown-delay", help: "Ignore group and task shutdown_delay."),
+          JobCommands.detach, Option(.noShutdownDelay, help: "Ignore group and task shutdown_delay."),
           JobCommands.verbose,
         ], run: stop),
       Subcommand(
         words: ["alloc", "restart"], synopsis: "Restart a running allocation",
         usage: "[options] <alloc-id> <task-name>", help: "Restarts the running tasks of an allocation in place.",
         options: [
-          task, .init("all-tasks", help: "Restart all tasks, including finished ones."), JobCommands.verbose,
+          task, Option(.allTasks, help: "Restart all tasks, including finished ones."), JobCommands.verbose,
         ],
         run: restart),
       Subcommand(
         words: ["alloc", "signal"], synopsis: "Signal a running allocation", usage: "[options] <alloc-id> <task>",
         help: "Sends a signal to the tasks of an allocation.",
         options: [
-          .init("s", .string, "<signal>", default: "SIGKILL", "Signal to send."), task, JobCommands.verbose,
+          Option(.s, .string, "<signal>", default: "SIGKILL", "Signal to send."), task, JobCommands.verbose,
         ], run: signal),
       Subcommand(
         words: ["alloc", "checks"], synopsis: "Outputs service health check status information",
@@ -48,11 +48,11 @@ enum AllocationCommands {
     var query: [Parameter] =
       ["batch", "sysbatch"].contains(allocation["Job"]?.text("Type") ?? "")
       ? [("reschedule", "true")] : []
-    if call.flags.bool("no-shutdown-delay") { query.append(("no_shutdown_delay", "true")) }
+    if call.flags.bool(.noShutdownDelay) { query.append(("no_shutdown_delay", "true")) }
     return call.attempt("Error stopping allocation") {
       let path = "/v1/allocation/\(allocation.text("ID").percentEncoded())/stop"
       let evaluation = try client.json(client.put(path, query)).text("EvalID")
-      guard call.flags.bool("detach") else { return EvaluationMonitor(client, call).follow(evaluation) }
+      guard call.flags.bool(.detach) else { return EvaluationMonitor(client, call).follow(evaluation) }
       call.console.print(evaluation)
       return 0
     }
@@ -60,7 +60,7 @@ enum AllocationCommands {
 
   /// The task named by `-task` or the second argument.
   static func taskName(_ call: Invocation) -> String {
-    let option = call.flags.string("task")
+    let option = call.flags.string(.task)
     return option.isEmpty && call.arguments.count > 1 ? call.arguments[1] : option
   }
 
@@ -69,7 +69,7 @@ enum AllocationCommands {
       return call.misuse("This command takes one or two arguments: <alloc-id> <task-name>")
     }
     let task = taskName(call)
-    let restartsAll = call.flags.bool("all-tasks")
+    let restartsAll = call.flags.bool(.allTasks)
     if restartsAll, !task.isEmpty {
       return call.fail("The -all-tasks option is not allowed when restarting a specific task.")
     }
@@ -127,7 +127,7 @@ enum AllocationCommands {
     else { return 1 }
     return call.attempt("Error signalling allocation") {
       let path = "/v1/client/allocation/\(allocation.text("ID").percentEncoded())/signal"
-      try client.put(path, [], ["Task": .string(task), "Signal": .string(call.flags.string("s"))])
+      try client.put(path, [], ["Task": .string(task), "Signal": .string(call.flags.string(.s))])
       return 0
     }
   }
@@ -137,8 +137,8 @@ enum AllocationCommands {
 enum AllocationLookup {
   /// Options that select an allocation by its job.
   static let jobOptions: [Option] = [
-    .init("job", help: "The first argument is a job; use one of its allocations."),
-    .init("group", .string, "<name>", "With -job: an allocation of this group."),
+    Option(.job, help: "The first argument is a job; use one of its allocations."),
+    Option(.group, .string, "<name>", "With -job: an allocation of this group."),
   ]
 
   /// Finds an allocation by its ID, a prefix, its name or its job's. Prints an error and returns `nil` unless exactly
@@ -201,7 +201,7 @@ enum AllocationLookup {
   }
 
   static func ambiguity(_ found: [JSONValue], _ argument: String, _ call: Invocation) -> String {
-    let isVerbose = call.flags.bool("verbose")
+    let isVerbose = call.flags.bool(.verbose)
     guard isName(argument, of: found) else {
       return "Prefix matched multiple allocations\n\n"
         + allocationTable(found, isVerbose: isVerbose, now: call.system.now())
@@ -221,7 +221,7 @@ enum AllocationLookup {
     guard let match = JobLookup.find(argument, client, call) else { return nil }
     do throws(ClientError) {
       var found = try match.client.get(match.path + "/allocations", [("all", "false")]).array ?? []
-      let group = call.flags.string("group")
+      let group = call.flags.string(.group)
       if !group.isEmpty { found = found.filter { $0.text("TaskGroup") == group } }
       let running = found.filter { $0.text("ClientStatus") == "running" }
       guard let first = (running.isEmpty ? found : running).newestFirst.first else {
@@ -256,7 +256,7 @@ enum AllocationLookup {
   static func onlyTask(_ allocation: JSONValue, prefix: String = "", _ call: Invocation) -> String? {
     let names = tasks(allocation).map { $0.text("Name") }
     if names.count == 1 { return names[0] }
-    let id = IDLength(isVerbose: call.flags.bool("verbose"))
+    let id = IDLength(isVerbose: call.flags.bool(.verbose))
     let list = names.map { "  * \($0)\n" }.joined()
     call.console.error(
       "\(prefix)Allocation \"\(id(allocation.text("ID")))\" is running the following tasks:\n\(list)\n"

@@ -5,10 +5,10 @@ import HTTP
 /// `nomad alloc exec`.
 enum AllocationExecCommand {
   static let terminalOptions: [Option] = [
-    .init("i", .switch, "", default: "true", "Forward standard input."),
-    .init("t", help: "Allocate a pseudo-terminal. Default: on when run from a terminal."),
-    .init(
-      "e", .string, "<character>", default: "~",
+    Option(.i, .switch, "", default: "true", "Forward standard input."),
+    Option(.t, help: "Allocate a pseudo-terminal. Default: on when run from a terminal."),
+    Option(
+      .e, .string, "<character>", default: "~",
       "Escape character, or none. Type it and a dot at the start of a line to disconnect."),
   ]
 
@@ -17,12 +17,12 @@ enum AllocationExecCommand {
       words: ["alloc", "exec"], synopsis: "Execute commands in task", usage: "[options] <allocation> <command>",
       help: "Runs a command inside a task, and exits with its exit code.",
       options: AllocationLookup.jobOptions + [
-        .init("task", .string, "<name>", "Task name.")
+        Option(.task, .string, "<name>", "Task name.")
       ] + terminalOptions, forwardsArguments: true, run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    let isJob = call.flags.bool("job")
+    let isJob = call.flags.bool(.job)
     guard let name = call.arguments.first else {
       return call.misuse(isJob ? "A job ID is required" : "An allocation ID is required")
     }
@@ -42,20 +42,20 @@ enum AllocationExecCommand {
     _ command: [String], in allocation: JSONValue, _ path: String, _ parameters: [Parameter], _ client: APIClient,
     _ call: Invocation
   ) -> Int32 {
-    var task = call.flags.string("task")
+    var task = call.flags.string(.task)
     guard AllocationLookup.has(task, allocation, call) else { return 1 }
     if task.isEmpty {
       guard let only = AllocationLookup.onlyTask(allocation, call) else { return 1 }
       task = only
     }
     let hasTerminal = call.system.terminalSize() != nil
-    let wantsTerminal = call.flags.ifGiven("t", call.flags.bool) ?? hasTerminal
+    let wantsTerminal = call.flags.ifGiven(.t, call.flags.bool) ?? hasTerminal
     if wantsTerminal, !hasTerminal { return call.fail("failed to exec into task: not a terminal") }
     let words = JSONValue.array(command.map { .string($0) }).text()
     let query = parameters + [("task", task), ("tty", "\(wantsTerminal)"), ("command", escaped(words))]
     var session = ExecTerminal(
-      console: call.console, system: call.system, hasTerminal: wantsTerminal, readsInput: call.flags.bool("i"),
-      escape: call.flags.string("e"))
+      console: call.console, system: call.system, hasTerminal: wantsTerminal, readsInput: call.flags.bool(.i),
+      escape: call.flags.string(.e))
     do throws(ClientError) {
       let runWebSocket = call.system.runWebSocket
       try NodeClient(of: allocation, client).attempt { client throws(ClientError) in
@@ -85,18 +85,18 @@ enum JobActionCommand {
       words: ["job", "action"], synopsis: "Run a pre-defined command from a job context", usage: "[options] <action>",
       help: "Runs an action defined in the job, and exits with its exit code.",
       options: [
-        .init("job", .string, "<job>", "Job ID."), .init("group", .string, "<name>", "Task group name."),
-        .init("task", .string, "<name>", "Task name."),
-        .init("alloc", .string, "<allocation>", "Allocation ID. Default: any in the group."),
+        Option(.job, .string, "<job>", "Job ID."), Option(.group, .string, "<name>", "Task group name."),
+        Option(.task, .string, "<name>", "Task name."),
+        Option(.alloc, .string, "<allocation>", "Allocation ID. Default: any in the group."),
       ] + AllocationExecCommand.terminalOptions, run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    let job = call.flags.string("job")
-    let name = call.flags.string("alloc")
+    let job = call.flags.string(.job)
+    let name = call.flags.string(.alloc)
     guard let action = call.arguments.first else { return call.misuse("An action name is required") }
     guard !job.isEmpty else { return call.misuse("A job ID is required") }
-    if name.isEmpty, call.flags.string("group").isEmpty {
+    if name.isEmpty, call.flags.string(.group).isEmpty {
       return call.misuse("A group name is required if no allocation is provided")
     }
     guard let client = call.client() else { return 1 }

@@ -8,18 +8,18 @@ enum AllocationLogsCommand {
       words: ["alloc", "logs"], synopsis: "Streams the logs of a task",
       usage: "[options] <allocation> <task>", help: "Prints a task's logs.",
       options: AllocationLookup.jobOptions + TailOptions.options + [
-        .init("task", .string, "<name>", "Task name."), .init("stdout", help: "Print stdout (the default)."),
-        .init("stderr", help: "Print stderr."), JobCommands.verbose,
+        Option(.task, .string, "<name>", "Task name."), Option(.stdout, help: "Print stdout (the default)."),
+        Option(.stderr, help: "Print stderr."), JobCommands.verbose,
       ], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard !call.arguments.isEmpty else {
-      return call.misuse(call.flags.bool("job") ? "A job ID is required" : "An allocation ID is required")
+      return call.misuse(call.flags.bool(.job) ? "A job ID is required" : "An allocation ID is required")
     }
     guard call.arguments.count <= 2 else { return call.misuse("This command takes one or two arguments") }
     guard let client = call.client(), let allocation = named(client, call) else { return 1 }
-    let wanted = (output: call.flags.bool("stdout"), errors: call.flags.bool("stderr"))
+    let wanted = (output: call.flags.bool(.stdout), errors: call.flags.bool(.stderr))
     if wanted.output, wanted.errors { return call.fail("Unable to support both stdout and stderr") }
     var task = AllocationCommands.taskName(call)
     if task.isEmpty {
@@ -41,7 +41,7 @@ enum AllocationLogsCommand {
   /// The allocation that the first argument names.
   static func named(_ client: APIClient, _ call: Invocation) -> JSONValue? {
     let argument = call.arguments[0]
-    return call.flags.bool("job")
+    return call.flags.bool(.job)
       ? AllocationLookup.find(ofJob: argument, client, call) : AllocationLookup.find(argument, client, call)
   }
 }
@@ -89,14 +89,15 @@ enum FilesCommand {
       words: ["alloc", "fs"], synopsis: "Inspect the contents of an allocation directory",
       usage: "[options] <allocation> <path>", help: "Lists a directory of an allocation, or prints a file.",
       options: AllocationLookup.jobOptions + TailOptions.options + [
-        .init("H", help: "Print sizes in bytes."), .init("stat", help: "Show file metadata instead of its contents."),
+        Option(.capitalH, help: "Print sizes in bytes."),
+        Option(.stat, help: "Show file metadata instead of its contents."),
         JobCommands.verbose,
       ], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard !call.arguments.isEmpty else {
-      return call.misuse(call.flags.bool("job") ? "A job ID is required" : "An allocation ID is required")
+      return call.misuse(call.flags.bool(.job) ? "A job ID is required" : "An allocation ID is required")
     }
     guard call.arguments.count <= 2 else {
       return call.misuse("This command takes one or two arguments: <allocation> [<path>]")
@@ -106,7 +107,7 @@ enum FilesCommand {
     let id = allocation.text("ID").percentEncoded()
     do throws(ClientError) {
       let file = try client.get("/v1/client/fs/stat/\(id)", [("path", path)])
-      if call.flags.bool("stat") {
+      if call.flags.bool(.stat) {
         call.console.print(table([file], withContentType: true, call))
       } else if file.flag("IsDir") {
         let files = try client.get("/v1/client/fs/ls/\(id)", [("path", path)]).array ?? []
@@ -124,7 +125,7 @@ enum FilesCommand {
     let rows = files.map { file in
       let size = file["Size"]?.unsigned ?? 0
       return [
-        file.text("FileMode"), call.flags.bool("H") ? "\(size)" : binarySize(size),
+        file.text("FileMode"), call.flags.bool(.capitalH) ? "\(size)" : binarySize(size),
         file.timestamp("ModTime")?.text ?? "",
       ] + (withContentType ? [file.text("ContentType")] : []) + [file.text("Name") + (file.flag("IsDir") ? "/" : "")]
     }

@@ -9,8 +9,8 @@ enum AllocationPauseCommand {
       usage: "[options] <alloc-id> <task>",
       help: "Overrides a task's schedule. Requires a Nomad Enterprise client.",
       options: [
-        .init("task", .string, "<name>", "Task name."),
-        .init("state", .string, "<state>", default: "pause", "pause, run or scheduled."), JobCommands.verbose,
+        Option(.task, .string, "<name>", "Task name."),
+        Option(.state, .string, "<state>", default: "pause", "pause, run or scheduled."), JobCommands.verbose,
       ], run: run)
   }
 
@@ -18,7 +18,7 @@ enum AllocationPauseCommand {
     guard (1...2).contains(call.arguments.count) else {
       return call.misuse("This command takes up to two arguments: <alloc-id> <task>")
     }
-    let state = call.flags.string("state")
+    let state = call.flags.string(.state)
     let task = AllocationCommands.taskName(call)
     guard ["pause", "run", "scheduled"].contains(state) else {
       return call.fail("Pause action must be one of \"pause\", \"run\", or \"scheduled\" but got \(state.goQuoted)")

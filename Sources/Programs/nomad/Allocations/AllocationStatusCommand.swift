@@ -9,8 +9,8 @@ enum AllocationStatusCommand {
       words: ["alloc", "status"], synopsis: "Display allocation status information and metadata",
       usage: "[options] <allocation>", help: "Shows an allocation: its tasks, addresses, checks and recent events.",
       options: [
-        .init("short", help: "Show only the last event of each task."),
-        .init("stats", help: "Show detailed resource statistics."), JobCommands.json, JobCommands.verbose,
+        Option(.short, help: "Show only the last event of each task."),
+        Option(.stats, help: "Show detailed resource statistics."), JobCommands.json, JobCommands.verbose,
       ], run: run)
   }
 
@@ -47,14 +47,14 @@ private struct AllocationStatusOutput {
   let call: Invocation
 
   private var now: Int64 { call.system.now() }
-  private var isVerbose: Bool { call.flags.bool("verbose") }
+  private var isVerbose: Bool { call.flags.bool(.verbose) }
   private var id: IDLength { IDLength(isVerbose: isVerbose) }
   private func age(_ name: String) -> String {
     isVerbose ? allocation.unixTime(name).text : allocation.unixTime(name).age(at: now)
   }
 
   func print() throws(ClientError) {
-    if call.flags.bool("short") { return short() }
+    if call.flags.bool(.short) { return short() }
     call.console.print(keyValues(try basics()))
     addresses()
     let path = "/v1/client/allocation/\(allocation.text("ID").percentEncoded())"
@@ -242,7 +242,7 @@ private struct AllocationStatusOutput {
     let columns = [["CPU", cpu], ["Memory"] + memories, ["Disk", disk], ["Addresses"] + addresses]
     let rows = (0...max(memories.count, addresses.count)).map { row in columns.map { row < $0.count ? $0[row] : "" } }
     call.console.print("Task Resources:\n" + table(rows, emptyCell: ""))
-    if call.flags.bool("stats"), !usage.isNull { statistics(usage) }
+    if call.flags.bool(.stats), !usage.isNull { statistics(usage) }
   }
 
   private func statistics(_ usage: JSONValue) {

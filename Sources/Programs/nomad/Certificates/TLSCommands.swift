@@ -8,9 +8,9 @@ enum TLSCommands {
 
   private static let days = Option.Kind.integer(1...36_500)
   /// The parts of a CA's name, from the most general one.
-  private static let nameParts: [(option: String, key: String)] = [
-    ("country", "C"), ("province", "ST"), ("locality", "L"), ("street-address", "street"),
-    ("postal-code", "postalCode"), ("organization", "O"), ("organizational-unit", "OU"), ("common-name", "CN"),
+  private static let nameParts: [(option: FlagName, key: String)] = [
+    (.country, "C"), (.province, "ST"), (.locality, "L"), (.streetAddress, "street"),
+    (.postalCode, "postalCode"), (.organization, "O"), (.organizationalUnit, "OU"), (.commonName, "CN"),
   ]
 
   private static var createAuthority: Subcommand {
@@ -21,17 +21,17 @@ enum TLSCommands {
         can become a server. 'nomadd init' does all of this without any files to copy.
         """,
       options: [
-        Option("days", days, "<n>", default: "1825", "How long the CA is valid."),
-        Option("name-constraint", help: "Limit the CA to -domain, nomad, localhost and -additional-domain."),
-        Option("domain", .string, "<domain>", default: "nomad", "Needs -name-constraint."),
-        Option("additional-domain", .strings, "<domain>", "Needs -name-constraint. May be repeated."),
+        Option(.days, days, "<n>", default: "1825", "How long the CA is valid."),
+        Option(.nameConstraint, help: "Limit the CA to -domain, nomad, localhost and -additional-domain."),
+        Option(.domain, .string, "<domain>", default: "nomad", "Needs -name-constraint."),
+        Option(.additionalDomain, .strings, "<domain>", "Needs -name-constraint. May be repeated."),
       ] + nameParts.map { Option($0.option, .string, "<text>", "The \($0.key) in the name of the CA.") },
       usesAPI: false
     ) { call in
       guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
-      let domain = call.flags.string("domain")
-      let additional = call.flags.strings("additional-domain")
-      let isLimited = call.flags.bool("name-constraint")
+      let domain = call.flags.string(.domain)
+      let additional = call.flags.strings(.additionalDomain)
+      let isLimited = call.flags.bool(.nameConstraint)
       guard isLimited || (domain == "nomad" && additional.isEmpty) else {
         return call.fail("Please provide the -name-constraint flag to use a custom domain constraint")
       }
@@ -62,19 +62,19 @@ enum TLSCommands {
         names <role>.<region>.<domain> and localhost; an agent's also for 127.0.0.1.
         """,
       options: [
-        Option("server", help: "For a server."), Option("client", help: "For a client agent."),
-        Option("cli", help: "For this command and other users of the API."),
-        Option("region", .string, "<region>", default: "global", "The region of the agent."),
-        Option("domain", .string, "<domain>", default: "nomad", "The last part of the name. Agents expect nomad."),
-        Option("days", days, "<n>", default: "365", "How long the certificate is valid."),
-        Option("additional-dnsname", .strings, "<name>", "Another name, for HTTPS. May be repeated."),
-        Option("additional-ipaddress", .strings, "<address>", "Another address, for HTTPS. May be repeated."),
-        Option("ca", .string, "<path>", "The certificate of the CA. Default: <domain>-agent-ca.pem"),
-        Option("key", .string, "<path>", "The key of the CA. Default: <domain>-agent-ca-key.pem"),
+        Option(.server, help: "For a server."), Option(.client, help: "For a client agent."),
+        Option(.cli, help: "For this command and other users of the API."),
+        Option(.region, .string, "<region>", default: "global", "The region of the agent."),
+        Option(.domain, .string, "<domain>", default: "nomad", "The last part of the name. Agents expect nomad."),
+        Option(.days, days, "<n>", default: "365", "How long the certificate is valid."),
+        Option(.additionalDnsname, .strings, "<name>", "Another name, for HTTPS. May be repeated."),
+        Option(.additionalIpaddress, .strings, "<address>", "Another address, for HTTPS. May be repeated."),
+        Option(.ca, .string, "<path>", "The certificate of the CA. Default: <domain>-agent-ca.pem"),
+        Option(.key, .string, "<path>", "The key of the CA. Default: <domain>-agent-ca-key.pem"),
       ], usesAPI: false
     ) { call in
       guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
-      let roles = PeerIdentity.Role.allCases.filter { call.flags.bool($0.rawValue) }
+      let roles = PeerIdentity.Role.allCases.filter { call.flags.parsed.bool($0.rawValue) }
       guard roles.count == 1 else { return call.fail("Please provide either -server, -client, or -cli") }
       do { try issue(roles[0], call) } catch { return call.fail(text(of: error)) }
       return 0
@@ -82,16 +82,16 @@ enum TLSCommands {
   }
 
   private static func issue(_ role: PeerIdentity.Role, _ call: Invocation) throws {
-    let region = call.flags.string("region")
-    let domain = call.flags.string("domain")
-    let addresses = try call.flags.strings("additional-ipaddress").map { text in
+    let region = call.flags.string(.region)
+    let domain = call.flags.string(.domain)
+    let addresses = try call.flags.strings(.additionalIpaddress).map { text in
       guard let address = IPAddress(text) else {
         throw SystemError(text: "\(text.quoted) is not an IP address; for a name use -additional-dnsname")
       }
       return address
     }
-    let file = call.flags.ifGiven("ca", call.flags.string) ?? "\(domain)-agent-ca.pem"
-    let keyFile = call.flags.ifGiven("key", call.flags.string) ?? "\(domain)-agent-ca-key.pem"
+    let file = call.flags.ifGiven(.ca, call.flags.string) ?? "\(domain)-agent-ca.pem"
+    let keyFile = call.flags.ifGiven(.key, call.flags.string) ?? "\(domain)-agent-ca-key.pem"
     let authority: CertificateAuthority
     do {
       authority = try CertificateAuthority(
@@ -105,7 +105,7 @@ enum TLSCommands {
     let key = try PrivateKey.generate()
     let certificate = try authority.issue(
       to: key.publicKey,
-      names: ["\(role.rawValue).\(region).\(domain)", "localhost"] + call.flags.strings("additional-dnsname"),
+      names: ["\(role.rawValue).\(region).\(domain)", "localhost"] + call.flags.strings(.additionalDnsname),
       addresses: addresses + (role == .cli ? [] : [.loopback]), from: WallTime(unixNanoseconds: call.system.now()),
       for: life(call))
     do throws(CryptoError) {
@@ -154,7 +154,7 @@ enum TLSCommands {
     }
   }
 
-  private static func life(_ call: Invocation) -> Interval { .hours(24) * call.flags.integer("days") }
+  private static func life(_ call: Invocation) -> Interval { .hours(24) * call.flags.integer(.days) }
 
   private static func text(of error: any Error) -> String { (error as? SystemError)?.text ?? "\(error)" }
 

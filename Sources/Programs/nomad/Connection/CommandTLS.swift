@@ -24,11 +24,11 @@ struct CommandTLS {
 
 extension Invocation {
   /// Reads the files that options and environment name. `setting` looks up an option, and then a variable.
-  func readTLS(_ setting: (String, String) -> String) throws(SystemError) -> CommandTLS {
-    var tls = CommandTLS(serverName: setting("tls-server-name", "NOMAD_TLS_SERVER_NAME"))
-    tls.verifies = !["1", "t", "true"].contains(setting("tls-skip-verify", "NOMAD_SKIP_VERIFY").lowercased())
-    let file = setting("ca-cert", "NOMAD_CACERT")
-    let directory = setting("ca-path", "NOMAD_CAPATH")
+  func readTLS(_ setting: (FlagName, String) -> String) throws(SystemError) -> CommandTLS {
+    var tls = CommandTLS(serverName: setting(.tlsServerName, "NOMAD_TLS_SERVER_NAME"))
+    tls.verifies = !["1", "t", "true"].contains(setting(.tlsSkipVerify, "NOMAD_SKIP_VERIFY").lowercased())
+    let file = setting(.caCert, "NOMAD_CACERT")
+    let directory = setting(.caPath, "NOMAD_CAPATH")
     if !file.isEmpty {
       tls.authorities = try system.readPEM(file, Certificate.all(inPEM:))
     } else if !directory.isEmpty {
@@ -39,8 +39,8 @@ extension Invocation {
       guard !found.isEmpty else { throw SystemError(text: "\(directory) is not a directory with PEM certificates") }
       tls.authorities = found
     }
-    let certificate = setting("client-cert", "NOMAD_CLIENT_CERT")
-    let key = setting("client-key", "NOMAD_CLIENT_KEY")
+    let certificate = setting(.clientCert, "NOMAD_CLIENT_CERT")
+    let key = setting(.clientKey, "NOMAD_CLIENT_KEY")
     guard certificate.isEmpty == key.isEmpty else {
       throw SystemError(text: "Both client cert and client key must be provided")
     }

@@ -52,9 +52,9 @@ func lastLines(_ count: Int, of bytes: [UInt8]) -> [UInt8] {
 /// Which part of a file `-tail`, `-n` and `-c` ask for.
 struct TailOptions {
   static let options: [Option] = [
-    .init("f", help: "Follow the output until interrupted."), .init("tail", help: "Show only the end of the file."),
-    .init("n", .integer(0 ... .max), "<lines>", "With -tail: the number of lines. Default: 10"),
-    .init("c", .integer(0 ... .max), "<bytes>", "With -tail: the number of bytes."),
+    Option(.f, help: "Follow the output until interrupted."), Option(.tail, help: "Show only the end of the file."),
+    Option(.n, .integer(0 ... .max), "<lines>", "With -tail: the number of lines. Default: 10"),
+    Option(.c, .integer(0 ... .max), "<bytes>", "With -tail: the number of bytes."),
   ]
 
   /// `nil` when bytes are counted.
@@ -66,14 +66,14 @@ struct TailOptions {
   /// Estimated line length, used to decide how much to fetch.
   private static let bytesPerLine = 120
 
-  init(_ flags: Flags) {
-    follows = flags.bool("f")
-    isTail = flags.bool("tail")
-    if let count = flags.ifGiven("c", flags.integer) {
+  init(_ flags: CommandFlags) {
+    follows = flags.bool(.f)
+    isTail = flags.bool(.tail)
+    if let count = flags.ifGiven(.c, flags.integer) {
       lines = nil
       bytes = count
     } else {
-      let count = flags.ifGiven("n", flags.integer) ?? 10
+      let count = flags.ifGiven(.n, flags.integer) ?? 10
       lines = count
       bytes = min(count, .max / Self.bytesPerLine) * Self.bytesPerLine
     }

@@ -19,19 +19,19 @@ enum DeploymentCommands {
       Subcommand(
         words: ["deployment", "list"], synopsis: "List all deployments", usage: "[options]",
         help: "Lists the deployments, newest first.",
-        options: [.init("filter", .string, "<expression>", "Show only deployments that match."), json, verbose],
+        options: [Option(.filter, .string, "<expression>", "Show only deployments that match."), json, verbose],
         run: list),
       Subcommand(
         words: ["deployment", "status"], synopsis: "Display the status of a deployment",
         usage: "[options] <deployment id>", help: "Shows a deployment, or lists all deployments.",
         options: [
-          .init("monitor", help: "Monitor the deployment until it finishes."),
-          .init("wait", .duration, "<duration>", default: "2s", "With -monitor: longest time between updates."), json,
+          Option(.monitor, help: "Monitor the deployment until it finishes."),
+          Option(.wait, .duration, "<duration>", default: "2s", "With -monitor: longest time between updates."), json,
           verbose,
         ], run: status),
       change(
         "promote", "Promote canaries in a deployment", "Promotes a deployment's canaries.",
-        [.init("group", .strings, "<name>", "Promote only this group. Repeatable.")], promote),
+        [Option(.group, .strings, "<name>", "Promote only this group. Repeatable.")], promote),
       change("fail", "Manually fail a deployment", "Marks a deployment as failed.") { call in
         run(&call, "fail", [:], failure: "failing") { answer in
           let version = answer["RevertedJobVersion"]?.integer
@@ -59,10 +59,10 @@ enum DeploymentCommands {
 
   private static func list(_ client: APIClient, _ call: Invocation) -> Int32 {
     call.attempt("Error retrieving deployments") {
-      let filter = call.flags.isGiven("filter") ? [("filter", call.flags.string("filter"))] : []
+      let filter = call.flags.isGiven(.filter) ? [("filter", call.flags.string(.filter))] : []
       let deployments = try client.get("/v1/deployments", filter).array ?? []
       if call.wantsData { return call.printData(JSONValue.array(deployments.newestFirst).without("EvalPriority")) }
-      call.console.print(deploymentTable(deployments, id: IDLength(isVerbose: call.flags.bool("verbose"))))
+      call.console.print(deploymentTable(deployments, id: IDLength(isVerbose: call.flags.bool(.verbose))))
       return 0
     }
   }
@@ -79,7 +79,7 @@ enum DeploymentCommands {
         throw ClientError(text: "Deployment ID \"\(argument)\" matched no deployments")
       }
       if found.count == 1 { return first }
-      let id = IDLength(isVerbose: call.flags.bool("verbose"))
+      let id = IDLength(isVerbose: call.flags.bool(.verbose))
       call.console.error("Prefix matched multiple deployments\n\n" + deploymentTable(found, id: id))
     } catch {
       call.console.error("Error retrieving deployment: \(error.text)")
@@ -89,15 +89,15 @@ enum DeploymentCommands {
 
   private static func status(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else { return call.misuse("This command takes one argument: <deployment id>") }
-    if call.flags.bool("monitor"), call.wantsData {
+    if call.flags.bool(.monitor), call.wantsData {
       return call.fail("The monitor flag cannot be used with the '-json' or '-t' flags")
     }
     guard let client = call.client() else { return 1 }
     guard let argument = call.arguments.first else { return list(client, call) }
     guard let deployment = find(argument, client, call) else { return 1 }
     if call.wantsData { return call.printData(deployment.without("EvalPriority")) }
-    let id = IDLength(isVerbose: call.flags.bool("verbose"))
-    guard call.flags.bool("monitor") else {
+    let id = IDLength(isVerbose: call.flags.bool(.verbose))
+    guard call.flags.bool(.monitor) else {
       call.console.print(deploymentText(deployment, for: call.console, id: id))
       return 0
     }
@@ -111,7 +111,7 @@ enum DeploymentCommands {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <deployment id>") }
     guard let client = call.client(), let deployment = find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error promoting deployment") {
-      let answer = try promote(deployment.text("ID"), groups: call.flags.strings("group"), client)
+      let answer = try promote(deployment.text("ID"), groups: call.flags.strings(.group), client)
       return JobChangeCommands.finish(answer.text("EvalID"), client, call)
     }
   }
@@ -140,7 +140,7 @@ enum DeploymentCommands {
       let evaluation = answer.text("EvalID")
       // Pausing creates no evaluation.
       guard !evaluation.isEmpty else { return 0 }
-      if !call.flags.bool("detach") { call.console.print("") }
+      if !call.flags.bool(.detach) { call.console.print("") }
       return JobChangeCommands.finish(evaluation, client, call)
     }
   }

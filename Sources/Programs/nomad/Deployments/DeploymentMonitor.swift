@@ -56,12 +56,12 @@ struct DeploymentMonitor {
   private func path(_ id: String) -> String { "/v1/deployment/\(id.percentEncoded())" }
 
   private func query(_ index: UInt64) -> [Parameter] {
-    let wait = max(100, call.flags.duration("wait").nanoseconds / 1_000_000)
+    let wait = max(100, call.flags.duration(.wait).nanoseconds / 1_000_000)
     return [("stale", "")] + (index > 0 ? [("index", "\(index)")] : []) + (isStandalone ? [("wait", "\(wait)ms")] : [])
   }
 
   private func print(_ deployment: JSONValue) throws(ClientError) {
-    let isVerbose = call.flags.bool("verbose")
+    let isVerbose = call.flags.bool(.verbose)
     let now = call.system.now()
     var text = (isStandalone ? "\n" : "    \n") + Timestamp(nanoseconds: now).text + "\n"
     text += deploymentText(deployment, for: call.console, id: IDLength(isVerbose: isVerbose))

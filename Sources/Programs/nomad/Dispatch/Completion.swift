@@ -38,7 +38,7 @@ struct Completion {
     guard let flags = try? command.flags(words) else { return [] }
     let usage = command.commandLine.usage
     guard flags.arguments.isEmpty || usage.hasSuffix("<job>...") || usage.contains("<path>...") else { return [] }
-    if flags.bool("job") { return search("jobs", last, command, words) }
+    if flags.bool(.job) { return search("jobs", last, command, words) }
     let first = usage.replacing("-name <name>", with: "").drop { $0 != "<" }.dropFirst().prefix { $0 != ">" }
     if command.words[0] == "var", first != "file" { return search("vars", last, command, words) }
     if ["path", "file", "input"].contains(first) { return command.name == "operator api" ? [] : files(last) }

@@ -68,8 +68,8 @@ struct Dispatcher {
         flags: try command.flags(Array(arguments.dropFirst(command.words.count))), system: system,
         typed: (["nomad"] + arguments).map(\.shellQuoted).joined(separator: " "))
       let isPlain = ["NOMAD_CLI_NO_COLOR", "NO_COLOR"].contains { environment($0)?.isEmpty == false }
-      let isForced = invocation.flags.bool("force-color") || environment("NOMAD_CLI_FORCE_COLOR")?.isEmpty == false
-      console.usesColor = (console.isTerminal || isForced) && !isPlain && !invocation.flags.bool("no-color")
+      let isForced = invocation.flags.bool(.forceColor) || environment("NOMAD_CLI_FORCE_COLOR")?.isEmpty == false
+      console.usesColor = (console.isTerminal || isForced) && !isPlain && !invocation.flags.bool(.noColor)
       for warning in invocation.flags.warnings { console.error(warning) }
       if let replacement = command.replacedBy { warn(command, replacement) }
       return run(&invocation)

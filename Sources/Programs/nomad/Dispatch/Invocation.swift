@@ -9,7 +9,7 @@ struct Invocation {
   let console: Console
   let environment: (String) -> String?
   let transport: Transport
-  let flags: Flags
+  let flags: CommandFlags
   let system: LocalSystem
   /// The whole command line.
   let typed: String
@@ -45,10 +45,10 @@ struct Invocation {
       console.error("Error reading \(Invitation.variable), or the invitation that was accepted: \(error.text)")
       return nil
     }
-    func setting(_ option: String, _ variable: String) -> String {
+    func setting(_ option: FlagName, _ variable: String) -> String {
       flags.ifGiven(option, flags.string) ?? environment(variable) ?? invitation?.variables[variable] ?? ""
     }
-    let url = invitation?.address ?? setting("address", "NOMAD_ADDR")
+    let url = invitation?.address ?? setting(.address, "NOMAD_ADDR")
     var tls: CommandTLS
     do throws(SystemError) { tls = try readTLS(setting) } catch {
       console.error("Error initializing client: \(error.text)")
@@ -58,9 +58,9 @@ struct Invocation {
     do throws(Address.Failure) {
       var client = APIClient(address: try Address(url.isEmpty ? Address.default : url), transport: transport)
       client.tls = tls
-      client.region = setting("region", "NOMAD_REGION")
-      client.namespace = setting("namespace", "NOMAD_NAMESPACE")
-      client.token = setting("token", "NOMAD_TOKEN")
+      client.region = setting(.region, "NOMAD_REGION")
+      client.namespace = setting(.namespace, "NOMAD_NAMESPACE")
+      client.token = setting(.token, "NOMAD_TOKEN")
       client.credentials = environment("NOMAD_HTTP_AUTH") ?? ""
       return client
     } catch {
@@ -70,17 +70,17 @@ struct Invocation {
   }
 
   /// True when JSON or a template is wanted instead of a table.
-  var wantsData: Bool { flags.bool("json") || flags.isGiven("t") }
+  var wantsData: Bool { flags.bool(.json) || flags.isGiven(.t) }
 
   /// Prints a value as `-json` (sorted names, 4 spaces) or `-t` ask for, and returns the exit code.
   func printData(_ value: JSONValue) -> Int32 {
-    guard flags.isGiven("t") else {
+    guard flags.isGiven(.t) else {
       console.print(value.sorted.text(pretty: true), terminator: "")
       return 0
     }
-    if flags.bool("json") { return fail("Both json and template formatting are not allowed") }
+    if flags.bool(.json) { return fail("Both json and template formatting are not allowed") }
     do throws(TemplateError) {
-      console.print(try Template(flags.string("t")).text(value))
+      console.print(try Template(flags.string(.t)).text(value))
       return 0
     } catch {
       return fail("template: format:\(error.line): \(error.text)")

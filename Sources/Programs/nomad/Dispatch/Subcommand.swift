@@ -32,8 +32,8 @@ struct Subcommand {
     self.forwardsArguments = forwardsArguments
     self.run = run
     var options = options
-    if options.contains(where: { $0.name == "json" }), !Self.withoutTemplate.contains(name) {
-      options.append(Option("t", .string, "<template>", "Format the output with a Go template."))
+    if options.contains(where: { $0.name == FlagName.json.rawValue }), !Self.withoutTemplate.contains(name) {
+      options.append(Option(.t, .string, "<template>", "Format the output with a Go template."))
     }
     commandLine = Command(
       "nomad " + name, synopsis: synopsis, usage: usage, help: help, arguments: .last,
@@ -52,11 +52,11 @@ struct Subcommand {
   }
 
   /// Parses the words after the name of the command.
-  func flags(_ words: [String]) throws(FlagError) -> Flags {
+  func flags(_ words: [String]) throws(FlagError) -> CommandFlags {
     var words = words
     let position = firstArgument(of: words)
     if forwardsArguments, position < words.count, words[position] != "--" { words.insert("--", at: position) }
-    return try Flags(words, of: commandLine)
+    return CommandFlags(parsed: try Flags(words, of: commandLine))
   }
 
   private func firstArgument(of words: [String]) -> Int {
@@ -86,20 +86,20 @@ struct Subcommand {
 
   /// Options of every command that talks to the API.
   private static let general: [Option] = [
-    Option("address", .string, "<url>", "Address of the agent. Overrides NOMAD_ADDR. Default: \(Address.default)"),
-    Option("region", .string, "<region>", "Region to forward the request to. Overrides NOMAD_REGION."),
-    Option("namespace", .string, "<namespace>", "Namespace to use, or * for all. Overrides NOMAD_NAMESPACE."),
-    Option("token", .string, "<secret>", "Token to authenticate with. Overrides NOMAD_TOKEN."),
-    Option("no-color", help: "Disable colored output. Overrides NOMAD_CLI_NO_COLOR."),
-    Option("force-color", help: "Use colors without a terminal. Overrides NOMAD_CLI_FORCE_COLOR."),
-    Option("ui", .switch, "", "", use: .ignored("'nomad ui' opens the web page")),
-    Option("ca-cert", .string, "<path>", "CA certificate to verify the agent with. Overrides NOMAD_CACERT."),
-    Option("ca-path", .string, "<path>", "Directory of CA certificates. Overrides NOMAD_CAPATH."),
-    Option("client-cert", .string, "<path>", "Client certificate. Overrides NOMAD_CLIENT_CERT."),
-    Option("client-key", .string, "<path>", "Private key of the client certificate. Overrides NOMAD_CLIENT_KEY."),
-    Option("tls-server-name", .string, "<name>", "Name expected in the certificate. Overrides NOMAD_TLS_SERVER_NAME."),
+    Option(.address, .string, "<url>", "Address of the agent. Overrides NOMAD_ADDR. Default: \(Address.default)"),
+    Option(.region, .string, "<region>", "Region to forward the request to. Overrides NOMAD_REGION."),
+    Option(.namespace, .string, "<namespace>", "Namespace to use, or * for all. Overrides NOMAD_NAMESPACE."),
+    Option(.token, .string, "<secret>", "Token to authenticate with. Overrides NOMAD_TOKEN."),
+    Option(.noColor, help: "Disable colored output. Overrides NOMAD_CLI_NO_COLOR."),
+    Option(.forceColor, help: "Use colors without a terminal. Overrides NOMAD_CLI_FORCE_COLOR."),
+    Option(.ui, .switch, "", "", use: .ignored("'nomad ui' opens the web page")),
+    Option(.caCert, .string, "<path>", "CA certificate to verify the agent with. Overrides NOMAD_CACERT."),
+    Option(.caPath, .string, "<path>", "Directory of CA certificates. Overrides NOMAD_CAPATH."),
+    Option(.clientCert, .string, "<path>", "Client certificate. Overrides NOMAD_CLIENT_CERT."),
+    Option(.clientKey, .string, "<path>", "Private key of the client certificate. Overrides NOMAD_CLIENT_KEY."),
+    Option(.tlsServerName, .string, "<name>", "Name expected in the certificate. Overrides NOMAD_TLS_SERVER_NAME."),
     Option(
-      "tls-skip-verify", help: "Do not verify the certificate. Overrides NOMAD_SKIP_VERIFY.", aliases: ["insecure"]),
+      .tlsSkipVerify, help: "Do not verify the certificate. Overrides NOMAD_SKIP_VERIFY.", aliases: ["insecure"]),
   ].map { option in
     var option = option
     option.isGeneral = true

@@ -8,7 +8,7 @@ enum EvaluationCommands {
       words: ["eval", "status"], synopsis: "Display evaluation status and placement failure reasons",
       usage: "[options] <evaluation>", help: "Shows what the scheduler decided, and why any placements failed.",
       options: [
-        .init("monitor", help: "Monitor the evaluation until it finishes."), JobCommands.json, JobCommands.verbose,
+        Option(.monitor, help: "Monitor the evaluation until it finishes."), JobCommands.json, JobCommands.verbose,
       ],
       run: status)
     return [
@@ -17,8 +17,8 @@ enum EvaluationCommands {
         words: ["eval", "list"], synopsis: "List the set of evaluations tracked by Nomad", usage: "[options]",
         help: "Lists the evaluations, newest first.",
         options: Paging.options + [
-          .init("job", .string, "<job>", "Filter by job."),
-          .init("status", .string, "<status>", "Filter by status."), JobCommands.json,
+          Option(.job, .string, "<job>", "Filter by job."),
+          Option(.status, .string, "<status>", "Filter by status."), JobCommands.json,
           JobCommands.verbose,
         ], run: list),
     ] + SchedulerCommands.all
@@ -28,11 +28,11 @@ enum EvaluationCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying evaluations") {
-      let query = Paging.query(call) + Paging.parameters([("job", "job"), ("status", "status")], call)
+      let query = Paging.query(call) + Paging.parameters([(.job, "job"), (.status, "status")], call)
       let response = try client.send("GET", "/v1/evaluations", query)
       let rows = (try client.json(response).array ?? []).latestFirst
       if call.wantsData { return call.printData(.array(rows)) }
-      let id = IDLength(isVerbose: call.flags.bool("verbose"))
+      let id = IDLength(isVerbose: call.flags.bool(.verbose))
       call.console.print(rows.isEmpty ? "No evals found" : evaluationTable(rows, id: id))
       Paging.printNext(response, call)
       call.hint("View evaluations", page: "evaluations", client)
@@ -45,7 +45,7 @@ enum EvaluationCommands {
     guard let client = call.client() else { return 1 }
     let argument = call.arguments[0]
     if argument.count == 1 { return call.fail("Identifier must contain at least two characters.") }
-    let id = IDLength(isVerbose: call.flags.bool("verbose"))
+    let id = IDLength(isVerbose: call.flags.bool(.verbose))
     return call.attempt("Error querying evaluation") {
       let found = try client.get("/v1/evaluations", [("prefix", NodeLookup.sanitized(argument))]).array ?? []
       guard let first = found.first else {
@@ -55,7 +55,7 @@ enum EvaluationCommands {
         return call.fail("Prefix matched multiple evaluations\n\n" + evaluationTable(found.latestFirst, id: id))
       }
       let name = first.text("ID")
-      if call.flags.bool("monitor") { return EvaluationMonitor(client, call).follow(name) }
+      if call.flags.bool(.monitor) { return EvaluationMonitor(client, call).follow(name) }
       let path = "/v1/evaluation/\(name.percentEncoded())"
       let evaluation = try client.get(path, [("related", "true")])
       if call.wantsData { return call.printData(evaluation) }
@@ -67,7 +67,7 @@ enum EvaluationCommands {
   private static func show(
     _ evaluation: JSONValue, _ allocations: [JSONValue], _ id: IDLength, _ call: Invocation
   ) {
-    let isVerbose = call.flags.bool("verbose")
+    let isVerbose = call.flags.bool(.verbose)
     let now = call.system.now()
     func time(_ name: String) -> String {
       isVerbose ? evaluation.unixTime(name).text : evaluation.unixTime(name).age(at: now)
@@ -138,17 +138,17 @@ enum EvaluationCommands {
 /// Pagination of lists.
 enum Paging {
   static let options: [Option] = [
-    .init("per-page", .integer(), "<number>", "Number of results per page."),
-    .init("page-token", .string, "<token>", "Continue from a previous page."),
-    .init("filter", .string, "<expression>", "Show only results that match."),
+    Option(.perPage, .integer(), "<number>", "Number of results per page."),
+    Option(.pageToken, .string, "<token>", "Continue from a previous page."),
+    Option(.filter, .string, "<expression>", "Show only results that match."),
   ]
 
   static func query(_ call: Invocation) -> [Parameter] {
-    parameters([("per-page", "per_page"), ("page-token", "next_token"), ("filter", "filter")], call)
+    parameters([(.perPage, "per_page"), (.pageToken, "next_token"), (.filter, "filter")], call)
   }
 
   /// Maps the options that were given to their API parameters.
-  static func parameters(_ names: [(option: String, parameter: String)], _ call: Invocation) -> [Parameter] {
+  static func parameters(_ names: [(option: FlagName, parameter: String)], _ call: Invocation) -> [Parameter] {
     names.compactMap { call.flags.isGiven($0.option) ? ($0.parameter, call.flags.string($0.option)) : nil }
   }
 

@@ -9,7 +9,7 @@ struct EvaluationMonitor {
   init(_ client: APIClient, _ call: Invocation) {
     self.client = client
     self.call = call
-    id = IDLength(isVerbose: call.flags.bool("verbose"))
+    id = IDLength(isVerbose: call.flags.bool(.verbose))
   }
 
   private var time: String { Timestamp(nanoseconds: call.system.now()).text }

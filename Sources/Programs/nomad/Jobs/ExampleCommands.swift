@@ -8,10 +8,10 @@ enum ExampleCommands {
       words: ["job", "init"], synopsis: "Create an example job file", usage: "[options] [<file>]",
       help: "Writes an example job file, by default example.nomad.hcl.",
       options: [
-        .init("short", help: "Omit comments."),
-        .init("connect", help: "Write a Consul service mesh example. Requires Nomad clients."),
-        .init("template", .string, "<name>", "Use the template in the variable nomad/job-templates/<name>."),
-        .init("list-templates", help: "List the available templates."),
+        Option(.short, help: "Omit comments."),
+        Option(.connect, help: "Write a Consul service mesh example. Requires Nomad clients."),
+        Option(.template, .string, "<name>", "Use the template in the variable nomad/job-templates/<name>."),
+        Option(.listTemplates, help: "List the available templates."),
       ], run: job)
     return [
       job, job.also("init"),
@@ -31,14 +31,14 @@ enum ExampleCommands {
       words: group + ["init"], synopsis: "Create an example \(noun) specification file", usage: "[options] [<file>]",
       help: "Writes an example \(noun) specification, by default \(file).hcl.",
       options: [
-        .init("out", .choice(["hcl", "json"]), "<format>", default: "hcl", "hcl or json."),
-        .init("quiet", help: "Print nothing."),
+        Option(.out, .choice(["hcl", "json"]), "<format>", default: "hcl", "hcl or json."),
+        Option(.quiet, help: "Print nothing."),
       ], usesAPI: false
     ) { call in
-      let format = call.flags.string("out")
+      let format = call.flags.string(.out)
       let name = call.arguments.first ?? "\(file).\(format)"
       if call.system.exists(name) { return call.fail("File \(name.goQuoted) already exists") }
-      if group == ["var"], format == "json", !call.flags.bool("quiet") {
+      if group == ["var"], format == "json", !call.flags.bool(.quiet) {
         call.console.print("Set \"Path\" and \"Items\", then store it with 'nomad var put @\(name)'.")
         call.console.error("In templates, keys with dots or dashes must be read with 'index'.")
       }
@@ -50,17 +50,17 @@ enum ExampleCommands {
     guard let client = call.client() else { return 1 }
     let name = call.arguments.first ?? "example.nomad.hcl"
     let prefix = "nomad/job-templates/"
-    let example = call.flags.bool("connect") ? connectText : jobText
+    let example = call.flags.bool(.connect) ? connectText : jobText
     let lines = example.split(separator: "\n", omittingEmptySubsequences: false)
-    var text = lines.filter { !call.flags.bool("short") || !$0.contains("#") }.joined(separator: "\n")
+    var text = lines.filter { !call.flags.bool(.short) || !$0.contains("#") }.joined(separator: "\n")
     do throws(ClientError) {
-      if call.flags.bool("list-templates") {
+      if call.flags.bool(.listTemplates) {
         let found = try client.get("/v1/vars", [("prefix", prefix)]).array ?? []
         for one in found { call.console.print(String(one.text("Path").dropFirst(prefix.count))) }
         return found.isEmpty ? call.fail("No variables in nomad/job-templates") : 0
       }
-      if call.flags.isGiven("template") {
-        let response = try client.sendAny("GET", "/v1/var/" + prefix + call.flags.string("template").percentEncoded())
+      if call.flags.isGiven(.template) {
+        let response = try client.sendAny("GET", "/v1/var/" + prefix + call.flags.string(.template).percentEncoded())
         if response.status == 404 { return call.fail("Variable not found") }
         guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
         text = try client.json(response)["Items"]?.text("template") ?? ""
@@ -78,7 +78,7 @@ enum ExampleCommands {
     do throws(SystemError) { try writeFile(call.system.absolute(name), Array(text.utf8)) } catch {
       return call.fail("Failed to write \(name.goQuoted): \(error.text)")
     }
-    if !call.flags.bool("quiet") { call.console.print("Example \(noun) written to \(name)") }
+    if !call.flags.bool(.quiet) { call.console.print("Example \(noun) written to \(name)") }
     return 0
   }
 

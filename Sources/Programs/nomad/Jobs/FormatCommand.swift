@@ -14,10 +14,10 @@ struct FormatCommand {
       help: "Formats files, or the .nomad and .hcl files in directories (default: the current one).\n"
         + "Use - to format standard input to standard output.",
       options: [
-        .init("check", help: "Do not write; exit 1 if any file needs formatting."),
-        .init("list", .switch, "", default: "true", "List the files that need formatting."),
-        .init("write", .switch, "", default: "true", "Overwrite the files."),
-        .init("recursive", help: "Include subdirectories."),
+        Option(.check, help: "Do not write; exit 1 if any file needs formatting."),
+        Option(.list, .switch, "", default: "true", "List the files that need formatting."),
+        Option(.write, .switch, "", default: "true", "Overwrite the files."),
+        Option(.recursive, help: "Include subdirectories."),
       ], usesAPI: false
     ) { call in
       var command = FormatCommand(call: call)
@@ -28,7 +28,7 @@ struct FormatCommand {
   private mutating func run() -> Int32 {
     if call.arguments == ["-"] {
       let text = format(call.system.standardInput(), name: "<stdin>")
-      if let text, !call.flags.bool("check") { call.console.print(bytes: text) }
+      if let text, !call.flags.bool(.check) { call.console.print(bytes: text) }
     } else {
       for path in call.arguments.isEmpty ? ["."] : call.arguments {
         for file in files(at: path) {
@@ -44,7 +44,7 @@ struct FormatCommand {
   private func files(at path: String) -> [String] {
     guard call.system.exists(path + "/.") else { return [path] }
     let prefix = path == "." ? "" : path.hasSuffix("/") ? path : path + "/"
-    return listFiles(below: call.system.absolute(path), levels: call.flags.bool("recursive") ? 32 : 1)
+    return listFiles(below: call.system.absolute(path), levels: call.flags.bool(.recursive) ? 32 : 1)
       .filter(Self.isConfiguration).sorted().map { prefix + $0 }
   }
 
@@ -57,9 +57,9 @@ struct FormatCommand {
     }
     let old = try call.system.read(file)
     guard let new = format(old, name: file) else { return }
-    let lists = call.flags.bool("list")
-    let writes = call.flags.bool("write")
-    let checks = call.flags.bool("check")
+    let lists = call.flags.bool(.list)
+    let writes = call.flags.bool(.write)
+    let checks = call.flags.bool(.check)
     if !lists, !writes, !checks { call.console.print(bytes: new) }
     guard new != old else { return }
     if lists { call.console.print(file) }
@@ -70,7 +70,7 @@ struct FormatCommand {
   private mutating func format(_ bytes: [UInt8], name: String) -> [UInt8]? {
     do throws(JobFileError) {
       let result = try Layout.formatted(bytes, name: name)
-      if call.flags.bool("check"), result != bytes { hasInvalidFile = true }
+      if call.flags.bool(.check), result != bytes { hasInvalidFile = true }
       return result
     } catch {
       hasInvalidFile = true

@@ -12,25 +12,25 @@ enum JobChangeCommands {
         words: ["job", "revert"], synopsis: "Revert to a prior version of the job",
         usage: "[options] <job> <version|tag>", help: "Reverts a job by resubmitting an earlier version as a new one.",
         options: [
-          detach, .init("skip-canary", help: "Replace instances without canaries. Needs the right to submit jobs."),
+          detach, Option(.skipCanary, help: "Replace instances without canaries. Needs the right to submit jobs."),
           verbose,
         ], run: revert),
       Subcommand(
         words: ["job", "scale"], synopsis: "Change the count of a Nomad job group",
         usage: "[options] <job> [<group>] <count>", help: "Changes the count of a task group.",
         options: [
-          .init("check-index", .integer(), "<index>", "Scale only if the job's modify index matches."), detach,
-          .init("policy-override", help: ""), verbose,
+          Option(.checkIndex, .integer(), "<index>", "Scale only if the job's modify index matches."), detach,
+          Option(.policyOverride, help: ""), verbose,
         ], run: scale),
       Subcommand(
         words: ["job", "dispatch"], synopsis: "Dispatch an instance of a parameterized job",
         usage: "[options] <parameterized job> [input source]",
         help: "Dispatches a parameterized job. The input source is a file, or - for standard input.",
         options: [
-          .init("meta", .strings, "<key>=<value>", "Metadata for the new job. Repeatable."), detach,
-          .init("idempotency-token", .string, "<token>", "Dispatch at most once per token."),
-          .init("id-prefix-template", .string, "<text>", "Text to include in the new job's ID."),
-          .init("priority", .integer(), "<number>", "Priority of the new job."), verbose,
+          Option(.meta, .strings, "<key>=<value>", "Metadata for the new job. Repeatable."), detach,
+          Option(.idempotencyToken, .string, "<token>", "Dispatch at most once per token."),
+          Option(.idPrefixTemplate, .string, "<text>", "Text to include in the new job's ID."),
+          Option(.priority, .integer(), "<number>", "Priority of the new job."), verbose,
         ], run: dispatch),
       Subcommand(
         words: ["job", "periodic", "force"], synopsis: "Force the launch of a periodic job",
@@ -39,12 +39,12 @@ enum JobChangeCommands {
         words: ["job", "eval"], synopsis: "Force an evaluation for the job", usage: "[options] <job>",
         help: "Creates a new evaluation for a job.",
         options: [
-          .init("force-reschedule", help: "Reschedule failed allocations even if not yet eligible."), detach, verbose,
+          Option(.forceReschedule, help: "Reschedule failed allocations even if not yet eligible."), detach, verbose,
         ], run: evaluate),
       Subcommand(
         words: ["job", "promote"], synopsis: "Promote a job's canaries", usage: "[options] <job id>",
         help: "Promotes the canaries of a job's latest deployment.",
-        options: [.init("group", .strings, "<name>", "Promote only this group. Repeatable."), detach, verbose],
+        options: [Option(.group, .strings, "<name>", "Promote only this group. Repeatable."), detach, verbose],
         run: promote),
     ]
   }
@@ -53,7 +53,7 @@ enum JobChangeCommands {
   static func finish(_ evaluation: String, _ client: APIClient, _ call: Invocation) -> Int32 {
     // Periodic and parameterized jobs have none.
     guard !evaluation.isEmpty else { return 0 }
-    guard call.flags.bool("detach") else { return EvaluationMonitor(client, call).follow(evaluation) }
+    guard call.flags.bool(.detach) else { return EvaluationMonitor(client, call).follow(evaluation) }
     call.console.print("Evaluation ID: \(evaluation)")
     return 0
   }
@@ -71,7 +71,7 @@ enum JobChangeCommands {
       Consequences(match.client, call).warn { check throws(ClientError) in
         try check.ofReverting(match.path, to: version)
       }
-      if call.flags.bool("skip-canary") { return try revertWithoutCanaries(match, to: version, call) }
+      if call.flags.bool(.skipCanary) { return try revertWithoutCanaries(match, to: version, call) }
       let answer = try match.client.json(
         match.client.put(match.path + "/revert", [], ["JobID": .string(match.id), "JobVersion": .integer(version)]))
       return finish(answer.text("EvalID"), client, call)
@@ -142,8 +142,8 @@ enum JobChangeCommands {
           match.path + "/scale", [],
           [
             "Count": .integer(count), "Target": ["Group": .string(group), "Job": .string(match.id)],
-            "Message": "submitted using the Nomad CLI", "PolicyOverride": .bool(call.flags.bool("policy-override")),
-            "JobModifyIndex": .integer(Int64(call.flags.integer("check-index"))),
+            "Message": "submitted using the Nomad CLI", "PolicyOverride": .bool(call.flags.bool(.policyOverride)),
+            "JobModifyIndex": .integer(Int64(call.flags.integer(.checkIndex))),
           ]))
       RegistrationOutput.printWarnings(answer, call)
       let job = try match.client.get(match.path)
@@ -155,7 +155,7 @@ enum JobChangeCommands {
     guard (1...2).contains(call.arguments.count) else {
       return call.misuse("This command takes one or two argument: <parameterized job> [input source]")
     }
-    var body: JSONObject = ["Payload": nil, "IdPrefixTemplate": .string(call.flags.string("id-prefix-template"))]
+    var body: JSONObject = ["Payload": nil, "IdPrefixTemplate": .string(call.flags.string(.idPrefixTemplate))]
     if call.arguments.count == 2 {
       do throws(SystemError) {
         let path = call.arguments[1]
@@ -166,17 +166,17 @@ enum JobChangeCommands {
       }
     }
     var meta = JSONObject()
-    for entry in call.flags.strings("meta") {
+    for entry in call.flags.strings(.meta) {
       let halves = entry.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
       guard halves.count == 2 else { return call.fail("Error parsing meta value: \(entry)") }
       meta[String(halves[0])] = .string(String(halves[1]))
     }
     body["Meta"] = .object(meta)
-    body["Priority"] = .integer(Int64(call.flags.integer("priority")))
+    body["Priority"] = .integer(Int64(call.flags.integer(.priority)))
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call, .parameterized)
     else { return 1 }
     body["JobID"] = .string(match.id)
-    let token = call.flags.string("idempotency-token")
+    let token = call.flags.string(.idempotencyToken)
     return call.attempt("Failed to dispatch job") {
       let query = token.isEmpty ? [] : [("idempotency_token", token)]
       let answer = try match.client.json(match.client.put(match.path + "/dispatch", query, .object(body)))
@@ -184,10 +184,10 @@ enum JobChangeCommands {
       var pairs = [("Dispatched Job ID", answer.text("DispatchedJobID"))]
       // A reused token returns the existing job and no evaluation.
       if !evaluation.isEmpty {
-        pairs.append(("Evaluation ID", IDLength(isVerbose: call.flags.bool("verbose"))(evaluation)))
+        pairs.append(("Evaluation ID", IDLength(isVerbose: call.flags.bool(.verbose))(evaluation)))
       }
       call.console.print(keyValues(pairs))
-      guard !evaluation.isEmpty, !call.flags.bool("detach") else { return 0 }
+      guard !evaluation.isEmpty, !call.flags.bool(.detach) else { return 0 }
       let page = WebInterface.page(ofJob: answer.text("DispatchedJobID"), in: match.client.namespace)
       call.hint("View this job", page: page, client, endsParagraph: true)
       call.console.print("")
@@ -201,7 +201,7 @@ enum JobChangeCommands {
     else { return 1 }
     return call.attempt("Error forcing periodic job \"\(match.id)\"") {
       let answer = try match.client.json(match.client.put(match.path + "/periodic/force"))
-      if call.flags.bool("detach") { call.console.print("Force periodic successful") }
+      if call.flags.bool(.detach) { call.console.print("Force periodic successful") }
       return finish(answer.text("EvalID"), client, call)
     }
   }
@@ -210,12 +210,12 @@ enum JobChangeCommands {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error evaluating job") {
-      let options: JSONValue = ["ForceReschedule": .bool(call.flags.bool("force-reschedule"))]
+      let options: JSONValue = ["ForceReschedule": .bool(call.flags.bool(.forceReschedule))]
       let body: JSONValue = ["JobID": .string(match.id), "EvalOptions": options]
       let answer = try match.client.json(match.client.put(match.path + "/evaluate", [], body))
       let evaluation = answer.text("EvalID")
-      guard call.flags.bool("detach") else { return EvaluationMonitor(client, call).follow(evaluation) }
-      let id = IDLength(isVerbose: call.flags.bool("verbose"))
+      guard call.flags.bool(.detach) else { return EvaluationMonitor(client, call).follow(evaluation) }
+      let id = IDLength(isVerbose: call.flags.bool(.verbose))
       call.console.print("Created eval ID: \"\(id(evaluation))\" ")
       return 0
     }
@@ -233,7 +233,7 @@ enum JobChangeCommands {
     guard !deployment.isNull else { return call.fail("Job \"\(match.id)\" has no deployment to promote") }
     let id = deployment.text("ID")
     return call.attempt("Error promoting deployment \"\(id)\" for job \"\(match.id)\"") {
-      let answer = try DeploymentCommands.promote(id, groups: call.flags.strings("group"), match.client)
+      let answer = try DeploymentCommands.promote(id, groups: call.flags.strings(.group), match.client)
       return finish(answer.text("EvalID"), client, call)
     }
   }

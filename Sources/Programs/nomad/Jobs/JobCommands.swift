@@ -3,9 +3,9 @@ import HTTP
 
 /// The subcommands of `nomad job`, and their short names.
 enum JobCommands {
-  static let detach = Option("detach", help: "Print the evaluation ID instead of monitoring it.")
-  static let verbose = Option("verbose", help: "Print full IDs and all details.")
-  static let json = Option("json", help: "Print JSON.")
+  static let detach = Option(.detach, help: "Print the evaluation ID instead of monitoring it.")
+  static let verbose = Option(.verbose, help: "Print full IDs and all details.")
+  static let json = Option(.json, help: "Print JSON.")
 
   static var all: [Subcommand] {
     let run = JobRunCommand.make()
@@ -31,14 +31,14 @@ enum JobListCommands {
         words: ["job", "allocs"], synopsis: "List allocations for a job", usage: "[options] <job>",
         help: "Lists the allocations of a job.",
         options: [
-          .init("all", help: "Include earlier, purged jobs with the same ID."), JobCommands.json, JobCommands.verbose,
+          Option(.all, help: "Include earlier, purged jobs with the same ID."), JobCommands.json, JobCommands.verbose,
         ], run: allocations),
       Subcommand(
         words: ["job", "deployments"], synopsis: "List deployments for a job", usage: "[options] <job>",
         help: "Lists the deployments of a job.",
         options: [
-          .init("latest", help: "Show the latest deployment in detail."),
-          .init("all", help: "Include earlier, purged jobs with the same ID."), JobCommands.json, JobCommands.verbose,
+          Option(.latest, help: "Show the latest deployment in detail."),
+          Option(.all, help: "Include earlier, purged jobs with the same ID."), JobCommands.json, JobCommands.verbose,
         ], run: deployments),
     ]
   }
@@ -48,11 +48,11 @@ enum JobListCommands {
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error retrieving allocations") {
       _ = try match.client.get(match.path)
-      let all = [("all", "\(call.flags.bool("all"))")]
+      let all = [("all", "\(call.flags.bool(.all))")]
       let allocations = try match.client.get(match.path + "/allocations", all)
       if call.wantsData { return call.printData(allocations) }
       let rows = allocations.array ?? []
-      call.console.print(allocationTable(rows, isVerbose: call.flags.bool("verbose"), now: call.system.now()))
+      call.console.print(allocationTable(rows, isVerbose: call.flags.bool(.verbose), now: call.system.now()))
       return 0
     }
   }
@@ -60,10 +60,10 @@ enum JobListCommands {
   private static func deployments(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    let id = IDLength(isVerbose: call.flags.bool("verbose"))
+    let id = IDLength(isVerbose: call.flags.bool(.verbose))
     return call.attempt("Error retrieving deployments") {
-      guard call.flags.bool("latest") else {
-        let all = [("all", "\(call.flags.bool("all"))")]
+      guard call.flags.bool(.latest) else {
+        let all = [("all", "\(call.flags.bool(.all))")]
         let deployments = try match.client.get(match.path + "/deployments", all)
         if call.wantsData { return call.printData(deployments.without("EvalPriority")) }
         call.console.print(deploymentTable(deployments.array ?? [], id: id))
@@ -84,10 +84,10 @@ enum JobStopCommand {
       words: ["job", "stop"], synopsis: "Stop a running job", usage: "[options] <job>...",
       help: "Stops jobs and monitors the resulting evaluations.",
       options: [
-        JobCommands.detach, .init("purge", help: "Remove the job and its history immediately."),
-        .init("global", help: "Stop the job in all its regions."), .init("yes", help: "Do not ask for confirmation."),
-        .init("no-shutdown-delay", help: "Ignore group and task shutdown_delay."),
-        .init("eval-priority", .integer(), "<number>", default: "0", "Priority of the evaluation."),
+        JobCommands.detach, Option(.purge, help: "Remove the job and its history immediately."),
+        Option(.global, help: "Stop the job in all its regions."), Option(.yes, help: "Do not ask for confirmation."),
+        Option(.noShutdownDelay, help: "Ignore group and task shutdown_delay."),
+        Option(.evalPriority, .integer(), "<number>", default: "0", "Priority of the evaluation."),
         JobCommands.verbose,
       ], run: run)
   }
@@ -102,7 +102,7 @@ enum JobStopCommand {
     guard let match = JobLookup.find(argument, client, call) else { return 1 }
     return call.attempt("Error deregistering job") {
       _ = try match.client.get(match.path)
-      if match.id != argument, !call.flags.bool("yes") {
+      if match.id != argument, !call.flags.bool(.yes) {
         call.console.print("Are you sure you want to stop job \"\(match.id)\"? [y/N] ", terminator: "")
         guard let answer = call.console.input() else { return call.fail("Failed to parse answer: EOF") }
         guard answer.lowercased() == "y" else {
@@ -114,14 +114,14 @@ enum JobStopCommand {
         match.client.send(
           "DELETE", match.path,
           [
-            ("purge", "\(call.flags.bool("purge"))"), ("global", "\(call.flags.bool("global"))"),
-            ("eval_priority", "\(call.flags.integer("eval-priority"))"),
-            ("no_shutdown_delay", "\(call.flags.bool("no-shutdown-delay"))"),
+            ("purge", "\(call.flags.bool(.purge))"), ("global", "\(call.flags.bool(.global))"),
+            ("eval_priority", "\(call.flags.integer(.evalPriority))"),
+            ("no_shutdown_delay", "\(call.flags.bool(.noShutdownDelay))"),
           ]))
       let evaluation = answer.text("EvalID")
       // Periodic and parameterized jobs have none.
       guard !evaluation.isEmpty else { return 0 }
-      guard call.flags.bool("detach") else { return EvaluationMonitor(client, call).follow(evaluation) }
+      guard call.flags.bool(.detach) else { return EvaluationMonitor(client, call).follow(evaluation) }
       call.console.print(evaluation)
       return 0
     }

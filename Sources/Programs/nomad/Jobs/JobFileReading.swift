@@ -32,12 +32,12 @@ struct SubmittedJob {
 
   /// Options that control how a job file is parsed.
   static let options: [Option] = [
-    .init("json", help: "Parse the file as API JSON: either {\"Job\": {...}} or a bare job."),
-    .init("var", .strings, "<name>=<value>", "Set an HCL variable. Repeatable."),
-    .init("var-file", .strings, "<path>", "Read variables from a file. Repeatable."),
-    .init("hcl2-strict", .switch, "", default: "true", "Reject values for undeclared variables."),
-    .init("consul-namespace", .string, "<name>", "", use: .ignored("namespaces of Consul need Nomad Enterprise")),
-    .init("vault-namespace", .string, "<name>", "", use: .ignored("the clients' vault.namespace counts")),
+    Option(.json, help: "Parse the file as API JSON: either {\"Job\": {...}} or a bare job."),
+    Option(.var, .strings, "<name>=<value>", "Set an HCL variable. Repeatable."),
+    Option(.varFile, .strings, "<path>", "Read variables from a file. Repeatable."),
+    Option(.hcl2Strict, .switch, "", default: "true", "Reject values for undeclared variables."),
+    Option(.consulNamespace, .string, "<name>", "", use: .ignored("namespaces of Consul need Nomad Enterprise")),
+    Option(.vaultNamespace, .string, "<name>", "", use: .ignored("the clients' vault.namespace counts")),
   ]
 
   /// Reads the file that the first argument names. Returns `nil` after printing an error.
@@ -65,12 +65,12 @@ struct SubmittedJob {
     var seed = SystemRandomNumberGenerator()
     var request = JobFileRequest(
       name: String(path.split(separator: "/").last ?? "-"), bytes: bytes, random: RandomSource(seed: seed.next()))
-    request.format = call.flags.bool("json") ? .api : .language
-    request.arguments = call.flags.strings("var")
+    request.format = call.flags.bool(.json) ? .api : .language
+    request.arguments = call.flags.strings(.var)
     request.environment = call.system.environment()
-    request.isStrict = call.flags.bool("hcl2-strict")
+    request.isStrict = call.flags.bool(.hcl2Strict)
     request.files = call.system.files
-    for name in call.flags.strings("var-file") {
+    for name in call.flags.strings(.varFile) {
       do throws(SystemError) {
         request.variableFiles.append(VariableFile(name: name, bytes: try call.system.read(name)))
       } catch {

@@ -50,13 +50,13 @@ struct JobLogPrinter {
     case .message(let bytes):
       guard let message = try? JSONValue(parsing: bytes) else { return finish(failure: "the agent sent no JSON") }
       if message.text("Type") == "end" { return finish(failure: sources.isEmpty ? "no such task has started" : nil) }
-      if message.text("Type") == "sources", !call.flags.bool("f"), message["Follows"]?.bool != false {
+      if message.text("Type") == "sources", !call.flags.bool(.f), message["Follows"]?.bool != false {
         return finish(failure: "this agent's version can only follow logs; add -f, or use 'nomad alloc logs'")
       }
       take(message, at: now)
     case .tick, .input, .inputEnded: break
     }
-    if call.flags.bool("f"), abs(now - sortedAt) >= Self.sortingPause { release(at: now) }
+    if call.flags.bool(.f), abs(now - sortedAt) >= Self.sortingPause { release(at: now) }
     return []
   }
 

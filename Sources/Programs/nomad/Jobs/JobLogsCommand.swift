@@ -15,27 +15,27 @@ enum JobLogsCommand {
         Not in HashiCorp's nomad command.
         """,
       options: [
-        .init("f", help: "Follow the output until interrupted."),
-        .init("since", .string, "<time>", "Begin so long ago, such as 10m, or at a time in RFC 3339."),
-        .init("group", .string, "<name>", "Show only this group."),
-        .init("task", .string, "<name>", "Show only this task."),
-        .init("stdout", help: "Show only standard output."), .init("stderr", help: "Show only standard error."),
-        .init("all", help: "Include allocations that have ended, also while others run."),
+        Option(.f, help: "Follow the output until interrupted."),
+        Option(.since, .string, "<time>", "Begin so long ago, such as 10m, or at a time in RFC 3339."),
+        Option(.group, .string, "<name>", "Show only this group."),
+        Option(.task, .string, "<name>", "Show only this task."),
+        Option(.stdout, help: "Show only standard output."), Option(.stderr, help: "Show only standard error."),
+        Option(.all, help: "Include allocations that have ended, also while others run."),
       ], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     let flags = call.flags
-    guard let since = flags.isGiven("since") ? time(flags.string("since"), now: call.system.now()) : 0 else {
+    guard let since = flags.isGiven(.since) ? time(flags.string(.since), now: call.system.now()) : 0 else {
       return call.misuse("The -since option takes a duration such as 10m, or a time such as 2026-01-31T08:00:00Z")
     }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    let streams = ["stdout", "stderr"].filter { flags.bool($0) }
-    let isBrief = flags.bool("f") && !flags.isGiven("since")
+    let streams = [FlagName.stdout, .stderr].filter { flags.bool($0) }
+    let isBrief = flags.bool(.f) && !flags.isGiven(.since)
     let query: [Parameter] = [
-      ("follow", "\(flags.bool("f"))"), ("ended", "\(flags.bool("all"))"), ("group", flags.string("group")),
-      ("task", flags.string("task")), ("type", streams.count == 1 ? streams[0] : ""),
+      ("follow", "\(flags.bool(.f))"), ("ended", "\(flags.bool(.all))"), ("group", flags.string(.group)),
+      ("task", flags.string(.task)), ("type", streams.count == 1 ? streams[0].rawValue : ""),
       ("tail", isBrief ? "" : "1048576"),
     ]
     let job: String

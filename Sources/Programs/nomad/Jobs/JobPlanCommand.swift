@@ -9,11 +9,11 @@ enum JobPlanCommand {
       help: "Shows what would change if the job file were run now. Exits 0 if no allocations would be\n"
         + "created or destroyed, 1 if some would, 255 on error.",
       options: SubmittedJob.options + [
-        .init("diff", .switch, "", default: "true", "Show the diff against the running job."),
-        .init("policy-override", help: "Ignore failed soft mandatory policies."),
-        .init("preserve-counts", help: "Keep the current count of each group."),
-        .init("preserve-resources", help: "Keep the resources of each task."),
-        .init("verbose", help: "Show all fields of added and removed objects."),
+        Option(.diff, .switch, "", default: "true", "Show the diff against the running job."),
+        Option(.policyOverride, help: "Ignore failed soft mandatory policies."),
+        Option(.preserveCounts, help: "Keep the current count of each group."),
+        Option(.preserveResources, help: "Keep the resources of each task."),
+        Option(.verbose, help: "Show all fields of added and removed objects."),
       ], errorCode: 255, run: run)
   }
 
@@ -22,8 +22,8 @@ enum JobPlanCommand {
     guard let submitted = SubmittedJob.read(call), let client = submitted.client(call) else { return 255 }
     var body: JSONObject = ["Job": .object(submitted.job), "Diff": true]
     for (option, name) in [
-      ("policy-override", "PolicyOverride"), ("preserve-counts", "PreserveCounts"),
-      ("preserve-resources", "PreserveResources"),
+      (FlagName.policyOverride, "PolicyOverride"), (.preserveCounts, "PreserveCounts"),
+      (.preserveResources, "PreserveResources"),
     ] where call.flags.bool(option) {
       body[name] = true
     }
@@ -36,9 +36,9 @@ enum JobPlanCommand {
   }
 
   private static func show(_ plan: JSONValue, of submitted: SubmittedJob, _ call: Invocation) {
-    if call.flags.bool("diff"), let difference = plan["Diff"], !difference.isNull {
+    if call.flags.bool(.diff), let difference = plan["Diff"], !difference.isNull {
       call.console.print(
-        JobDiffFormatter(console: call.console, isVerbose: call.flags.bool("verbose")).text(difference) + "\n")
+        JobDiffFormatter(console: call.console, isVerbose: call.flags.bool(.verbose)).text(difference) + "\n")
     }
     call.console.print(call.console.styled("Scheduler dry-run:", .bold))
     let failed = FailedGroup.all(plan)
@@ -81,13 +81,13 @@ enum JobPlanCommand {
   /// Everything that decides which job goes where, quoted for a shell. The token is left out: plans end up in logs.
   private static func arguments(_ call: Invocation) -> String {
     var words: [String] = []
-    for name in ["address", "region", "namespace", "var", "var-file"] {
+    for name in [FlagName.address, .region, .namespace, .var, .varFile] {
       for value in call.flags.strings(name) {
         let isLiteral = !value.unicodeScalars.contains { "\"$`\\!".unicodeScalars.contains($0) }
         words.append("-\(name)=" + (isLiteral ? "\"\(value)\"" : value.shellQuoted))
       }
     }
-    for name in ["json", "hcl2-strict", "policy-override", "preserve-counts", "preserve-resources"]
+    for name in [FlagName.json, .hcl2Strict, .policyOverride, .preserveCounts, .preserveResources]
     where call.flags.isGiven(name) {
       words.append(call.flags.bool(name) ? "-\(name)" : "-\(name)=false")
     }

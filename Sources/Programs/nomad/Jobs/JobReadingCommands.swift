@@ -68,20 +68,20 @@ enum JobInspectCommand {
       words: ["job", "inspect"], synopsis: "Inspect a submitted job", usage: "[options] <job>",
       help: "Prints a job as JSON, or as the originally submitted source.",
       options: [
-        .init("version", .integer(), "<number>", "Print this version."), JobCommands.json,
-        .init("hcl", help: "Print the source of the job."),
-        .init("with-vars", help: "With -hcl: also print the command that submits the job again."),
+        Option(.version, .integer(), "<number>", "Print this version."), JobCommands.json,
+        Option(.hcl, help: "Print the source of the job."),
+        Option(.withVars, help: "With -hcl: also print the command that submits the job again."),
       ], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
-    let wantsSource = call.flags.bool("hcl")
-    if call.flags.bool("with-vars"), !wantsSource { return call.fail("can only use -with-vars with -hcl") }
+    let wantsSource = call.flags.bool(.hcl)
+    if call.flags.bool(.withVars), !wantsSource { return call.fail("can only use -with-vars with -hcl") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error inspecting job") {
       let job: JSONValue
-      if let number = call.flags.ifGiven("version", call.flags.integer) {
+      if let number = call.flags.ifGiven(.version, call.flags.integer) {
         let versions = try match.client.get(match.path + "/versions", [("diffs", "false")]).rows("Versions")
         guard let version = versions.first(where: { $0.integer("Version") == Int64(number) }) else {
           return call.fail("Error inspecting job: job \"\(match.id)\" with version \(number) couldn't be found")
@@ -92,7 +92,7 @@ enum JobInspectCommand {
       }
       if wantsSource { return try printSource(of: job, match, call) }
       let shown = job.without("TaskGroups.Services.Namespace")
-      return call.printData(call.flags.isGiven("t") ? shown : ["Job": shown])
+      return call.printData(call.flags.isGiven(.t) ? shown : ["Job": shown])
     }
   }
 
@@ -101,7 +101,7 @@ enum JobInspectCommand {
   ) throws(ClientError) -> Int32 {
     let submission = try match.client.get(match.path + "/submission", [("version", job.text("Version"))])
     call.console.print(submission.text("Source"))
-    guard call.flags.bool("with-vars") else { return 0 }
+    guard call.flags.bool(.withVars) else { return 0 }
     let namespace = job.text("Namespace").shellQuoted
     var options = submission.members("VariableFlags").map {
       "-var " + "\($0.name)=\($0.value.string ?? "")".shellQuoted
@@ -129,26 +129,26 @@ enum JobHistoryCommand {
       words: ["job", "history"], synopsis: "Display all tracked versions of a job", usage: "[options] <job>",
       help: "Lists the versions of a job, newest first.",
       options: [
-        .init("p", help: "Show what each version changed."),
-        .init("full", help: "Print the full job for each version."),
-        .init("version", .string, "<number>", "Show only this version."),
-        .init("diff-version", .string, "<number>", "With -p: compare with this version."),
-        .init("diff-tag", .string, "<name>", "With -p: compare with the version that has this tag."), JobCommands.json,
+        Option(.p, help: "Show what each version changed."),
+        Option(.full, help: "Print the full job for each version."),
+        Option(.version, .string, "<number>", "Show only this version."),
+        Option(.diffVersion, .string, "<number>", "With -p: compare with this version."),
+        Option(.diffTag, .string, "<name>", "With -p: compare with the version that has this tag."), JobCommands.json,
       ], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     let flags = call.flags
-    if call.wantsData, flags.bool("p") || flags.bool("full") {
+    if call.wantsData, flags.bool(.p) || flags.bool(.full) {
       return call.fail("-json and -t are exclusive with -p and -full")
     }
-    if !flags.bool("p"), flags.isGiven("diff-tag") || flags.isGiven("diff-version") {
+    if !flags.bool(.p), flags.isGiven(.diffTag) || flags.isGiven(.diffVersion) {
       return call.fail("-diff-tag and -diff-version can only be used with -p")
     }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    var query = [("diffs", "\(flags.bool("p"))")]
-    for (option, name) in [("diff-version", "diff_version"), ("diff-tag", "diff_tag")] where flags.isGiven(option) {
+    var query = [("diffs", "\(flags.bool(.p))")]
+    for (option, name) in [(FlagName.diffVersion, "diff_version"), (.diffTag, "diff_tag")] where flags.isGiven(option) {
       query.append((name, flags.string(option)))
     }
     return call.attempt("Error retrieving job versions") {
@@ -156,7 +156,7 @@ enum JobHistoryCommand {
       let versions = answer.rows("Versions")
       var texts = versions.enumerated().map { text($0.element, answer.rows("Diffs"), $0.offset, call) }
       var shown = versions
-      if let word = flags.ifGiven("version", flags.string) {
+      if let word = flags.ifGiven(.version, flags.string) {
         guard let number = UInt64(word) else {
           return call.fail("Error parsing version value \(word.goQuoted): \(NumberText.parseError(word))")
         }
@@ -189,10 +189,10 @@ enum JobHistoryCommand {
       pairs.append(
         (
           "Diff",
-          "\n" + JobDiffFormatter(console: call.console, isVerbose: call.flags.bool("full")).text(differences[position])
+          "\n" + JobDiffFormatter(console: call.console, isVerbose: call.flags.bool(.full)).text(differences[position])
         ))
     }
-    if call.flags.bool("full") {
+    if call.flags.bool(.full) {
       pairs.append(("Full", "JSON Job:\n" + JSONValue.object(["Job": version]).sorted.text(pretty: true)))
     }
     return keyValues(pairs)

@@ -14,28 +14,28 @@ enum JobRestartCommand {
         go on when this command ends. That option is not in HashiCorp's nomad command.
         """,
       options: [
-        .init("all-tasks", help: "Restart all tasks, including finished ones."),
-        .init("batch-size", .string, "<number>", default: "1", "Allocations per batch, as a number or percentage."),
-        .init("batch-wait", .string, "<duration>", default: "0s", "Wait between batches, or 'ask' to prompt."),
-        .init("group", .strings, "<name>", "Restart only this group. Repeatable."),
-        .init("task", .strings, "<name>", "Restart only this task. Repeatable."),
-        .init("no-shutdown-delay", help: "Ignore group and task shutdown_delay."),
-        .init("on-error", .string, "<action>", default: "ask", "What to do after an error: ask or fail."),
-        .init("reschedule", help: "Replace the allocations instead of restarting them in place."),
-        .init("rolling", help: "Let the servers replace the allocations, each when the one before is healthy."),
-        .init("detach", help: "With -rolling: do not wait for the outcome."),
-        .init("yes", help: "Do not ask for confirmation."), JobCommands.verbose,
+        Option(.allTasks, help: "Restart all tasks, including finished ones."),
+        Option(.batchSize, .string, "<number>", default: "1", "Allocations per batch, as a number or percentage."),
+        Option(.batchWait, .string, "<duration>", default: "0s", "Wait between batches, or 'ask' to prompt."),
+        Option(.group, .strings, "<name>", "Restart only this group. Repeatable."),
+        Option(.task, .strings, "<name>", "Restart only this task. Repeatable."),
+        Option(.noShutdownDelay, help: "Ignore group and task shutdown_delay."),
+        Option(.onError, .string, "<action>", default: "ask", "What to do after an error: ask or fail."),
+        Option(.reschedule, help: "Replace the allocations instead of restarting them in place."),
+        Option(.rolling, help: "Let the servers replace the allocations, each when the one before is healthy."),
+        Option(.detach, help: "With -rolling: do not wait for the outcome."),
+        Option(.yes, help: "Do not ask for confirmation."), JobCommands.verbose,
       ], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
-    if call.flags.bool("rolling") { return RollingRestart.run(call) }
-    if call.flags.bool("detach") { return call.misuse("The -detach option needs -rolling") }
+    if call.flags.bool(.rolling) { return RollingRestart.run(call) }
+    if call.flags.bool(.detach) { return call.misuse("The -detach option needs -rolling") }
     if let error = usageError(call) { return call.misuse(error) }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error restarting job") {
-      if try match.client.get(match.path).text("Type") == "sysbatch", call.flags.bool("reschedule") {
+      if try match.client.get(match.path).text("Type") == "sysbatch", call.flags.bool(.reschedule) {
         return call.fail("The allocations of a sysbatch job are never replaced. Leave out -reschedule.")
       }
       let versions = try match.client.get(match.path + "/versions", [("diffs", "false")]).rows("Versions")
@@ -53,9 +53,9 @@ enum JobRestartCommand {
 
   private static func usageError(_ call: Invocation) -> String? {
     let flags = call.flags
-    let size = flags.string("batch-size")
-    let wait = flags.string("batch-wait")
-    let action = flags.string("on-error")
+    let size = flags.string(.batchSize)
+    let wait = flags.string(.batchWait)
+    let action = flags.string(.onError)
     let isInteractive = call.system.terminalSize() != nil
     let restriction = "\"ask\" cannot be used when terminal is not interactive"
     if JobRestart.batchSize(size, of: 1) == nil {
@@ -69,17 +69,17 @@ enum JobRestartCommand {
     if !["ask", "fail"].contains(action) {
       return "Invalid -on-error value \(action.goQuoted): valid options are \"ask\" and \"fail\""
     }
-    if action == "ask", !isInteractive, !flags.bool("yes") {
+    if action == "ask", !isInteractive, !flags.bool(.yes) {
       return "Invalid -on-error value \"ask\": \(restriction)"
     }
-    guard flags.isGiven("task") else { return nil }
-    if flags.bool("all-tasks") { return "The -all-tasks option cannot be used with -task" }
-    return flags.bool("reschedule") ? "The -reschedule option cannot be used with -task" : nil
+    guard flags.isGiven(.task) else { return nil }
+    if flags.bool(.allTasks) { return "The -all-tasks option cannot be used with -task" }
+    return flags.bool(.reschedule) ? "The -reschedule option cannot be used with -task" : nil
   }
 
-  private static func isSelected(_ allocation: JSONValue, _ versions: [JSONValue], _ flags: Flags) -> Bool {
-    let groups = flags.strings("group")
-    let tasks = flags.strings("task")
+  private static func isSelected(_ allocation: JSONValue, _ versions: [JSONValue], _ flags: CommandFlags) -> Bool {
+    let groups = flags.strings(.group)
+    let tasks = flags.strings(.task)
     let name = allocation.text("TaskGroup")
     guard allocation.text("DesiredStatus") == "run", groups.isEmpty || groups.contains(name) else { return false }
     let version = versions.first { $0.integer("Version") == allocation.integer("JobVersion") }
@@ -93,7 +93,7 @@ private struct JobRestart {
   let match: JobLookup.Match
   let call: Invocation
 
-  private var id: IDLength { IDLength(isVerbose: call.flags.bool("verbose")) }
+  private var id: IDLength { IDLength(isVerbose: call.flags.bool(.verbose)) }
   private var time: String { Timestamp(nanoseconds: call.system.now()).text }
   private func title(_ text: String) { call.console.print(call.console.styled("==> \(time): \(text)", .bold)) }
   private func detail(_ text: String) { call.console.print("    \(time): \(text)") }
@@ -106,11 +106,11 @@ private struct JobRestart {
   }
 
   func run(_ allocations: [JSONValue], _ watch: inout RestartWatch) -> Int32 {
-    let wanted = Self.batchSize(call.flags.string("batch-size"), of: allocations.count) ?? 1
+    let wanted = Self.batchSize(call.flags.string(.batchSize), of: allocations.count) ?? 1
     let size = min(wanted, allocations.count)
     title("Restarting \(Self.count(allocations.count))")
     var errors: [String] = []
-    var wait = GoDuration.parse(call.flags.string("batch-wait"))
+    var wait = GoDuration.parse(call.flags.string(.batchWait))
     for start in stride(from: 0, to: allocations.count, by: size) {
       let batch = allocations[start..<min(start + size, allocations.count)]
       if start > 0, !waitBetweenBatches(&wait) { break }
@@ -173,7 +173,7 @@ private struct JobRestart {
   private func restart(_ batch: ArraySlice<JSONValue>, _ watch: inout RestartWatch) -> [String] {
     batch.compactMap { allocation in
       do throws(ClientError) {
-        if call.flags.bool("reschedule") {
+        if call.flags.bool(.reschedule) {
           watch.add(try reschedule(allocation))
         } else {
           try restartInPlace(allocation)
@@ -188,8 +188,8 @@ private struct JobRestart {
 
   private func restartInPlace(_ allocation: JSONValue) throws(ClientError) {
     let name = allocation.text("ID")
-    let tasks = call.flags.strings("task")
-    let restartsAll = call.flags.bool("all-tasks")
+    let tasks = call.flags.strings(.task)
+    let restartsAll = call.flags.bool(.allTasks)
     let subject = restartsAll ? "all tasks" : tasks.isEmpty ? "running tasks" : "tasks " + tasks.joined(separator: ", ")
     detail("Restarting \(subject) in allocation \"\(id(name))\" for group \"\(allocation.text("TaskGroup"))\"")
     for task in tasks.isEmpty ? [""] : tasks {
@@ -203,7 +203,7 @@ private struct JobRestart {
   private func reschedule(_ allocation: JSONValue) throws(ClientError) -> String {
     let name = allocation.text("ID")
     detail("Rescheduling allocation \"\(id(name))\" for group \"\(allocation.text("TaskGroup"))\"")
-    let query = call.flags.bool("no-shutdown-delay") ? [("no_shutdown_delay", "true")] : []
+    let query = call.flags.bool(.noShutdownDelay) ? [("no_shutdown_delay", "true")] : []
     let stop = try match.client.put("/v1/allocation/\(name.percentEncoded())/stop", query)
     // Nomad's servers replace a stopped allocation of a system job only at the job's next evaluation.
     if allocation.text("JobType") == "system" {
@@ -309,7 +309,7 @@ private struct JobRestart {
   }
 
   private func shouldContinue() -> Bool {
-    if call.flags.string("on-error") == "fail" || call.flags.bool("yes") { return false }
+    if call.flags.string(.onError) == "fail" || call.flags.bool(.yes) { return false }
     return Self.yesAnswers.contains(ask("Proceed with the next batch despite errors? [Y/n]"))
   }
 

@@ -10,42 +10,42 @@ enum JobRunCommand {
       words: ["job", "run"], synopsis: "Run a new job or update an existing job", usage: "[options] <path>",
       help: "Submits a job file and monitors its rollout. Use - to read from standard input.",
       options: SubmittedJob.options + [
-        .init("detach", help: "Print the evaluation ID instead of monitoring it."),
-        .init("output", help: "Print the job as JSON, without registering it."),
-        .init("check-index", .string, "<index>", "Register only if the modify index matches; 0 means a new job."),
-        .init("eval-priority", .integer(), "<number>", "Evaluation priority. Default: the job's priority."),
-        .init("policy-override", help: "Ignore failed soft mandatory policies."),
-        .init("preserve-counts", help: "Keep the current count of each group."),
-        .init("preserve-resources", help: "Keep the resources of each task."),
-        .init("verbose", help: "Print full IDs."),
+        Option(.detach, help: "Print the evaluation ID instead of monitoring it."),
+        Option(.output, help: "Print the job as JSON, without registering it."),
+        Option(.checkIndex, .string, "<index>", "Register only if the modify index matches; 0 means a new job."),
+        Option(.evalPriority, .integer(), "<number>", "Evaluation priority. Default: the job's priority."),
+        Option(.policyOverride, help: "Ignore failed soft mandatory policies."),
+        Option(.preserveCounts, help: "Keep the current count of each group."),
+        Option(.preserveResources, help: "Keep the resources of each task."),
+        Option(.verbose, help: "Print full IDs."),
       ], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <path>") }
     guard let submitted = SubmittedJob.read(call) else { return 1 }
-    if call.flags.bool("output") {
+    if call.flags.bool(.output) {
       call.console.print(JSONValue.object(["Job": .object(submitted.job)]).text(pretty: true), terminator: "")
       return 0
     }
     var body: JSONObject = ["Submission": submitted.submission, "Job": .object(submitted.job)]
-    if let text = call.flags.ifGiven("check-index", call.flags.string) {
+    if let text = call.flags.ifGiven(.checkIndex, call.flags.string) {
       guard let index = UInt64(text) else {
         return call.fail("Error parsing check-index value \(text.goQuoted): \(NumberText.parseError(text))")
       }
       body["EnforceIndex"] = true
       body["JobModifyIndex"] = .integer(Int64(clamping: index))
     }
-    let priority = call.flags.integer("eval-priority")
+    let priority = call.flags.integer(.evalPriority)
     if priority != 0 { body["EvalPriority"] = .integer(Int64(priority)) }
     for (option, name) in [
-      ("policy-override", "PolicyOverride"), ("preserve-counts", "PreserveCounts"),
-      ("preserve-resources", "PreserveResources"),
+      (FlagName.policyOverride, "PolicyOverride"), (.preserveCounts, "PreserveCounts"),
+      (.preserveResources, "PreserveResources"),
     ] where call.flags.bool(option) {
       body[name] = true
     }
     guard let client = submitted.client(call) else { return 1 }
-    if !call.flags.bool("preserve-counts") {
+    if !call.flags.bool(.preserveCounts) {
       Consequences(client, call).warn { check throws(ClientError) in try check.ofRunning(.object(submitted.job)) }
     }
     do throws(ClientError) {
@@ -83,7 +83,7 @@ enum RegistrationOutput {
     let namespace = job.text("Namespace")
     // The server reads the job's own namespace when a job is registered, but not in later requests.
     if client.namespace.isEmpty, !["", "default"].contains(namespace) { client.namespace = namespace }
-    guard call.flags.bool("detach") || !periodic.isNull || isParameterized else {
+    guard call.flags.bool(.detach) || !periodic.isNull || isParameterized else {
       return EvaluationMonitor(client, call).follow(evaluation)
     }
     call.console.print("Job \(verb) successful")

@@ -9,8 +9,8 @@ enum JobStatusCommand {
       words: ["job", "status"], synopsis: "Display status information about a job", usage: "[options] <job>",
       help: "Lists the jobs, or shows one with its allocations.",
       options: [
-        .init("short", help: "Show only basic job information."), .init("evals", help: "Show the evaluations."),
-        .init("all-allocs", help: "Include allocations of purged jobs with the same ID."), JobCommands.json,
+        Option(.short, help: "Show only basic job information."), Option(.evals, help: "Show the evaluations."),
+        Option(.allAllocs, help: "Include allocations of purged jobs with the same ID."), JobCommands.json,
         JobCommands.verbose,
       ], canonicalName: "status", run: run)
   }
@@ -54,7 +54,7 @@ enum JobStatusCommand {
     let client = match.client
     let path = match.path
     let summary = try client.get(path + "/summary")
-    let allocations = try client.get(path + "/allocations", [("all", "\(call.flags.bool("all-allocs"))")])
+    let allocations = try client.get(path + "/allocations", [("all", "\(call.flags.bool(.allAllocs))")])
     let deployment = try client.get(path + "/deployment")
     let evaluations = try client.get(path + "/evaluations")
     return [
@@ -72,7 +72,7 @@ private struct JobStatusReport {
   let call: Invocation
 
   private var now: Int64 { call.system.now() }
-  private var isVerbose: Bool { call.flags.bool("verbose") }
+  private var isVerbose: Bool { call.flags.bool(.verbose) }
   private var id: IDLength { IDLength(isVerbose: isVerbose) }
   private var isPeriodic: Bool { job["Periodic"]?.isNull == false }
   /// A dispatched job keeps the `parameterized` block of its parent.
@@ -91,7 +91,7 @@ private struct JobStatusReport {
       pairs.append(("Next Periodic Launch", next ?? "none"))
     }
     call.console.print(keyValues(pairs))
-    if call.flags.bool("short") { return 0 }
+    if call.flags.bool(.short) { return 0 }
     if isParameterized {
       try parameterized()
     } else if isPeriodic {
@@ -147,12 +147,12 @@ private struct JobStatusReport {
   private func details() throws(ClientError) {
     let client = match.client
     let path = match.path
-    let all = [("all", "\(call.flags.bool("all-allocs"))")]
+    let all = [("all", "\(call.flags.bool(.allAllocs))")]
     let allocations = try client.get(path + "/allocations", all).array ?? []
     let evaluations = (try client.get(path + "/evaluations").array ?? []).newestFirst
     let deployment = try client.get(path + "/deployment")
     summary(try client.get(path + "/summary"))
-    if isVerbose || call.flags.bool("evals") { self.evaluations(evaluations) }
+    if isVerbose || call.flags.bool(.evals) { self.evaluations(evaluations) }
     if evaluations.contains(where: { $0.text("Status") == "blocked" }),
       let failed = evaluations.map(FailedGroup.all).first(where: { !$0.isEmpty })
     {

@@ -4,7 +4,7 @@ import HTTP
 /// The commands for earlier versions of a job: start it again, tag them, and see how it was scaled.
 enum JobVersionCommands {
   static var all: [Subcommand] {
-    let name = Option("name", .string, "<name>", "Tag name.")
+    let name = Option(.name, .string, "<name>", "Tag name.")
     return [
       Subcommand(
         words: ["job", "start"], synopsis: "Start a stopped job", usage: "[options] <job>",
@@ -14,8 +14,8 @@ enum JobVersionCommands {
         words: ["job", "tag", "apply"], synopsis: "Save a job version by applying a tag to it",
         usage: "[options] -name <name> <job>", help: "Tags a job version. Tagged versions are retained.",
         options: [
-          name, .init("description", .string, "<text>", "Tag description."),
-          .init("version", .integer(), "<number>", "Version to tag. Default: the latest."),
+          name, Option(.description, .string, "<text>", "Tag description."),
+          Option(.version, .integer(), "<number>", "Version to tag. Default: the latest."),
         ], run: tag),
       Subcommand(
         words: ["job", "tag", "unset"], synopsis: "Remove a tag from a job version",
@@ -47,23 +47,23 @@ enum JobVersionCommands {
   }
 
   private static func tag(_ call: inout Invocation) -> Int32 {
-    let name = call.flags.string("name")
+    let name = call.flags.string(.name)
     guard !name.isEmpty else { return call.misuse("A version tag name is required") }
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error tagging job version") {
-      var version = call.flags.ifGiven("version", call.flags.integer).map(Int64.init)
+      var version = call.flags.ifGiven(.version, call.flags.integer).map(Int64.init)
       if version == nil { version = try match.client.get(match.path).integer("Version") }
       try client.put(
         "\(match.path)/versions/\(name.percentEncoded())/tag", [],
-        ["Version": .integer(version ?? 0), "Description": .string(call.flags.string("description"))])
+        ["Version": .integer(version ?? 0), "Description": .string(call.flags.string(.description))])
       call.console.print("Job version \(version ?? 0) tagged with name \"\(name)\"")
       return 0
     }
   }
 
   private static func removeTag(_ call: inout Invocation) -> Int32 {
-    let name = call.flags.string("name")
+    let name = call.flags.string(.name)
     guard !name.isEmpty else { return call.misuse("A version tag name is required") }
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
@@ -77,7 +77,7 @@ enum JobVersionCommands {
   private static func scalingEvents(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job_id>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    let isVerbose = call.flags.bool("verbose")
+    let isVerbose = call.flags.bool(.verbose)
     return call.attempt("Error listing scaling events") {
       var events: [(time: Int64, row: [String])] = []
       for group in try match.client.get(match.path + "/scale").members("TaskGroups") {

@@ -33,7 +33,7 @@ struct RestartWatch {
   mutating func ordered(_ selected: [JSONValue]) throws(ClientError) -> [JSONValue] {
     try read()
     let ended = Set(allocations.filter { !$0.isLiveAllocation }.map { $0.text("ID") })
-    let selected = selected.filter { call.flags.bool("reschedule") || !ended.contains($0.text("ID")) }
+    let selected = selected.filter { call.flags.bool(.reschedule) || !ended.contains($0.text("ID")) }
     var idle: Set<String> = []
     for allocation in allocations where allocation.isLiveAllocation {
       if problem(of: allocation) != nil || !allocation.rows("FailingChecks").isEmpty {
@@ -68,7 +68,7 @@ struct RestartWatch {
   }
 
   private mutating func wait(for isAwaited: (JSONValue) -> Bool, _ report: (String) -> Void) throws(ClientError) {
-    let id = IDLength(isVerbose: call.flags.bool("verbose"))
+    let id = IDLength(isVerbose: call.flags.bool(.verbose))
     let began = call.system.now()
     var reported: Set<String> = []
     var pollsLeft = allocations.filter(isAwaited).contains { restarted[$0.text("ID")] != nil } ? Self.steadyPolls : 0

@@ -5,7 +5,7 @@ import HTTP
 enum RollingRestart {
   /// The options of a restart that the command carries out itself.
   private static let excluded = [
-    "all-tasks", "batch-size", "batch-wait", "group", "task", "no-shutdown-delay", "on-error", "reschedule",
+    FlagName.allTasks, .batchSize, .batchWait, .group, .task, .noShutdownDelay, .onError, .reschedule,
   ]
 
   static func run(_ call: Invocation) -> Int32 {
@@ -19,7 +19,7 @@ enum RollingRestart {
       guard Consequences(match.client, call).confirm({ _ in warnings }) else { return 1 }
       let reply = try match.client.json(match.client.put(path))
       call.console.print("The servers are restarting the job, and go on if this command ends.")
-      guard call.flags.bool("detach") else { return follow(reply, match, call) }
+      guard call.flags.bool(.detach) else { return follow(reply, match, call) }
       call.console.print("Evaluation ID: \(reply.text("EvalID"))")
       return 0
     } catch {

@@ -10,8 +10,8 @@ enum ScalingCommands {
         words: ["scaling", "policy", "list"], synopsis: "Display all Nomad scaling policies", usage: "[options]",
         help: "Lists the scaling policies.",
         options: shared + [
-          .init("job", .string, "<job>", "Filter by job."),
-          .init("type", .string, "<type>", "Filter by policy type."),
+          Option(.job, .string, "<job>", "Filter by job."),
+          Option(.type, .string, "<type>", "Filter by policy type."),
         ], run: list),
       Subcommand(
         words: ["scaling", "policy", "info"], synopsis: "Display an individual Nomad scaling policy",
@@ -23,7 +23,7 @@ enum ScalingCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error listing scaling policies") {
-      let query = Paging.parameters([("job", "job"), ("type", "type")], call)
+      let query = Paging.parameters([(.job, "job"), (.type, "type")], call)
       let found = try client.get("/v1/scaling/policies", query).array ?? []
       if call.wantsData { return call.printData(.array(found)) }
       call.console.print(found.isEmpty ? "No policies found" : overview(found, call))
@@ -42,7 +42,7 @@ enum ScalingCommands {
       if found.count > 1 { return call.fail("Prefix matched multiple scaling policies\n\n" + overview(found, call)) }
       let policy = try client.get("/v1/scaling/policy/" + found[0].text("ID").percentEncoded())
       if call.wantsData { return call.printData(policy) }
-      let id = IDLength(isVerbose: call.flags.bool("verbose"))
+      let id = IDLength(isVerbose: call.flags.bool(.verbose))
       call.console.print(
         keyValues([
           ("ID", id(policy.text("ID"))), ("Enabled", policy.text("Enabled")), ("Target", target(policy)),
@@ -54,7 +54,7 @@ enum ScalingCommands {
   }
 
   private static func overview(_ policies: [JSONValue], _ call: Invocation) -> String {
-    let id = IDLength(isVerbose: call.flags.bool("verbose"))
+    let id = IDLength(isVerbose: call.flags.bool(.verbose))
     let rows = policies.map { [id($0.text("ID")), $0.text("Enabled"), $0.text("Type"), target($0)] }
     return table([["ID", "Enabled", "Type", "Target"]] + rows.sorted { $0[3] < $1[3] })
   }

@@ -13,8 +13,8 @@ enum NodeCommands {
         words: ["node", "eligibility"], synopsis: "Toggle scheduling eligibility for a given node",
         usage: "[options] <node>", help: "Sets whether new allocations may be placed on a node.",
         options: [
-          .init("enable", help: "Mark the node as eligible."), .init("disable", help: "Mark the node as ineligible."),
-          .init("self", help: "Use the local node."),
+          Option(.enable, help: "Mark the node as eligible."), Option(.disable, help: "Mark the node as ineligible."),
+          Option(.localNode, help: "Use the local node."),
         ], run: eligibility),
       config, config.formerly("client-config"), NodeMetaCommands.read, NodeMetaCommands.apply,
     ] + NodeIdentityCommands.all
@@ -23,11 +23,11 @@ enum NodeCommands {
   // MARK: Eligibility
 
   private static func eligibility(_ call: inout Invocation) -> Int32 {
-    let enable = call.flags.bool("enable")
-    guard enable != call.flags.bool("disable") else {
+    let enable = call.flags.bool(.enable)
+    guard enable != call.flags.bool(.disable) else {
       return call.misuse("Either the '-enable' or '-disable' flag must be set")
     }
-    let isSelf = call.flags.bool("self")
+    let isSelf = call.flags.bool(.localNode)
     guard call.arguments.count == (isSelf ? 0 : 1) else {
       return call.misuse(
         call.arguments.isEmpty
@@ -48,7 +48,8 @@ enum NodeCommands {
 
   /// Finds the node named by `-self` or by the argument.
   private static func target(_ client: APIClient, _ call: Invocation, failure: String) -> JSONValue? {
-    let named = call.flags.bool("self") ? NodeLookup.local(client, call, failure: failure) : .found(call.arguments[0])
+    let named =
+      call.flags.bool(.localNode) ? NodeLookup.local(client, call, failure: failure) : .found(call.arguments[0])
     guard case .found(let prefix) = named,
       case .found(let id) = NodeLookup.find(prefix, noun: "prefix or id", length: 36, failure: failure, client, call)
     else { return .none }
@@ -65,14 +66,14 @@ enum NodeCommands {
       words: ["node", "config"], synopsis: "View or modify client configuration details", usage: "[options]",
       help: "Shows or replaces a client agent's list of servers. Works on client agents only.",
       options: [
-        .init("servers", help: "List the client's servers."),
-        .init("update-servers", help: "Replace the list with the arguments."),
+        Option(.servers, help: "List the client's servers."),
+        Option(.updateServers, help: "Replace the list with the arguments."),
       ], run: configure)
   }
 
   private static func configure(_ call: inout Invocation) -> Int32 {
-    let updates = call.flags.bool("update-servers")
-    guard updates || call.flags.bool("servers") else {
+    let updates = call.flags.bool(.updateServers)
+    guard updates || call.flags.bool(.servers) else {
       return call.misuse("The '-servers' or '-update-servers' flag(s) must be set")
     }
     guard let client = call.client() else { return 1 }
@@ -87,7 +88,7 @@ enum NodeCommands {
         return call.fail("Error updating server list: \(error.text)")
       }
     }
-    guard call.flags.bool("servers") else { return 0 }
+    guard call.flags.bool(.servers) else { return 0 }
     return call.attempt("Error querying server list") {
       for server in try client.get("/v1/agent/servers").array ?? [] { call.console.print(server.string ?? "") }
       return 0
@@ -102,25 +103,25 @@ enum NodeCommands {
       help: "Starts or stops draining a node, which migrates its allocations to other nodes. It first names\n"
         + "the jobs that cannot move, or that would lose their data.",
       options: [
-        .init("enable", help: "Start or change a drain."), .init("disable", help: "Stop a drain."),
-        .init("deadline", .string, "<duration>", "Time until remaining allocations are stopped. Default: 1h"),
-        .init("force", help: "Stop all allocations immediately."), .init("no-deadline", help: "Set no deadline."),
-        .init("ignore-system", help: "Keep system jobs running."),
-        .init("keep-ineligible", help: "Keep the node ineligible after -disable."),
-        .init("detach", help: "Return immediately instead of monitoring the drain."),
-        .init("monitor", help: "Monitor a drain without changing it."),
-        .init("self", help: "Use the local node."), .init("yes", help: "Do not ask for confirmation."),
-        .init("m", .string, "<message>", "Message stored with the drain."),
-        .init("meta", .strings, "<key>=<value>", "Metadata stored with the drain. Repeatable."),
+        Option(.enable, help: "Start or change a drain."), Option(.disable, help: "Stop a drain."),
+        Option(.deadline, .string, "<duration>", "Time until remaining allocations are stopped. Default: 1h"),
+        Option(.force, help: "Stop all allocations immediately."), Option(.noDeadline, help: "Set no deadline."),
+        Option(.ignoreSystem, help: "Keep system jobs running."),
+        Option(.keepIneligible, help: "Keep the node ineligible after -disable."),
+        Option(.detach, help: "Return immediately instead of monitoring the drain."),
+        Option(.monitor, help: "Monitor a drain without changing it."),
+        Option(.localNode, help: "Use the local node."), Option(.yes, help: "Do not ask for confirmation."),
+        Option(.m, .string, "<message>", "Message stored with the drain."),
+        Option(.meta, .strings, "<key>=<value>", "Metadata stored with the drain. Repeatable."),
       ], isHidden: isHidden, canonicalName: "node drain", run: drain)
   }
 
   /// Returns the deadline in nanoseconds, or `nil` after printing an error.
   private static func deadline(_ call: Invocation) -> Int64? {
-    if call.flags.bool("force") { return -1_000_000_000 }
-    if call.flags.bool("no-deadline") { return 0 }
-    guard call.flags.isGiven("deadline") else { return Interval.hours(1).nanoseconds }
-    let text = call.flags.string("deadline")
+    if call.flags.bool(.force) { return -1_000_000_000 }
+    if call.flags.bool(.noDeadline) { return 0 }
+    guard call.flags.isGiven(.deadline) else { return Interval.hours(1).nanoseconds }
+    let text = call.flags.string(.deadline)
     guard let interval = GoDuration.parse(text) else {
       let reason = Int64(text) != nil ? "missing unit in duration" : "invalid duration"
       call.console.error("Failed to parse deadline \"\(text)\": time: \(reason) \"\(text)\"")
@@ -135,22 +136,22 @@ enum NodeCommands {
 
   private static func drain(_ call: inout Invocation) -> Int32 {
     let flags = call.flags
-    let enable = flags.bool("enable")
-    let onlyMonitors = flags.bool("monitor") && !enable && !flags.bool("disable")
-    guard onlyMonitors || enable != flags.bool("disable") else {
+    let enable = flags.bool(.enable)
+    let onlyMonitors = flags.bool(.monitor) && !enable && !flags.bool(.disable)
+    guard onlyMonitors || enable != flags.bool(.disable) else {
       return call.misuse("Either the '-enable' or '-disable' flag must be set, unless using '-monitor'")
     }
-    let hasDeadline = flags.isGiven("deadline")
-    let isForced = flags.bool("force")
-    if isForced, flags.bool("no-deadline") { return call.misuse("-force and -no-deadline are mutually exclusive") }
-    if hasDeadline, isForced || flags.bool("no-deadline") {
+    let hasDeadline = flags.isGiven(.deadline)
+    let isForced = flags.bool(.force)
+    if isForced, flags.bool(.noDeadline) { return call.misuse("-force and -no-deadline are mutually exclusive") }
+    if hasDeadline, isForced || flags.bool(.noDeadline) {
       return call.misuse("-deadline can't be combined with -force or -no-deadline")
     }
-    if flags.bool("disable"), hasDeadline || isForced || flags.bool("no-deadline") || flags.bool("ignore-system") {
+    if flags.bool(.disable), hasDeadline || isForced || flags.bool(.noDeadline) || flags.bool(.ignoreSystem) {
       return call.misuse("-disable can't be combined with flags configuring drain strategy")
     }
     guard let deadline = deadline(call) else { return 1 }
-    let isSelf = flags.bool("self")
+    let isSelf = flags.bool(.localNode)
     guard call.arguments.count == (isSelf ? 0 : 1) else {
       return call.misuse(
         call.arguments.isEmpty && !isSelf
@@ -173,7 +174,7 @@ enum NodeCommands {
       enable && Consequences(client, call).warn { check throws(ClientError) in try check.ofDraining(node) }
     let isUnsure = (!isSelf && call.arguments[0] != id) || (hasWarned && call.system.terminalSize() != nil)
     let shown = call.arguments.first == node.text("Name") ? node.text("Name") : id
-    if isUnsure, !flags.bool("yes"), let code = declines(shown, verb, call) { return code }
+    if isUnsure, !flags.bool(.yes), let code = declines(shown, verb, call) { return code }
     return change(node, enable: enable, deadline: deadline, client, call)
   }
 
@@ -196,17 +197,17 @@ enum NodeCommands {
     // A drain that is changed or canceled keeps its metadata; a new one starts with none.
     let isNew = enable && node["DrainStrategy"]?.object == nil
     var meta = (isNew ? nil : node["LastDrain"]?["Meta"]?.object) ?? JSONObject()
-    let message = call.flags.string("m")
+    let message = call.flags.string(.m)
     if !message.isEmpty { meta[enable ? "message" : "cancel_message"] = .string(message) }
-    for pair in call.flags.strings("meta") {
+    for pair in call.flags.strings(.meta) {
       let halves = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
       meta[String(halves[0])] = .string(halves.count > 1 ? String(halves[1]) : "")
     }
     let specification: JSONValue =
       enable
-      ? ["Deadline": .integer(deadline), "IgnoreSystemJobs": .bool(call.flags.bool("ignore-system"))] : nil
+      ? ["Deadline": .integer(deadline), "IgnoreSystemJobs": .bool(call.flags.bool(.ignoreSystem))] : nil
     let body: JSONValue = [
-      "DrainSpec": specification, "MarkEligible": .bool(!call.flags.bool("keep-ineligible")),
+      "DrainSpec": specification, "MarkEligible": .bool(!call.flags.bool(.keepIneligible)),
       "Meta": .object(meta), "NodeID": .string(id),
     ]
     do throws(ClientError) {
@@ -218,13 +219,13 @@ enum NodeCommands {
       call.console.print("Node \"\(id)\" drain strategy unset")
       return 0
     }
-    if call.flags.bool("detach") {
+    if call.flags.bool(.detach) {
       call.console.print("Node \"\(id)\" drain strategy set")
       return 0
     }
     let monitor = DrainMonitor(id: id, client: client, call: call)
     monitor.log("Ctrl-C to stop monitoring: will not cancel the node drain")
     monitor.log("Node \"\(id)\" drain strategy set")
-    return monitor.follow(ignoresSystemJobs: call.flags.bool("ignore-system"))
+    return monitor.follow(ignoresSystemJobs: call.flags.bool(.ignoreSystem))
   }
 }

@@ -18,9 +18,9 @@ enum NodeIdentityCommands {
         words: ["node", "intro", "create"], synopsis: "Generate a new node introduction token", usage: "[options]",
         help: "Makes a token with which new nodes may register until it expires.",
         options: [
-          .init("node-name", .string, "<name>", "Admit only nodes of this name."),
-          .init("node-pool", .string, "<name>", "The pool that they must join. Default: default"),
-          .init("ttl", .string, "<duration>", "How long it is valid. Default: the servers' default_identity_ttl."),
+          Option(.nodeName, .string, "<name>", "Admit only nodes of this name."),
+          Option(.nodePool, .string, "<name>", "The pool that they must join. Default: default"),
+          Option(.ttl, .string, "<duration>", "How long it is valid. Default: the servers' default_identity_ttl."),
           JobCommands.json,
         ], run: introduce),
     ]
@@ -66,13 +66,13 @@ enum NodeIdentityCommands {
 
   private static func introduce(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
-    let lifetime = call.flags.string("ttl")
+    let lifetime = call.flags.string(.ttl)
     guard lifetime.isEmpty || GoDuration.parse(lifetime) != nil else {
       return call.fail("Error parsing TTL: time: invalid duration \(lifetime.quoted)")
     }
     guard let client = call.client() else { return 1 }
     let body: JSONValue = [
-      "NodeName": .string(call.flags.string("node-name")), "NodePool": .string(call.flags.string("node-pool")),
+      "NodeName": .string(call.flags.string(.nodeName)), "NodePool": .string(call.flags.string(.nodePool)),
       "TTL": .string(lifetime),
     ]
     return call.attempt("Error generating introduction token") {

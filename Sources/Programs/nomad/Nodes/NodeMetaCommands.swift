@@ -16,14 +16,14 @@ enum NodeMetaCommands {
     Subcommand(
       words: ["node", "meta", "apply"], synopsis: "Modify node metadata", usage: "[options] <key>=<value>...",
       help: "Updates a node's dynamic metadata. Changes survive agent restarts.",
-      options: [node, .init("unset", .string, "<key>,...", "Remove these keys.")], run: change)
+      options: [node, Option(.unset, .string, "<key>,...", "Remove these keys.")], run: change)
   }
 
-  private static var node: Option { .init("node-id", .string, "<node>", "Target node. Default: the local node.") }
+  private static var node: Option { Option(.nodeID, .string, "<node>", "Target node. Default: the local node.") }
 
   /// Prints an error and returns `nil` if the node is not found.
   private static func target(_ client: APIClient, _ call: Invocation) -> [Parameter]? {
-    let prefix = call.flags.string("node-id")
+    let prefix = call.flags.string(.nodeID)
     guard !prefix.isEmpty else { return [] }
     let outcome = NodeLookup.find(
       prefix, noun: "prefix or id", length: 36, failure: "Error querying node", client, call)
@@ -51,7 +51,7 @@ enum NodeMetaCommands {
       let key = pair.prefix { $0 != "=" }
       meta[String(key)] = .string(String(pair[key.endIndex...].dropFirst()))
     }
-    for key in call.flags.string("unset").split(separator: ",") { meta[String(key)] = JSONValue.null }
+    for key in call.flags.string(.unset).split(separator: ",") { meta[String(key)] = JSONValue.null }
     guard !meta.members.isEmpty else { return call.misuse("Must specify -unset or at least 1 key=value pair") }
     guard let client = call.client(), let query = target(client, call) else { return 1 }
     return call.attempt("Error applying dynamic node metadata") {

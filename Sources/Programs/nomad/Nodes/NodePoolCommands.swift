@@ -26,7 +26,7 @@ enum NodePoolCommands {
       Subcommand(
         words: ["node", "pool", "apply"], synopsis: "Create or update a node pool", usage: "[options] <input>",
         help: "Creates or updates a node pool. The input is a file, or - for standard input.",
-        options: [.init("json", help: "The input is JSON.")], run: apply),
+        options: [Option(.json, help: "The input is JSON.")], run: apply),
     ]
   }
 
@@ -87,7 +87,7 @@ enum NodePoolCommands {
   private static func nodes(_ call: inout Invocation) -> Int32 {
     show("nodes", &call) { nodes, call in
       if nodes.isEmpty { return "No nodes" }
-      let isVerbose = call.flags.bool("verbose")
+      let isVerbose = call.flags.bool(.verbose)
       return table(NodeLookup.rows(nodes, idLength: isVerbose ? 36 : 8, verbose: isVerbose))
     }
   }
@@ -129,7 +129,7 @@ enum NodePoolCommands {
 
   private static func readPool(_ call: Invocation) throws(SettingsFile.Failure) -> JSONValue {
     let content = try SettingsFile.content(call.arguments[0], call)
-    if call.flags.bool("json") { return content }
+    if call.flags.bool(.json) { return content }
     guard content.rows("node_pool").count == 1, let labeled = content.block("node_pool"),
       let name = labeled.members.first?.name, let block = JSONValue.object(labeled).block(name)
     else { throw SettingsFile.Failure(text: "The file must have one node_pool block with a name") }

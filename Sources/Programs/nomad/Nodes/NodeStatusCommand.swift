@@ -9,14 +9,14 @@ enum NodeStatusCommand {
       words: words, synopsis: "Display status information about nodes", usage: "[options] <node>",
       help: "Lists the client nodes, or shows one by its name, its ID or the beginning of that.",
       options: [
-        .init("self", help: "Show the local node."),
-        .init("short", help: "Show a shorter summary of a single node."),
-        .init("verbose", help: "Show full IDs and all details."),
-        .init("stats", help: "Show detailed resource statistics."),
-        .init("allocs", help: "Show the number of running allocations in the list."),
-        .init("quiet", help: "Print IDs only."),
-        .init("os", help: "Show the operating system in the list."),
-        .init("json", help: "Print the node or nodes as JSON."),
+        Option(.localNode, help: "Show the local node."),
+        Option(.short, help: "Show a shorter summary of a single node."),
+        Option(.verbose, help: "Show full IDs and all details."),
+        Option(.stats, help: "Show detailed resource statistics."),
+        Option(.allocs, help: "Show the number of running allocations in the list."),
+        Option(.quiet, help: "Print IDs only."),
+        Option(.os, help: "Show the operating system in the list."),
+        Option(.json, help: "Print the node or nodes as JSON."),
       ] + Paging.options, isHidden: isHidden, canonicalName: "node status", run: run)
   }
 
@@ -27,9 +27,9 @@ enum NodeStatusCommand {
       return call.misuse("This command takes either one or no arguments")
     }
     guard let client = call.client() else { return 1 }
-    let length = call.flags.bool("verbose") ? 36 : shortID
+    let length = call.flags.bool(.verbose) ? 36 : shortID
     var prefix = call.arguments.first
-    if call.flags.bool("self") {
+    if call.flags.bool(.localNode) {
       guard case .found(let id) = NodeLookup.local(client, call, failure: "Error querying agent info") else { return 1 }
       prefix = id
     }
@@ -43,14 +43,14 @@ enum NodeStatusCommand {
   // MARK: List
 
   private static func list(_ client: APIClient, _ call: Invocation, length: Int) -> Int32 {
-    if call.flags.bool("quiet"), call.flags.bool("verbose") || call.flags.bool("json") {
+    if call.flags.bool(.quiet), call.flags.bool(.verbose) || call.flags.bool(.json) {
       return call.fail("-quiet cannot be used with -verbose or -json")
     }
     let response: HTTPResponse
     let nodes: [JSONValue]
     do throws(ClientError) {
       response = try client.send(
-        "GET", "/v1/nodes", Paging.query(call) + (call.flags.bool("os") ? [("os", "true")] : []))
+        "GET", "/v1/nodes", Paging.query(call) + (call.flags.bool(.os) ? [("os", "true")] : []))
       nodes = (try client.json(response).array ?? []).newestFirst
     } catch {
       return call.fail("Error querying node status: \(error.text)")
@@ -59,20 +59,20 @@ enum NodeStatusCommand {
       return call.printData(JSONValue.array(nodes).without("HostVolumes"))
     }
     guard !nodes.isEmpty else {
-      if !call.flags.bool("quiet") { call.console.print("No nodes registered") }
+      if !call.flags.bool(.quiet) { call.console.print("No nodes registered") }
       return 0
     }
-    if call.flags.bool("quiet") {
+    if call.flags.bool(.quiet) {
       for node in nodes { call.console.print(node.text("ID")) }
       return 0
     }
-    var rows = NodeLookup.rows(nodes, idLength: length, verbose: call.flags.bool("verbose"))
+    var rows = NodeLookup.rows(nodes, idLength: length, verbose: call.flags.bool(.verbose))
     func insert(_ title: String, at column: Int, _ value: (JSONValue) -> String) {
       for (row, cell) in ([title] + nodes.map(value)).enumerated() { rows[row].insert(cell, at: column) }
     }
     insert("Node Pool", at: 1) { $0.text("NodePool") }
-    if call.flags.bool("os") { insert("OS", at: 5) { $0["Attributes"]?.text("os.name") ?? "" } }
-    if call.flags.bool("allocs") {
+    if call.flags.bool(.os) { insert("OS", at: 5) { $0["Attributes"]?.text("os.name") ?? "" } }
+    if call.flags.bool(.allocs) {
       rows[0].append("Running Allocs")
       for (index, node) in nodes.enumerated() {
         do throws(ClientError) {
@@ -108,7 +108,7 @@ enum NodeStatusCommand {
           "ComputedClass", "LastAllocUpdateIndex", "IdentitySigningKeyID", "HostVolumes.*.Name",
           "NodeResources.NodeNetworks", "NodeResources.Processors"))
     }
-    let isVerbose = call.flags.bool("verbose")
+    let isVerbose = call.flags.bool(.verbose)
     let allocations: [JSONValue]
     do throws(ClientError) {
       allocations = try client.get("/v1/node/\(node.text("ID").percentEncoded())/allocations").array ?? []
@@ -116,7 +116,7 @@ enum NodeStatusCommand {
       return call.fail("Error querying node allocations: \(error.text)")
     }
     var pairs = basics(node)
-    if call.flags.bool("short") {
+    if call.flags.bool(.short) {
       pairs.append(("Drivers", attributeDrivers(node).joined(separator: ",")))
       call.console.print(keyValues(pairs))
       list(allocations, call)
@@ -146,7 +146,7 @@ enum NodeStatusCommand {
     if isVerbose { driverTable(node, call) }
     events(node, call, isVerbose: isVerbose)
     resources(node, stats, NodeUsage(of: allocations, client), call)
-    if call.flags.bool("stats"), let stats { statistics(stats, call) }
+    if call.flags.bool(.stats), let stats { statistics(stats, call) }
     list(allocations, call)
     if isVerbose {
       section("Attributes", node.members("Attributes"), call)
@@ -221,7 +221,7 @@ enum NodeStatusCommand {
   }
 
   private static func list(_ allocations: [JSONValue], _ call: Invocation) {
-    let isVerbose = call.flags.bool("verbose")
+    let isVerbose = call.flags.bool(.verbose)
     let now = call.system.now()
     call.console.section("Allocations", allocationTable(allocations, isVerbose: isVerbose, now: now, namesNode: false))
   }

@@ -34,7 +34,7 @@ struct Consequences {
 
   /// Like `warn`, and then asks a person at a terminal whether to go on. Scripts are not asked, as with Nomad.
   func confirm(_ find: (Consequences) throws(ClientError) -> [String]) -> Bool {
-    guard warn(find), !call.flags.bool("yes"), call.system.terminalSize() != nil else { return true }
+    guard warn(find), !call.flags.bool(.yes), call.system.terminalSize() != nil else { return true }
     call.console.print("Go on? [y/N]", terminator: " ")
     if ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "") { return true }
     call.console.error("Nothing was changed.")
@@ -67,7 +67,7 @@ struct Consequences {
           let fate = Self.fate(of: allocation, on: name, others, fitsElsewhere: !unfit.contains(group), here: here)
           if let sentence = fate ?? outage(of: allocation, on: node, siblings) { sentences.insert(sentence) }
         }
-      case "system" where !call.flags.bool("ignore-system"):
+      case "system" where !call.flags.bool(.ignoreSystem):
         guard job.rows("TaskGroups").contains(where: { !$0.rows("Networks").isEmpty }) else { continue }
         sentences.insert("\(subject) is a system job and does not move, so its ports on \(name) close.")
       case "batch":
@@ -95,10 +95,10 @@ struct Consequences {
     }
     guard !working.isEmpty, working.allSatisfy({ $0.text("NodeID") == node.text("ID") }) else { return nil }
     let start = "\(Self.subject(of: allocation)) works only on \(node.text("Name"))"
-    if call.flags.bool("force") { return "\(start), so it is down until a replacement is ready." }
+    if call.flags.bool(.force) { return "\(start), so it is down until a replacement is ready." }
     let group = allocation["Job"]?.rows("TaskGroups").first { $0.text("Name") == name }
     guard let group, working.count < group.integer("Count") else { return nil }
-    let end = call.flags.bool("no-deadline") ? "the drain may never end" : "the drain stops it by the deadline"
+    let end = call.flags.bool(.noDeadline) ? "the drain may never end" : "the drain stops it by the deadline"
     return "\(start): its other instances fail their checks or do not run. Unless they recover, \(end)."
   }
 
@@ -233,7 +233,7 @@ struct Consequences {
       let now = current.rows("TaskGroups").first { $0.text("Name") == name }?.integer("Count") ?? count
       if now != count { sentences.append("The count of group \(name) goes from \(now) to \(count).") }
       let update = group["Update"] ?? .null
-      if update.integer("Canary") > 0, !call.flags.bool("skip-canary") {
+      if update.integer("Canary") > 0, !call.flags.bool(.skipCanary) {
         let until = update.flag("AutoPromote") ? "they are healthy" : "you run 'nomad job promote \(target.text("ID"))'"
         sentences.append(
           "Group \(name) replaces instances only after canaries: those that run now go on serving until \(until). "

@@ -21,8 +21,8 @@ enum ObjectCommands {
         words: ["namespace", "apply"], synopsis: "Create or update a namespace", usage: "[options] <input>",
         help: "Creates or updates a namespace. The input is its name, a file, or - for standard input.",
         options: [
-          .init("description", .string, "<text>", "Namespace description."),
-          .init("quota", .string, "<name>", "Quota to attach."),
+          Option(.description, .string, "<text>", "Namespace description."),
+          Option(.quota, .string, "<name>", "Quota to attach."),
           json,
         ], run: applyNamespace),
       Subcommand(
@@ -121,7 +121,7 @@ enum ObjectCommands {
     guard let client = call.client() else { return 1 }
     var name = call.arguments[0]
     var namespace = JSONObject()
-    let isFile = call.flags.bool("json") || name == "-" || call.system.exists(name)
+    let isFile = call.flags.bool(.json) || name == "-" || call.system.exists(name)
     if isFile {
       do throws(SettingsFile.Failure) {
         namespace = try readNamespace(name, call)
@@ -136,7 +136,8 @@ enum ObjectCommands {
         guard old.status == 200 || old.status == 404 else { throw ClientError(text: APIClient.errorMessage(old)) }
         if old.status == 200 { namespace = try client.json(old).object ?? namespace }
         namespace["Name"] = .string(name)
-        for (option, field) in [("description", "Description"), ("quota", "Quota")] where call.flags.isGiven(option) {
+        for (option, field) in [(FlagName.description, "Description"), (.quota, "Quota")]
+        where call.flags.isGiven(option) {
           namespace[field] = .string(call.flags.string(option))
         }
       }
@@ -148,7 +149,7 @@ enum ObjectCommands {
 
   private static func readNamespace(_ name: String, _ call: Invocation) throws(SettingsFile.Failure) -> JSONObject {
     let content = try SettingsFile.content(name, call)
-    if call.flags.bool("json") {
+    if call.flags.bool(.json) {
       // The API ignores keys that it does not know, as Nomad's does.
       for member in content.object?.members ?? [] where member.name.lowercased() == "capabilities" {
         try refuse(keysOf: member.value, except: capabilityKeys.map(\.field), ignoresCase: true)
@@ -232,7 +233,7 @@ enum ObjectCommands {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <service_name>") }
     guard var client = call.client() else { return 1 }
     let name = call.arguments[0]
-    let filter = Paging.parameters([("filter", "filter")], call)
+    let filter = Paging.parameters([(.filter, "filter")], call)
     return call.attempt("Error listing service registrations") {
       let found = try client.get("/v1/services", [("prefix", name)] + filter).array ?? []
       let namespace = found.first { $0.rows("Services").contains { $0.text("ServiceName") == name } }
@@ -243,7 +244,7 @@ enum ObjectCommands {
       let rows = registrations.array ?? []
       if rows.isEmpty {
         call.console.print("No service registrations found")
-      } else if call.flags.bool("verbose") {
+      } else if call.flags.bool(.verbose) {
         for row in rows { call.console.print(details(row) + "\n") }
       } else {
         let id = IDLength(isVerbose: false)

@@ -17,7 +17,7 @@ enum SettingsFile {
     } catch {
       throw Failure(text: "Failed to read file \(name.goQuoted): \(error.text)")
     }
-    let isJSON = call.flags.bool("json") || (guessesJSON && bytes.first { $0 > 0x20 } == UInt8(ascii: "{"))
+    let isJSON = call.flags.bool(.json) || (guessesJSON && bytes.first { $0 > 0x20 } == UInt8(ascii: "{"))
     guard isJSON else { return try read(bytes, name: name) }
     guard let value = try? JSONValue(parsing: bytes) else { throw Failure(text: "\(name) is not JSON") }
     return value

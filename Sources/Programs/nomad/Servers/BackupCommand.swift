@@ -11,7 +11,7 @@ enum BackupCommand {
         back, and run its backup command. The backup holds every change that was
         acknowledged before. Fails if one of these steps does.
         Not in HashiCorp's nomad command.
-        """, options: [.init("json", help: "Print the result as JSON.")], run: run)
+        """, options: [Option(.json, help: "Print the result as JSON.")], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {

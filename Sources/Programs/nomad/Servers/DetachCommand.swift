@@ -12,8 +12,8 @@ enum DetachCommand {
         + "them, and appear as failed to them. This persists across restarts until undone.\n"
         + "Not in HashiCorp's nomad command.",
       options: [
-        .init("dry-run", help: "Show what would be done, without doing it."),
-        .init("undo", help: "Allow the other region to join again (nomad server join)."),
+        Option(.dryRun, help: "Show what would be done, without doing it."),
+        Option(.undo, help: "Allow the other region to join again (nomad server join)."),
       ], run: run)
   }
 
@@ -21,7 +21,7 @@ enum DetachCommand {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <region>") }
     guard let client = call.client() else { return 1 }
     let region = call.arguments[0]
-    let isDryRun = call.flags.bool("dry-run")
+    let isDryRun = call.flags.bool(.dryRun)
     return call.attempt("Error detaching region \(region)") {
       let answer = try client.get("/v1/agent/members")
       let own = answer.text("ServerRegion")
@@ -29,7 +29,7 @@ enum DetachCommand {
         return call.fail(
           "\(region) is this agent's own region; run this against a server in the region you want to keep")
       }
-      let undo = call.flags.bool("undo")
+      let undo = call.flags.bool(.undo)
       if !isDryRun { try client.put("/v1/agent/detach", [("from", region)] + (undo ? [("undo", "true")] : [])) }
       if undo {
         call.console.print("\(isDryRun ? "would be " : "")allowed again: \(region)")

@@ -9,7 +9,7 @@ enum OperatorCommands {
       Subcommand(
         words: ["operator", "raft", "list-peers"], synopsis: "Display the current Raft peer configuration",
         usage: "[options]", help: "Lists the servers in the Raft configuration.",
-        options: [.init("stale", help: "Let any server answer, even without a leader.")],
+        options: [Option(.stale, help: "Let any server answer, even without a leader.")],
         run: listPeers),
       Subcommand(
         words: ["operator", "raft", "remove-peer"], synopsis: "Remove a Nomad server from the Raft configuration",
@@ -17,15 +17,15 @@ enum OperatorCommands {
         help: "Removes a permanently lost server from Raft if it was not removed automatically.\n"
           + "A server that is still alive is added again.",
         options: [
-          .init("peer-address", .string, "<ip:port>", "Address of the server to remove."),
-          .init("peer-id", .string, "<id>", "Raft ID of the server to remove."),
+          Option(.peerAddress, .string, "<ip:port>", "Address of the server to remove."),
+          Option(.peerID, .string, "<id>", "Raft ID of the server to remove."),
         ], run: removePeer),
       Subcommand(
         words: ["operator", "raft", "transfer-leadership"], synopsis: "Transfer leadership to a specified Nomad server",
         usage: "[options]", help: "Makes another server the leader, for example before maintenance.",
         options: [
-          .init("peer-address", .string, "<ip:port>", "Address of the new leader."),
-          .init("peer-id", .string, "<id>", "Raft ID of the new leader."),
+          Option(.peerAddress, .string, "<ip:port>", "Address of the new leader."),
+          Option(.peerID, .string, "<id>", "Raft ID of the new leader."),
         ], run: transferLeadership),
       Subcommand(
         words: ["operator", "raft", "recover"], synopsis: "Recover a server whose cluster has permanently lost quorum",
@@ -51,28 +51,28 @@ enum OperatorCommands {
         words: ["operator", "autopilot", "health"], synopsis: "Display the current Autopilot health",
         usage: "[options]",
         help: "Shows server health and how many failures the cluster tolerates.",
-        options: [.init("json", help: "Print the health as JSON.")], run: health),
+        options: [Option(.json, help: "Print the health as JSON.")], run: health),
       Subcommand(
         words: ["operator", "scheduler", "get-config"], synopsis: "Display the current scheduler configuration",
         usage: "[options]", help: "Shows the scheduler configuration.",
-        options: [.init("json", help: "Print it as JSON.")], run: getScheduler),
+        options: [Option(.json, help: "Print it as JSON.")], run: getScheduler),
       Subcommand(
         words: ["operator", "quorum"], synopsis: "Explain why the cluster does or does not have a leader",
         usage: "[options]",
         help:
           "Shows what one server knows about the quorum. Works without a leader.\nNot in HashiCorp's nomad command.",
-        options: [.init("json", help: "Print the report as JSON.")], run: quorum),
+        options: [Option(.json, help: "Print the report as JSON.")], run: quorum),
       RestartCheck.make(), RegionsCommand.make(), BackupCommand.make(), AlertCommand.make(),
       Subcommand(
         words: ["operator", "api"], synopsis: "Query the HTTP API of an agent", usage: "[options] <path>",
         help: "Sends one request and prints the response body. Standard input, unless it is a terminal,\n"
           + "becomes the request body and makes the method POST.",
         options: [
-          .init("X", .string, "<method>", "HTTP method."),
-          .init("H", .strings, "<header>", "Request header, as name: value. Repeatable."),
-          .init("filter", .string, "<expression>", "Filter expression, sent as the filter parameter."),
-          .init("dryrun", help: "Print the request instead of sending it."),
-          .init("verbose", help: "Print the request line and the response headers to standard error."),
+          Option(.capitalX, .string, "<method>", "HTTP method."),
+          Option(.capitalH, .strings, "<header>", "Request header, as name: value. Repeatable."),
+          Option(.filter, .string, "<expression>", "Filter expression, sent as the filter parameter."),
+          Option(.dryrun, help: "Print the request instead of sending it."),
+          Option(.verbose, help: "Print the request line and the response headers to standard error."),
         ], run: api),
     ]
   }
@@ -82,7 +82,7 @@ enum OperatorCommands {
   private static func listPeers(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
     return call.attempt("Failed to retrieve raft configuration") {
-      let query: [Parameter] = call.flags.bool("stale") ? [("stale", "")] : []
+      let query: [Parameter] = call.flags.bool(.stale) ? [("stale", "")] : []
       let servers = try client.get("/v1/operator/raft/configuration", query).rows("Servers")
       let rows = servers.map { server in
         [
@@ -98,8 +98,8 @@ enum OperatorCommands {
 
   private static func removePeer(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
-    let address = call.flags.string("peer-address")
-    let id = call.flags.string("peer-id")
+    let address = call.flags.string(.peerAddress)
+    let id = call.flags.string(.peerID)
     if address.isEmpty, id.isEmpty {
       return call.fail("Error removing peer: an address or id is required for the peer to remove")
     }
@@ -113,8 +113,8 @@ enum OperatorCommands {
 
   private static func transferLeadership(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
-    let address = call.flags.string("peer-address")
-    let id = call.flags.string("peer-id")
+    let address = call.flags.string(.peerAddress)
+    let id = call.flags.string(.peerID)
     let prefix = "Error transferring leadership to peer"
     if address.isEmpty, id.isEmpty {
       return call.fail("\(prefix): an address or id is required for the destination peer")
@@ -133,26 +133,26 @@ enum OperatorCommands {
 
   /// Options, each with the configuration field that it sets.
   private static let autopilotOptions: [(option: Option, field: String)] = [
-    (.init("cleanup-dead-servers", .bool, "true|false", "Remove dead servers automatically."), "CleanupDeadServers"),
+    (Option(.cleanupDeadServers, .bool, "true|false", "Remove dead servers automatically."), "CleanupDeadServers"),
     (
-      .init("last-contact-threshold", .duration, "<duration>", "Maximum time without contact with the leader."),
+      Option(.lastContactThreshold, .duration, "<duration>", "Maximum time without contact with the leader."),
       "LastContactThreshold"
     ),
-    (.init("max-trailing-logs", .integer(), "<n>", "Log entries a healthy server may lag behind."), "MaxTrailingLogs"),
-    (.init("min-quorum", .integer(), "<n>", "Keep at least this many servers."), "MinQuorum"),
+    (Option(.maxTrailingLogs, .integer(), "<n>", "Log entries a healthy server may lag behind."), "MaxTrailingLogs"),
+    (Option(.minQuorum, .integer(), "<n>", "Keep at least this many servers."), "MinQuorum"),
     (
-      .init("server-stabilization-time", .duration, "<duration>", "Time a new server must be healthy before it votes."),
+      Option(.serverStabilizationTime, .duration, "<duration>", "Time a new server must be healthy before it votes."),
       "ServerStabilizationTime"
     ),
     (
-      .init("enable-redundancy-zones", .bool, "true|false", "Keep one voter per redundancy_zone."),
+      Option(.enableRedundancyZones, .bool, "true|false", "Keep one voter per redundancy_zone."),
       "EnableRedundancyZones"
     ),
     (
-      .init("disable-upgrade-migration", .bool, "true|false", "Nomad Enterprise only; no effect."),
+      Option(.disableUpgradeMigration, .bool, "true|false", "Nomad Enterprise only; no effect."),
       "DisableUpgradeMigration"
     ),
-    (.init("enable-custom-upgrades", .bool, "true|false", "Nomad Enterprise only; no effect."), "EnableCustomUpgrades"),
+    (Option(.enableCustomUpgrades, .bool, "true|false", "Nomad Enterprise only; no effect."), "EnableCustomUpgrades"),
   ]
 
   private static func getAutopilot(_ call: inout Invocation) -> Int32 {
@@ -176,12 +176,12 @@ enum OperatorCommands {
     } catch {
       return call.fail("Error querying for Autopilot configuration: \(error.text)")
     }
-    for (option, field) in autopilotOptions where call.flags.isGiven(option.name) {
+    for (option, field) in autopilotOptions where call.flags.parsed.isGiven(option.name) {
       settings[field] =
         switch option.kind {
-        case .integer: .integer(Int64(call.flags.integer(option.name)))
-        case .bool: .bool(call.flags.bool(option.name))
-        default: .string(call.flags.string(option.name))
+        case .integer: .integer(Int64(call.flags.parsed.integer(option.name)))
+        case .bool: .bool(call.flags.parsed.bool(option.name))
+        default: .string(call.flags.parsed.string(option.name))
         }
     }
     return call.attempt("Error setting Autopilot configuration") {
@@ -292,21 +292,22 @@ enum OperatorCommands {
       path = String(argument.dropFirst(client.address.text.count))
     }
     if !path.hasPrefix("/") { path = "/" + path }
-    let isPiped = !isTerminal(0) && !call.flags.isGiven("X") || ["POST", "PUT"].contains(call.flags.string("X"))
+    let isPiped =
+      !isTerminal(0) && !call.flags.isGiven(.capitalX) || ["POST", "PUT"].contains(call.flags.string(.capitalX))
     let input = isPiped && !isTerminal(0) ? readStandardInput() : []
     let body = input.isEmpty ? nil : input
-    let method = call.flags.ifGiven("X", call.flags.string) ?? (body == nil ? "GET" : "POST")
-    let headers = call.flags.strings("H").map { text in
+    let method = call.flags.ifGiven(.capitalX, call.flags.string) ?? (body == nil ? "GET" : "POST")
+    let headers = call.flags.strings(.capitalH).map { text in
       let halves = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
       let value = halves.count > 1 ? halves[1].drop { $0 == " " } : ""
       return HTTPHeader(String(halves[0]), String(value))
     }
-    let query: [Parameter] = call.flags.isGiven("filter") ? [("filter", call.flags.string("filter"))] : []
-    if call.flags.bool("dryrun") {
+    let query: [Parameter] = call.flags.isGiven(.filter) ? [("filter", call.flags.string(.filter))] : []
+    if call.flags.bool(.dryrun) {
       call.console.print("\(method) \(client.address.text)\(path)")
       return 0
     }
-    if call.flags.bool("verbose") { call.console.error("> \(method) \(path)") }
+    if call.flags.bool(.verbose) { call.console.error("> \(method) \(path)") }
     return call.attempt("Error performing request") {
       // Event streams and followed logs never end. The bytes of a character that may be incomplete are held back.
       var heldBack: [UInt8]?
@@ -317,7 +318,7 @@ enum OperatorCommands {
         heldBack = Array(bytes[end...])
       }
       call.console.print(bytes: heldBack ?? response.body)
-      if call.flags.bool("verbose") {
+      if call.flags.bool(.verbose) {
         call.console.error("< \(response.status)")
         for header in response.headers { call.console.error("< \(header.name): \(header.value)") }
       }

@@ -11,7 +11,7 @@ enum RegionsCommand {
       usage: "[options]",
       help: "Queries all regions known from gossip. Exits 1 if any has no leader or does not respond.\n"
         + "Age is the time since the answering server last heard from its leader.\nNot in HashiCorp's nomad command.",
-      options: [.init("json", help: "Print the regions as JSON.")], run: run)
+      options: [Option(.json, help: "Print the regions as JSON.")], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {

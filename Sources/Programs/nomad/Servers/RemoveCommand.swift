@@ -12,8 +12,8 @@ enum RemoveCommand {
       help: "Takes the server's name, ID or address. A live server is not removed; use\n"
         + "nomad server leave instead. Not in HashiCorp's nomad command.",
       options: [
-        .init("dry-run", help: "Show what would be done, without doing it."),
-        .init("force", help: "Remove it even if the remaining servers have no quorum."),
+        Option(.dryRun, help: "Show what would be done, without doing it."),
+        Option(.force, help: "Remove it even if the remaining servers have no quorum."),
       ], run: run)
   }
 
@@ -51,7 +51,7 @@ enum RemoveCommand {
             + "run 'nomad server leave' on its own machine"
         )
       }
-      if let obstacle = obstacle(removing: peer, peers, members), !call.flags.bool("force") {
+      if let obstacle = obstacle(removing: peer, peers, members), !call.flags.bool(.force) {
         return call.fail(obstacle)
       }
       return try remove(member, peer, client, call)
@@ -97,7 +97,7 @@ enum RemoveCommand {
   private static func remove(
     _ member: JSONValue?, _ peer: JSONValue?, _ client: APIClient, _ call: Invocation
   ) throws(ClientError) -> Int32 {
-    let isDryRun = call.flags.bool("dry-run")
+    let isDryRun = call.flags.bool(.dryRun)
     func report(_ text: String) { call.console.print((isDryRun ? "would be " : "") + text) }
     if let member {
       let name = member.text("Name")

@@ -13,8 +13,8 @@ enum RestartCheck {
         + "Restart servers one at a time, the leader last:\n\n"
         + "  nomad operator restart-check -wait 5m && systemctl restart nomadd\n\nNot in HashiCorp's nomad command.",
       options: [
-        .init("wait", .duration, "<duration>", "Wait up to this long for a restart to become safe."),
-        .init("json", help: "Print the result as JSON."),
+        Option(.wait, .duration, "<duration>", "Wait up to this long for a restart to become safe."),
+        Option(.json, help: "Print the result as JSON."),
       ], run: run)
   }
 
@@ -42,7 +42,7 @@ enum RestartCheck {
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 2 }
-    let wait = call.flags.duration("wait")
+    let wait = call.flags.duration(.wait)
     // Without a leader one check takes seconds, so the time cannot be told from the number of checks.
     let end = ContinuousClock.now + .nanoseconds(wait.nanoseconds)
     var verdict = check(client)

@@ -14,14 +14,14 @@ enum RootKeyCommands {
         words: group + ["rotate"], synopsis: "Rotates the root encryption key", usage: "[options]",
         help: "Creates a new root key for future variables and identities.",
         options: [
-          Option("now", help: "Activate the new key immediately."),
-          Option("prepublish", .duration, "<duration>", "Publish the new key for this long before it is used."),
-          Option("full", help: "Also encrypt all existing variables with the new key."), JobCommands.verbose,
+          Option(.now, help: "Activate the new key immediately."),
+          Option(.prepublish, .duration, "<duration>", "Publish the new key for this long before it is used."),
+          Option(.full, help: "Also encrypt all existing variables with the new key."), JobCommands.verbose,
         ], run: rotate),
       Subcommand(
         words: group + ["remove"], synopsis: "Removes a root encryption key", usage: "[options] <key ID>",
         help: "Deletes a root key that is not active. Takes the full ID, which 'list -verbose' shows.",
-        options: [Option("force", help: "Remove it even if in use. Variables encrypted with it are lost.")], run: remove
+        options: [Option(.force, help: "Remove it even if in use. Variables encrypted with it are lost.")], run: remove
       ),
     ]
   }
@@ -37,12 +37,12 @@ enum RootKeyCommands {
 
   private static func rotate(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
-    let delay = call.flags.duration("prepublish")
-    guard call.flags.bool("now") != (delay > .zero) else {
+    let delay = call.flags.duration(.prepublish)
+    guard call.flags.bool(.now) != (delay > .zero) else {
       return call.misuse("One of \"-now\" or \"-prepublish\" must be used")
     }
     guard let client = call.client() else { return 1 }
-    var query = call.flags.bool("full") ? [("full", "true")] : []
+    var query = call.flags.bool(.full) ? [("full", "true")] : []
     if delay > .zero { query.append(("publish_time", "\((delay + .nanoseconds(unixNanosecondsNow())).nanoseconds)")) }
     return call.attempt("error") {
       show([try client.json(client.put("/v1/operator/keyring/rotate", query))["Key"] ?? .null], call)
@@ -55,7 +55,7 @@ enum RootKeyCommands {
     guard let client = call.client() else { return 1 }
     let id = call.arguments[0]
     return call.attempt("error") {
-      try client.delete("/v1/operator/keyring/key/\(id.percentEncoded())", [("force", "\(call.flags.bool("force"))")])
+      try client.delete("/v1/operator/keyring/key/\(id.percentEncoded())", [("force", "\(call.flags.bool(.force))")])
       call.console.print("Removed encryption key \(id)")
       return 0
     }
@@ -64,7 +64,7 @@ enum RootKeyCommands {
   private static func show(_ keys: [JSONValue], _ call: Invocation) {
     let rows = keys.map { key in
       [
-        String(key.text("KeyID").prefix(call.flags.bool("verbose") ? 36 : 8)), key.text("State"),
+        String(key.text("KeyID").prefix(call.flags.bool(.verbose) ? 36 : 8)), key.text("State"),
         key.unixTime("CreateTime").text, key.integer("PublishTime") > 0 ? key.unixTime("PublishTime").text : "",
       ]
     }

@@ -5,18 +5,21 @@ import HTTP
 enum SchedulerCommands {
   private static let path = "/v1/operator/scheduler/configuration"
   private static let switches = [
-    ("memory-oversubscription", "MemoryOversubscriptionEnabled", "Let tasks use memory up to their memory_max."),
-    ("pause-eval-broker", "PauseEvalBroker", "Pause scheduling; evaluations stay pending."),
-    ("reject-job-registration", "RejectJobRegistration", "With ACLs: accept jobs from management tokens only."),
+    (FlagName.memoryOversubscription, "MemoryOversubscriptionEnabled", "Let tasks use memory up to their memory_max."),
+    (.pauseEvalBroker, "PauseEvalBroker", "Pause scheduling; evaluations stay pending."),
+    (.rejectJobRegistration, "RejectJobRegistration", "With ACLs: accept jobs from management tokens only."),
   ]
-  private static let preemptions = ["Batch", "Service", "SysBatch", "System"].map {
-    ("preempt-\($0.lowercased())-scheduler", $0 + "SchedulerEnabled", "Let \($0.lowercased()) jobs preempt others.")
-  }
+  private static let preemptions = [
+    (FlagName.preemptBatchScheduler, "BatchSchedulerEnabled", "Let batch jobs preempt others."),
+    (.preemptServiceScheduler, "ServiceSchedulerEnabled", "Let service jobs preempt others."),
+    (.preemptSysbatchScheduler, "SysBatchSchedulerEnabled", "Let sysbatch jobs preempt others."),
+    (.preemptSystemScheduler, "SystemSchedulerEnabled", "Let system jobs preempt others."),
+  ]
 
   static var all: [Subcommand] {
     let options: [Option] = [
-      .init("scheduler-algorithm", .choice(["binpack", "spread"]), "<name>", "binpack or spread."),
-      .init("check-index", .integer(0 ... .max), "<index>", "Update only if the modify index matches."),
+      Option(.schedulerAlgorithm, .choice(["binpack", "spread"]), "<name>", "binpack or spread."),
+      Option(.checkIndex, .integer(0 ... .max), "<index>", "Update only if the modify index matches."),
     ]
     return [
       Subcommand(
@@ -27,8 +30,8 @@ enum SchedulerCommands {
         words: ["eval", "delete"], synopsis: "Delete evaluations by ID or using a filter",
         usage: "[options] <evaluation>", help: "Deletes evaluations. The eval broker must be paused.",
         options: [
-          .init("filter", .string, "<expression>", "Delete all evaluations that match."),
-          .init("yes", help: "Do not ask for confirmation."),
+          Option(.filter, .string, "<expression>", "Delete all evaluations that match."),
+          Option(.yes, help: "Do not ask for confirmation."),
         ], run: delete),
     ]
   }
@@ -48,10 +51,10 @@ enum SchedulerCommands {
     var preemption = old["PreemptionConfig"]?.object ?? JSONObject()
     for (name, field, _) in switches where flags.isGiven(name) { settings[field] = .bool(flags.bool(name)) }
     for (name, field, _) in preemptions where flags.isGiven(name) { preemption[field] = .bool(flags.bool(name)) }
-    if let name = flags.ifGiven("scheduler-algorithm", flags.string) { settings["SchedulerAlgorithm"] = .string(name) }
+    if let name = flags.ifGiven(.schedulerAlgorithm, flags.string) { settings["SchedulerAlgorithm"] = .string(name) }
     settings["PreemptionConfig"] = .object(preemption)
     return call.attempt("Error setting scheduler configuration") {
-      let index = flags.ifGiven("check-index", flags.string) ?? old.text("ModifyIndex")
+      let index = flags.ifGiven(.checkIndex, flags.string) ?? old.text("ModifyIndex")
       guard try client.json(client.put(path, [("cas", index)], .object(settings))).flag("Updated") else {
         return call.fail("Scheduler configuration could not be atomically updated, please try again")
       }
@@ -61,7 +64,7 @@ enum SchedulerCommands {
   }
 
   private static func delete(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == (call.flags.string("filter").isEmpty ? 1 : 0) else {
+    guard call.arguments.count == (call.flags.string(.filter).isEmpty ? 1 : 0) else {
       return call.fail("Error validating command args and flags: evaluation ID or filter flag required")
     }
     guard let client = call.client(), let settings = current(client, call) else { return 1 }
@@ -81,12 +84,12 @@ enum SchedulerCommands {
   }
 
   private static func deleteEvaluations(_ client: APIClient, _ call: Invocation) throws(ClientError) -> Int64 {
-    let filter = call.flags.string("filter")
+    let filter = call.flags.string(.filter)
     var body: JSONValue = ["Filter": .string(filter)]
     if let id = call.arguments.first {
       let evaluation = try client.get("/v1/evaluation/" + id.percentEncoded(), [("related", "true")])
       body = ["EvalIDs": [.string(evaluation.text("ID"))]]
-    } else if !call.flags.bool("yes") {
+    } else if !call.flags.bool(.yes) {
       let count = try client.get("/v1/evaluations/count", [("filter", filter)]).integer("Count")
       call.console.print("Are you sure you want to delete \(count) evals? [y/N] ", terminator: "")
       let isConfirmed = ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "")

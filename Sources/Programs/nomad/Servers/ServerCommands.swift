@@ -9,9 +9,9 @@ enum ServerCommands {
       words: ["server", "members"], synopsis: "Display a list of known servers and their status", usage: "[options]",
       help: "Lists the servers of all regions that this agent knows from gossip.",
       options: [
-        .init("detailed", help: "Show the tags of each server."),
-        .init("verbose", help: "Show all columns, including Raft version and tags."),
-        .init("json", help: "Print the members as JSON."),
+        Option(.detailed, help: "Show the tags of each server."),
+        Option(.verbose, help: "Show all columns, including Raft version and tags."),
+        Option(.json, help: "Print the members as JSON."),
       ], run: members)
     let join = Subcommand(
       words: ["server", "join"], synopsis: "Join server nodes together", usage: "[options] <addr> [<addr>...]",
@@ -22,13 +22,13 @@ enum ServerCommands {
       help: "Marks a failed server as left, so that the leader removes it from Raft, and reports what\n"
         + "was done. Takes the server's name (<node>.<region> or <node>), ID or address. A live\n"
         + "server is not affected.",
-      options: [.init("prune", help: "Also remove the server from the member list immediately.")], run: forceLeave)
+      options: [Option(.prune, help: "Also remove the server from the member list immediately.")], run: forceLeave)
     let leave = Subcommand(
       words: ["server", "leave"], synopsis: "Permanently remove a running server from its cluster and stop it",
       usage: "[options]",
       help: "The server transfers leadership if it is the leader, leaves gossip and Raft, and exits.\n"
         + "It refuses if the remaining servers would lose quorum.\nNot in HashiCorp's nomad command.",
-      options: [.init("force", help: "Leave even if the remaining servers would lose quorum.")], run: leave)
+      options: [Option(.force, help: "Leave even if the remaining servers would lose quorum.")], run: leave)
     let old = [
       members.formerly("server-members"), join.also("server-join"), forceLeave.formerly("server-force-leave"),
     ]
@@ -49,9 +49,9 @@ enum ServerCommands {
     if call.wantsData {
       let code = call.printData(.array(members.map { withLeaderTag($0, leaders) }))
       if code != 0 { return code }
-    } else if call.flags.bool("verbose") {
+    } else if call.flags.bool(.verbose) {
       call.console.print(verboseTable(members, leaders))
-    } else if call.flags.bool("detailed") {
+    } else if call.flags.bool(.detailed) {
       call.console.print(detailedTable(members))
     } else {
       call.console.print(standardTable(members, leaders))
@@ -157,7 +157,7 @@ enum ServerCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error leaving") {
-      try client.put("/v1/agent/leave", call.flags.bool("force") ? [("force", "true")] : [])
+      try client.put("/v1/agent/leave", call.flags.bool(.force) ? [("force", "true")] : [])
       call.console.print("The server is leaving")
       return 0
     }
@@ -168,7 +168,7 @@ enum ServerCommands {
     guard let client = call.client() else { return 1 }
     let name = call.arguments[0]
     var query: [Parameter] = [("node", name)]
-    if call.flags.bool("prune") { query.append(("prune", "1")) }
+    if call.flags.bool(.prune) { query.append(("prune", "1")) }
     // The member list is only used for the report; the command works without it.
     var members: [JSONValue]?
     do throws(ClientError) { members = try client.get("/v1/agent/members").rows("Members") } catch { members = nil }
@@ -189,9 +189,9 @@ enum ServerCommands {
       call.console.error(
         "\(known) is alive and was not changed; if it is meant to go for good, run 'nomad server leave' on it")
     case "left":
-      call.console.print("\(known) had already left" + (call.flags.bool("prune") ? "; removed from the list" : ""))
+      call.console.print("\(known) had already left" + (call.flags.bool(.prune) ? "; removed from the list" : ""))
     case let status:
-      let end = call.flags.bool("prune") ? "removed from the list" : "marked as left"
+      let end = call.flags.bool(.prune) ? "removed from the list" : "marked as left"
       call.console.print("\(known) (\(status)) was \(end); the leader removes it from Raft")
     }
   }

@@ -11,18 +11,18 @@ enum SnapshotCommands {
         words: ["operator", "snapshot", "save"], synopsis: "Save a snapshot of the Nomad server state",
         usage: "[options] [<file>]",
         help: "Downloads a snapshot of the cluster state, verifies it and writes it to a file.",
-        options: [.init("stale", help: "Let any server answer, even without a leader.")],
+        options: [Option(.stale, help: "Let any server answer, even without a leader.")],
         run: save),
       Subcommand(
         words: ["operator", "snapshot", "restore"], synopsis: "Restore snapshot of Nomad server state",
         usage: "[options] <file>", help: "Replaces the cluster state with a snapshot.",
-        options: [.init("force", help: "Restore a server's backup although it is of another region or cluster.")],
+        options: [Option(.force, help: "Restore a server's backup although it is of another region or cluster.")],
         run: restore),
       Subcommand(
         words: ["operator", "snapshot", "inspect"], synopsis: "Displays information about a Nomad snapshot file",
         usage: "[options] <file>",
         help: "Verifies a snapshot file and shows its metadata. Needs no agent.",
-        options: [.init("json", help: "Print as JSON.")], usesAPI: false, run: inspect),
+        options: [Option(.json, help: "Print as JSON.")], usesAPI: false, run: inspect),
       Subcommand(
         words: ["operator", "snapshot", "state"], synopsis: "Displays a JSON representation of a Nomad snapshot file",
         usage: "<file>",
@@ -40,8 +40,8 @@ enum SnapshotCommands {
         words: ["operator", "metrics"], synopsis: "Retrieve Nomad metrics", usage: "[options]",
         help: "Prints the agent's metrics as the API returns them.",
         options: [
-          .init("pretty", help: "Indent the JSON."), .init("format", .string, "<format>", "json or prometheus"),
-          .init("json", help: "Print as JSON with sorted keys."),
+          Option(.pretty, help: "Indent the JSON."), Option(.format, .string, "<format>", "json or prometheus"),
+          Option(.json, help: "Print as JSON with sorted keys."),
         ], run: metrics),
     ]
   }
@@ -58,7 +58,7 @@ enum SnapshotCommands {
     guard let client = call.client() else { return 1 }
     do {
       let output = try NewFile(file)
-      let query: [Parameter] = call.flags.bool("stale") ? [("stale", "")] : []
+      let query: [Parameter] = call.flags.bool(.stale) ? [("stale", "")] : []
       let response = try client.send("GET", "/v1/operator/snapshot", query, sink: output.append)
       try output.synchronize()
       try verify(openSpool(output.temporary), digest: response.headers.first(named: "digest"))
@@ -145,7 +145,7 @@ enum SnapshotCommands {
     }
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
-      if let manifest, !call.flags.bool("force") {
+      if let manifest, !call.flags.bool(.force) {
         try requireRegion(manifest.region, of: client)
         try requireCluster(of: manifest, archive, at: client)
       }
@@ -227,9 +227,9 @@ enum SnapshotCommands {
       words: ["operator", "keyring"], synopsis: "Manages gossip layer encryption keys", usage: "[options]",
       help: "Lists, installs, activates or removes gossip encryption keys on all servers of all regions.",
       options: [
-        .init("list", help: "List the keys."), .init("install", .string, "<key>", "Install a key without using it."),
-        .init("use", .string, "<key>", "Start encrypting with an installed key."),
-        .init("remove", .string, "<key>", "Remove a key that is not in use."),
+        Option(.list, help: "List the keys."), Option(.install, .string, "<key>", "Install a key without using it."),
+        Option(.use, .string, "<key>", "Start encrypting with an installed key."),
+        Option(.remove, .string, "<key>", "Remove a key that is not in use."),
       ], run: changeKeyring)
   }
 
@@ -245,9 +245,9 @@ enum SnapshotCommands {
   }
 
   private static func changeKeyring(_ call: inout Invocation) -> Int32 {
-    var actions: [(String, String?)] = call.flags.bool("list") ? [("list", nil)] : []
-    for action in ["install", "use", "remove"] where !call.flags.string(action).isEmpty {
-      actions.append((action, call.flags.string(action)))
+    var actions: [(String, String?)] = call.flags.bool(.list) ? [("list", nil)] : []
+    for action in [FlagName.install, .use, .remove] where !call.flags.string(action).isEmpty {
+      actions.append((action.rawValue, call.flags.string(action)))
     }
     guard let action = actions.first else {
       call.console.error("No actionable argument was passed")
@@ -286,8 +286,8 @@ enum SnapshotCommands {
         return call.printData(try client.get("/v1/metrics"))
       }
       var query: [Parameter] = []
-      if call.flags.bool("pretty") { query.append(("pretty", "true")) }
-      if call.flags.isGiven("format") { query.append(("format", call.flags.string("format"))) }
+      if call.flags.bool(.pretty) { query.append(("pretty", "true")) }
+      if call.flags.isGiven(.format) { query.append(("format", call.flags.string(.format))) }
       let response = try client.send("GET", "/v1/metrics", query)
       call.console.print(String(decoding: response.body, as: UTF8.self))
       return 0

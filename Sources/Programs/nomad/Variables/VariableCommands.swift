@@ -5,29 +5,29 @@ import Templates
 /// The subcommands of `nomad var`.
 enum VariableCommands {
   static var all: [Subcommand] {
-    let template = Option("template", .string, "<template>", "Template to use with -out=go-template.")
-    let index = Option("check-index", .string, "<index>", "Proceed only if the variable's modify index matches.")
+    let template = Option(.template, .string, "<template>", "Template to use with -out=go-template.")
+    let index = Option(.checkIndex, .string, "<index>", "Proceed only if the variable's modify index matches.")
     return [
       Subcommand(
         words: ["var", "list"], synopsis: "List variable metadata", usage: "[options] <prefix>",
         help: "Lists the variables whose paths have this prefix.",
         options: [
-          .init("out", .string, "<format>", "json, table, terse or go-template."), template,
+          Option(.out, .string, "<format>", "json, table, terse or go-template."), template,
         ] + Paging.options, run: list),
       Subcommand(
         words: ["var", "get"], synopsis: "Read a variable", usage: "[options] <path>", help: "Prints a variable.",
         options: [
-          .init("out", .string, "<format>", "json, table, hcl, none or go-template."), template,
-          .init("item", .string, "<key>", "Print only the value of this key."),
+          Option(.out, .string, "<format>", "json, table, hcl, none or go-template."), template,
+          Option(.item, .string, "<key>", "Print only the value of this key."),
         ], run: get),
       Subcommand(
         words: ["var", "put"], synopsis: "Create or update a variable",
         usage: "[options] <path> <key>=<value>... | @<file> | -",
         help: "Writes a variable. A value of the form @<file> is read from that file.",
         options: [
-          .init("in", .string, "<format>", "Format of the file: hcl or json."), index,
-          .init("force", help: "Overwrite the variable regardless of its modify index."),
-          .init("out", .string, "<format>", "json, table, hcl, none or go-template."), template,
+          Option(.in, .string, "<format>", "Format of the file: hcl or json."), index,
+          Option(.force, help: "Overwrite the variable regardless of its modify index."),
+          Option(.out, .string, "<format>", "json, table, hcl, none or go-template."), template,
           JobCommands.verbose,
         ], run: put),
       Subcommand(
@@ -42,8 +42,8 @@ enum VariableCommands {
   /// The output format; by default a table on a terminal, otherwise JSON. `nil` after printing an error.
   private static func format(_ call: Invocation, of formats: [String]) -> String? {
     let hasTerminal = call.system.terminalSize() != nil
-    let format = call.flags.ifGiven("out", call.flags.string) ?? (hasTerminal ? "table" : "json")
-    let hasTemplate = call.flags.isGiven("template")
+    let format = call.flags.ifGiven(.out, call.flags.string) ?? (hasTerminal ? "table" : "json")
+    let hasTemplate = call.flags.isGiven(.template)
     if !formats.contains(format) {
       _ = call.misuse("Invalid value for \"-out\"; valid values are [\(formats.joined(separator: ", "))]")
     } else if format == "go-template", !hasTemplate {
@@ -66,7 +66,7 @@ enum VariableCommands {
     }
     guard let format = format(call, of: ["go-template", "json", "table", "terse"]), let client = call.client()
     else { return 1 }
-    if call.flags.isGiven("filter") {
+    if call.flags.isGiven(.filter) {
       call.console.error("Filter queries require a full scan of the data; use prefix searching where possible")
     }
     return call.attempt("Error retrieving vars") {
@@ -104,7 +104,7 @@ enum VariableCommands {
       if response.status == 404 { return call.fail("Variable not found") }
       guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
       let variable = try client.json(response)
-      guard let key = call.flags.ifGiven("item", call.flags.string) else { return print(variable, format, call) }
+      guard let key = call.flags.ifGiven(.item, call.flags.string) else { return print(variable, format, call) }
       guard let value = variable["Items"]?[key]?.string else {
         return call.fail("Variable does not contain \(key.goQuoted) item")
       }
@@ -115,7 +115,7 @@ enum VariableCommands {
 
   private static func printTemplate(_ value: JSONValue, _ call: Invocation) -> Int32 {
     do throws(TemplateError) {
-      call.console.print(try Template(call.flags.string("template")).text(value))
+      call.console.print(try Template(call.flags.string(.template)).text(value))
       return 0
     } catch {
       return call.fail("template: format:\(error.line): \(error.text)")
@@ -199,20 +199,20 @@ enum VariableCommands {
       }
       if let source = rest.first, source == "-" || source.hasPrefix("@") {
         rest.removeFirst()
-        try variable.read(source, format: call.flags.string("in"), call.system)
+        try variable.read(source, format: call.flags.string(.in), call.system)
       }
       for argument in rest { try variable.add(argument, call.system) }
     } catch {
       return call.fail(error.text)
     }
-    if let text = call.flags.ifGiven("check-index", call.flags.string) {
+    if let text = call.flags.ifGiven(.checkIndex, call.flags.string) {
       guard let index = Int64(text), index >= 0 else { return invalidIndex(text, call) }
       variable.index = index
     }
     guard var client = call.client() else { return 1 }
-    if !variable.namespace.isEmpty, !call.flags.isGiven("namespace") { client.namespace = variable.namespace }
+    if !variable.namespace.isEmpty, !call.flags.isGiven(.namespace) { client.namespace = variable.namespace }
     return call.attempt("Error creating variable") {
-      let query = call.flags.bool("force") ? [] : [("cas", "\(variable.index)")]
+      let query = call.flags.bool(.force) ? [] : [("cas", "\(variable.index)")]
       let body = Array(variable.json.text().utf8)
       let response = try client.sendAny("PUT", path(variable.path), query, body: body)
       if response.status == 409 { return conflict(variable.index, try client.json(response), call) }
@@ -223,7 +223,7 @@ enum VariableCommands {
 
   private static func purge(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <path>") }
-    let index = call.flags.ifGiven("check-index", call.flags.string)
+    let index = call.flags.ifGiven(.checkIndex, call.flags.string)
     if let index, UInt64(index) == nil { return invalidIndex(index, call) }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error purging variable") {

@@ -13,13 +13,13 @@ struct VariableLockCommand {
       usage: "[options] <path> <command>...",
       help: "Acquires a variable's lock and holds it while the command runs. Losing the lock stops the command.",
       options: [
-        .init("ttl", .duration, "<duration>", default: "15s", "How long the lock lasts unless it is renewed."),
-        .init("delay", .duration, "<duration>", default: "15s", "How long an expired lock stays unavailable."),
-        .init("early-return", help: "Exit instead of waiting if the lock is already held."),
-        .init("backoff", .duration, "<duration>", default: "1s", "Time between attempts to get the lock."),
-        .init(
-          "max-retry", .integer(), "<number>", "", use: .ignored("renewals are retried for as long as the TTL allows")),
-        .init("shell", help: "Run the command with /bin/sh. On by default."), JobCommands.verbose,
+        Option(.ttl, .duration, "<duration>", default: "15s", "How long the lock lasts unless it is renewed."),
+        Option(.delay, .duration, "<duration>", default: "15s", "How long an expired lock stays unavailable."),
+        Option(.earlyReturn, help: "Exit instead of waiting if the lock is already held."),
+        Option(.backoff, .duration, "<duration>", default: "1s", "Time between attempts to get the lock."),
+        Option(
+          .maxRetry, .integer(), "<number>", "", use: .ignored("renewals are retried for as long as the TTL allows")),
+        Option(.shell, help: "Run the command with /bin/sh. On by default."), JobCommands.verbose,
       ], forwardsArguments: true
     ) { call in
       guard call.arguments.count >= 2 else {
@@ -36,13 +36,13 @@ struct VariableLockCommand {
   }
 
   private var path: String { "/v1/var/" + call.arguments[0].percentEncoded(isPath: true) }
-  private var ttlSeconds: Int64 { call.flags.duration("ttl").nanoseconds / 1_000_000_000 }
+  private var ttlSeconds: Int64 { call.flags.duration(.ttl).nanoseconds / 1_000_000_000 }
 
-  private func log(_ text: String) { if call.flags.bool("verbose") { call.console.error(text) } }
+  private func log(_ text: String) { if call.flags.bool(.verbose) { call.console.error(text) } }
 
   private func run() throws(ClientError) {
     log("Writing to path \(call.arguments[0].goQuoted)")
-    if !call.flags.isGiven("ttl"), !call.flags.isGiven("delay") { log("Using defaults for the lock") }
+    if !call.flags.isGiven(.ttl), !call.flags.isGiven(.delay) { log("Using defaults for the lock") }
     log("Attempting to acquire lock")
     guard let id = try acquire() else { return log("The lock is already held") }
     let lock: JSONValue = ["Lock": ["ID": .string(id)]]
@@ -52,14 +52,14 @@ struct VariableLockCommand {
   }
 
   private func acquire() throws(ClientError) -> String? {
-    let lock: JSONValue = ["TTL": .string(call.flags.string("ttl")), "LockDelay": .string(call.flags.string("delay"))]
+    let lock: JSONValue = ["TTL": .string(call.flags.string(.ttl)), "LockDelay": .string(call.flags.string(.delay))]
     let body: JSONValue = ["Path": .string(call.arguments[0]), "Lock": lock]
     while true {
       let response = try client.sendAny("PUT", path, [("lock-acquire", "")], body: Array(body.text().utf8))
       if response.status == 200 { return try client.json(response)["Lock"]?.text("ID") ?? "" }
       guard response.status == 409 else { throw ClientError(text: APIClient.errorMessage(response)) }
-      if call.flags.bool("early-return") { return nil }
-      call.system.pause(max(100, Int(call.flags.duration("backoff").nanoseconds / 1_000_000)))
+      if call.flags.bool(.earlyReturn) { return nil }
+      call.system.pause(max(100, Int(call.flags.duration(.backoff).nanoseconds / 1_000_000)))
     }
   }
 
@@ -67,7 +67,7 @@ struct VariableLockCommand {
   private func execute(holding lock: JSONValue) throws(ClientError) -> String? {
     var words = Array(call.arguments.dropFirst())
     let line = words.joined(separator: " ")
-    if call.flags.bool("shell") || !call.flags.isGiven("shell") { words = ["/bin/sh", "-c", line] }
+    if call.flags.bool(.shell) || !call.flags.isGiven(.shell) { words = ["/bin/sh", "-c", line] }
     log("Variable locked, ready to execute: " + line)
     let child: any RunningProgram
     do throws(SystemError) { child = try call.system.start(words) } catch {

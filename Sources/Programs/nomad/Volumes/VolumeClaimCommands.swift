@@ -9,9 +9,9 @@ enum VolumeClaimCommands {
         words: ["volume", "claim", "list"], synopsis: "List the claims of sticky groups on host volumes",
         usage: "[options] [<id>]", help: "Lists the volumes to which groups with 'sticky = true' are tied.",
         options: [
-          .init("job", .string, "<id>", "Only those of this job."),
-          .init("group", .string, "<name>", "Only those of this task group."),
-          .init("volume-name", .string, "<name>", "Only those on volumes of this name."), JobCommands.json,
+          Option(.job, .string, "<id>", "Only those of this job."),
+          Option(.group, .string, "<name>", "Only those of this task group."),
+          Option(.volumeName, .string, "<name>", "Only those on volumes of this name."), JobCommands.json,
           JobCommands.verbose,
         ], run: list),
       Subcommand(
@@ -19,7 +19,7 @@ enum VolumeClaimCommands {
         usage: "[options] <id>",
         help: "Deletes a claim, so that the group's next allocation may get another volume. One that is blocked\n"
           + "is placed after 'nomad job eval'.",
-        options: [.init("y", help: "Do not ask for confirmation.")], run: delete),
+        options: [Option(.y, help: "Do not ask for confirmation.")], run: delete),
     ]
   }
 
@@ -28,7 +28,7 @@ enum VolumeClaimCommands {
   }
 
   private static func rows(_ claims: [JSONValue], _ call: Invocation) -> String {
-    let id = IDLength(isVerbose: call.flags.bool("verbose"))
+    let id = IDLength(isVerbose: call.flags.bool(.verbose))
     let rows: [[String]] = claims.map {
       [id($0.text("ID")), $0.text("Namespace"), $0.text("JobID"), id($0.text("VolumeID")), $0.text("VolumeName")]
     }
@@ -39,8 +39,8 @@ enum VolumeClaimCommands {
     guard call.arguments.count <= 1 else { return call.misuse("This command takes either no arguments or one: <id>") }
     guard let client = call.client() else { return 1 }
     let query: [Parameter] = [
-      ("job_id", call.flags.string("job")), ("prefix", call.arguments.first ?? ""),
-      ("task_group", call.flags.string("group")), ("volume_name", call.flags.string("volume-name")),
+      ("job_id", call.flags.string(.job)), ("prefix", call.arguments.first ?? ""),
+      ("task_group", call.flags.string(.group)), ("volume_name", call.flags.string(.volumeName)),
     ]
     return call.attempt("Error listing task group host volume claims") {
       let found = try claims(query, client)
@@ -59,7 +59,7 @@ enum VolumeClaimCommands {
         return call.fail("No claim(s) with prefix or id \(call.arguments[0].goQuoted) found")
       }
       guard found.count == 1 else { return call.fail("Prefix matched multiple claims\n\n" + rows(found, call)) }
-      if !call.flags.bool("y") {
+      if !call.flags.bool(.y) {
         guard call.system.terminalSize() != nil else {
           return call.fail("This command requires -y option when running in non-interactive mode")
         }

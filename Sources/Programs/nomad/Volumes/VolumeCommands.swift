@@ -5,17 +5,17 @@ import HTTP
 /// The subcommands of `nomad volume`. CSI volumes are only shown.
 enum VolumeCommands {
   static var all: [Subcommand] {
-    let yes = Option("yes", help: "Do not ask for confirmation after a warning.")
+    let yes = Option(.yes, help: "Do not ask for confirmation after a warning.")
     let shared: [Option] = [
-      .init("id", .string, "<prefix>", "Update the volume that has this ID or name."), yes,
-      Option("policy-override", .switch, "", "", use: .ignored("there are no Sentinel policies")),
+      Option(.id, .string, "<prefix>", "Update the volume that has this ID or name."), yes,
+      Option(.policyOverride, .switch, "", "", use: .ignored("there are no Sentinel policies")),
     ]
     return VolumeClaimCommands.all + [
       VolumeStatusCommand.make(),
       Subcommand(
         words: ["volume", "create"], synopsis: "Create a dynamic host volume", usage: "[options] <input>",
         help: "Creates the volume described in a file, using its plugin. Use - to read from standard input.",
-        options: [.init("detach", help: "Do not wait for the volume to be ready."), JobCommands.verbose] + shared
+        options: [Option(.detach, help: "Do not wait for the volume to be ready."), JobCommands.verbose] + shared
       ) { submit(isNew: true, $0) },
       Subcommand(
         words: ["volume", "register"], synopsis: "Register a directory as a dynamic host volume",
@@ -26,15 +26,15 @@ enum VolumeCommands {
         words: ["volume", "delete"], synopsis: "Delete a dynamic host volume", usage: "-type host [options] <vol id>",
         help: "Deletes a volume and its data, unless an allocation uses it. A registered directory stays.",
         options: [
-          .init("type", .choice(["host", "csi"]), "<type>", default: "csi", "Only host is supported."),
-          .init("force", help: "Forget the volume even if its node is gone or cannot be reached."), yes,
+          Option(.type, .choice(["host", "csi"]), "<type>", default: "csi", "Only host is supported."),
+          Option(.force, help: "Forget the volume even if its node is gone or cannot be reached."), yes,
         ], run: delete),
       Subcommand(
         words: ["volume", "init"], synopsis: "Create an example volume specification file", usage: "[options] [<file>]",
         help: "Writes an example specification of a host volume, by default volume.hcl.",
         options: [
-          .init("json", help: "Write JSON."),
-          .init("type", .choice(["host"]), "<type>", default: "host", "Only host is supported."),
+          Option(.json, help: "Write JSON."),
+          Option(.type, .choice(["host"]), "<type>", default: "host", "Only host is supported."),
         ], usesAPI: false, run: writeExample),
     ]
   }
@@ -53,8 +53,8 @@ enum VolumeCommands {
     }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error \(isNew ? "creating" : "registering") volume") {
-      if call.flags.isGiven("id") {
-        guard let (id, _) = try VolumeKind.host.find(call.flags.string("id"), client, call) else { return 1 }
+      if call.flags.isGiven(.id) {
+        guard let (id, _) = try VolumeKind.host.find(call.flags.string(.id), client, call) else { return 1 }
         wanted["ID"] = .string(id)
       }
       if let node = wanted["NodeID"]?.string {
@@ -76,7 +76,7 @@ enum VolumeCommands {
       let answer = try client.json(response)
       if !answer.text("Warnings").isEmpty { call.console.print("Volume Warnings:\n\(answer.text("Warnings"))\n") }
       let volume = answer["Volume"] ?? .null
-      let waits = isNew && !call.flags.bool("detach")
+      let waits = isNew && !call.flags.bool(.detach)
       let verb = waits ? "==> Created" : isNew ? "Created" : "Registered"
       call.console.print("\(verb) host volume \(volume.text("Name")) with ID \(volume.text("ID"))")
       if waits { try follow(volume, from: client.index(response), client, call) }
@@ -88,7 +88,7 @@ enum VolumeCommands {
     _ volume: JSONValue, from first: UInt64, _ client: APIClient, _ call: Invocation
   ) throws(ClientError) {
     func log(_ text: String) { call.console.print("==> \(Timestamp(nanoseconds: call.system.now()).text): \(text)") }
-    log("Monitoring volume \"\(IDLength(isVerbose: call.flags.bool("verbose"))(volume.text("ID")))\"...")
+    log("Monitoring volume \"\(IDLength(isVerbose: call.flags.bool(.verbose))(volume.text("ID")))\"...")
     // A volume that was ready before its update will not change again.
     var index = volume.text("State") == "ready" ? 1 : first
     while true {
@@ -104,7 +104,7 @@ enum VolumeCommands {
 
   private static func delete(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes at least one argument: <vol id>") }
-    guard let client = call.client(), let kind = VolumeKind(rawValue: call.flags.string("type")) else { return 1 }
+    guard let client = call.client(), let kind = VolumeKind(rawValue: call.flags.string(.type)) else { return 1 }
     var failure = "Could not find existing \(kind.adjective) volume to delete"
     do throws(ClientError) {
       // A volume that only its node knows is in no list.
@@ -115,7 +115,7 @@ enum VolumeCommands {
       guard Consequences(client, call).confirm({ check throws(ClientError) in try check.ofDeleting(volume: id) })
       else { return 1 }
       failure = "Error deleting volume"
-      try client.delete(kind.path(id), call.flags.bool("force") ? [("force", "true")] : [])
+      try client.delete(kind.path(id), call.flags.bool(.force) ? [("force", "true")] : [])
       call.console.print("Successfully deleted volume \(id.goQuoted)!")
       return 0
     } catch {
@@ -131,7 +131,7 @@ enum VolumeCommands {
   // MARK: The file
 
   private static func writeExample(_ call: inout Invocation) -> Int32 {
-    let isJSON = call.flags.bool("json")
+    let isJSON = call.flags.bool(.json)
     let name = call.arguments.first ?? (isJSON ? "volume.json" : "volume.hcl")
     if call.system.exists(name) { return call.fail("Volume specification \(name.goQuoted) already exists") }
     let json: JSONValue = ["type": "host", "name": "data", "plugin_id": "mkdir", "parameters": ["mode": "0755"]]

@@ -12,15 +12,15 @@ struct VolumeStatusCommand {
       help: "Lists dynamic host volumes and CSI volumes, or shows one.\n"
         + "'nomad node status' shows the host volumes configured on a client.",
       options: [
-        .init("type", .string, "<type>", "host or csi. Default: both"),
-        .init("node", .string, "<node>", "Only the host volumes of the node with this name or ID."),
-        .init("node-pool", .string, "<name>", "Only the host volumes in this node pool."),
-        .init("short", help: "Leave out a volume's capabilities and allocations."), JobCommands.json,
+        Option(.type, .string, "<type>", "host or csi. Default: both"),
+        Option(.node, .string, "<node>", "Only the host volumes of the node with this name or ID."),
+        Option(.nodePool, .string, "<name>", "Only the host volumes in this node pool."),
+        Option(.short, help: "Leave out a volume's capabilities and allocations."), JobCommands.json,
         JobCommands.verbose,
       ]
     ) { call in
       guard call.arguments.count <= 1 else { return call.misuse("This command takes either no arguments or one: <id>") }
-      let type = call.flags.string("type")
+      let type = call.flags.string(.type)
       let kinds = VolumeKind.allCases.filter { type.isEmpty || $0.rawValue == type }
       guard !kinds.isEmpty else { return call.fail("No such volume type \(type.goQuoted)") }
       guard let client = call.client() else { return 1 }
@@ -30,7 +30,7 @@ struct VolumeStatusCommand {
   }
 
   private func list(_ kinds: [VolumeKind]) -> Int32 {
-    guard let node = NodeLookup.wholeID(call.flags.string("node"), client, call) else { return 1 }
+    guard let node = NodeLookup.wholeID(call.flags.string(.node), client, call) else { return 1 }
     var code: Int32 = 0
     for kind in kinds {
       if !call.wantsData {
@@ -38,7 +38,7 @@ struct VolumeStatusCommand {
         call.console.print((kind == kinds.first ? "" : "\n") + call.console.styled(title, .bold))
       }
       do throws(ClientError) {
-        let place: [Parameter] = [("node_id", node), ("node_pool", call.flags.string("node-pool"))]
+        let place: [Parameter] = [("node_id", node), ("node_pool", call.flags.string(.nodePool))]
         let volumes = try kind.list(client, place.filter { kind == .host && !$0.1.isEmpty })
         if volumes.isEmpty {
           call.console.error(kind == .host ? "No dynamic host volumes" : "No CSI volumes")
@@ -77,11 +77,11 @@ struct VolumeStatusCommand {
       pairs.append(("Host Path", volume.text("HostPath")))
     }
     call.console.print(keyValues(pairs))
-    if call.flags.bool("short") { return }
+    if call.flags.bool(.short) { return }
     let modes = volume.rows("RequestedCapabilities").map { [$0.text("AccessMode"), $0.text("AttachmentMode")] }
     call.console.section("Capabilities", table([["Access Mode", "Attachment Mode"]] + modes))
     let allocations = volume.rows("Allocations")
-    let isVerbose = call.flags.bool("verbose")
+    let isVerbose = call.flags.bool(.verbose)
     call.console.section("Allocations", allocationTable(allocations, isVerbose: isVerbose, now: call.system.now()))
   }
 }
@@ -124,7 +124,7 @@ enum VolumeKind: String, CaseIterable {
   }
 
   fileprivate func rows(_ volumes: [JSONValue], _ call: Invocation) -> [[String]] {
-    let id = IDLength(isVerbose: call.flags.bool("verbose"))
+    let id = IDLength(isVerbose: call.flags.bool(.verbose))
     let fields = columns.map { $0.filter { $0 != " " } }
     let shortened = self == .host ? ["ID", "NodeID"] : []
     return [columns] + volumes.map { one in fields.map { shortened.contains($0) ? id(one.text($0)) : one.text($0) } }

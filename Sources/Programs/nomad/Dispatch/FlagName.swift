@@ -1,0 +1,205 @@
+/// The flags of all commands. Declaring and reading a flag both use these, so a misspelt one does not compile.
+enum FlagName: String, CustomStringConvertible {
+  case additionalDnsname = "additional-dnsname"
+  case additionalDomain = "additional-domain"
+  case additionalIpaddress = "additional-ipaddress"
+  case address
+  case all
+  case allAllocs = "all-allocs"
+  case alloc
+  case allocs
+  case allTasks = "all-tasks"
+  case authenticate
+  case authMethod = "auth-method"
+  case backoff
+  case batchSize = "batch-size"
+  case batchWait = "batch-wait"
+  case bindName = "bind-name"
+  case bindType = "bind-type"
+  case byName = "by-name"
+  case c
+  case ca
+  case caCert = "ca-cert"
+  case caPath = "ca-path"
+  case capitalH = "H"
+  case capitalX = "X"
+  case check
+  case checkIndex = "check-index"
+  case cleanupDeadServers = "cleanup-dead-servers"
+  case cli
+  case client
+  case clientCert = "client-cert"
+  case clientKey = "client-key"
+  case commonName = "common-name"
+  case config
+  case connect
+  case consulNamespace = "consul-namespace"
+  case country
+  case days
+  case deadline
+  case `default`
+  case delay
+  case description
+  case detach
+  case detailed
+  case diff
+  case diffTag = "diff-tag"
+  case diffVersion = "diff-version"
+  case disable
+  case disableUpgradeMigration = "disable-upgrade-migration"
+  case domain
+  case dryrun
+  case dryRun = "dry-run"
+  case e
+  case earlyReturn = "early-return"
+  case enable
+  case enableCustomUpgrades = "enable-custom-upgrades"
+  case enableRedundancyZones = "enable-redundancy-zones"
+  case evalPriority = "eval-priority"
+  case evals
+  case f
+  case filter
+  case force
+  case forceColor = "force-color"
+  case forceReschedule = "force-reschedule"
+  case forget
+  case format
+  case full
+  case global
+  case group
+  case hcl
+  case hcl2Strict = "hcl2-strict"
+  case i
+  case id
+  case idempotencyToken = "idempotency-token"
+  case idPrefixTemplate = "id-prefix-template"
+  case ignoreSystem = "ignore-system"
+  case `in`
+  case install
+  case item
+  case job
+  case json
+  case keepIneligible = "keep-ineligible"
+  case key
+  case lastContactThreshold = "last-contact-threshold"
+  case latest
+  case list
+  case listTemplates = "list-templates"
+  case locality
+  case localNode = "self"
+  case loginToken = "login-token"
+  case logLevel = "log-level"
+  case m
+  case maxRetry = "max-retry"
+  case maxTokenTTL = "max-token-ttl"
+  case maxTrailingLogs = "max-trailing-logs"
+  case memoryOversubscription = "memory-oversubscription"
+  case meta
+  case method
+  case minPeers = "min-peers"
+  case minQuorum = "min-quorum"
+  case minServers = "min-servers"
+  case monitor
+  case n
+  case name
+  case nameConstraint = "name-constraint"
+  case namespace
+  case noColor = "no-color"
+  case node
+  case noDeadline = "no-deadline"
+  case nodeID = "node-id"
+  case nodeName = "node-name"
+  case nodePool = "node-pool"
+  case noMerge = "no-merge"
+  case noShutdownDelay = "no-shutdown-delay"
+  case now
+  case oidcCallbackAddr = "oidc-callback-addr"
+  case onError = "on-error"
+  case organization
+  case organizationalUnit = "organizational-unit"
+  case os
+  case out
+  case output
+  case p
+  case pageToken = "page-token"
+  case pauseEvalBroker = "pause-eval-broker"
+  case peerAddress = "peer-address"
+  case peerID = "peer-id"
+  case perPage = "per-page"
+  case policy
+  case policyOverride = "policy-override"
+  case postalCode = "postal-code"
+  case preemptBatchScheduler = "preempt-batch-scheduler"
+  case preemptServiceScheduler = "preempt-service-scheduler"
+  case preemptSysbatchScheduler = "preempt-sysbatch-scheduler"
+  case preemptSystemScheduler = "preempt-system-scheduler"
+  case prepublish
+  case preserveCounts = "preserve-counts"
+  case preserveResources = "preserve-resources"
+  case pretty
+  case priority
+  case province
+  case prune
+  case purge
+  case quiet
+  case quota
+  case recursive
+  case region
+  case rejectJobRegistration = "reject-job-registration"
+  case remove
+  case reschedule
+  case roleID = "role-id"
+  case roleName = "role-name"
+  case rolling
+  case s
+  case schedulerAlgorithm = "scheduler-algorithm"
+  case selector
+  case server
+  case serverID = "server-id"
+  case servers
+  case serverStabilizationTime = "server-stabilization-time"
+  case shell
+  case short
+  case showURL = "show-url"
+  case since
+  case skipCanary = "skip-canary"
+  case stale
+  case stat
+  case state
+  case stats
+  case status
+  case stderr
+  case stdout
+  case streetAddress = "street-address"
+  case t
+  case tail
+  case task
+  case template
+  case tlsServerName = "tls-server-name"
+  case tlsSkipVerify = "tls-skip-verify"
+  case token
+  case tokenLocality = "token-locality"
+  case tokenNameFormat = "token-name-format"
+  case ttl
+  case type
+  case ui
+  case undo
+  case unset
+  case updateServers = "update-servers"
+  case url
+  case use
+  case `var`
+  case varFile = "var-file"
+  case vaultNamespace = "vault-namespace"
+  case verbose
+  case version
+  case volumeName = "volume-name"
+  case wait
+  case withVars = "with-vars"
+  case write
+  case y
+  case yes
+
+  /// The flag as it is typed, without the dash.
+  var description: String { rawValue }
+}
