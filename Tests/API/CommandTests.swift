@@ -34,7 +34,7 @@ struct CommandBench {
       let key = request.method + " " + request.target
       let noMatches = key.contains("filter=Name+") ? (status: 200, body: "[]") : nil
       guard let answer = answers[request.address.authority + " " + key] ?? answers[key] ?? noMatches else {
-        throw TransportError(text: "dial tcp 127.0.0.1:4646: connect: connection refused")
+        throw TransportError(text: "dial tcp 127.0.0.1:4646: connect: connection refused", code: .connectionFailed)
       }
       return HTTPResponse(
         status: answer.status, headers: [HTTPHeader("X-Nomad-Index", "9")], body: Array(answer.body.utf8))

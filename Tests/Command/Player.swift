@@ -136,7 +136,8 @@ final class Player {
     guard let position else {
       if recording.isInterrupted { throw interrupt() }
       if host == nil { strayRequests.append("asked: \(request.method) \(request.target)") }
-      throw TransportError(text: "dial tcp \(request.address.authority): connect: connection refused")
+      throw TransportError(
+        text: "dial tcp \(request.address.authority): connect: connection refused", code: .connectionFailed)
     }
     if position > 0, recording.isOrdered { strayRequests.append("too early: \(request.method) \(request.target)") }
     return unused.remove(at: position)

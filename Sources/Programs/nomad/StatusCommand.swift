@@ -66,7 +66,7 @@ enum StatusCommand {
     do throws(ClientError) {
       return try NodeLookup.named(name, client).map { $0.text("ID") }
     } catch {
-      guard error.isRefusal else { throw error }
+      guard error.isPermissionDenied else { throw error }
       return []
     }
   }

@@ -98,7 +98,7 @@ extension APIClient {
       let response = try send(method, path, body: body.map { Array($0.text().utf8) })
       return response.body.isEmpty ? .null : try json(response)
     } catch {
-      throw ClientError(text: "\(failing): \(error.text)")
+      throw ClientError(text: "\(failing): \(error.text)", code: error.code, status: error.status)
     }
   }
 }

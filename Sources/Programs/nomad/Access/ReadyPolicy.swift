@@ -122,7 +122,7 @@ struct PolicyChoice {
   private func find(_ path: String, failing: String) throws(ClientError) -> JSONValue? {
     let response = try client.sendAny("GET", path)
     if response.status == 404 { return nil }
-    guard response.status == 200 else { throw ClientError(text: "\(failing): \(APIClient.errorMessage(response))") }
+    guard response.status == 200 else { throw ClientError(text: "\(failing): \(ClientError(response).text)") }
     return try client.json(response)
   }
 

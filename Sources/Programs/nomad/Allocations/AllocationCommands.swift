@@ -289,7 +289,7 @@ struct NodeClient {
       info = try server.get("/v1/node/\(allocation.text("NodeID").percentEncoded())")
     } catch {
       // The anonymous policy may allow the use of an allocation but not the reading of nodes.
-      guard error.isRefusal else { throw error }
+      guard error.isPermissionDenied else { throw error }
       node = nil
       return
     }
@@ -319,9 +319,9 @@ struct NodeClient {
     if let node {
       do throws(ClientError) {
         return try body(node)
-      } catch  where !["dial tcp", "tls: it"].contains(where: { error.text.contains($0) }) {
-        throw error
-      } catch {}
+      } catch {
+        guard error.code.isUnreachable || error.code == .handshakeRejected else { throw error }
+      }
     }
     return try body(server)
   }

@@ -62,7 +62,7 @@ enum AllocationExecCommand {
         do throws(TransportError) {
           try runWebSocket(client.request("GET", path, query), session.input) { session.handle($0) }
         } catch {
-          throw ClientError(text: error.text)
+          throw ClientError(text: error.text, code: error.code)
         }
       }
     } catch {

@@ -1,24 +1,6 @@
 import Base
 import HTTP
 
-/// Why a request failed, as shown to the user after the command's own prefix.
-struct ClientError: Error {
-  /// `Unexpected response code: 500 (No cluster leader)` or `Get "http://...": dial tcp ...`
-  var text: String
-  /// The HTTP status, if `APIClient` has turned a response into this error.
-  var status: Int?
-
-  /// Whether the token lacks a right.
-  var isRefusal: Bool { status == 403 }
-
-  /// A client answers requests that are meant for servers with Nomad's words, which do not say what is wrong.
-  var textForServerCommand: String {
-    guard text.hasSuffix("501 (Invalid method)") else { return text }
-    return text + ": this agent is a client; run the command on a server. Clients find theirs through --servers, or "
-      + "'nomadd join'"
-  }
-}
-
 /// One query parameter.
 typealias Parameter = (name: String, value: String)
 
@@ -64,16 +46,8 @@ struct APIClient {
     upload: Spool? = nil, sink: (([UInt8]) -> Void)? = nil
   ) throws(ClientError) -> HTTPResponse {
     let response = try sendAny(method, path, query, body: body, upload: upload, sink: sink)
-    guard response.status == 200 else {
-      throw ClientError(text: Self.errorMessage(response), status: response.status)
-    }
+    guard response.status == 200 else { throw ClientError(response) }
     return response
-  }
-
-  /// The error message for an unexpected status, with the body trimmed.
-  static func errorMessage(_ response: HTTPResponse) -> String {
-    let text = String(decoding: response.body, as: UTF8.self).trimmed()
-    return "Unexpected response code: \(response.status) (\(text))"
   }
 
   /// Returns the response regardless of its status.
@@ -87,7 +61,7 @@ struct APIClient {
       return try transport(request, sink)
     } catch {
       let verb = method.prefix(1) + method.dropFirst().lowercased()
-      throw ClientError(text: "\(verb) \"\(address.text)\(request.target)\": \(error.text)")
+      throw ClientError(text: "\(verb) \"\(address.text)\(request.target)\": \(error.text)", code: error.code)
     }
   }
 

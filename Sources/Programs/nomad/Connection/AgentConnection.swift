@@ -94,11 +94,11 @@ private func connect(_ address: Address, within milliseconds: Int32) throws(Tran
   guard code == 0, let first = unsafe list else {
     let reason =
       code == EAI_NONAME || code == nameWithoutAddress ? "no such host" : unsafe String(cString: gai_strerror(code))
-    throw TransportError(text: "dial tcp: lookup \(address.host): \(reason)")
+    throw TransportError(text: "dial tcp: lookup \(address.host): \(reason)", code: .hostNotFound)
   }
   defer { unsafe freeaddrinfo(first) }
   var candidate: UnsafeMutablePointer<addrinfo>? = unsafe first
-  var failure = TransportError(text: "dial tcp: lookup \(address.host): no such host")
+  var failure = TransportError(text: "dial tcp: lookup \(address.host): no such host", code: .hostNotFound)
   while let current = unsafe candidate {
     do throws(TransportError) { return try unsafe connect(current.pointee, within: milliseconds) } catch {
       failure = error
@@ -138,7 +138,9 @@ private let nameWithoutAddress: Int32 = -5
 private func connect(_ info: addrinfo, within milliseconds: Int32) throws(TransportError) -> Int32 {
   let name = unsafe numericName(info)
   let descriptor = unsafe socket(info.ai_family, info.ai_socktype | Int32(SOCK_CLOEXEC.rawValue), info.ai_protocol)
-  guard descriptor >= 0 else { throw TransportError(text: "dial tcp \(name): socket: \(systemMessage(errno))") }
+  guard descriptor >= 0 else {
+    throw TransportError(text: "dial tcp \(name): socket: \(systemMessage(errno))", code: .connectionFailed)
+  }
   // Non-blocking only while connecting, so that a timeout is possible.
   let flags = fcntl(descriptor, F_GETFL)
   _ = fcntl(descriptor, F_SETFL, flags | O_NONBLOCK)
@@ -151,7 +153,8 @@ private func connect(_ info: addrinfo, within milliseconds: Int32) throws(Transp
   guard code == 0 else {
     close(descriptor)
     throw TransportError(
-      text: "dial tcp \(name): " + (code == ETIMEDOUT ? "i/o timeout" : "connect: \(systemMessage(code))"))
+      text: "dial tcp \(name): " + (code == ETIMEDOUT ? "i/o timeout" : "connect: \(systemMessage(code))"),
+      code: .connectionFailed)
   }
   return descriptor
 }

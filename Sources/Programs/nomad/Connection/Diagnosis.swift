@@ -18,14 +18,12 @@ final class Diagnosis {
     do throws(TransportError) {
       let response = try transport(request, sink)
       wasAnswered = true
-      if response.status == 400, response.body.starts(with: "Client sent an HTTP request to an HTTPS".utf8) {
-        wantsHTTPS = request.address
-      }
-      if response.status >= 500, String(decoding: response.body, as: UTF8.self).contains("No cluster leader") {
-        leaderless = request
-      }
-      if response.status == 500, String(decoding: response.body, as: UTF8.self).contains("Invalid UUID") {
-        misnamed = request
+      guard response.status >= 400 else { return response }
+      switch ClientError(response).code {
+      case .httpsRequired: wantsHTTPS = request.address
+      case .noLeader where response.status >= 500: leaderless = request
+      case .invalidID: misnamed = request
+      default: break
       }
       return response
     } catch {
@@ -57,7 +55,7 @@ final class Diagnosis {
       return "\(address.authority) answers without TLS, although a CA is set for it. Send it no token: check which "
         + "program has that port, and that the agent has tls.http."
     }
-    return error.tls.flatMap { Self.advice(on: $0, at: address) } ?? Self.advice(on: address, error.text)
+    return error.tls.flatMap { Self.advice(on: $0, at: address) } ?? Self.advice(on: address, error.code)
   }
 
   private func adviceOnQuorum(_ failed: OutgoingRequest) -> String {
@@ -91,7 +89,7 @@ final class Diagnosis {
     }
   }
 
-  private static func advice(on address: Address, _ error: String) -> String {
+  private static func advice(on address: Address, _ code: ClientError.Code) -> String {
     let setting = "NOMAD_ADDR or -address"
     if address.isSocket {
       return "No agent answers at the socket \(address.host). A task has one at secrets/api.sock while it and its "
@@ -102,11 +100,11 @@ final class Diagnosis {
     if !["http", "https"].contains(address.scheme) {
       return "This command speaks HTTP and HTTPS; set \(setting) to \(usual)."
     }
-    if error.contains("lookup") { return "The name \(address.host.quoted) does not resolve; correct \(setting)." }
+    if code == .hostNotFound { return "The name \(address.host.quoted) does not resolve; correct \(setting)." }
     if let service = [4647: "RPC", 4648: "gossip"][Int(address.port)] {
       return "\(address.port) is usually the \(service) port, and this command needs HTTP; set \(setting) to \(usual)."
     }
-    guard error.hasPrefix("dial tcp") else {
+    guard code == .connectionFailed else {
       return "\(address.authority) did not answer in HTTP; \(setting) must name an agent's HTTP port, usually 4646."
     }
     if [80, 443].contains(address.port) {

@@ -6,12 +6,13 @@ import HTTP
 /// refused`.
 struct TransportError: Error {
   var text: String
-  /// If TLS is what has failed.
+  var code = ClientError.Code.other
+  /// The details of a TLS failure.
   var tls: TLSFailure?
 }
 
 extension TransportError {
-  init(_ failure: TLSFailure) { self.init(text: "tls: \(failure)", tls: failure) }
+  init(_ failure: TLSFailure) { self.init(text: "tls: \(failure)", code: ClientError.Code(failure), tls: failure) }
 }
 
 /// One request to send.
@@ -152,8 +153,10 @@ private func upgraded(_ connection: AgentConnection) throws(TransportError) -> [
     let status = String(decoding: head.prefix { $0 != 0x0D }, as: UTF8.self)
     if status.contains(" 101") { return Array(head[end.upperBound...]) }
     let text = String(decoding: head[end.upperBound...], as: UTF8.self).trimmed()
+    let number = status.split(separator: " ").dropFirst().first ?? ""
     throw TransportError(
-      text: "Unexpected response code: \(status.split(separator: " ").dropFirst().first ?? "") (\(text))")
+      text: "Unexpected response code: \(number) (\(text))",
+      code: ClientError.Code(status: Int(number) ?? 0, message: text))
   }
   throw TransportError(text: "the response is too large")
 }

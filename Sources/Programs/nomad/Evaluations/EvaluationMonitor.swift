@@ -46,7 +46,7 @@ struct EvaluationMonitor {
         allocations = try client.get(path + "/allocations").array ?? []
       } catch {
         // A token may change a job without the right to read it. One that ends while it is in use is a failure.
-        if error.isRefusal, isFirst, !last.hasTrigger {
+        if error.isPermissionDenied, isFirst, !last.hasTrigger {
           call.console.error(
             "Warning: The change was accepted, but its outcome is unknown: monitoring needs the capability read-job. "
               + "Grant that, or use -detach.")

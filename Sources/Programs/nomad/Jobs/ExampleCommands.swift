@@ -62,7 +62,7 @@ enum ExampleCommands {
       if call.flags.isGiven(.template) {
         let response = try client.sendAny("GET", "/v1/var/" + prefix + call.flags.string(.template).percentEncoded())
         if response.status == 404 { return call.fail("Variable not found") }
-        guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
+        guard response.status == 200 else { throw ClientError(response) }
         text = try client.json(response)["Items"]?.text("template") ?? ""
         if text.isEmpty { return call.fail("The variable has no item \"template\"") }
       }

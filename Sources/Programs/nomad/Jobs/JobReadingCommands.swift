@@ -19,7 +19,7 @@ enum JobValidateCommand {
       let answer = try client.json(client.put("/v1/validate/job", [], ["Job": .object(submitted.job)]))
       return show(errors: answer.text("Error"), warnings: answer, of: submitted, call)
     } catch {
-      guard error.text.contains("dial tcp") else { return call.fail("Error validating job: \(error.text)") }
+      guard error.code.isUnreachable else { return call.fail("Error validating job: \(error.text)") }
       call.console.print(
         "Driver configuration not validated since connection to Nomad agent couldn't be established.\n")
       return validateLocally(submitted, call)

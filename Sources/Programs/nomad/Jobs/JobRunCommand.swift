@@ -55,9 +55,8 @@ enum JobRunCommand {
       call.hint("View this job", page: page, client, endsParagraph: true)
       return RegistrationOutput.finish(answer, of: .object(submitted.job), verb: "registration", client, call)
     } catch {
-      // For a check-index conflict, show only the message from this phrase on.
-      if let range = error.text.firstRange(of: "Enforcing job modify index") {
-        call.console.error(String(error.text[range.lowerBound...].dropLast()))
+      if case .jobIndexConflict(let explanation) = error.code {
+        call.console.error(explanation)
         return call.fail("Job not updated")
       }
       return call.fail("Error submitting job: \(error.text)")

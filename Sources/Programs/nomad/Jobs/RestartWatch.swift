@@ -98,7 +98,7 @@ struct RestartWatch {
         allocations = try match.client.get(match.path + "/allocations").array ?? []
         return
       } catch {
-        if error.isRefusal || attempt == Self.maximumFailedReads { throw error }
+        if error.isPermissionDenied || attempt == Self.maximumFailedReads { throw error }
         call.system.pause(1000)
       }
     }

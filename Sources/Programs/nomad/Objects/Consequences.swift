@@ -179,7 +179,7 @@ struct Consequences {
   func ofDeleting(volume id: String) throws(ClientError) -> [String] {
     let response = try client.sendAny("GET", VolumeKind.host.path(id))
     if response.status == 404 { return [] }
-    guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
+    guard response.status == 200 else { throw ClientError(response) }
     let volume = try client.json(response)
     let name = volume.text("Name")
     guard !name.isEmpty, !volume.rows("Allocations").contains(where: \.isLiveAllocation) else { return [] }

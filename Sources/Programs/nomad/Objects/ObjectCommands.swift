@@ -133,7 +133,7 @@ enum ObjectCommands {
     return call.attempt("Error applying namespace") {
       if !isFile {
         let old = try client.sendAny("GET", "/v1/namespace/\(name.percentEncoded())")
-        guard old.status == 200 || old.status == 404 else { throw ClientError(text: APIClient.errorMessage(old)) }
+        guard old.status == 200 || old.status == 404 else { throw ClientError(old) }
         if old.status == 200 { namespace = try client.json(old).object ?? namespace }
         namespace["Name"] = .string(name)
         for (option, field) in [(FlagName.description, "Description"), (.quota, "Quota")]

@@ -16,7 +16,7 @@ enum QuorumReportLookup {
       if client.region.isEmpty { return report }
       own = report
     } else if response.status != 501 {
-      throw ClientError(text: APIClient.errorMessage(response))
+      throw ClientError(response)
     }
     let pool = try agent.get("/v1/agent/members")
     let region = client.region.isEmpty ? pool.text("ServerRegion") : client.region

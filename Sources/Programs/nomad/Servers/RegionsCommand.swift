@@ -52,7 +52,7 @@ enum RegionsCommand {
         row["Age"] = .string(contact.isEmpty ? "" : contact + "ms")
       }
     } catch {
-      row["State"] = .string(error.text.contains("No path to region") ? "unreachable" : "does not answer")
+      row["State"] = .string(error.code == .noPathToRegion ? "unreachable" : "does not answer")
     }
     return row
   }

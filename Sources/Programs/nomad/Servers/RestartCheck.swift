@@ -64,7 +64,7 @@ enum RestartCheck {
       let response = try client.sendAny("GET", "/v1/operator/autopilot/health")
       guard response.status == 200 || response.status == 429 else {
         let text = String(decoding: response.body, as: UTF8.self)
-        return Verdict(status: text.contains("No cluster leader") ? 1 : 2, reasons: [text])
+        return Verdict(status: ClientError(response).code == .noLeader ? 1 : 2, reasons: [text])
       }
       let members = try client.get("/v1/agent/members").rows("Members")
       return judge(try client.json(response), members)

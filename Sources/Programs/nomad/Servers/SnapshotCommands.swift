@@ -157,16 +157,16 @@ enum SnapshotCommands {
     guard !client.token.isEmpty else { return 0 }
     var refusal = tokenRefusal(at: client)
     // A region that copies its ACLs suspends global tokens until it has compared them, which takes about a second.
-    var isSuspended: Bool { refusal?.contains(TokenSuspension.reason) == true }
+    var isSuspended: Bool { refusal?.code == .tokenSuspended }
     for _ in 0..<40 where isSuspended {
       call.system.pause(250)
       refusal = tokenRefusal(at: client)
     }
     if let refusal, isSuspended {
-      call.console.error("Your token is not accepted yet: \(refusal)")
+      call.console.error("Your token is not accepted yet: \(refusal.text)")
     } else if let refusal {
       call.console.error(
-        "Your token may not be valid in the restored state: \(refusal)\nThe tokens are those of the snapshot again. "
+        "Your token may not be valid in the restored state: \(refusal.text)\nThe tokens are those of the snapshot again. "
           + "On a server that 'nomadd init' or 'nomadd join' has set up, 'nomadd init' puts a valid one into "
           + "management.token.")
     }
@@ -174,8 +174,8 @@ enum SnapshotCommands {
   }
 
   /// Nil if the client has a management token. Any of those may list the peers, with ACLs or without.
-  private static func tokenRefusal(at client: APIClient) -> String? {
-    do throws(ClientError) { _ = try client.get("/v1/operator/raft/configuration") } catch { return error.text }
+  private static func tokenRefusal(at client: APIClient) -> ClientError? {
+    do throws(ClientError) { _ = try client.get("/v1/operator/raft/configuration") } catch { return error }
     return nil
   }
 

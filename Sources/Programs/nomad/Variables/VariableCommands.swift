@@ -102,7 +102,7 @@ enum VariableCommands {
     return call.attempt("Error retrieving variable") {
       let response = try client.sendAny("GET", path(call.arguments[0]))
       if response.status == 404 { return call.fail("Variable not found") }
-      guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
+      guard response.status == 200 else { throw ClientError(response) }
       let variable = try client.json(response)
       guard let key = call.flags.ifGiven(.item, call.flags.string) else { return print(variable, format, call) }
       guard let value = variable["Items"]?[key]?.string else {
@@ -216,7 +216,7 @@ enum VariableCommands {
       let body = Array(variable.json.text().utf8)
       let response = try client.sendAny("PUT", path(variable.path), query, body: body)
       if response.status == 409 { return conflict(variable.index, try client.json(response), call) }
-      guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
+      guard response.status == 200 else { throw ClientError(response) }
       return print(try client.json(response), format, call)
     }
   }
@@ -229,7 +229,7 @@ enum VariableCommands {
     return call.attempt("Error purging variable") {
       let response = try client.sendAny("DELETE", path(call.arguments[0]), index.map { [("cas", $0)] } ?? [])
       if response.status == 409 { return conflict(Int64(index ?? "") ?? 0, try client.json(response), call) }
-      guard (200..<300).contains(response.status) else { throw ClientError(text: APIClient.errorMessage(response)) }
+      guard (200..<300).contains(response.status) else { throw ClientError(response) }
       call.console.print("Successfully purged variable \"\(call.arguments[0])\"!")
       return 0
     }

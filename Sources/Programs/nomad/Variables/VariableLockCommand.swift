@@ -57,7 +57,7 @@ struct VariableLockCommand {
     while true {
       let response = try client.sendAny("PUT", path, [("lock-acquire", "")], body: Array(body.text().utf8))
       if response.status == 200 { return try client.json(response)["Lock"]?.text("ID") ?? "" }
-      guard response.status == 409 else { throw ClientError(text: APIClient.errorMessage(response)) }
+      guard response.status == 409 else { throw ClientError(response) }
       if call.flags.bool(.earlyReturn) { return nil }
       call.system.pause(max(100, Int(call.flags.duration(.backoff).nanoseconds / 1_000_000)))
     }

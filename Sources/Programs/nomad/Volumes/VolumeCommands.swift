@@ -72,7 +72,7 @@ enum VolumeCommands {
       if response.status == 404, response.body.isEmpty {
         throw ClientError(text: "this agent has no dynamic host volumes; use host_volume in a client's configuration")
       }
-      guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
+      guard response.status == 200 else { throw ClientError(response) }
       let answer = try client.json(response)
       if !answer.text("Warnings").isEmpty { call.console.print("Volume Warnings:\n\(answer.text("Warnings"))\n") }
       let volume = answer["Volume"] ?? .null
