@@ -108,7 +108,7 @@ import Testing
   @Test func `a sticky disk is warned about only if a service has canaries`() {
     func warnings(type: JSONValue = "service", update: JSONValue = .null, isSticky: JSONValue = true) -> [String] {
       let group: JSONValue = ["Name": "g", "Update": update, "EphemeralDisk": ["Sticky": isSticky]]
-      return JobWarnings.all(in: ["Type": type, "Update": ["Canary": 1], "TaskGroups": [group]])
+      return JobWarnings.all(in: JobView(json: ["Type": type, "Update": ["Canary": 1], "TaskGroups": [group]]))
     }
     #expect(warnings().first?.contains("ephemeral_disk.sticky") == true)
     #expect(warnings(type: "system").isEmpty)

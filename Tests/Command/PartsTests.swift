@@ -10,7 +10,7 @@ import Testing
       "DimensionExhausted": ["cpu": 3],
     ]
     #expect(
-      PlacementMetrics(metrics).reasons == [
+      PlacementMetrics(AllocationMetricsView(json: metrics)).reasons == [
         "3 nodes have 4000 MHz, none has 9000 MHz left", "Resources exhausted on 3 nodes",
         "Dimension \"cpu\" exhausted on 3 nodes",
       ])
@@ -31,7 +31,8 @@ import Testing
     let client = APIClient(
       address: try Address(Address.default),
       transport: { _, _ in HTTPResponse(status: 200, headers: [], body: Array(usage.utf8)) })
-    let use = NodeUsage(of: ["running", "failed", "pending", "unknown", "running"].map(allocation), client)
+    let use = NodeUsage(
+      of: ["running", "failed", "pending", "unknown", "running"].map(allocation).map(AllocationView.init), client)
     #expect(use.allocated == NodeUsage.Amount(cpu: 200, memory: 64 << 20, disk: 600 << 20))
     #expect(use.used == NodeUsage.Amount(cpu: 14, memory: 2048))
   }

@@ -54,11 +54,11 @@ enum OtherCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying agent info: failed querying self endpoint") {
-      let answer = try client.get("/v1/agent/self")
+      let answer = try client.get("/v1/agent/self", as: AgentView.self)
       if call.wantsData {
         return call.printData(answer)
       }
-      for section in answer.members("stats") {
+      for section in answer.stats.json.entries(of: JSONValue.self) {
         call.console.print(section.name)
         for pair in section.value.object?.sorted.members ?? [] {
           call.console.print("  \(pair.name) = \(pair.value.string ?? pair.value.text())")
@@ -74,31 +74,31 @@ enum OtherCommands {
       call.console.print(text)
       return 2
     }
-    let stats: JSONValue
+    let stats: AgentStatsView
     do throws(ClientError) {
-      stats = try client.get("/v1/agent/self")["stats"] ?? nil
+      stats = try client.get("/v1/agent/self", as: AgentView.self).stats
     } catch {
       return critical("unable to query agent info: failed querying self endpoint: \(error.text)")
     }
-    if let raft = stats["raft"] {
-      let peers = Int(raft.text("num_peers")) ?? 0
+    if let raft = stats.raft {
+      let peers = Int(raft.numPeers) ?? 0
       let wanted = call.flags.integer(.minPeers)
       if peers < wanted {
         return critical("known peers: \(peers), is less than expected number of peers: \(wanted)")
       }
     }
-    if let own = stats["client"] {
-      let servers = own.text("known_servers").split(separator: ",").count
+    if let own = stats.client {
+      let servers = own.knownServers.split(separator: ",").count
       let wanted = call.flags.integer(.minServers)
       if servers < wanted {
         return critical("known servers: \(servers), is less than expected number of servers: \(wanted)")
       }
-      let last = GoDuration.parse(own.text("last_heartbeat"))
-      let limit = GoDuration.parse(own.text("heartbeat_ttl"))
+      let last = GoDuration.parse(own.lastHeartbeat)
+      let limit = GoDuration.parse(own.heartbeatTTL)
       if let last, let limit, last > limit {
         return critical(
-          "last heartbeat was \"\(own.text("last_heartbeat"))\" time ago, expected heartbeat ttl: "
-            + "\"\(own.text("heartbeat_ttl"))\"")
+          "last heartbeat was \"\(own.lastHeartbeat)\" time ago, expected heartbeat ttl: "
+            + "\"\(own.heartbeatTTL)\"")
       }
     }
     return 0

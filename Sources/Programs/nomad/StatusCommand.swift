@@ -37,8 +37,9 @@ enum StatusCommand {
   static func find(_ id: String, _ client: APIClient, _ call: Invocation) throws(ClientError) -> (
     context: String, id: String
   )? {
-    let answer = try client.json(client.put("/v1/search", [], ["Context": "all", "Prefix": .string(id)]))
-    var matches: [(context: String, ids: [String])] = answer.members("Matches")
+    let answer = try client.json(client.put("/v1/search", [], ["Context": "all", "Prefix": .string(id)])).as(
+      SearchReplyView.self)
+    var matches: [(context: String, ids: [String])] = answer.matches
       .map { ($0.name, ($0.value.array ?? []).compactMap(\.string)) }.filter { !$0.ids.isEmpty }
     // An exact match wins over prefix matches.
     let exact = matches.filter { $0.ids.contains(id) }
@@ -64,7 +65,7 @@ enum StatusCommand {
   /// A search knows nodes only by their IDs. A token that may not read nodes finds none, as in a search.
   private static func namedNodes(_ name: String, _ client: APIClient) throws(ClientError) -> [String] {
     do throws(ClientError) {
-      return try NodeLookup.named(name, client).map { $0.text("ID") }
+      return try NodeLookup.named(name, client).map { $0.id }
     } catch {
       guard error.isPermissionDenied else { throw error }
       return []

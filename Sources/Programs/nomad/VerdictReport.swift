@@ -7,46 +7,48 @@ enum VerdictReport {
   /// not. False if there is no leader.
   static func print(_ client: APIClient, _ call: Invocation) -> Bool {
     // Whatever else has gone wrong will also go wrong for the list of jobs, which says so.
-    guard let overview = try? client.get("/v1/overview"), let verdicts = overview["Verdicts"]?.array else {
+    guard let overview = try? client.get("/v1/overview", as: OverviewView.self), let verdicts = overview.diagnostics
+    else {
       return true
     }
-    let now = overview["Now"]?.integer ?? 0
+    let now = overview.now
     for verdict in verdicts { call.console.print(text(of: verdict, at: now, call.console) + "\n") }
-    let omitted = (overview["Totals"]?["Verdicts"]?.integer ?? 0) - Int64(verdicts.count)
+    let omitted = overview.totals.diagnostics - Int64(verdicts.count)
     if omitted > 0 { call.console.print("... and \(omitted) more\n") }
-    printLastBackup(of: overview["Backups"]?.array ?? [], at: now, call.console)
-    if overview["Cluster"]?.text("State") == "ready" { return true }
-    let jobs = (overview["Jobs"]?.array ?? []).map { job in
-      ["Key", "Type", "State"].map { job.text($0).withoutControls() } + ["\(job["Running"]?.integer ?? 0)"]
+    printLastBackup(of: overview.backups, at: now, call.console)
+    if overview.cluster.state == "ready" { return true }
+    let jobs = overview.jobs.map { job in
+      [job.key, job.type, job.state].map { $0.withoutControls() } + ["\(job.running)"]
     }
-    if let time = overview["AsOf"]?.integer, (1..<max(1, now)).contains(time), !jobs.isEmpty {
+    if let time = overview.asOf, (1..<max(1, now)).contains(time), !jobs.isEmpty {
       call.console.print("The jobs as they were \(GoDuration.text(.seconds((now - time) / 1000))) ago:")
       call.console.print(table([["Job", "Type", "State", "Running"]] + jobs))
     }
     return false
   }
 
-  private static func printLastBackup(of backups: [JSONValue], at now: Int64, _ console: Console) {
-    func time(_ backup: JSONValue) -> Int64 { backup["At"]?.integer ?? 0 }
+  private static func printLastBackup(of backups: [BackupView], at now: Int64, _ console: Console) {
+    func time(_ backup: BackupView) -> Int64 { backup.at }
     guard let last = backups.max(by: { time($0) < time($1) }), time(last) > 0 else { return }
     let age = GoDuration.text(.seconds(max(0, max(0, now) - time(last)) / 1000))
-    console.print("Last backup: \(age) ago, on \(last.text("Server").withoutControls())\n")
+    console.print("Last backup: \(age) ago, on \(last.server.withoutControls())\n")
   }
 
-  private static func text(of verdict: JSONValue, at now: Int64, _ console: Console) -> String {
-    func plain(_ name: String) -> String { verdict.text(name).withoutControls() }
-    let namespace = ["", "default"].contains(verdict.text("Namespace")) ? "" : "@" + plain("Namespace")
-    let severity = verdict.text("Severity")
+  private static func text(of verdict: DiagnosticView, at now: Int64, _ console: Console) -> String {
+    let namespace = ["", "default"].contains(verdict.namespace) ? "" : "@" + verdict.namespace.withoutControls()
+    let severity = verdict.severity
     let mark = console.styled(
       severity.withoutControls(), .bold, severity == "error" ? .red : severity == "warning" ? .yellow : .blue)
-    var details = [plain("Cause")]
-    details += (verdict["Lines"]?.array ?? []).compactMap(\.string).map { "| " + $0.withoutControls() }
-    if let time = verdict["NextAt"]?.integer, time > now {
-      details.append("\(plain("Next")) in \(GoDuration.text(.seconds((time - max(0, now)) / 1000 + 1))).")
+    var details = [verdict.cause.withoutControls()]
+    details += verdict.lines.map { "| " + $0.withoutControls() }
+    if let time = verdict.nextAt, time > now {
+      details.append(
+        "\(verdict.next.withoutControls()) in \(GoDuration.text(.seconds((time - max(0, now)) / 1000 + 1))).")
     }
-    details.append(plain("Remedy"))
-    details += (verdict["Actions"]?.array ?? []).map { "$ " + $0.text("Command").withoutControls() }
-    let head = "\(mark) \(console.styled(plain("Subject") + namespace, .bold)): \(plain("Summary"))"
+    details.append(verdict.remedy.withoutControls())
+    details += verdict.actions.map { "$ " + $0.command.withoutControls() }
+    let subject = console.styled(verdict.subject.withoutControls() + namespace, .bold)
+    let head = "\(mark) \(subject): \(verdict.summary.withoutControls())"
     return ([head] + details.filter { !$0.isEmpty }.map { "  " + $0 }).joined(separator: "\n")
   }
 }

@@ -36,8 +36,8 @@ enum WebInterface {
     }
     if call.flags.bool(.authenticate) {
       do throws(ClientError) {
-        let token = try client.json(client.put("/v1/acl/token/onetime"))["OneTimeToken"]
-        query = [("ott", token?.text("OneTimeSecretID") ?? "")]
+        let token = try client.json(client.put("/v1/acl/token/onetime")).as(OneTimeTokenReplyView.self).oneTimeToken
+        query = [("ott", token.oneTimeSecretID)]
       } catch {
         return call.fail("Could not get one-time token: \(error.text)")
       }
@@ -100,11 +100,11 @@ extension Invocation {
     var agent = client
     agent.namespace = ""
     // The command already succeeded, so a failed request only drops the hint.
-    guard let configuration = (try? agent.get("/v1/agent/self"))?["config"], let settings = configuration["UI"],
-      settings.flag("Enabled"), settings.flag("ShowCLIHints")
+    guard let configuration = (try? agent.get("/v1/agent/self", as: AgentView.self))?.config, configuration.ui.enabled,
+      configuration.ui.showCLIHints
     else { return }
     // The link is for people, and scripts that use nomadd have never had to skip it. Only nomadd has this setting.
-    let isNomadd = configuration["TrustedNetworks"] != .none
+    let isNomadd = configuration.trustedNetworks != .none
     guard !isNomadd || console.isTerminal || environment("NOMAD_CLI_SHOW_HINTS") != nil else { return }
     let head = console.styled("==> \(text) in the Web UI:", .bold, .magenta)
     let link = console.styled("\(client.address.text)/ui/\(page)", .blue)

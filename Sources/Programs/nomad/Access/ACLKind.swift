@@ -3,7 +3,7 @@ import Flags
 import HTTP
 
 /// One kind of ACL object, with the commands that all kinds share. The texts are Nomad's.
-struct ACLKind {
+struct ACLKind<Object: ACLObjectView> {
   /// After `nomad acl`, and after `/v1/acl/`.
   let word: String
   /// `ACL role`
@@ -12,9 +12,9 @@ struct ACLKind {
   let argument: String
   /// The headings of a list, and one row of it.
   let columns: [String]
-  let row: (JSONValue, Invocation) -> [String]
+  let row: (Object, Invocation) -> [String]
   /// One object as text.
-  let details: (JSONValue) -> String
+  let details: (Object) -> String
 
   private var plural: String { noun.hasSuffix("y") ? noun.dropLast() + "ies" : noun + "s" }
   /// The texts about tokens and policies are older than the others, and follow no pattern.
@@ -45,7 +45,7 @@ struct ACLKind {
       let path = "/v1/acl/" + (word == "policy" ? "policies" : word + "s")
       let found = try client.ask("GET", path, failing: "Error listing \(plural)")
       if call.wantsData { return call.printACLData(found) }
-      let rows = (found.array ?? []).map { row($0, call) }
+      let rows = found.list(of: Object.self).map { row($0, call) }
       call.console.print(rows.isEmpty ? "No \(plural.dropFirst(isOld ? 4 : 0)) found" : table([columns] + rows))
       return 0
     }
@@ -84,7 +84,7 @@ struct ACLKind {
 
   func show(_ object: JSONValue, _ call: Invocation) -> Int32 {
     if call.wantsData { return call.printACLData(object) }
-    call.console.print(details(object))
+    call.console.print(details(Object(json: object)))
     return 0
   }
 }
@@ -132,14 +132,7 @@ extension Invocation {
   }
 }
 
-extension JSONValue {
-  /// A time as Go prints it: `2026-12-17 08:42:15.5 +0000 UTC`. ACL objects have all theirs in UTC.
-  func goTime(_ name: String) -> String {
-    let text = text(name)
-    return text.hasSuffix("Z") ? text.dropLast().replacing("T", with: " ") + " +0000 UTC" : text
-  }
-
-  var indexPairs: [(key: String, value: String)] {
-    [("Create Index", text("CreateIndex")), ("Modify Index", text("ModifyIndex"))]
-  }
+extension String {
+  /// This RFC 3339 time as Go prints it: `2026-12-17 08:42:15.5 +0000 UTC`. The times of ACL objects are in UTC.
+  var asGoTime: String { hasSuffix("Z") ? dropLast().replacing("T", with: " ") + " +0000 UTC" : self }
 }

@@ -25,17 +25,18 @@ enum AuthMethodCommands {
     Option(.config, .string, "<json>", "Keys, issuers and claims, as JSON, @file, or - for standard input."),
   ]
 
-  private static var kind: ACLKind {
+  private static var kind: ACLKind<AuthMethodView> {
     let columns = ["Name", "Type", "Default"]
     return ACLKind(
       word: "auth-method", noun: "ACL auth method", argument: "<acl_auth_method_name>", columns: columns,
-      row: { method, _ in columns.map(method.text) }, details: details)
+      row: { method, _ in [method.name, method.type, "\(method.isDefault)"] }, details: details)
   }
 
-  private static func details(_ method: JSONValue) -> String {
-    let own: KeyValuePairs = [
-      "Name": "Name", "Type": "Type", "Locality": "TokenLocality", "Max Token TTL": "MaxTokenTTL",
-      "Token Name Format": "TokenNameFormat", "Default": "Default",
+  private static func details(_ method: AuthMethodView) -> String {
+    let own: [(key: String, value: String)] = [
+      ("Name", method.name), ("Type", method.type), ("Locality", method.tokenLocality),
+      ("Max Token TTL", method.maxTokenTTL), ("Token Name Format", method.tokenNameFormat),
+      ("Default", "\(method.isDefault)"),
     ]
     let settings: KeyValuePairs = [
       "JWT Validation Public Keys": "JWTValidationPubKeys", "JWKS URL": "JWKSURL",
@@ -48,7 +49,7 @@ enum AuthMethodCommands {
       "ClockSkew Leeway": "ClockSkewLeeway", "Claim mappings": "ClaimMappings",
       "List claim mappings": "ListClaimMappings",
     ]
-    let config = method["Config"] ?? .null
+    let config = method.config
     func shown(_ name: String) -> String {
       switch config[name] {
       case .array: config.texts(name).joined(separator: ",").trimmed()
@@ -57,7 +58,7 @@ enum AuthMethodCommands {
       default: config.text(name).trimmed()
       }
     }
-    return keyValues(own.map { ($0.key, method.text($0.value)) } + method.indexPairs) + "\n\nAuth Method Config\n\n"
+    return keyValues(own + method.indexPairs) + "\n\nAuth Method Config\n\n"
       + keyValues(settings.map { ($0.key, shown($0.value)) })
   }
 
@@ -137,17 +138,17 @@ enum BindingRuleCommands {
     ]
   }
 
-  private static var kind: ACLKind {
+  private static var kind: ACLKind<BindingRuleView> {
     ACLKind(
       word: "binding-rule", noun: "ACL binding rule", argument: "<acl_binding_rule_id>",
       columns: ["ID", "Description", "Auth Method"],
-      row: { rule, _ in ["ID", "Description", "AuthMethod"].map(rule.text) },
+      row: { rule, _ in [rule.id, rule.description, rule.authMethod] },
       details: { rule in
         let pairs: [(key: String, value: String)] = [
-          ("ID", rule.text("ID")), ("Description", rule.text("Description")), ("Auth Method", rule.text("AuthMethod")),
-          ("Selector", rule.text("Selector").goQuoted), ("Bind Type", rule.text("BindType")),
-          ("Bind Name", rule.text("BindName")), ("Create Time", rule.goTime("CreateTime")),
-          ("Modify Time", rule.goTime("ModifyTime")),
+          ("ID", rule.id), ("Description", rule.description), ("Auth Method", rule.authMethod),
+          ("Selector", rule.selector.goQuoted), ("Bind Type", rule.bindType),
+          ("Bind Name", rule.bindName), ("Create Time", rule.createTime),
+          ("Modify Time", rule.modifyTime),
         ]
         return keyValues(pairs + rule.indexPairs)
       })

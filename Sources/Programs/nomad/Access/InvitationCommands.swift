@@ -57,14 +57,15 @@ enum InvitationCommands {
     token["Name"] = .string(call.arguments[0])
     let policies = try PolicyChoice(call: call, client: client).resolve()
     token["Policies"] = .array(policies.map(JSONValue.string))
-    let made = try client.ask("PUT", "/v1/acl/token", .object(token), failing: "Error creating token")
-    invitation.token = made.text("SecretID")
+    let made = try client.ask("PUT", "/v1/acl/token", .object(token), failing: "Error creating token").as(
+      ACLTokenView.self)
+    invitation.token = made.secretID
     invitation.namespace = namespace ?? ""
     let note = """
       This invitation gives \(call.arguments[0].quoted) the policy \(policies.joined(separator: " and ")) at \
       \(invitation.address). Pass it on like a password.
       A person runs 'nomad acl accept -' and pastes it. For CI, put it into the variable \(Invitation.variable).
-      To end it: nomad acl token delete \(made.text("AccessorID"))
+      To end it: nomad acl token delete \(made.accessorID)
 
       """
     call.console.print(bytes: Array(note.utf8), to: .error)
@@ -78,14 +79,14 @@ enum InvitationCommands {
     guard client.tls.verifies || !isSecure else {
       throw ClientError(text: "An invitation needs the CA. Set NOMAD_CACERT or -ca-cert instead of -tls-skip-verify.")
     }
-    let agent = try client.ask("GET", "/v1/agent/self", failing: "Error querying the agent")["config"] ?? .null
-    guard agent["Server"]?.flag("Enabled") == true else {
+    let agent = try client.ask("GET", "/v1/agent/self", failing: "Error querying the agent").as(AgentView.self).config
+    guard agent.server.enabled else {
       throw ClientError(
         text: "This agent is a client, which must not be sent tokens. Run the command against a server.")
     }
     var url = call.flags.string(.url)
     if url.isEmpty {
-      let advertised = agent["AdvertiseAddrs"]?.text("HTTP") ?? ""
+      let advertised = agent.advertiseAddrs.http
       url = isLocal(client.address) ? "\(client.address.scheme)://\(advertised)" : client.address.text
     } else if !url.contains("://") {
       url = client.address.scheme + "://" + (try address(url).authority)
@@ -105,7 +106,7 @@ enum InvitationCommands {
     invitation.serverName = client.tls.serverName
     // With the role's name, no client's certificate can pass for the server's. The certificate of a proxy lacks it.
     var byRole = client
-    byRole.tls.serverName = PeerIdentity.Role.server.name(in: agent.text("Region"))
+    byRole.tls.serverName = PeerIdentity.Role.server.name(in: agent.region)
     if invitation.serverName.isEmpty, (try? byRole.sendAny("GET", "/v1/status/leader", [("stale", "")])) != nil {
       invitation.serverName = byRole.tls.serverName
     }
@@ -146,11 +147,12 @@ enum InvitationCommands {
     client.tls.authorities = invitation.authorities.isEmpty ? nil : invitation.authorities
     client.tls.serverName = invitation.serverName
     let token = try client.ask("GET", "/v1/acl/token/self", failing: "The invitation does not work, and was not kept")
+      .as(ACLTokenView.self)
     makeDirectories(above: file)
     try writeFile(file, Array((invitation.text + "\n").utf8))
-    let policies = token.texts("Policies").joined(separator: " and ")
+    let policies = token.policies.joined(separator: " and ")
     call.console.print(
-      "nomad now uses \(invitation.address) as \(token.text("Name").quoted), with the policy \(policies.quoted).\n"
+      "nomad now uses \(invitation.address) as \(token.name.quoted), with the policy \(policies.quoted).\n"
         + "The invitation is kept in \(file); 'nomad acl accept -forget' removes it.")
     let own = call.system.environment()
     for name in ["NOMAD_ADDR", "NOMAD_TOKEN", "NOMAD_CACERT", "NOMAD_CAPATH", "NOMAD_TLS_SERVER_NAME"]

@@ -30,16 +30,22 @@ enum PolicyCommands {
     ]
   }
 
-  private static var kind: ACLKind {
+  private static var kind: ACLKind<ACLPolicyView> {
     ACLKind(
       word: "policy", noun: "ACL policy", argument: "<name>", columns: ["Name", "Description"],
-      row: { policy, _ in ["Name", "Description"].map(policy.text) },
+      row: { policy, _ in [policy.name, policy.description] },
       details: { policy in
-        var text = keyValues(["Name", "Description", "CreateIndex", "ModifyIndex"].map { ($0, policy.text($0)) })
-        if let job = policy["JobACL"], !job.isNull {
-          text += "\n\nAssociated Workload\n" + keyValues(binding.map { ($0.field, job.text($0.field)) })
+        var text = keyValues([
+          ("Name", policy.name), ("Description", policy.description), ("CreateIndex", policy.createIndex),
+          ("ModifyIndex", policy.modifyIndex),
+        ])
+        let job = policy.jobACL
+        if !job.isNull {
+          text +=
+            "\n\nAssociated Workload\n"
+            + keyValues([("Namespace", job.namespace), ("JobID", job.jobID), ("Group", job.group), ("Task", job.task)])
         }
-        return text + "\n\nRules\n\n" + policy.text("Rules")
+        return text + "\n\nRules\n\n" + policy.rules
       })
   }
 
@@ -83,18 +89,20 @@ enum PolicyCommands {
   }
 
   private static func own(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
-    let policies = try client.ask("GET", kind.path("self"), failing: "Error fetching WI policies").array ?? []
+    let policies = try client.ask("GET", kind.path("self"), failing: "Error fetching WI policies").list(
+      of: ACLPolicyView.self)
     // A workload identity has no token to ask for.
     if !client.token.contains("."),
-      try client.ask("GET", "/v1/acl/token/self", failing: "Error fetching self token").text("Type") == "management"
+      try client.ask("GET", "/v1/acl/token/self", failing: "Error fetching self token").as(ACLTokenView.self).type
+        == "management"
     {
       call.console.print("This is a management token. No individual policies are assigned.")
       return 0
     }
-    if call.wantsData, !policies.isEmpty { return call.printACLData(.array(policies)) }
+    if call.wantsData, !policies.isEmpty { return call.printACLData(policies.json) }
     let rows = policies.map { policy in
-      let job = policy["JobACL"] ?? .null
-      return [policy.text("Name")] + binding.dropFirst().map { job.isNull ? "<unavailable>" : job.text($0.field) }
+      let job = policy.jobACL
+      return [policy.name] + [job.jobID, job.group, job.task].map { job.isNull ? "<unavailable>" : $0 }
     }
     let head = ["Name", "Job ID", "Group Name", "Task Name"]
     call.console.print(
@@ -124,9 +132,9 @@ enum RoleCommands {
     ]
   }
 
-  private static var kind: ACLKind {
-    func cells(_ role: JSONValue) -> [String] {
-      ["ID", "Name", "Description"].map(role.text) + [policies(of: role).sorted().joined(separator: ",")]
+  private static var kind: ACLKind<ACLRoleView> {
+    func cells(_ role: ACLRoleView) -> [String] {
+      [role.id, role.name, role.description] + [policies(of: role).sorted().joined(separator: ",")]
     }
     let columns = ["ID", "Name", "Description", "Policies"]
     return ACLKind(
@@ -134,7 +142,7 @@ enum RoleCommands {
       details: { keyValues(zip(columns, cells($0)).map { ($0, $1) } + $0.indexPairs) })
   }
 
-  private static func policies(of role: JSONValue) -> [String] { role.rows("Policies").map { $0.text("Name") } }
+  private static func policies(of role: ACLRoleView) -> [String] { role.policies.map { $0.name } }
   private static func links(_ names: [String]) -> JSONValue { .array(names.map { ["Name": .string($0)] }) }
 
   private static func replace(_ old: JSONObject, _ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
@@ -162,7 +170,7 @@ enum RoleCommands {
     where !call.flags.string(option).isEmpty {
       role[field] = .string(call.flags.string(option))
     }
-    let old = policies(of: .object(role))
+    let old = policies(of: ACLRoleView(json: .object(role)))
     role["Policies"] = links(old + call.flags.strings(.policy).filter { !old.contains($0) })
     return try kind.save(role, call, client)
   }

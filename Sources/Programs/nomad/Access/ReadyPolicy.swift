@@ -78,7 +78,7 @@ struct PolicyChoice {
     var missing: [ReadyPolicy] = []
     for name in call.flags.strings(.policy) {
       let stored = try policy(name)
-      let isOperators = stored.map { !$0.text("Description").hasPrefix(ReadyPolicy.descriptionPrefix) } ?? false
+      let isOperators = stored.map { !$0.description.hasPrefix(ReadyPolicy.descriptionPrefix) } ?? false
       guard let kind = ReadyPolicy.Kind(rawValue: name) else {
         if stored == nil, !call.flags.bool(.force) { throw unknown(name) }
         names.append(name)
@@ -94,7 +94,7 @@ struct PolicyChoice {
       }
       try requireNamespace(of: ready)
       let existing = ready.namespace == nil ? stored : try policy(ready.name)
-      if let existing, existing.text("Rules") != ready.rules, !isOperators {
+      if let existing, existing.rules != ready.rules, !isOperators {
         call.console.advise("The policy \(ready.name.quoted) has other rules than the ready one, and keeps them.")
       }
       if existing == nil, !missing.contains(ready) { missing.append(ready) }
@@ -105,10 +105,11 @@ struct PolicyChoice {
   }
 
   /// Nil if there is none of this name.
-  private func policy(_ name: String) throws(ClientError) -> JSONValue? {
+  private func policy(_ name: String) throws(ClientError) -> ACLPolicyView? {
     // These two paths are other endpoints.
     guard !name.isEmpty, name != "self" else { return nil }
-    return try find("/v1/acl/policy/" + name.percentEncoded(), failing: "Error looking up the policy \(name.quoted)")
+    return try find("/v1/acl/policy/" + name.percentEncoded(), failing: "Error looking up the policy \(name.quoted)")?
+      .as(ACLPolicyView.self)
   }
 
   private func requireNamespace(of ready: ReadyPolicy) throws(ClientError) {
@@ -136,7 +137,7 @@ struct PolicyChoice {
 
   private func unknown(_ name: String) -> ClientError {
     // The list only improves the message.
-    let stored = ((try? client.get("/v1/acl/policies"))?.array ?? []).map { $0.text("Name") }
+    let stored = ((try? client.list("/v1/acl/policies", of: ACLPolicyView.self)) ?? []).map { $0.name }
     let nearest = Spelling.nearest(to: name, among: stored + ReadyPolicy.Kind.allCases.map(\.rawValue))
     return ClientError(
       text: "The policy \(name.quoted) does not exist" + (nearest.map { "; did you mean \($0.quoted)?" } ?? ".")

@@ -47,26 +47,26 @@ enum TokenCommands {
     ]
   }
 
-  private static var kind: ACLKind {
+  private static var kind: ACLKind<ACLTokenView> {
     ACLKind(
       word: "token", noun: "ACL token", argument: "<token_accessor_id>",
       columns: ["Name", "Type", "Global", "Accessor ID", "Expired"],
       row: { token, call in
-        let isExpired = token.timestamp("ExpirationTime").map { $0.nanoseconds < call.system.now() } ?? false
-        return ["Name", "Type", "Global", "AccessorID"].map(token.text) + ["\(isExpired)"]
+        let isExpired = Timestamp(rfc3339: token.expirationTime).map { $0.nanoseconds < call.system.now() } ?? false
+        return [token.name, token.type, token.global, token.accessorID] + ["\(isExpired)"]
       }, details: details)
   }
 
-  private static func details(_ token: JSONValue) -> String {
+  private static func details(_ token: ACLTokenView) -> String {
     var pairs: [(key: String, value: String)] = [
-      ("Accessor ID", token.text("AccessorID")), ("Secret ID", token.text("SecretID")), ("Name", token.text("Name")),
-      ("Type", token.text("Type")), ("Global", token.text("Global")), ("Create Time", token.goTime("CreateTime")),
-      ("Expiry Time", token.goTime("ExpirationTime")),
+      ("Accessor ID", token.accessorID), ("Secret ID", token.secretID), ("Name", token.name),
+      ("Type", token.type), ("Global", token.global), ("Create Time", token.createTime),
+      ("Expiry Time", token.expirationTime.asGoTime),
     ]
     pairs += token.indexPairs
-    if token.text("Type") == "management" { return keyValues(pairs + [("Policies", "n/a"), ("Roles", "n/a")]) }
-    pairs.append(("Policies", "[\(token.texts("Policies").joined(separator: " "))]"))
-    let roles = token.rows("Roles").map { [$0.text("ID"), $0.text("Name")] }
+    if token.type == "management" { return keyValues(pairs + [("Policies", "n/a"), ("Roles", "n/a")]) }
+    pairs.append(("Policies", "[\(token.policies.joined(separator: " "))]"))
+    let roles = token.roles.map { [$0.id, $0.name] }
     return keyValues(pairs) + "\n\nRoles\n" + (roles.isEmpty ? "<none>" : table([["ID", "Name"]] + roles))
   }
 
@@ -124,23 +124,24 @@ enum TokenCommands {
 
   private static func login(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
     let name = call.flags.string(.method)
-    let methods = try client.ask("GET", "/v1/acl/auth-methods", failing: "Error listing ACL auth methods").array ?? []
-    guard let method = methods.first(where: { name.isEmpty ? $0.flag("Default") : $0.text("Name") == name }) else {
+    let methods = try client.ask("GET", "/v1/acl/auth-methods", failing: "Error listing ACL auth methods").list(
+      of: AuthMethodView.self)
+    guard let method = methods.first(where: { name.isEmpty ? $0.isDefault : $0.name == name }) else {
       return call.fail(
         name.isEmpty
           ? "Must specify an auth method name, no default found"
           : "Error: method \(name) not found in the state store. "
       )
     }
-    guard method.text("Type") == "JWT" else {
+    guard method.type == "JWT" else {
       return call.fail("This program has no login by OIDC; use an auth method of type JWT, or a token.")
     }
     guard !call.flags.string(.loginToken).isEmpty else { return call.fail("You need to provide a login token.") }
     let body: JSONValue = [
-      "AuthMethodName": .string(method.text("Name")), "LoginToken": .string(call.flags.string(.loginToken)),
+      "AuthMethodName": .string(method.name), "LoginToken": .string(call.flags.string(.loginToken)),
     ]
     let token = try client.ask("PUT", "/v1/acl/login", body, failing: "Error performing login")
-    if !call.wantsData { call.console.print("Successfully logged in via JWT and \(method.text("Name"))\n") }
+    if !call.wantsData { call.console.print("Successfully logged in via JWT and \(method.name)\n") }
     return kind.show(token, call)
   }
 }

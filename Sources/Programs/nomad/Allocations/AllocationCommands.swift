@@ -46,12 +46,12 @@ enum AllocationCommands {
     else { return 1 }
     // A stopped batch allocation is only rescheduled on request.
     var query: [Parameter] =
-      ["batch", "sysbatch"].contains(allocation["Job"]?.text("Type") ?? "")
+      ["batch", "sysbatch"].contains(allocation.job.type)
       ? [("reschedule", "true")] : []
     if call.flags.bool(.noShutdownDelay) { query.append(("no_shutdown_delay", "true")) }
     return call.attempt("Error stopping allocation") {
-      let path = "/v1/allocation/\(allocation.text("ID").percentEncoded())/stop"
-      let evaluation = try client.json(client.put(path, query)).text("EvalID")
+      let path = "/v1/allocation/\(allocation.id.percentEncoded())/stop"
+      let evaluation = try client.json(client.put(path, query)).as(WriteReplyView.self).evalID
       guard call.flags.bool(.detach) else { return EvaluationMonitor(client, call).follow(evaluation) }
       call.console.print(evaluation)
       return 0
@@ -77,7 +77,7 @@ enum AllocationCommands {
       AllocationLookup.has(task, allocation, call)
     else { return 1 }
     do throws(ClientError) {
-      let path = "/v1/client/allocation/\(allocation.text("ID").percentEncoded())/restart"
+      let path = "/v1/client/allocation/\(allocation.id.percentEncoded())/restart"
       try client.put(path, [], ["TaskName": .string(task), "AllTasks": .bool(restartsAll)])
       return 0
     } catch {
@@ -92,26 +92,26 @@ enum AllocationCommands {
       let found = try AllocationLookup.matches(call.arguments[0], client)
       guard let match = found.first else { return call.fail(AllocationLookup.absence(call.arguments[0])) }
       guard found.count == 1 else { return call.fail(AllocationLookup.ambiguity(found, call.arguments[0], call)) }
-      let path = "/v1/client/allocation/\(match.text("ID").percentEncoded())/checks"
-      let answer = try client.get(path, [("namespace", match.text("Namespace"))])
+      let path = "/v1/client/allocation/\(match.id.percentEncoded())/checks"
+      let answer = try client.get(path, [("namespace", match.namespace)])
       if call.wantsData { return call.printData(answer) }
-      let checks = (answer.object?.sorted.members ?? []).map(\.value)
+      let checks = answer.entries(of: CheckResultView.self).map(\.value)
       call.console.print("Status of \(checks.count) Nomad Service Checks\n")
       for check in checks { call.console.print(text(check) + "\n") }
       return 0
     }
   }
 
-  private static func text(_ check: JSONValue) -> String {
-    let task = check.text("Task")
+  private static func text(_ check: CheckResultView) -> String {
+    let task = check.task
     var pairs = [
-      ("ID", check.text("ID")), ("Name", check.text("Check")), ("Group", check.text("Group")),
-      ("Task", task.isEmpty ? "(group)" : task), ("Service", check.text("Service")), ("Status", check.text("Status")),
+      ("ID", check.id), ("Name", check.check), ("Group", check.group),
+      ("Task", task.isEmpty ? "(group)" : task), ("Service", check.service), ("Status", check.status),
     ]
-    if check.integer("StatusCode") > 0 { pairs.append(("StatusCode", check.text("StatusCode"))) }
+    if check.statusCode > 0 { pairs.append(("StatusCode", "\(check.statusCode)")) }
     pairs += [
-      ("Mode", check.text("Mode")), ("Timestamp", localTime(Int(check.integer("Timestamp")))),
-      ("Output", check.text("Output")),
+      ("Mode", check.mode), ("Timestamp", localTime(Int(check.timestamp))),
+      ("Output", check.output),
     ]
     let width = pairs.map(\.0.count).max() ?? 0
     return pairs.map { $0 + String(repeating: " ", count: width - $0.count) + "  =  " + $1 }.joined(separator: "\n")
@@ -126,7 +126,7 @@ enum AllocationCommands {
       AllocationLookup.has(task, allocation, call)
     else { return 1 }
     return call.attempt("Error signalling allocation") {
-      let path = "/v1/client/allocation/\(allocation.text("ID").percentEncoded())/signal"
+      let path = "/v1/client/allocation/\(allocation.id.percentEncoded())/signal"
       try client.put(path, [], ["Task": .string(task), "Signal": .string(call.flags.string(.s))])
       return 0
     }
@@ -143,7 +143,7 @@ enum AllocationLookup {
 
   /// Finds an allocation by its ID, a prefix, its name or its job's. Prints an error and returns `nil` unless exactly
   /// one matches.
-  static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> JSONValue? {
+  static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> AllocationView? {
     do throws(ClientError) {
       switch try matches(argument, client) {
       case let found where found.isEmpty: call.console.error(absence(argument))
@@ -156,31 +156,31 @@ enum AllocationLookup {
     return nil
   }
 
-  static func matches(_ argument: String, _ client: APIClient) throws(ClientError) -> [JSONValue] {
+  static func matches(_ argument: String, _ client: APIClient) throws(ClientError) -> [AllocationView] {
     try Identifier(argument).matches(
       byPrefix: { () throws(ClientError) in
-        try client.get("/v1/allocations", [("prefix", NodeLookup.sanitized(argument))]).array ?? []
+        try client.list("/v1/allocations", [("prefix", NodeLookup.sanitized(argument))], of: AllocationView.self)
       }, byName: { () throws(ClientError) in current(try named(argument, client)) })
   }
 
   /// The allocations of the job `name`, or those that are called so, as in `web.app[1]`.
-  private static func named(_ name: String, _ client: APIClient) throws(ClientError) -> [JSONValue] {
+  private static func named(_ name: String, _ client: APIClient) throws(ClientError) -> [AllocationView] {
     guard name.hasSuffix("]") || client.namespace == "*" else {
-      return try client.get("/v1/job/\(name.percentEncoded())/allocations").array ?? []
+      return try client.list("/v1/job/\(name.percentEncoded())/allocations", of: AllocationView.self)
     }
     let filter = "Name == \(name.filterLiteral) or JobID == \(name.filterLiteral)"
-    return try client.get("/v1/allocations", [("filter", filter)]).array ?? []
+    return try client.list("/v1/allocations", [("filter", filter)], of: AllocationView.self)
   }
 
   /// Those that have not ended. If all have, the last of each instance, whose logs and events tell why.
-  private static func current(_ allocations: [JSONValue]) -> [JSONValue] {
+  private static func current(_ allocations: [AllocationView]) -> [AllocationView] {
     let live = allocations.filter(\.isLiveAllocation)
     guard live.isEmpty else { return live }
     var seen = Set<[String]>()
     return allocations.newestFirst.filter {
       // The instances of a system job all have one name.
-      let node = $0.text("JobType").hasPrefix("sys") ? $0.text("NodeID") : ""
-      return seen.insert([$0.text("Namespace"), $0.text("Name"), node]).inserted
+      let node = $0.jobType.hasPrefix("sys") ? $0.nodeID : ""
+      return seen.insert([$0.namespace, $0.name, node]).inserted
     }
   }
 
@@ -190,25 +190,26 @@ enum AllocationLookup {
   }
 
   /// Whether any of them was found by a name.
-  static func isName(_ argument: String, of found: [JSONValue]) -> Bool {
-    found.contains { $0.text("JobID") == argument || $0.text("Name") == argument }
+  static func isName(_ argument: String, of found: [AllocationView]) -> Bool {
+    found.contains { $0.jobID == argument || $0.name == argument }
   }
 
   /// Fetches the full allocation for a list stub.
-  static func full(_ match: JSONValue, _ client: APIClient) throws(ClientError) -> JSONValue {
-    let namespace = match.text("Namespace")
-    return try client.get("/v1/allocation/\(match.text("ID").percentEncoded())", [("namespace", namespace)])
+  static func full(_ match: AllocationView, _ client: APIClient) throws(ClientError) -> AllocationView {
+    let namespace = match.namespace
+    return try client.get(
+      "/v1/allocation/\(match.id.percentEncoded())", [("namespace", namespace)], as: AllocationView.self)
   }
 
-  static func ambiguity(_ found: [JSONValue], _ argument: String, _ call: Invocation) -> String {
+  static func ambiguity(_ found: [AllocationView], _ argument: String, _ call: Invocation) -> String {
     let isVerbose = call.flags.bool(.verbose)
     guard isName(argument, of: found) else {
       return "Prefix matched multiple allocations\n\n"
         + allocationTable(found, isVerbose: isVerbose, now: call.system.now())
     }
     let id = IDLength(isVerbose: isVerbose)
-    let rows: [[String]] = found.sorted { $0.text("Name") < $1.text("Name") }.map { one in
-      [id(one.text("ID"))] + ["Name", "Namespace", "NodeName", "JobVersion", "ClientStatus"].map(one.text)
+    let rows: [[String]] = found.sorted { $0.name < $1.name }.map { one in
+      [id(one.id), one.name, one.namespace, one.nodeName, one.jobVersion?.description ?? "", one.clientStatus]
     }
     return "\"\(argument)\" matched \(found.count) allocations; use the ID or the name of one\n\n"
       + table([["ID", "Name", "Namespace", "Node", "Version", "Status"]] + rows)
@@ -217,13 +218,13 @@ enum AllocationLookup {
   /// Finds an allocation of a job, preferring running ones. With `isExact` its ID is not looked up again.
   static func find(
     ofJob argument: String, isExact: Bool = false, _ client: APIClient, _ call: Invocation
-  ) -> JSONValue? {
+  ) -> AllocationView? {
     guard let match = JobLookup.find(argument, client, call) else { return nil }
     do throws(ClientError) {
-      var found = try match.client.get(match.path + "/allocations", [("all", "false")]).array ?? []
+      var found = try match.client.list(match.path + "/allocations", [("all", "false")], of: AllocationView.self)
       let group = call.flags.string(.group)
-      if !group.isEmpty { found = found.filter { $0.text("TaskGroup") == group } }
-      let running = found.filter { $0.text("ClientStatus") == "running" }
+      if !group.isEmpty { found = found.filter { $0.taskGroup == group } }
+      let running = found.filter { $0.clientStatus == "running" }
       guard let first = (running.isEmpty ? found : running).newestFirst.first else {
         call.console.error(
           "Error fetching allocations: "
@@ -232,43 +233,43 @@ enum AllocationLookup {
               : "task group \"\(group)\" doesn't exist or it has no allocations"))
         return nil
       }
-      return isExact ? try full(first, client) : find(first.text("ID"), client, call)
+      return isExact ? try full(first, client) : find(first.id, client, call)
     } catch {
       call.console.error("Error fetching allocations: \(error.text)")
       return nil
     }
   }
 
-  static func tasks(_ allocation: JSONValue) -> [JSONValue] {
-    let group = allocation.text("TaskGroup")
-    return allocation["Job"]?.rows("TaskGroups").first { $0.text("Name") == group }?.rows("Tasks") ?? []
+  static func tasks(_ allocation: AllocationView) -> [TaskView] {
+    let group = allocation.taskGroup
+    return allocation.job.taskGroups.first { $0.name == group }?.tasks ?? []
   }
 
   /// Prints the names of the tasks if none has this name. An empty name stands for all tasks.
-  static func has(_ task: String, _ allocation: JSONValue, _ call: Invocation) -> Bool {
-    let names = tasks(allocation).map { $0.text("Name") }
+  static func has(_ task: String, _ allocation: AllocationView, _ call: Invocation) -> Bool {
+    let names = tasks(allocation).map { $0.name }
     if task.isEmpty || names.contains(task) { return true }
     call.console.error("Could not find task named: \(task), found:\n" + names.joined(separator: "\n"))
     return false
   }
 
   /// The only task of an allocation. Prints their names if there are several.
-  static func onlyTask(_ allocation: JSONValue, prefix: String = "", _ call: Invocation) -> String? {
-    let names = tasks(allocation).map { $0.text("Name") }
+  static func onlyTask(_ allocation: AllocationView, prefix: String = "", _ call: Invocation) -> String? {
+    let names = tasks(allocation).map { $0.name }
     if names.count == 1 { return names[0] }
     let id = IDLength(isVerbose: call.flags.bool(.verbose))
     let list = names.map { "  * \($0)\n" }.joined()
     call.console.error(
-      "\(prefix)Allocation \"\(id(allocation.text("ID")))\" is running the following tasks:\n\(list)\n"
+      "\(prefix)Allocation \"\(id(allocation.id))\" is running the following tasks:\n\(list)\n"
         + "Please specify the task.")
     return nil
   }
 }
 
-extension JSONValue {
+extension AllocationView {
   /// Whether this allocation is meant to run and has not ended.
   var isLiveAllocation: Bool {
-    text("DesiredStatus") == "run" && ["pending", "running", "unknown"].contains(text("ClientStatus"))
+    desiredStatus == "run" && ["pending", "running", "unknown"].contains(clientStatus)
   }
 }
 
@@ -278,25 +279,25 @@ struct NodeClient {
   let server: APIClient
   private let node: APIClient?
 
-  init(of allocation: JSONValue, _ server: APIClient) throws(ClientError) {
+  init(of allocation: AllocationView, _ server: APIClient) throws(ClientError) {
     self.server = server
     guard server.token.isEmpty else {
       node = nil
       return
     }
-    let info: JSONValue
+    let info: NodeView
     do throws(ClientError) {
-      info = try server.get("/v1/node/\(allocation.text("NodeID").percentEncoded())")
+      info = try server.get("/v1/node/\(allocation.nodeID.percentEncoded())", as: NodeView.self)
     } catch {
       // The anonymous policy may allow the use of an allocation but not the reading of nodes.
       guard error.isPermissionDenied else { throw error }
       node = nil
       return
     }
-    let address = (info.flag("TLSEnabled") ? "https://" : "http://") + info.text("HTTPAddr")
+    let address = (info.tlsEnabled ? "https://" : "http://") + info.httpAddr
     var client = server
     // A request that was meant for HTTPS must not travel without it, nor one for a socket over the network.
-    if let parsed = try? Address(address), info.text("Status") != "down", !server.address.isSocket,
+    if let parsed = try? Address(address), info.status != "down", !server.address.isSocket,
       parsed.scheme == "https" || server.address.scheme != "https"
     {
       client.address = parsed

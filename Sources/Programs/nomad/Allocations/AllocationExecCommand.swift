@@ -33,13 +33,13 @@ enum AllocationExecCommand {
       isJob
       ? AllocationLookup.find(ofJob: name, isExact: true, client, call) : AllocationLookup.find(name, client, call)
     guard let allocation = found else { return 1 }
-    let path = "/v1/client/allocation/\(allocation.text("ID").percentEncoded())/exec"
+    let path = "/v1/client/allocation/\(allocation.id.percentEncoded())/exec"
     return execute(Array(command), in: allocation, path, [], client, call)
   }
 
   /// Runs a program in a task of an allocation, and returns its exit code.
   static func execute(
-    _ command: [String], in allocation: JSONValue, _ path: String, _ parameters: [Parameter], _ client: APIClient,
+    _ command: [String], in allocation: AllocationView, _ path: String, _ parameters: [Parameter], _ client: APIClient,
     _ call: Invocation
   ) -> Int32 {
     var task = call.flags.string(.task)
@@ -105,7 +105,7 @@ enum JobActionCommand {
       ? AllocationLookup.find(ofJob: job, isExact: true, client, call) : AllocationLookup.find(name, client, call)
     guard let allocation = found else { return 1 }
     let parameters = [
-      ("action", action), ("allocID", allocation.text("ID")), ("group", allocation.text("TaskGroup")),
+      ("action", action), ("allocID", allocation.id), ("group", allocation.taskGroup),
     ]
     let path = "/v1/job/\(job.percentEncoded())/action"
     return AllocationExecCommand.execute([], in: allocation, path, parameters, client, call)
@@ -152,15 +152,15 @@ private struct ExecTerminal {
       if !reason.isEmpty { failure = reason }
       return nil
     case .message(let bytes):
-      guard let message = try? JSONValue(parsing: bytes) else { return [] }
-      for (name, stream) in [("stdout", StandardStream.output), ("stderr", .error)] {
-        if let text = message[name]?["data"]?.string, let data = try? Base64.decode(text) {
+      guard let message = try? JSONValue(parsing: bytes).as(ExecMessageView.self) else { return [] }
+      for (output, stream) in [(message.stdout, StandardStream.output), (message.stderr, .error)] {
+        if let text = output.data, let data = try? Base64.decode(text) {
           console.passOn(data, to: stream)
         }
       }
-      guard message.flag("exited") else { return [] }
+      guard message.exited else { return [] }
       failure = nil
-      exitCode = Int32(clamping: message["result"]?.integer("exit_code") ?? 0)
+      exitCode = Int32(clamping: message.result.exitCode)
       return nil
     }
   }

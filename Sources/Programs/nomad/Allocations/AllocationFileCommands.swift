@@ -39,7 +39,7 @@ enum AllocationLogsCommand {
   }
 
   /// The allocation that the first argument names.
-  static func named(_ client: APIClient, _ call: Invocation) -> JSONValue? {
+  static func named(_ client: APIClient, _ call: Invocation) -> AllocationView? {
     let argument = call.arguments[0]
     return call.flags.bool(.job)
       ? AllocationLookup.find(ofJob: argument, client, call) : AllocationLookup.find(argument, client, call)
@@ -52,7 +52,7 @@ private struct LogRequest {
     case errors = "stderr"
   }
 
-  let allocation: JSONValue
+  let allocation: AllocationView
   let task: String
   let tail: TailOptions
   let client: APIClient
@@ -73,7 +73,7 @@ private struct LogRequest {
       ("origin", tail.isTail || tail.follows ? "end" : "start"), ("task", task), ("type", stream.rawValue),
     ]
     return call.attempt("Failed to read \(stream.rawValue) file: error reading file") {
-      let path = "/v1/client/fs/logs/\(allocation.text("ID").percentEncoded())"
+      let path = "/v1/client/fs/logs/\(allocation.id.percentEncoded())"
       let node = try NodeClient(of: allocation, client)
       let response = try node.send(path, query, sink: tail.follows ? show : nil)
       if !tail.follows { show(response.body) }
@@ -104,16 +104,16 @@ enum FilesCommand {
     }
     guard let client = call.client(), let allocation = AllocationLogsCommand.named(client, call) else { return 1 }
     let path = call.arguments.count > 1 ? call.arguments[1] : "/"
-    let id = allocation.text("ID").percentEncoded()
+    let id = allocation.id.percentEncoded()
     do throws(ClientError) {
-      let file = try client.get("/v1/client/fs/stat/\(id)", [("path", path)])
+      let file = try client.get("/v1/client/fs/stat/\(id)", [("path", path)], as: FileInfoView.self)
       if call.flags.bool(.stat) {
         call.console.print(table([file], withContentType: true, call))
-      } else if file.flag("IsDir") {
-        let files = try client.get("/v1/client/fs/ls/\(id)", [("path", path)]).array ?? []
+      } else if file.isDir {
+        let files = try client.list("/v1/client/fs/ls/\(id)", [("path", path)], of: FileInfoView.self)
         call.console.print(table(files, withContentType: false, call))
       } else {
-        try printFile(path, size: file.integer("Size"), allocation, client, call)
+        try printFile(path, size: file.size, allocation, client, call)
       }
       return 0
     } catch {
@@ -121,22 +121,22 @@ enum FilesCommand {
     }
   }
 
-  private static func table(_ files: [JSONValue], withContentType: Bool, _ call: Invocation) -> String {
+  private static func table(_ files: [FileInfoView], withContentType: Bool, _ call: Invocation) -> String {
     let rows = files.map { file in
-      let size = file["Size"]?.unsigned ?? 0
+      let size = UInt64(clamping: file.size)
       return [
-        file.text("FileMode"), call.flags.bool(.capitalH) ? "\(size)" : binarySize(size),
-        file.timestamp("ModTime")?.text ?? "",
-      ] + (withContentType ? [file.text("ContentType")] : []) + [file.text("Name") + (file.flag("IsDir") ? "/" : "")]
+        file.fileMode, call.flags.bool(.capitalH) ? "\(size)" : binarySize(size),
+        file.modTime?.text ?? "",
+      ] + (withContentType ? [file.contentType] : []) + [file.name + (file.isDir ? "/" : "")]
     }
     let header = ["Mode", "Size", "Modified Time"] + (withContentType ? ["Content Type"] : []) + ["Name"]
     return nomad.table([header] + rows)
   }
 
   private static func printFile(
-    _ path: String, size: Int64, _ allocation: JSONValue, _ client: APIClient, _ call: Invocation
+    _ path: String, size: Int64, _ allocation: AllocationView, _ client: APIClient, _ call: Invocation
   ) throws(ClientError) {
-    let id = allocation.text("ID").percentEncoded()
+    let id = allocation.id.percentEncoded()
     let tail = TailOptions(call.flags)
     let node = try NodeClient(of: allocation, client)
     let console = call.console

@@ -27,7 +27,7 @@ enum AllocationPauseCommand {
       AllocationLookup.has(task, allocation, call)
     else { return 1 }
     return call.attempt("Error setting pause state") {
-      let path = "/v1/client/allocation/\(allocation.text("ID").percentEncoded())/pause"
+      let path = "/v1/client/allocation/\(allocation.id.percentEncoded())/pause"
       try client.put(path, [], ["Task": .string(task), "ScheduleState": .string(state)])
       return 0
     }

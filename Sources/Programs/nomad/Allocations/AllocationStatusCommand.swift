@@ -33,105 +33,108 @@ enum AllocationStatusCommand {
         return 0
       }
       let allocation = try AllocationLookup.full(first, client)
-      if call.wantsData { return call.printData(allocation.without("SharedResources", "SigningKeyID")) }
+      if call.wantsData { return call.printData(allocation.json.without("SharedResources", "SigningKeyID")) }
       try AllocationStatusOutput(allocation: allocation, client: client, call: call).print()
-      call.hint("View allocation details", page: "allocations/" + allocation.text("ID"), client)
+      call.hint("View allocation details", page: "allocations/" + allocation.id, client)
       return 0
     }
   }
 }
 
 private struct AllocationStatusOutput {
-  let allocation: JSONValue
+  let allocation: AllocationView
   let client: APIClient
   let call: Invocation
 
   private var now: Int64 { call.system.now() }
   private var isVerbose: Bool { call.flags.bool(.verbose) }
   private var id: IDLength { IDLength(isVerbose: isVerbose) }
-  private func age(_ name: String) -> String {
-    isVerbose ? allocation.unixTime(name).text : allocation.unixTime(name).age(at: now)
+  private func age(_ time: Timestamp) -> String {
+    isVerbose ? time.text : time.age(at: now)
   }
 
   func print() throws(ClientError) {
     if call.flags.bool(.short) { return short() }
     call.console.print(keyValues(try basics()))
     addresses()
-    let path = "/v1/client/allocation/\(allocation.text("ID").percentEncoded())"
+    let path = "/v1/client/allocation/\(allocation.id.percentEncoded())"
     if let checks = try? client.get(path + "/checks") { self.checks(checks) } else { call.console.print("") }
-    var stats: JSONValue = nil
+    var stats: AllocationStatsView = .missing
     do throws(ClientError) {
-      stats = try client.get(path + "/stats")
+      stats = try client.get(path + "/stats", as: AllocationStatsView.self)
     } catch {
       call.console.error("Couldn't retrieve stats: \(error.text)")
     }
-    for task in tasks { print(task, stats["Tasks"]?[task.text("Name")] ?? nil) }
+    for task in tasks { print(task, stats.tasks[task.name] ?? .missing) }
     if isVerbose { metrics() }
   }
 
   // MARK: Fields
 
   private func basics() throws(ClientError) -> [(key: String, value: String)] {
-    func text(_ name: String) -> String { allocation.text(name) }
     var pairs = [
-      ("ID", text("ID")), ("Eval ID", id(text("EvalID"))), ("Name", text("Name")), ("Node ID", id(text("NodeID"))),
-      ("Node Name", text("NodeName")), ("Job ID", text("JobID")),
-      ("Job Version", "\(allocation["Job"]?.integer("Version") ?? 0)"), ("Client Status", text("ClientStatus")),
-      ("Client Description", text("ClientDescription")), ("Desired Status", text("DesiredStatus")),
-      ("Desired Description", text("DesiredDescription")), ("Created", age("CreateTime")),
-      ("Modified", age("ModifyTime")),
+      ("ID", allocation.id), ("Eval ID", id(allocation.evalID)), ("Name", allocation.name),
+      ("Node ID", id(allocation.nodeID)),
+      ("Node Name", allocation.nodeName), ("Job ID", allocation.jobID),
+      ("Job Version", "\(allocation.job.version)"), ("Client Status", allocation.clientStatus),
+      ("Client Description", allocation.clientDescription), ("Desired Status", allocation.desiredStatus),
+      ("Desired Description", allocation.desiredDescription), ("Created", age(allocation.createTime)),
+      ("Modified", age(allocation.modifyTime)),
     ]
-    if !text("DeploymentID").isEmpty {
-      let status = allocation["DeploymentStatus"] ?? nil
-      pairs.append(("Deployment ID", id(text("DeploymentID"))))
-      pairs.append(("Deployment Health", status["Healthy"]?.bool.map { $0 ? "healthy" : "unhealthy" } ?? "unset"))
-      if status.flag("Canary") { pairs.append(("Canary", "true")) }
+    if !allocation.deploymentID.isEmpty {
+      let status = allocation.deploymentStatus
+      pairs.append(("Deployment ID", id(allocation.deploymentID)))
+      pairs.append(("Deployment Health", status.healthy.map { $0 ? "healthy" : "unhealthy" } ?? "unset"))
+      if status.canary { pairs.append(("Canary", "true")) }
     }
     if let attempts = rescheduleAttempts { pairs.append(("Reschedule Attempts", attempts)) }
-    let replacement = text("NextAllocation")
+    let replacement = allocation.nextAllocation
     if !replacement.isEmpty {
       pairs.append(("Replacement Alloc ID", id(replacement)))
-    } else if !text("FollowupEvalID").isEmpty {
-      let path = "/v1/evaluation/\(text("FollowupEvalID").percentEncoded())"
-      if let time = try client.get(path, [("related", "true")]).timestamp("WaitUntil"), time.nanoseconds > now {
+    } else if !allocation.followupEvalID.isEmpty {
+      let path = "/v1/evaluation/\(allocation.followupEvalID.percentEncoded())"
+      if let time = try client.get(path, [("related", "true")], as: EvaluationView.self).waitUntil,
+        time.nanoseconds > now
+      {
         pairs.append(("Reschedule Eligibility", time.age(at: now)))
       }
     }
     if isVerbose {
-      let metrics = allocation["Metrics"] ?? nil
+      let metrics = allocation.metrics
       pairs += [
-        ("Evaluated Nodes", "NodesEvaluated"), ("Filtered Nodes", "NodesFiltered"),
-        ("Exhausted Nodes", "NodesExhausted"),
-      ].map { ($0, "\(metrics.integer($1))") }
-      pairs.append(("Allocation Time", GoDuration.text(Interval(nanoseconds: metrics.integer("AllocationTime")))))
-      pairs.append(("Failures", "\(metrics.integer("CoalescedFailures"))"))
+        ("Evaluated Nodes", "\(metrics.nodesEvaluated)"), ("Filtered Nodes", "\(metrics.nodesFiltered)"),
+        ("Exhausted Nodes", "\(metrics.nodesExhausted)"),
+      ]
+      pairs.append(("Allocation Time", GoDuration.text(Interval(nanoseconds: metrics.allocationTime))))
+      pairs.append(("Failures", "\(metrics.coalescedFailures)"))
     }
     return pairs
   }
 
   /// `1/3`, where the number of attempts is limited.
   private var rescheduleAttempts: String? {
-    let group = allocation["Job"]?.rows("TaskGroups").first { $0.text("Name") == allocation.text("TaskGroup") }
-    guard let policy = group?["ReschedulePolicy"], !policy.flag("Unlimited"), policy.integer("Attempts") > 0,
-      let events = allocation["RescheduleTracker"]?.rows("Events"), !events.isEmpty
-    else { return nil }
-    let start = now &- policy.integer("Interval")
-    return "\(events.filter { $0.integer("RescheduleTime") >= start }.count)/\(policy.integer("Attempts"))"
+    let group = allocation.job.taskGroups.first { $0.name == allocation.taskGroup }
+    let events = allocation.rescheduleTracker.events
+    guard let policy = group?.reschedulePolicy, !policy.unlimited, policy.attempts > 0, !events.isEmpty else {
+      return nil
+    }
+    let start = now &- policy.interval
+    return "\(events.filter { $0.rescheduleTime >= start }.count)/\(policy.attempts)"
   }
 
   private func addresses() {
-    let shared = allocation["AllocatedResources"]?["Shared"] ?? nil
-    let ports = shared.rows("Ports")
-    guard !ports.isEmpty, let network = shared.rows("Networks").first else { return }
-    let dynamic = Set((network.rows("DynamicPorts") + network.rows("ReservedPorts")).map { $0.text("Label") })
-    let mode = network.text("Mode")
+    let shared = allocation.allocatedResources.shared
+    let ports = shared.ports
+    guard !ports.isEmpty, let network = shared.networks.first else { return }
+    let dynamic = Set((network.dynamicPorts + network.reservedPorts).map { $0.label })
+    let mode = network.mode
     let rows = ports.map { port in
-      let label = port.text("Label")
-      let host = port.text("HostIP")
-      let inner = port.integer("To")
+      let label = port.label
+      let host = port.hostIP
+      let inner = port.to
       return [
         "*" + label, dynamic.contains(label) ? "yes" : "no",
-        (host.contains(":") ? "[\(host)]" : host) + ":\(port.integer("Value"))" + (inner > 0 ? " -> \(inner)" : ""),
+        (host.contains(":") ? "[\(host)]" : host) + ":\(port.value)" + (inner > 0 ? " -> \(inner)" : ""),
       ]
     }
     call.console.print(
@@ -140,13 +143,13 @@ private struct AllocationStatusOutput {
   }
 
   private func checks(_ checks: JSONValue) {
-    let all = (checks.object?.sorted.members ?? []).map(\.value)
+    let all = checks.entries(of: CheckResultView.self).map(\.value)
     guard !all.isEmpty else { return }
     let rows = all.map { check in
-      let task = check.text("Task")
+      let task = check.task
       return [
-        check.text("Service"), task.isEmpty ? "(group)" : task, check.text("Check"), check.text("Mode"),
-        check.text("Status"),
+        check.service, task.isEmpty ? "(group)" : task, check.check, check.mode,
+        check.status,
       ]
     }
     let sorted = rows.sorted { $0.lexicographicallyPrecedes($1) }
@@ -157,86 +160,88 @@ private struct AllocationStatusOutput {
   // MARK: Tasks
 
   /// Ephemeral lifecycle tasks first, then sidecars, then main tasks.
-  private var tasks: [JSONValue] {
-    func rank(_ task: JSONValue) -> Int {
-      guard let lifecycle = task["Lifecycle"], !lifecycle.isNull else { return 2 }
-      return lifecycle.flag("Sidecar") ? 1 : 0
+  private var tasks: [TaskView] {
+    func rank(_ task: TaskView) -> Int {
+      let lifecycle = task.lifecycle
+      guard !lifecycle.isNull else { return 2 }
+      return lifecycle.sidecar ? 1 : 0
     }
     return AllocationLookup.tasks(allocation).sorted {
-      (rank($0), $0.text("Name")) < (rank($1), $1.text("Name"))
+      (rank($0), $0.name) < (rank($1), $1.name)
     }
   }
 
-  private func lifecycle(_ task: JSONValue) -> String {
-    guard let lifecycle = task["Lifecycle"], !lifecycle.isNull else { return "" }
-    return lifecycle.text("Hook") + (lifecycle.flag("Sidecar") ? " sidecar" : "")
+  private func lifecycle(_ task: TaskView) -> String {
+    let lifecycle = task.lifecycle
+    guard !lifecycle.isNull else { return "" }
+    return lifecycle.hook + (lifecycle.sidecar ? " sidecar" : "")
   }
 
-  private func state(_ task: JSONValue) -> JSONValue { allocation["TaskStates"]?[task.text("Name")] ?? nil }
+  private func state(_ task: TaskView) -> TaskStateView { allocation.taskStates[task.name] ?? .missing }
 
   private func short() {
     call.console.print(
       keyValues([
-        ("ID", allocation.text("ID")), ("Name", allocation.text("Name")), ("Created", age("CreateTime")),
-        ("Modified", age("ModifyTime")),
+        ("ID", allocation.id), ("Name", allocation.name), ("Created", age(allocation.createTime)),
+        ("Modified", age(allocation.modifyTime)),
       ]))
     let rows = tasks.map { task in
       let state = state(task)
-      let event = state.rows("Events").last ?? nil
+      let event = state.events.last ?? .missing
       let lifecycle = lifecycle(task)
       return [
-        task.text("Name"), state.text("State"), event.text("Type"), event.unixTime("Time").text,
+        task.name, state.state, event.type, event.time.text,
         lifecycle.isEmpty ? "main" : lifecycle,
       ]
     }
     call.console.section("Tasks", table([["Name", "State", "Last Event", "Time", "Lifecycle"]] + rows))
   }
 
-  private func print(_ task: JSONValue, _ stats: JSONValue) {
+  private func print(_ task: TaskView, _ stats: AllocationStatsView) {
     let state = state(task)
-    let name = task.text("Name")
+    let name = task.name
     let lifecycle = lifecycle(task)
     call.console.print(
-      "\nTask \"\(name)\"\(lifecycle.isEmpty ? "" : " (\(lifecycle))") is \"\(state.text("State"))\"")
+      "\nTask \"\(name)\"\(lifecycle.isEmpty ? "" : " (\(lifecycle))") is \"\(state.state)\"")
     resources(name, stats)
-    let volumes = task.rows("VolumeMounts")
-    if !volumes.isEmpty, state.timestamp("StartedAt") != nil { self.volumes(volumes) }
-    func time(_ name: String) -> String { state.timestamp(name)?.text ?? "N/A" }
+    let volumes = task.volumeMounts
+    if !volumes.isEmpty, state.startedAt != nil { self.volumes(volumes) }
+    func time(_ timestamp: Timestamp?) -> String { timestamp?.text ?? "N/A" }
     call.console.print(
       "\nTask Events:\n"
         + keyValues([
-          ("Started At", time("StartedAt")), ("Finished At", time("FinishedAt")),
-          ("Total Restarts", "\(state.integer("Restarts"))"), ("Last Restart", time("LastRestart")),
+          ("Started At", time(state.startedAt)), ("Finished At", time(state.finishedAt)),
+          ("Total Restarts", "\(state.restarts)"), ("Last Restart", time(state.lastRestart)),
         ]))
-    let events = state.rows("Events").reversed().map { event in
-      [event.unixTime("Time").text, event.text("Type"), event.text("DisplayMessage")]
+    let events = state.events.reversed().map { event in
+      [event.time.text, event.type, event.displayMessage]
     }
     call.console.print("\nRecent Events:\n" + table([["Time", "Type", "Description"]] + events))
   }
 
-  private func resources(_ name: String, _ stats: JSONValue) {
-    let resources = allocation["AllocatedResources"]?["Tasks"]?[name] ?? nil
+  private func resources(_ name: String, _ stats: AllocationStatsView) {
+    let resources = allocation.allocatedResources.tasks[name] ?? .missing
     let mebibyte: UInt64 = 1 << 20
-    func size(_ value: JSONValue?) -> String {
-      binarySize((value?.unsigned ?? 0).multipliedReportingOverflow(by: mebibyte).partialValue)
+    func size(_ mebibytes: UInt64) -> String {
+      binarySize(mebibytes.multipliedReportingOverflow(by: mebibyte).partialValue)
     }
-    var cpu = "\(resources["Cpu"]?.integer("CpuShares") ?? 0) MHz"
-    var memory = size(resources["Memory"]?["MemoryMB"])
-    let usage = stats["ResourceUsage"] ?? nil
+    var cpu = "\(resources.cpu.cpuShares) MHz"
+    var memory = size(resources.memory.memoryMB)
+    let usage = stats.resourceUsage
     if !usage.isNull {
-      let ticks = usage["CpuStats"]?["TotalTicks"]?.number ?? 0
+      let ticks = usage.cpuStats.totalTicks
       cpu = "\(Int64(ticks.magnitude < 1e15 ? ticks : 0))/" + cpu
-      let counts = usage["MemoryStats"] ?? nil
-      let resident = counts["RSS"]?.unsigned ?? 0
-      let used = resident > 0 ? resident : counts["Usage"]?.unsigned ?? 0
+      let counts = usage.memoryStats
+      let resident = counts.rss
+      let used = resident > 0 ? resident : counts.usage
       memory = binarySize(used) + "/" + memory
     }
-    let disk = size(allocation["AllocatedResources"]?["Shared"]?["DiskMB"])
-    let limit = resources["Memory"]?["MemoryMaxMB"]
-    let memories = [memory] + ((limit?.integer ?? 0) > 0 ? ["Max: " + size(limit)] : [])
-    let addresses = resources.rows("Networks").flatMap { network in
-      (network.rows("DynamicPorts") + network.rows("ReservedPorts")).map {
-        "\($0.text("Label")): \(network.text("IP")):\($0.text("Value"))"
+    let disk = size(allocation.allocatedResources.shared.diskMB)
+    let limit = resources.memory.memoryMaxMB
+    let memories = [memory] + (limit > 0 ? ["Max: " + size(limit)] : [])
+    let addresses = resources.networks.flatMap { network in
+      (network.dynamicPorts + network.reservedPorts).map {
+        "\($0.label): \(network.ip):\($0.value)"
       }
     }
     let columns = [["CPU", cpu], ["Memory"] + memories, ["Disk", disk], ["Addresses"] + addresses]
@@ -245,37 +250,36 @@ private struct AllocationStatusOutput {
     if call.flags.bool(.stats), !usage.isNull { statistics(usage) }
   }
 
-  private func statistics(_ usage: JSONValue) {
-    let memory = usage["MemoryStats"] ?? nil
-    let names = memory.texts("Measured")
+  private func statistics(_ usage: ResourceUsageView) {
+    let memory = usage.memoryStats
+    let names = memory.measured
     if !names.isEmpty {
-      let sizes = names.map { binarySize(memory[$0.replacing(" ", with: "")]?.unsigned ?? 0) }
+      let sizes = names.map { binarySize(memory.json[$0.replacing(" ", with: "")]?.unsigned ?? 0) }
       call.console.section("Memory Stats", table([names, sizes]))
     }
-    let cpu = usage["CpuStats"] ?? nil
+    let cpu = usage.cpuStats
     if cpu.isNull { return }
-    let measured = cpu.texts("Measured")
+    let measured = cpu.measured
     let columns = measured.isEmpty ? ["Percent", "Throttled Periods", "Throttled Time"] : measured
     let cells = columns.map { name in
       let field = name.replacing(" ", with: "")
-      if name.hasPrefix("Throttled") { return "\(cpu.integer(field))" }
-      return cpu.percent(field)
+      if name.hasPrefix("Throttled") { return "\(cpu.json.integer(field))" }
+      return cpu.json.percent(field)
     }
     call.console.section("CPU Stats", table([columns, cells]))
   }
 
-  private func volumes(_ mounts: [JSONValue]) {
-    let group = allocation["Job"]?.rows("TaskGroups").first { $0.text("Name") == allocation.text("TaskGroup") }
-    let requests = group?["Volumes"] ?? nil
+  private func volumes(_ mounts: [VolumeMountView]) {
+    let group = allocation.job.taskGroups.first { $0.name == allocation.taskGroup }
     let rows = mounts.compactMap { mount -> [String]? in
-      guard let request = requests[mount.text("Volume")], request.text("Type") == "host" else { return nil }
-      return [mount.text("Volume"), "\(request.flag("ReadOnly") || mount.flag("ReadOnly"))"]
+      guard let request = group?.volumes[mount.volume], request.type == "host" else { return nil }
+      return [mount.volume, "\(request.readOnly || mount.readOnly)"]
     }
     if !rows.isEmpty { call.console.print("\nHost Volumes:\n" + table([["ID", "Read Only"]] + rows)) }
   }
 
   private func metrics() {
-    let metrics = PlacementMetrics(allocation["Metrics"] ?? nil)
+    let metrics = PlacementMetrics(allocation.metrics)
     call.console.section("Placement Metrics")
     for reason in metrics.reasons { call.console.print("  * " + reason) }
     if !metrics.scores.isEmpty { call.console.print(table(metrics.scores)) }

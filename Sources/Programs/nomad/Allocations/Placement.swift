@@ -3,16 +3,16 @@ import HTTP
 /// Why groups of a job could not be placed.
 struct FailedGroup {
   var name: String
-  var metrics: JSONValue
+  var metrics: AllocationMetricsView
 
   /// The groups of a plan or an evaluation, by name.
-  static func all(_ value: JSONValue) -> [FailedGroup] {
-    value.members("FailedTGAllocs").map { FailedGroup(name: $0.name, metrics: $0.value) }
+  static func all(_ failures: ViewMap<AllocationMetricsView>) -> [FailedGroup] {
+    failures.map { FailedGroup(name: $0.name, metrics: $0.value) }
   }
 
   /// `Task Group "g" (failed to place 2 allocations):`
   var title: String {
-    let count = metrics.integer("CoalescedFailures") &+ 1
+    let count = metrics.coalescedFailures &+ 1
     return "Task Group \"\(name)\" (failed to place \(count) allocation\(count == 1 ? "" : "s")):"
   }
 
@@ -23,45 +23,45 @@ struct FailedGroup {
 
 /// What the scheduler counted while it looked for a node.
 struct PlacementMetrics {
-  let value: JSONValue
+  let value: AllocationMetricsView
 
-  init(_ value: JSONValue) { self.value = value }
+  init(_ value: AllocationMetricsView) { self.value = value }
 
   /// One sentence each. The first may come from the server: nomadd explains the failure in `Reason`.
   var reasons: [String] {
     var lines: [String] = []
-    let reason = value.text("Reason")
+    let reason = value.reason
     if !reason.isEmpty { lines.append(reason) }
-    if value.integer("NodesEvaluated") == 0 { lines.append("No nodes were eligible for evaluation") }
-    for (center, count) in value.counts("NodesAvailable") where count == 0 {
+    if value.nodesEvaluated == 0 { lines.append("No nodes were eligible for evaluation") }
+    for (center, count) in value.nodesAvailable where count == 0 {
       lines.append("No nodes are available in datacenter \"\(center)\"")
     }
-    for (name, count) in value.counts("ClassFiltered") {
+    for (name, count) in value.classFiltered {
       lines.append("Class \"\(name)\": \(count) nodes excluded by filter")
     }
-    for (name, count) in value.counts("ConstraintFiltered") {
+    for (name, count) in value.constraintFiltered {
       lines.append("Constraint \"\(name)\": \(count) nodes excluded by filter")
     }
-    let exhausted = value.integer("NodesExhausted")
+    let exhausted = value.nodesExhausted
     if exhausted > 0 { lines.append("Resources exhausted on \(exhausted) nodes") }
-    for (name, count) in value.counts("ClassExhausted") {
+    for (name, count) in value.classExhausted {
       lines.append("Class \"\(name)\" exhausted on \(count) nodes")
     }
-    for (name, count) in value.counts("DimensionExhausted") {
+    for (name, count) in value.dimensionExhausted {
       lines.append("Dimension \"\(name)\" exhausted on \(count) nodes")
     }
-    return lines + value.texts("QuotaExhausted").map { "Quota limit hit \"\($0)\"" }
+    return lines + value.quotaExhausted.map { "Quota limit hit \"\($0)\"" }
   }
 
   /// The nodes that were compared, with their scores.
   var scores: [[String]] {
-    let nodes = value.rows("ScoreMetaData")
+    let nodes = value.scoreMetaData
     guard !nodes.isEmpty else { return [] }
-    let names = Set(nodes.flatMap { $0.members("Scores").map(\.name) }).sorted()
+    let names = Set(nodes.flatMap { $0.scores.map(\.name) }).sorted()
     return [["Node"] + names + ["final score"]]
       + nodes.map { node in
-        [node.text("NodeID")] + names.map { (node["Scores"]?[$0]?.number ?? 0).threeDigits }
-          + [(node["NormScore"]?.number ?? 0).threeDigits]
+        [node.nodeID] + names.map { (node.scores[$0]?.number ?? 0).threeDigits }
+          + [node.normScore.threeDigits]
       }
   }
 }

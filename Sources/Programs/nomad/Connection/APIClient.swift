@@ -27,6 +27,15 @@ struct APIClient {
     try json(send("GET", path, query))
   }
 
+  func get<View: APIView>(_ path: String, _ query: [Parameter] = [], as type: View.Type) throws(ClientError) -> View {
+    try get(path, query).as(type)
+  }
+
+  func list<View: APIView>(_ path: String, _ query: [Parameter] = [], of type: View.Type) throws(ClientError) -> [View]
+  {
+    try get(path, query).list(of: type)
+  }
+
   /// Returns the value and its `X-Nomad-Index`.
   func getIndexed(_ path: String, _ query: [Parameter] = []) throws(ClientError) -> (value: JSONValue, index: UInt64) {
     let response = try send("GET", path, query)

@@ -66,7 +66,7 @@ final class Diagnosis {
     client.region = parameters.first { $0.hasPrefix("region=") }.map { String($0.dropFirst("region=".count)) } ?? ""
     do throws(ClientError) {
       let report = try QuorumReportLookup.find(client.impatient)
-      let sentences = [report.text("Summary"), report.text("Explanation")].filter { !$0.isEmpty }
+      let sentences = [report.summary, report.explanation].filter { !$0.isEmpty }
       return (sentences + ["'nomad operator quorum' has the details."]).joined(separator: " ")
     } catch {
       return "Run 'nomad operator quorum' on a server to see why there is no leader (from here: \(error.text))."

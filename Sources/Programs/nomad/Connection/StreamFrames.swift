@@ -28,7 +28,9 @@ struct StreamFrames {
       } else if byte == UInt8(ascii: "}") {
         depth -= 1
         guard depth <= 0 else { continue }
-        if let text = (try? JSONValue(parsing: buffer))?["Data"]?.string, let data = try? Base64.decode(text) {
+        if let text = (try? JSONValue(parsing: buffer))?.as(StreamFrameView.self).data,
+          let data = try? Base64.decode(text)
+        {
           content += data
         }
         buffer = []

@@ -34,7 +34,7 @@ enum DeploymentCommands {
         [Option(.group, .strings, "<name>", "Promote only this group. Repeatable.")], promote),
       change("fail", "Manually fail a deployment", "Marks a deployment as failed.") { call in
         run(&call, "fail", [:], failure: "failing") { answer in
-          let version = answer["RevertedJobVersion"]?.integer
+          let version = answer.revertedJobVersion
           return "failed" + (version.map { ". Auto-reverted to job version \($0)." } ?? "")
         }
       },
@@ -60,21 +60,24 @@ enum DeploymentCommands {
   private static func list(_ client: APIClient, _ call: Invocation) -> Int32 {
     call.attempt("Error retrieving deployments") {
       let filter = call.flags.isGiven(.filter) ? [("filter", call.flags.string(.filter))] : []
-      let deployments = try client.get("/v1/deployments", filter).array ?? []
-      if call.wantsData { return call.printData(JSONValue.array(deployments.newestFirst).without("EvalPriority")) }
+      let deployments = try client.list("/v1/deployments", filter, of: DeploymentView.self)
+      if call.wantsData { return call.printData(deployments.newestFirst.json.without("EvalPriority")) }
       call.console.print(deploymentTable(deployments, id: IDLength(isVerbose: call.flags.bool(.verbose))))
       return 0
     }
   }
 
   /// Finds a deployment by its ID or a prefix. Prints an error and returns `nil` unless exactly one matches.
-  private static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> JSONValue? {
+  private static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> DeploymentView? {
     do throws(ClientError) {
-      if argument.count == 36 { return try client.get("/v1/deployment/\(argument.percentEncoded())") }
+      if argument.count == 36 {
+        return try client.get("/v1/deployment/\(argument.percentEncoded())", as: DeploymentView.self)
+      }
       guard argument.count > 1 else {
         throw ClientError(text: "Identifier must contain at least two characters.")
       }
-      let found = try client.get("/v1/deployments", [("prefix", NodeLookup.sanitized(argument))]).array ?? []
+      let found = try client.list(
+        "/v1/deployments", [("prefix", NodeLookup.sanitized(argument))], of: DeploymentView.self)
       guard let first = found.first else {
         throw ClientError(text: "Deployment ID \"\(argument)\" matched no deployments")
       }
@@ -95,13 +98,13 @@ enum DeploymentCommands {
     guard let client = call.client() else { return 1 }
     guard let argument = call.arguments.first else { return list(client, call) }
     guard let deployment = find(argument, client, call) else { return 1 }
-    if call.wantsData { return call.printData(deployment.without("EvalPriority")) }
+    if call.wantsData { return call.printData(deployment.json.without("EvalPriority")) }
     let id = IDLength(isVerbose: call.flags.bool(.verbose))
     guard call.flags.bool(.monitor) else {
       call.console.print(deploymentText(deployment, for: call.console, id: id))
       return 0
     }
-    let name = deployment.text("ID")
+    let name = deployment.id
     let time = Timestamp(nanoseconds: call.system.now()).text
     call.console.print("\(time): Monitoring deployment \"\(id(name))\"")
     return DeploymentMonitor(client, call, isStandalone: true).follow(name) == .failed ? 1 : 0
@@ -111,33 +114,35 @@ enum DeploymentCommands {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <deployment id>") }
     guard let client = call.client(), let deployment = find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error promoting deployment") {
-      let answer = try promote(deployment.text("ID"), groups: call.flags.strings(.group), client)
-      return JobChangeCommands.finish(answer.text("EvalID"), client, call)
+      let answer = try promote(deployment.id, groups: call.flags.strings(.group), client)
+      return JobChangeCommands.finish(answer.evalID, client, call)
     }
   }
 
   /// Promotes the given groups, or all groups if none are given.
-  static func promote(_ id: String, groups: [String], _ client: APIClient) throws(ClientError) -> JSONValue {
+  static func promote(_ id: String, groups: [String], _ client: APIClient) throws(ClientError) -> WriteReplyView {
     let names: JSONValue = groups.isEmpty ? nil : .array(groups.map { .string($0) })
     return try client.json(
       client.put(
         "/v1/deployment/promote/\(id.percentEncoded())", [],
-        ["DeploymentID": .string(id), "All": .bool(groups.isEmpty), "Groups": names]))
+        ["DeploymentID": .string(id), "All": .bool(groups.isEmpty), "Groups": names])
+    ).as(WriteReplyView.self)
   }
 
   private static func run(
-    _ call: inout Invocation, _ word: String, _ fields: JSONObject, failure: String, result: (JSONValue) -> String
+    _ call: inout Invocation, _ word: String, _ fields: JSONObject, failure: String, result: (WriteReplyView) -> String
   ) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <deployment id>") }
     guard let client = call.client(), let deployment = find(call.arguments[0], client, call) else { return 1 }
-    let id = deployment.text("ID")
+    let id = deployment.id
     var body = fields
     body["DeploymentID"] = .string(id)
     return call.attempt("Error \(failure) deployment") {
       let answer = try client.json(
-        client.put("/v1/deployment/\(word)/\(id.percentEncoded())", [], .object(body)))
+        client.put("/v1/deployment/\(word)/\(id.percentEncoded())", [], .object(body))
+      ).as(WriteReplyView.self)
       call.console.print("Deployment \"\(id)\" \(result(answer))")
-      let evaluation = answer.text("EvalID")
+      let evaluation = answer.evalID
       // Pausing creates no evaluation.
       guard !evaluation.isEmpty else { return 0 }
       if !call.flags.bool(.detach) { call.console.print("") }

@@ -28,18 +28,21 @@ struct DeploymentMonitor {
       var index = isStandalone ? try client.getIndexed(path(first)).index : 0
       var current = first
       while true {
-        let (deployment, next) = try client.getIndexed(path(current), query(index))
+        let (reply, next) = try client.getIndexed(path(current), query(index))
+        let deployment = DeploymentView(json: reply)
         index = next
         try print(deployment)
-        switch deployment.text("Status") {
+        switch deployment.status {
         case "successful": return current == first ? .successful : .unsuccessful
         case "failed":
-          guard deployment.members("TaskGroups").contains(where: { $0.value.flag("AutoRevert") }) else {
+          guard deployment.taskGroups.contains(where: { $0.value.autoRevert }) else {
             return .unsuccessful
           }
           call.console.print("")
           call.system.pause(1000)
-          let latest = try client.get("/v1/job/\(deployment.text("JobID").percentEncoded())/deployment").text("ID")
+          let latest = try client.get(
+            "/v1/job/\(deployment.jobID.percentEncoded())/deployment", as: DeploymentView.self
+          ).id
           guard !latest.isEmpty, latest != current else { return .unsuccessful }
           current = latest
           if !isStandalone { index = 0 }
@@ -60,14 +63,14 @@ struct DeploymentMonitor {
     return [("stale", "")] + (index > 0 ? [("index", "\(index)")] : []) + (isStandalone ? [("wait", "\(wait)ms")] : [])
   }
 
-  private func print(_ deployment: JSONValue) throws(ClientError) {
+  private func print(_ deployment: DeploymentView) throws(ClientError) {
     let isVerbose = call.flags.bool(.verbose)
     let now = call.system.now()
     var text = (isStandalone ? "\n" : "    \n") + Timestamp(nanoseconds: now).text + "\n"
     text += deploymentText(deployment, for: call.console, id: IDLength(isVerbose: isVerbose))
     if isVerbose {
-      let id = deployment.text("ID").percentEncoded()
-      let allocations = try client.get("/v1/deployment/allocations/\(id)").array ?? []
+      let id = deployment.id.percentEncoded()
+      let allocations = try client.list("/v1/deployment/allocations/\(id)", of: AllocationView.self)
       text += "\n\nAllocations\n" + allocationTable(allocations, isVerbose: true, now: now)
     }
     call.console.print(text)

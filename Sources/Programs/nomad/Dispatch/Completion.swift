@@ -67,10 +67,11 @@ struct Completion {
       transport: dispatcher.transport, flags: flags, system: dispatcher.system, typed: "")
     guard let client = call.client()?.impatient,
       let answer = try? client.json(
-        client.put("/v1/search", [], ["Context": .string(context), "Prefix": .string(prefix)]))
+        client.put("/v1/search", [], ["Context": .string(context), "Prefix": .string(prefix)])
+      ).as(SearchReplyView.self)
     else { return [] }
     // Others choose these names, and the shell puts them on the line as they are.
-    return (answer["Matches"]?.texts(context) ?? []).filter { $0.hasPrefix(prefix) }.map(\.shellQuoted)
+    return answer.matches.json.texts(context).filter { $0.hasPrefix(prefix) }.map(\.shellQuoted)
   }
 
   private func files(_ prefix: String) -> [String] {

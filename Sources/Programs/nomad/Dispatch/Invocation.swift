@@ -72,6 +72,8 @@ struct Invocation {
   /// True when JSON or a template is wanted instead of a table.
   var wantsData: Bool { flags.bool(.json) || flags.isGiven(.t) }
 
+  func printData(_ view: some APIView) -> Int32 { printData(view.json) }
+
   /// Prints a value as `-json` (sorted names, 4 spaces) or `-t` ask for, and returns the exit code.
   func printData(_ value: JSONValue) -> Int32 {
     guard flags.isGiven(.t) else {
@@ -88,7 +90,7 @@ struct Invocation {
   }
 }
 
-/// Reads members of JSON objects, for output as text.
+/// Reads members of JSON objects. Commands go through an `APIView` for objects of the API.
 extension JSONValue {
   func text(_ name: String) -> String {
     switch self[name] {

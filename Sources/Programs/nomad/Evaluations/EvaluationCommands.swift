@@ -30,8 +30,8 @@ enum EvaluationCommands {
     return call.attempt("Error querying evaluations") {
       let query = Paging.query(call) + Paging.parameters([(.job, "job"), (.status, "status")], call)
       let response = try client.send("GET", "/v1/evaluations", query)
-      let rows = (try client.json(response).array ?? []).latestFirst
-      if call.wantsData { return call.printData(.array(rows)) }
+      let rows = try client.json(response).list(of: EvaluationView.self).latestFirst
+      if call.wantsData { return call.printData(rows.json) }
       let id = IDLength(isVerbose: call.flags.bool(.verbose))
       call.console.print(rows.isEmpty ? "No evals found" : evaluationTable(rows, id: id))
       Paging.printNext(response, call)
@@ -47,91 +47,94 @@ enum EvaluationCommands {
     if argument.count == 1 { return call.fail("Identifier must contain at least two characters.") }
     let id = IDLength(isVerbose: call.flags.bool(.verbose))
     return call.attempt("Error querying evaluation") {
-      let found = try client.get("/v1/evaluations", [("prefix", NodeLookup.sanitized(argument))]).array ?? []
+      let found = try client.list(
+        "/v1/evaluations", [("prefix", NodeLookup.sanitized(argument))], of: EvaluationView.self)
       guard let first = found.first else {
         return call.fail("No evaluation(s) with prefix or id \"\(argument)\" found")
       }
       guard found.count == 1 else {
         return call.fail("Prefix matched multiple evaluations\n\n" + evaluationTable(found.latestFirst, id: id))
       }
-      let name = first.text("ID")
+      let name = first.id
       if call.flags.bool(.monitor) { return EvaluationMonitor(client, call).follow(name) }
       let path = "/v1/evaluation/\(name.percentEncoded())"
-      let evaluation = try client.get(path, [("related", "true")])
+      let evaluation = try client.get(path, [("related", "true")], as: EvaluationView.self)
       if call.wantsData { return call.printData(evaluation) }
-      show(evaluation, try client.get(path + "/allocations").array ?? [], id, call)
+      show(evaluation, try client.list(path + "/allocations", of: AllocationView.self), id, call)
       return 0
     }
   }
 
   private static func show(
-    _ evaluation: JSONValue, _ allocations: [JSONValue], _ id: IDLength, _ call: Invocation
+    _ evaluation: EvaluationView, _ allocations: [AllocationView], _ id: IDLength, _ call: Invocation
   ) {
     let isVerbose = call.flags.bool(.verbose)
     let now = call.system.now()
-    func time(_ name: String) -> String {
-      isVerbose ? evaluation.unixTime(name).text : evaluation.unixTime(name).age(at: now)
+    func time(_ timestamp: Timestamp) -> String {
+      isVerbose ? timestamp.text : timestamp.age(at: now)
     }
-    let status = evaluation.text("Status")
-    let description = evaluation.text("StatusDescription")
+    let status = evaluation.status
+    let description = evaluation.statusDescription
     var pairs = [
-      ("ID", id(evaluation.text("ID"))), ("Create Time", time("CreateTime")), ("Modify Time", time("ModifyTime")),
+      ("ID", id(evaluation.id)), ("Create Time", time(evaluation.createTime)),
+      ("Modify Time", time(evaluation.modifyTime)),
       ("Status", status), ("Status Description", description.isEmpty ? status : description),
-      ("Type", evaluation.text("Type")), ("TriggeredBy", evaluation.text("TriggeredBy")),
-      ("Job ID", evaluation.text("JobID")), ("Namespace", evaluation.text("Namespace")),
-      ("Priority", evaluation.text("Priority")), ("Placement Failures", placementFailures(evaluation)),
+      ("Type", evaluation.type), ("TriggeredBy", evaluation.triggeredBy),
+      ("Job ID", evaluation.jobID), ("Namespace", evaluation.namespace),
+      ("Priority", evaluation.priority), ("Placement Failures", placementFailures(evaluation)),
     ]
-    if let wait = evaluation.timestamp("WaitUntil") { pairs.append(("Wait Until", wait.text)) }
-    for (title, name) in [
-      ("Previous Eval", "PreviousEval"), ("Next Eval", "NextEval"), ("Blocked Eval", "BlockedEval"),
+    if let wait = evaluation.waitUntil { pairs.append(("Wait Until", wait.text)) }
+    for (title, other) in [
+      ("Previous Eval", evaluation.previousEval), ("Next Eval", evaluation.nextEval),
+      ("Blocked Eval", evaluation.blockedEval),
     ] {
-      pairs.append((title, id(evaluation.text(name))))
+      pairs.append((title, id(other)))
     }
     call.console.print(keyValues(pairs))
     func section(_ title: String, _ text: String) { call.console.section(title, text) }
-    let related = evaluation.rows("RelatedEvals")
+    let related = evaluation.relatedEvals
     if !related.isEmpty { section("Related Evaluations", relatedTable(related, id)) }
-    let updates = evaluation["PlanAnnotations"]?.members("DesiredTGUpdates") ?? []
+    let updates = evaluation.planAnnotations.desiredTGUpdates
     if !updates.isEmpty { section("Plan Annotations", annotationTable(updates, isVerbose: isVerbose)) }
     if !allocations.isEmpty {
       section("Placed Allocations", allocationTable(allocations, isVerbose: false, now: now, idLength: id))
     }
-    let failed = FailedGroup.all(evaluation)
+    let failed = FailedGroup.all(evaluation.failedTGAllocs)
     guard !failed.isEmpty else { return }
     section(
       "Failed Placements", failed.flatMap { [$0.title] + $0.reasons(indentation: "  ") }.joined(separator: "\n"))
-    let blocked = evaluation.text("BlockedEval")
+    let blocked = evaluation.blockedEval
     if !blocked.isEmpty {
       call.console.print("\nEvaluation \"\(id(blocked))\" waiting for additional capacity to place remainder")
     }
   }
 
-  private static func relatedTable(_ related: [JSONValue], _ id: IDLength) -> String {
+  private static func relatedTable(_ related: [EvaluationView], _ id: IDLength) -> String {
     table(
       [["ID", "Priority", "Triggered By", "Node ID", "Status", "Description"]]
         + related.map {
           [
-            id($0.text("ID")), $0.text("Priority"), $0.text("TriggeredBy"), id($0.text("NodeID")),
-            $0.text("Status"), $0.text("StatusDescription"),
+            id($0.id), $0.priority, $0.triggeredBy, id($0.nodeID),
+            $0.status, $0.statusDescription,
           ]
         })
   }
 
-  private static func annotationTable(_ groups: [JSONObject.Member], isVerbose: Bool) -> String {
-    var columns = [
-      ("Ignore", "Ignore"), ("Place", "Place"), ("Stop", "Stop"), ("InPlace", "InPlaceUpdate"),
-      ("Destructive", "DestructiveUpdate"),
+  private static func annotationTable(_ groups: ViewMap<DesiredUpdatesView>, isVerbose: Bool) -> String {
+    var columns: [(title: String, count: KeyPath<DesiredUpdatesView, Int64>)] = [
+      ("Ignore", \.ignore), ("Place", \.place), ("Stop", \.stop), ("InPlace", \.inPlaceUpdate),
+      ("Destructive", \.destructiveUpdate),
     ]
     if isVerbose {
       columns += [
-        ("Migrate", "Migrate"), ("Canary", "Canary"), ("Preemptions", "Preemptions"),
-        ("Reschedule Now", "RescheduleNow"), ("Reschedule Later", "RescheduleLater"), ("Disconnect", "Disconnect"),
-        ("Reconnect", "Reconnect"),
+        ("Migrate", \.migrate), ("Canary", \.canary), ("Preemptions", \.preemptions),
+        ("Reschedule Now", \.rescheduleNow), ("Reschedule Later", \.rescheduleLater), ("Disconnect", \.disconnect),
+        ("Reconnect", \.reconnect),
       ]
     }
     return table(
-      [["Task Group"] + columns.map(\.0)]
-        + groups.map { group in [group.name] + columns.map { "\(group.value.integer($0.1))" } })
+      [["Task Group"] + columns.map(\.title)]
+        + groups.map { group in [group.name] + columns.map { "\(group.value[keyPath: $0.count])" } })
   }
 }
 

@@ -38,12 +38,12 @@ struct EvaluationMonitor {
     title("Monitoring evaluation \"\(id(evaluationID))\"")
     var last = State()
     while true {
-      let evaluation: JSONValue
-      let allocations: [JSONValue]
+      let evaluation: EvaluationView
+      let allocations: [AllocationView]
       do throws(ClientError) {
         let path = "/v1/evaluation/\(evaluationID.percentEncoded())"
-        evaluation = try client.get(path, [("related", "true")])
-        allocations = try client.get(path + "/allocations").array ?? []
+        evaluation = try client.get(path, [("related", "true")], as: EvaluationView.self)
+        allocations = try client.list(path + "/allocations", of: AllocationView.self)
       } catch {
         // A token may change a job without the right to read it. One that ends while it is in use is a failure.
         if error.isPermissionDenied, isFirst, !last.hasTrigger {
@@ -55,7 +55,7 @@ struct EvaluationMonitor {
         return .ended(call.fail("Error reading evaluation: \(error.text)"))
       }
       print(evaluation, allocations, &last)
-      guard ["complete", "failed", "canceled"].contains(evaluation.text("Status")) else {
+      guard ["complete", "failed", "canceled"].contains(evaluation.status) else {
         call.system.pause(1000)
         continue
       }
@@ -72,65 +72,65 @@ struct EvaluationMonitor {
     var allocations: [String: String] = [:]
   }
 
-  private func print(_ evaluation: JSONValue, _ allocations: [JSONValue], _ last: inout State) {
+  private func print(_ evaluation: EvaluationView, _ allocations: [AllocationView], _ last: inout State) {
     if !last.hasTrigger {
       last.hasTrigger = true
-      let node = evaluation.text("NodeID")
+      let node = evaluation.nodeID
       detail(
         "Evaluation triggered by "
-          + (evaluation.text("TriggeredBy") == "node-update" && !node.isEmpty
-            ? "node \"\(id(node))\"" : "job \"\(evaluation.text("JobID"))\""))
+          + (evaluation.triggeredBy == "node-update" && !node.isEmpty
+            ? "node \"\(id(node))\"" : "job \"\(evaluation.jobID)\""))
     }
-    let deployment = evaluation.text("DeploymentID")
+    let deployment = evaluation.deploymentID
     if !last.hasDeployment, !deployment.isEmpty {
       last.hasDeployment = true
       detail("Evaluation within deployment: \"\(id(deployment))\"")
     }
     for allocation in allocations {
-      let name = allocation.text("ID")
-      let status = allocation.text("ClientStatus")
+      let name = allocation.id
+      let status = allocation.clientStatus
       if let old = last.allocations[name] {
         if old != status {
           detail(
             "Allocation \"\(id(name))\" status changed: \"\(old)\" -> \"\(status)\" "
-              + "(\(allocation.text("ClientDescription")))")
+              + "(\(allocation.clientDescription))")
         }
-      } else if allocation.text("DesiredStatus") == "run" {
-        let isNew = allocation.integer("CreateIndex") >= evaluation.integer("CreateIndex")
+      } else if allocation.desiredStatus == "run" {
+        let isNew = allocation.createIndex >= evaluation.createIndex
         detail(
-          "Allocation \"\(id(name))\" \(isNew ? "created" : "modified"): node \"\(id(allocation.text("NodeID")))\", "
-            + "group \"\(allocation.text("TaskGroup"))\"")
+          "Allocation \"\(id(name))\" \(isNew ? "created" : "modified"): node \"\(id(allocation.nodeID))\", "
+            + "group \"\(allocation.taskGroup)\"")
       }
       last.allocations[name] = status
     }
-    let status = evaluation.text("Status")
+    let status = evaluation.status
     if status != last.status { detail("Evaluation status changed: \"\(last.status)\" -> \"\(status)\"") }
     last.status = status
   }
 
-  private func finish(_ evaluation: JSONValue) -> Outcome {
-    let failed = FailedGroup.all(evaluation)
+  private func finish(_ evaluation: EvaluationView) -> Outcome {
+    let failed = FailedGroup.all(evaluation.failedTGAllocs)
     title(
-      "Evaluation \"\(id(evaluation.text("ID")))\" finished with status \"\(evaluation.text("Status"))\""
+      "Evaluation \"\(id(evaluation.id))\" finished with status \"\(evaluation.status)\""
         + (failed.isEmpty ? "" : " but failed to place all allocations:"))
     for group in failed {
       detail(group.title)
       group.reasons(indentation: "      ").forEach { call.console.print($0) }
     }
-    let blocked = evaluation.text("BlockedEval")
+    let blocked = evaluation.blockedEval
     if !failed.isEmpty, !blocked.isEmpty {
       detail("Evaluation \"\(id(blocked))\" waiting for additional capacity to place remainder")
     }
-    let next = evaluation.text("NextEval")
+    let next = evaluation.nextEval
     if !next.isEmpty {
-      let wait = (evaluation["Wait"]?.integer ?? 0) / 1_000_000
+      let wait = evaluation.wait / 1_000_000
       detail("Monitoring next evaluation \"\(id(next))\" in \(wait / 1000)s")
       call.system.pause(Int(clamping: wait))
       return .continued(next)
     }
-    let deployment = evaluation.text("DeploymentID")
+    let deployment = evaluation.deploymentID
     guard !deployment.isEmpty else { return .ended(failed.isEmpty ? 0 : 2) }
-    if failed.contains(where: { !$0.metrics.text("Reason").isEmpty }) {
+    if failed.contains(where: { !$0.metrics.reason.isEmpty }) {
       call.console.advise(
         "The job is registered, and is placed as soon as a machine fits. Ctrl-C only ends this command.")
     }

@@ -55,15 +55,15 @@ enum ExampleCommands {
     var text = lines.filter { !call.flags.bool(.short) || !$0.contains("#") }.joined(separator: "\n")
     do throws(ClientError) {
       if call.flags.bool(.listTemplates) {
-        let found = try client.get("/v1/vars", [("prefix", prefix)]).array ?? []
-        for one in found { call.console.print(String(one.text("Path").dropFirst(prefix.count))) }
+        let found = try client.list("/v1/vars", [("prefix", prefix)], of: VariableView.self)
+        for one in found { call.console.print(String(one.path.dropFirst(prefix.count))) }
         return found.isEmpty ? call.fail("No variables in nomad/job-templates") : 0
       }
       if call.flags.isGiven(.template) {
         let response = try client.sendAny("GET", "/v1/var/" + prefix + call.flags.string(.template).percentEncoded())
         if response.status == 404 { return call.fail("Variable not found") }
         guard response.status == 200 else { throw ClientError(response) }
-        text = try client.json(response)["Items"]?.text("template") ?? ""
+        text = try client.json(response).as(VariableView.self).items.json.text("template")
         if text.isEmpty { return call.fail("The variable has no item \"template\"") }
       }
     } catch {

@@ -73,8 +73,9 @@ enum JobChangeCommands {
       }
       if call.flags.bool(.skipCanary) { return try revertWithoutCanaries(match, to: version, call) }
       let answer = try match.client.json(
-        match.client.put(match.path + "/revert", [], ["JobID": .string(match.id), "JobVersion": .integer(version)]))
-      return finish(answer.text("EvalID"), client, call)
+        match.client.put(match.path + "/revert", [], ["JobID": .string(match.id), "JobVersion": .integer(version)])
+      ).as(WriteReplyView.self)
+      return finish(answer.evalID, client, call)
     }
   }
 
@@ -84,8 +85,8 @@ enum JobChangeCommands {
     _ match: JobLookup.Match, to number: Int64, _ call: Invocation
   ) throws(ClientError) -> Int32 {
     let client = match.client
-    let versions = try client.get(match.path + "/versions").rows("Versions")
-    guard let target = versions.first(where: { $0.integer("Version") == number }) else {
+    let versions = try client.get(match.path + "/versions", as: JobVersionsView.self).versions
+    guard let target = versions.first(where: { $0.version == number }) else {
       return call.fail("Job \(match.id.goQuoted) has no version \(number); see 'nomad job history'")
     }
     func withoutCanaries(_ block: JSONValue) -> JSONObject {
@@ -96,26 +97,27 @@ enum JobChangeCommands {
       block["Update"] = .object(update)
       return block
     }
-    var job = withoutCanaries(target.without("VersionTag", "Stable"))
-    job["TaskGroups"] = .array(target.rows("TaskGroups").map { .object(withoutCanaries($0)) })
+    var job = withoutCanaries(target.json.without("VersionTag", "Stable"))
+    job["TaskGroups"] = .array(target.taskGroups.map { .object(withoutCanaries($0.json)) })
     var body: JSONObject = [
-      "Job": .object(job), "EnforceIndex": true, "JobModifyIndex": .integer(versions[0].integer("JobModifyIndex")),
+      "Job": .object(job), "EnforceIndex": true, "JobModifyIndex": .integer(versions[0].jobModifyIndex),
     ]
     let source = try client.sendAny("GET", match.path + "/submission", [("version", "\(number)")])
     if source.status == 200 {
       body["Submission"] = try client.json(source).without("JobID", "JobModifyIndex", "Namespace", "Version")
     }
     return call.attempt("Error reverting job") {
-      finish(try client.json(client.put("/v1/jobs", [], .object(body))).text("EvalID"), client, call)
+      finish(try client.json(client.put("/v1/jobs", [], .object(body))).as(WriteReplyView.self).evalID, client, call)
     }
   }
 
   private static func taggedVersion(_ tag: String, of job: String, _ client: APIClient) throws(ClientError) -> Int64 {
-    let answer = try client.get("/v1/job/\(job.percentEncoded())/versions", [("diffs", "false")])
-    guard let version = answer.rows("Versions").first(where: { $0["VersionTag"]?.text("Name") == tag }) else {
+    let answer = try client.get(
+      "/v1/job/\(job.percentEncoded())/versions", [("diffs", "false")], as: JobVersionsView.self)
+    guard let version = answer.versions.first(where: { $0.versionTag?.name == tag }) else {
       throw ClientError(text: "version tag \(tag) not found for job \(job)")
     }
-    return version.integer("Version")
+    return version.version
   }
 
   private static func scale(_ call: inout Invocation) -> Int32 {
@@ -128,7 +130,7 @@ enum JobChangeCommands {
     }
     guard let client = call.client(), let match = JobLookup.find(arguments[0], client, call) else { return 1 }
     return call.attempt("Error submitting scaling request") {
-      let groups = try match.client.get(match.path + "/scale").members("TaskGroups").map(\.name)
+      let groups = try match.client.get(match.path + "/scale", as: ScaleStatusView.self).taskGroups.map(\.name)
       let group: String
       if arguments.count == 3 {
         guard groups.contains(arguments[1]) else { return call.fail("Group \(arguments[1]) not found within job") }
@@ -144,9 +146,10 @@ enum JobChangeCommands {
             "Count": .integer(count), "Target": ["Group": .string(group), "Job": .string(match.id)],
             "Message": "submitted using the Nomad CLI", "PolicyOverride": .bool(call.flags.bool(.policyOverride)),
             "JobModifyIndex": .integer(Int64(call.flags.integer(.checkIndex))),
-          ]))
-      RegistrationOutput.printWarnings(answer, call)
-      let job = try match.client.get(match.path)
+          ])
+      ).as(WriteReplyView.self)
+      RegistrationOutput.printWarnings(answer.warnings, call)
+      let job = try match.client.get(match.path, as: JobView.self)
       return RegistrationOutput.finish(answer, of: job, verb: "scale", client, call)
     }
   }
@@ -179,16 +182,17 @@ enum JobChangeCommands {
     let token = call.flags.string(.idempotencyToken)
     return call.attempt("Failed to dispatch job") {
       let query = token.isEmpty ? [] : [("idempotency_token", token)]
-      let answer = try match.client.json(match.client.put(match.path + "/dispatch", query, .object(body)))
-      let evaluation = answer.text("EvalID")
-      var pairs = [("Dispatched Job ID", answer.text("DispatchedJobID"))]
+      let answer = try match.client.json(match.client.put(match.path + "/dispatch", query, .object(body))).as(
+        WriteReplyView.self)
+      let evaluation = answer.evalID
+      var pairs = [("Dispatched Job ID", answer.dispatchedJobID)]
       // A reused token returns the existing job and no evaluation.
       if !evaluation.isEmpty {
         pairs.append(("Evaluation ID", IDLength(isVerbose: call.flags.bool(.verbose))(evaluation)))
       }
       call.console.print(keyValues(pairs))
       guard !evaluation.isEmpty, !call.flags.bool(.detach) else { return 0 }
-      let page = WebInterface.page(ofJob: answer.text("DispatchedJobID"), in: match.client.namespace)
+      let page = WebInterface.page(ofJob: answer.dispatchedJobID, in: match.client.namespace)
       call.hint("View this job", page: page, client, endsParagraph: true)
       call.console.print("")
       return EvaluationMonitor(client, call).follow(evaluation)
@@ -200,9 +204,9 @@ enum JobChangeCommands {
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call, .periodic)
     else { return 1 }
     return call.attempt("Error forcing periodic job \"\(match.id)\"") {
-      let answer = try match.client.json(match.client.put(match.path + "/periodic/force"))
+      let answer = try match.client.json(match.client.put(match.path + "/periodic/force")).as(WriteReplyView.self)
       if call.flags.bool(.detach) { call.console.print("Force periodic successful") }
-      return finish(answer.text("EvalID"), client, call)
+      return finish(answer.evalID, client, call)
     }
   }
 
@@ -212,8 +216,8 @@ enum JobChangeCommands {
     return call.attempt("Error evaluating job") {
       let options: JSONValue = ["ForceReschedule": .bool(call.flags.bool(.forceReschedule))]
       let body: JSONValue = ["JobID": .string(match.id), "EvalOptions": options]
-      let answer = try match.client.json(match.client.put(match.path + "/evaluate", [], body))
-      let evaluation = answer.text("EvalID")
+      let answer = try match.client.json(match.client.put(match.path + "/evaluate", [], body)).as(WriteReplyView.self)
+      let evaluation = answer.evalID
       guard call.flags.bool(.detach) else { return EvaluationMonitor(client, call).follow(evaluation) }
       let id = IDLength(isVerbose: call.flags.bool(.verbose))
       call.console.print("Created eval ID: \"\(id(evaluation))\" ")
@@ -224,17 +228,17 @@ enum JobChangeCommands {
   private static func promote(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job id>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    let deployment: JSONValue
+    let deployment: DeploymentView
     do throws(ClientError) {
-      deployment = try match.client.get(match.path + "/deployment")
+      deployment = try match.client.get(match.path + "/deployment", as: DeploymentView.self)
     } catch {
       return call.fail("Error retrieving deployment for job \"\(match.id)\": \(error.text)")
     }
     guard !deployment.isNull else { return call.fail("Job \"\(match.id)\" has no deployment to promote") }
-    let id = deployment.text("ID")
+    let id = deployment.id
     return call.attempt("Error promoting deployment \"\(id)\" for job \"\(match.id)\"") {
       let answer = try DeploymentCommands.promote(id, groups: call.flags.strings(.group), match.client)
-      return finish(answer.text("EvalID"), client, call)
+      return finish(answer.evalID, client, call)
     }
   }
 }

@@ -51,7 +51,7 @@ enum JobListCommands {
       let all = [("all", "\(call.flags.bool(.all))")]
       let allocations = try match.client.get(match.path + "/allocations", all)
       if call.wantsData { return call.printData(allocations) }
-      let rows = allocations.array ?? []
+      let rows = allocations.list(of: AllocationView.self)
       call.console.print(allocationTable(rows, isVerbose: call.flags.bool(.verbose), now: call.system.now()))
       return 0
     }
@@ -66,11 +66,11 @@ enum JobListCommands {
         let all = [("all", "\(call.flags.bool(.all))")]
         let deployments = try match.client.get(match.path + "/deployments", all)
         if call.wantsData { return call.printData(deployments.without("EvalPriority")) }
-        call.console.print(deploymentTable(deployments.array ?? [], id: id))
+        call.console.print(deploymentTable(deployments.list(of: DeploymentView.self), id: id))
         return 0
       }
-      let latest = try match.client.get(match.path + "/deployment")
-      if call.wantsData { return call.printData(latest.without("EvalPriority")) }
+      let latest = try match.client.get(match.path + "/deployment", as: DeploymentView.self)
+      if call.wantsData { return call.printData(latest.json.without("EvalPriority")) }
       call.console.print(latest.isNull ? "No deployment found" : deploymentText(latest, for: call.console, id: id))
       return 0
     }
@@ -117,8 +117,9 @@ enum JobStopCommand {
             ("purge", "\(call.flags.bool(.purge))"), ("global", "\(call.flags.bool(.global))"),
             ("eval_priority", "\(call.flags.integer(.evalPriority))"),
             ("no_shutdown_delay", "\(call.flags.bool(.noShutdownDelay))"),
-          ]))
-      let evaluation = answer.text("EvalID")
+          ])
+      ).as(WriteReplyView.self)
+      let evaluation = answer.evalID
       // Periodic and parameterized jobs have none.
       guard !evaluation.isEmpty else { return 0 }
       guard call.flags.bool(.detach) else { return EvaluationMonitor(client, call).follow(evaluation) }

@@ -16,64 +16,64 @@ struct JobDiffFormatter {
     "in-place update": .cyan, "canary": .cyan, "create/destroy update": .yellow,
   ]
 
-  func text(_ job: JSONValue) -> String {
-    let showsAll = isVerbose || job.text("Type") == "Edited"
-    let fields = showsAll ? job.rows("Fields") : []
-    let objects = showsAll ? job.rows("Objects") : []
-    let groups = job.rows("TaskGroups")
+  func text(_ job: DiffView) -> String {
+    let showsAll = isVerbose || job.type == "Edited"
+    let fields = showsAll ? job.fields : []
+    let objects = showsAll ? job.objects : []
+    let groups = job.taskGroups
     let width = Self.width(fields + objects + groups)
-    var lines = [line(job, bold + "Job: " + job.text("ID").goQuoted, at: 0, 0)]
+    var lines = [line(job, bold + "Job: " + job.id.goQuoted, at: 0, 0)]
     lines += self.fields(fields, at: 0, width) + objects.flatMap { object($0, at: 0, width) }
     let head = lines.joined(separator: "\n")
     let body = groups.map { group($0, width).joined(separator: "\n") }.joined(separator: "\n\n")
     return head + "\n" + body + plain
   }
 
-  private func group(_ group: JSONValue, _ width: Int) -> [String] {
-    let counts = group.counts("Updates")
+  private func group(_ group: DiffView, _ width: Int) -> [String] {
+    let counts = group.updates
     let updates = counts.map {
       colored("\($0.count) \($0.name)" + ($0.name == counts.last?.name ? "" : ", "), as: $0.name)
     }
-    let name = console.styled("Task Group: " + group.text("Name").goQuoted, .bold)
+    let name = console.styled("Task Group: " + group.name.goQuoted, .bold)
     let title = name + (updates.isEmpty ? "" : " (\(updates.joined()))")
-    return block(group, title, at: 0, width, tasks: group.rows("Tasks"))
+    return block(group, title, at: 0, width, tasks: group.tasks)
   }
 
-  private func task(_ task: JSONValue, at column: Int, _ width: Int) -> [String] {
-    block(task, bold + "Task: " + task.text("Name").goQuoted + annotations(task), at: column, width, tasks: [])
+  private func task(_ task: DiffView, at column: Int, _ width: Int) -> [String] {
+    block(task, bold + "Task: " + task.name.goQuoted + annotations(task), at: column, width, tasks: [])
   }
 
   /// A group or a task. Added and removed ones are only shown in detail with `-verbose`.
   private func block(
-    _ value: JSONValue, _ title: String, at column: Int, _ width: Int, tasks: [JSONValue]
+    _ value: DiffView, _ title: String, at column: Int, _ width: Int, tasks: [DiffView]
   ) -> [String] {
-    let showsAll = isVerbose || value.text("Type") == "Edited"
-    let fields = showsAll ? value.rows("Fields") : []
-    let objects = showsAll ? value.rows("Objects") : []
+    let showsAll = isVerbose || value.type == "Edited"
+    let fields = showsAll ? value.fields : []
+    let objects = showsAll ? value.objects : []
     let inner = Self.width(fields + objects + tasks)
     let start = column + 2 + width - Self.mark(value).count
     return [line(value, title, at: column, width)] + self.fields(fields, at: start, inner)
       + objects.flatMap { object($0, at: start, inner) } + tasks.flatMap { task($0, at: start, inner) }
   }
 
-  private func object(_ value: JSONValue, at column: Int, _ width: Int) -> [String] {
-    let fields = value.rows("Fields")
-    let objects = value.rows("Objects")
+  private func object(_ value: DiffView, at column: Int, _ width: Int) -> [String] {
+    let fields = value.fields
+    let objects = value.objects
     let inner = Self.width(fields + objects)
     let start = column + 2 + width - Self.mark(value).count
     let content = self.fields(fields, at: start, inner) + objects.flatMap { object($0, at: start, inner) }
-    return [line(value, value.text("Name") + " {", at: column, width)] + (content.isEmpty ? [""] : content)
+    return [line(value, value.name + " {", at: column, width)] + (content.isEmpty ? [""] : content)
       + [Self.spaces(column + width) + "}"]
   }
 
-  private func fields(_ fields: [JSONValue], at column: Int, _ width: Int) -> [String] {
-    let longest = fields.map { $0.text("Name").count }.max() ?? 0
+  private func fields(_ fields: [DiffView], at column: Int, _ width: Int) -> [String] {
+    let longest = fields.map { $0.name.count }.max() ?? 0
     return fields.map { field in
-      let name = field.text("Name")
-      let old = field.text("Old").goQuoted
-      let new = field.text("New").goQuoted
+      let name = field.name
+      let old = field.old.goQuoted
+      let new = field.new.goQuoted
       let value =
-        switch field.text("Type") {
+        switch field.type {
         case "Added": new
         case "Edited": old + " => " + new
         default: old
@@ -83,25 +83,25 @@ struct JobDiffFormatter {
     }
   }
 
-  private func annotations(_ value: JSONValue) -> String {
-    let texts = value.texts("Annotations").map { colored($0, as: String($0.trimmingPrefix("forces "))) }
+  private func annotations(_ value: DiffView) -> String {
+    let texts = value.annotations.map { colored($0, as: String($0.trimmingPrefix("forces "))) }
     return texts.isEmpty ? "" : plain + " (\(texts.joined(separator: ", ")))"
   }
 
-  private func line(_ value: JSONValue, _ text: String, at column: Int, _ width: Int) -> String {
+  private func line(_ value: DiffView, _ text: String, at column: Int, _ width: Int) -> String {
     let mark = Self.mark(value)
-    return Self.spaces(column) + colored(mark, as: value.text("Type")) + Self.spaces(width - mark.count) + text
+    return Self.spaces(column) + colored(mark, as: value.type) + Self.spaces(width - mark.count) + text
   }
 
   private func colored(_ text: String, as kind: String) -> String {
     Self.colors[kind].map { console.styled(text, $0) } ?? text
   }
 
-  private static func width(_ values: [JSONValue]) -> Int { values.map { mark($0).count }.max() ?? 0 }
+  private static func width(_ values: [DiffView]) -> Int { values.map { mark($0).count }.max() ?? 0 }
   private static func spaces(_ count: Int) -> String { String(repeating: " ", count: max(0, count)) }
 
-  private static func mark(_ value: JSONValue) -> String {
-    switch value.text("Type") {
+  private static func mark(_ value: DiffView) -> String {
+    switch value.type {
     case "Added": "+ "
     case "Deleted": "- "
     case "Edited": "+/- "

@@ -12,12 +12,13 @@ struct SubmittedJob {
   /// The keys of the file's `constraint` blocks that are not in `job`.
   var ignoredKeys: [String] = []
 
-  var id: String { JSONValue.object(job).text("ID") }
+  var view: JobView { JobView(json: .object(job)) }
+  var id: String { view.id }
 
   /// What the command has to say about the job, one sentence each. nomadd's servers name unused keys too, but there may
   /// be no agent to ask, or one of an earlier version.
   var warnings: [String] {
-    JobWarnings.all(in: .object(job))
+    JobWarnings.all(in: view)
       + ignoredKeys.map { "job: constraint.\($0) has no effect; write operator = \($0.quoted)" }
       + UnusedKeys(in: JobDefinition(job)).sentences
   }
@@ -25,8 +26,8 @@ struct SubmittedJob {
   /// A client for the job's namespace and region. As in Nomad, the file's own win over options and environment.
   func client(_ call: Invocation) -> APIClient? {
     guard var client = call.client() else { return nil }
-    if let own = job["Namespace"]?.string, !own.isEmpty { client.namespace = own }
-    if let own = job["Region"]?.string, !own.isEmpty { client.region = own }
+    if !view.namespace.isEmpty { client.namespace = view.namespace }
+    if !view.region.isEmpty { client.region = view.region }
     return client
   }
 

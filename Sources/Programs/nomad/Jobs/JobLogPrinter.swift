@@ -48,9 +48,11 @@ struct JobLogPrinter {
     case .connected: return [JSONValue.object(["version": 1, "auth_token": .string(token)]).text()]
     case .closed(let reason): return finish(failure: reason.isEmpty ? "the connection was closed" : reason)
     case .message(let bytes):
-      guard let message = try? JSONValue(parsing: bytes) else { return finish(failure: "the agent sent no JSON") }
-      if message.text("Type") == "end" { return finish(failure: sources.isEmpty ? "no such task has started" : nil) }
-      if message.text("Type") == "sources", !call.flags.bool(.f), message["Follows"]?.bool != false {
+      guard let message = try? JSONValue(parsing: bytes).as(LogMessageView.self) else {
+        return finish(failure: "the agent sent no JSON")
+      }
+      if message.type == "end" { return finish(failure: sources.isEmpty ? "no such task has started" : nil) }
+      if message.type == "sources", !call.flags.bool(.f), message.follows != false {
         return finish(failure: "this agent's version can only follow logs; add -f, or use 'nomad alloc logs'")
       }
       take(message, at: now)
@@ -60,31 +62,31 @@ struct JobLogPrinter {
     return []
   }
 
-  private mutating func take(_ message: JSONValue, at now: Int64) {
-    switch message.text("Type") {
+  private mutating func take(_ message: LogMessageView, at now: Int64) {
+    switch message.type {
     case "sources":
-      for source in message.rows("Sources") where sources[source.integer("Source")] == nil {
-        let name = "\(source.text("Name").dropFirst(job.count + 1)) \(source.text("Task")) \(source.text("Stream"))"
-        sources[source.integer("Source")] = Source(name: name.withoutControls())
+      for source in message.sources where sources[source.source] == nil {
+        let name = "\(source.name.dropFirst(job.count + 1)) \(source.task) \(source.stream)"
+        sources[source.source] = Source(name: name.withoutControls())
       }
-      guard message.integer("Omitted") > 0 else { return }
-      warn("\(message.integer("Omitted")) more tasks are left out. Select fewer with -group or -task.")
+      guard message.omitted > 0 else { return }
+      warn("\(message.omitted) more tasks are left out. Select fewer with -group or -task.")
     case "problem":
-      warn("\(sources[message.integer("Source")]?.name ?? job) cannot be read: \(message.text("Text"))")
+      warn("\(sources[message.source]?.name ?? job) cannot be read: \(message.text)")
       exitCode = 1
     case "lines": takeLines(message, at: now)
     default: break
     }
   }
 
-  private mutating func takeLines(_ message: JSONValue, at now: Int64) {
-    guard var source = sources[message.integer("Source")] else { return }
-    let times = message.rows("Times").map { min(max(0, $0.integer ?? 0), Int64.max / 1000) }
+  private mutating func takeLines(_ message: LogMessageView, at now: Int64) {
+    guard var source = sources[message.source] else { return }
+    let times = message.times.map { min(max(0, $0.integer ?? 0), Int64.max / 1000) }
     let isTerminal = call.console.reachesTerminal(.output)
-    for (index, line) in message.rows("Lines").enumerated() {
+    for (index, line) in message.lines.enumerated() {
       let time = index < times.count ? times[index] : 0
       let isWanted = time == 0 || time >= since
-      if source.order == nil, isWanted, mentionsCuts, message.flag("Cut") {
+      if source.order == nil, isWanted, mentionsCuts, message.cut {
         warn("\(source.name) has earlier output, which 'nomad alloc logs' shows.")
       }
       if time == 0 { warn("\(source.name) has lines without a time, which are neither sorted nor left out by -since.") }
@@ -98,7 +100,7 @@ struct JobLogPrinter {
       let whole = "\(Self.text(of: time)) \(source.name) | \(text)\(reset)\n"
       waiting.append(Line(text: whole, order: order, arrival: now))
     }
-    sources[message.integer("Source")] = source
+    sources[message.source] = source
   }
 
   /// RFC 3339 in UTC with milliseconds, or a dash.

@@ -57,14 +57,13 @@ enum JobLogsCommand {
   /// In nanoseconds since 1970.
   private static func time(_ text: String, now: Int64) -> Int64? {
     if let age = GoDuration.parse(text) { return age < .zero ? nil : now - age.nanoseconds }
-    let value: JSONValue = ["Time": .string(text)]
-    return value.timestamp("Time")?.nanoseconds
+    return Timestamp(rfc3339: text)?.nanoseconds
   }
 
   private static func latestRun(of match: JobLookup.Match) throws(ClientError) -> String? {
-    guard match.job.flag("Periodic") || match.job.flag("ParameterizedJob") else { return nil }
-    let runs = try match.client.get("/v1/jobs", [("prefix", match.id + "/")]).array ?? []
-    return runs.filter { $0.text("ParentID") == match.id }
-      .max { $0.integer("CreateIndex") < $1.integer("CreateIndex") }?.text("ID")
+    guard match.job.periodic.bool == true || match.job.parameterizedJob.json.bool == true else { return nil }
+    let runs = try match.client.list("/v1/jobs", [("prefix", match.id + "/")], of: JobView.self)
+    return runs.filter { $0.parentID == match.id }
+      .max { $0.createIndex < $1.createIndex }?.id
   }
 }

@@ -25,20 +25,21 @@ struct JobLookup {
   /// A job that was found.
   struct Match {
     /// As in the list of jobs.
-    var job: JSONValue
+    var job: JobView
     /// A client for the job's namespace.
     var client: APIClient
 
-    var id: String { job.text("ID") }
+    var id: String { job.id }
     var path: String { "/v1/job/\(id.percentEncoded())" }
   }
 
   /// Prints an error and returns `nil` unless exactly one matches.
   static func find(_ argument: String, _ client: APIClient, _ call: Invocation, _ kind: Kind = .any) -> Match? {
     do throws(ClientError) {
-      let jobs = try client.get("/v1/jobs", [("prefix", argument), ("per_page", "20")] + kind.filter).array ?? []
+      let jobs = try client.list(
+        "/v1/jobs", [("prefix", argument), ("per_page", "20")] + kind.filter, of: JobView.self)
       // Several namespaces may have a job of this very name.
-      let exact = jobs.filter { $0.text("ID") == argument }
+      let exact = jobs.filter { $0.id == argument }
       guard let first = exact.first ?? jobs.first else {
         call.console.error("No \(kind.adjective)job(s) with prefix or ID \"\(argument)\" found")
         return nil
@@ -49,7 +50,7 @@ struct JobLookup {
         return nil
       }
       var match = Match(job: first, client: client)
-      match.client.namespace = first.text("Namespace")
+      match.client.namespace = first.namespace
       return match
     } catch {
       call.console.error("Error querying job prefix \"\(argument)\": \(error.text)")

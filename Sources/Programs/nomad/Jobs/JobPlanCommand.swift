@@ -29,23 +29,23 @@ enum JobPlanCommand {
     }
     return call.attempt("Error during plan") {
       let path = "/v1/job/\(submitted.id.percentEncoded())/plan"
-      let plan = try client.json(client.put(path, [], .object(body)))
+      let plan = try client.json(client.put(path, [], .object(body))).as(PlanView.self)
       show(plan, of: submitted, call)
       return hasChanges(plan) ? 1 : 0
     }
   }
 
-  private static func show(_ plan: JSONValue, of submitted: SubmittedJob, _ call: Invocation) {
-    if call.flags.bool(.diff), let difference = plan["Diff"], !difference.isNull {
+  private static func show(_ plan: PlanView, of submitted: SubmittedJob, _ call: Invocation) {
+    if call.flags.bool(.diff), !plan.diff.isNull {
       call.console.print(
-        JobDiffFormatter(console: call.console, isVerbose: call.flags.bool(.verbose)).text(difference) + "\n")
+        JobDiffFormatter(console: call.console, isVerbose: call.flags.bool(.verbose)).text(plan.diff) + "\n")
     }
     call.console.print(call.console.styled("Scheduler dry-run:", .bold))
-    let failed = FailedGroup.all(plan)
+    let failed = FailedGroup.all(plan.failedTGAllocs)
     if failed.isEmpty {
       call.console.print(call.console.styled("- All tasks successfully allocated.", .bold, .green))
     } else {
-      let isSystem = ["system", "sysbatch"].contains(JSONValue.object(submitted.job).text("Type"))
+      let isSystem = ["system", "sysbatch"].contains(submitted.view.type)
       call.console.print(
         call.console.styled(
           "- WARNING: Failed to place " + (isSystem ? "allocations on all nodes." : "all allocations."), .bold, .yellow)
@@ -56,16 +56,16 @@ enum JobPlanCommand {
       call.console.print(groups.joined(separator: "\n\n"))
     }
     // A parameterized job launches nothing by itself.
-    if let next = plan.timestamp("NextPeriodicLaunch"), submitted.job["ParameterizedJob"]?.isNull != false {
+    if let next = Timestamp(rfc3339: plan.nextPeriodicLaunch), submitted.view.parameterizedJob.isNull {
       // With a time zone, the server's own text shows it.
-      let given = plan.text("NextPeriodicLaunch")
+      let given = plan.nextPeriodicLaunch
       let age = next.age(at: call.system.now(), parts: 3)
       let time = given.hasSuffix("Z") ? next.text : given
       call.console.print("- If submitted now, next periodic launch would be at \(time) (\(age)).")
     }
     call.console.print("")
-    RegistrationOutput.printWarnings(plan, about: submitted, call)
-    let index = plan.text("JobModifyIndex")
+    RegistrationOutput.printWarnings(plan.warnings, about: submitted, call)
+    let index = plan.jobModifyIndex
     call.console.print(
       """
       \(call.console.styled("Job Modify Index: " + index, .bold))
@@ -96,10 +96,13 @@ enum JobPlanCommand {
   }
 
   /// A plan with an empty diff changes nothing, even if allocations are still missing.
-  private static func hasChanges(_ plan: JSONValue) -> Bool {
-    guard plan["Diff"]?.text("Type") != "None" else { return false }
-    return (plan["Annotations"]?.members("DesiredTGUpdates") ?? []).contains { group in
-      ["Place", "Stop", "Migrate", "DestructiveUpdate", "Canary"].contains { group.value.integer($0) > 0 }
+  private static func hasChanges(_ plan: PlanView) -> Bool {
+    guard plan.diff.type != "None" else { return false }
+    return plan.annotations.desiredTGUpdates.contains { group in
+      let updates = group.value
+      return [updates.place, updates.stop, updates.migrate, updates.destructiveUpdate, updates.canary].contains {
+        $0 > 0
+      }
     }
   }
 }

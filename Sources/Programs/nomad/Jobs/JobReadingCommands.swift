@@ -16,8 +16,9 @@ enum JobValidateCommand {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <path>") }
     guard let submitted = SubmittedJob.read(call), let client = submitted.client(call) else { return 1 }
     do throws(ClientError) {
-      let answer = try client.json(client.put("/v1/validate/job", [], ["Job": .object(submitted.job)]))
-      return show(errors: answer.text("Error"), warnings: answer, of: submitted, call)
+      let answer = try client.json(client.put("/v1/validate/job", [], ["Job": .object(submitted.job)])).as(
+        ValidationView.self)
+      return show(errors: answer.error, warnings: answer.warnings, of: submitted, call)
     } catch {
       guard error.code.isUnreachable else { return call.fail("Error validating job: \(error.text)") }
       call.console.print(
@@ -38,7 +39,7 @@ enum JobValidateCommand {
         in: JobRules.ValidationContext(
           hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: LaunchTime.timeZones,
           regularExpressionError: syntaxError(inPattern:)))
-      return show(errors: verdict.errorText, warnings: ["Warnings": .string(verdict.warningText)], of: submitted, call)
+      return show(errors: verdict.errorText, warnings: verdict.warningText, of: submitted, call)
     } catch {
       return call.fail("Error validating job: \(error.text)")
     }
@@ -53,7 +54,7 @@ enum JobValidateCommand {
     }
   }
 
-  private static func show(errors: String, warnings: JSONValue, of job: SubmittedJob, _ call: Invocation) -> Int32 {
+  private static func show(errors: String, warnings: String, of job: SubmittedJob, _ call: Invocation) -> Int32 {
     guard errors.isEmpty else { return call.fail("Job validation errors:\n\(errors)") }
     RegistrationOutput.printWarnings(warnings, about: job, call)
     call.console.print("Job validation successful")
@@ -80,41 +81,43 @@ enum JobInspectCommand {
     if call.flags.bool(.withVars), !wantsSource { return call.fail("can only use -with-vars with -hcl") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error inspecting job") {
-      let job: JSONValue
+      let job: JobView
       if let number = call.flags.ifGiven(.version, call.flags.integer) {
-        let versions = try match.client.get(match.path + "/versions", [("diffs", "false")]).rows("Versions")
-        guard let version = versions.first(where: { $0.integer("Version") == Int64(number) }) else {
+        let versions = try match.client.get(match.path + "/versions", [("diffs", "false")], as: JobVersionsView.self)
+          .versions
+        guard let version = versions.first(where: { $0.version == Int64(number) }) else {
           return call.fail("Error inspecting job: job \"\(match.id)\" with version \(number) couldn't be found")
         }
         job = version
       } else {
-        job = try match.client.get(match.path)
+        job = try match.client.get(match.path, as: JobView.self)
       }
       if wantsSource { return try printSource(of: job, match, call) }
-      let shown = job.without("TaskGroups.Services.Namespace")
+      let shown = job.json.without("TaskGroups.Services.Namespace")
       return call.printData(call.flags.isGiven(.t) ? shown : ["Job": shown])
     }
   }
 
   private static func printSource(
-    of job: JSONValue, _ match: JobLookup.Match, _ call: Invocation
+    of job: JobView, _ match: JobLookup.Match, _ call: Invocation
   ) throws(ClientError) -> Int32 {
-    let submission = try match.client.get(match.path + "/submission", [("version", job.text("Version"))])
-    call.console.print(submission.text("Source"))
+    let submission = try match.client.get(
+      match.path + "/submission", [("version", "\(job.version)")], as: SubmissionView.self)
+    call.console.print(submission.source)
     guard call.flags.bool(.withVars) else { return 0 }
-    let namespace = job.text("Namespace").shellQuoted
-    var options = submission.members("VariableFlags").map {
+    let namespace = job.namespace.shellQuoted
+    var options = submission.variableFlags.map {
       "-var " + "\($0.name)=\($0.value.string ?? "")".shellQuoted
     }
-    let file = submission.text("Variables").trimmed()
+    let file = submission.variables.trimmed()
     if !file.isEmpty { options.append("-var-file <(printf '%s\\n' \(file.shellQuoted))") }
-    if submission.text("Format") == "json" { options.append("-json") }
+    if submission.format == "json" { options.append("-json") }
     call.console.error(
       """
 
       To run this job as originally submitted:
 
-      $ nomad job inspect -namespace \(namespace) -version \(job.text("Version")) -hcl \(match.id.shellQuoted) |
+      $ nomad job inspect -namespace \(namespace) -version \(job.version) -hcl \(match.id.shellQuoted) |
           nomad job run -namespace \(namespace) \((options + ["-"]).joined(separator: " "))
 
       """)
@@ -152,40 +155,40 @@ enum JobHistoryCommand {
       query.append((name, flags.string(option)))
     }
     return call.attempt("Error retrieving job versions") {
-      let answer = try match.client.get(match.path + "/versions", query)
-      let versions = answer.rows("Versions")
-      var texts = versions.enumerated().map { text($0.element, answer.rows("Diffs"), $0.offset, call) }
+      let answer = try match.client.get(match.path + "/versions", query, as: JobVersionsView.self)
+      let versions = answer.versions
+      var texts = versions.enumerated().map { text($0.element, answer.diffs, $0.offset, call) }
       var shown = versions
       if let word = flags.ifGiven(.version, flags.string) {
         guard let number = UInt64(word) else {
           return call.fail("Error parsing version value \(word.goQuoted): \(NumberText.parseError(word))")
         }
-        guard let position = versions.firstIndex(where: { $0["Version"]?.unsigned == number }) else {
+        guard let position = versions.firstIndex(where: { $0.version == number }) else {
           return call.fail("Version \(number) not found")
         }
         texts = [texts[position]]
         shown = [versions[position]]
       }
-      if call.wantsData { return call.printData(.array(shown)) }
+      if call.wantsData { return call.printData(shown.json) }
       call.console.print(texts.joined(separator: "\n\n"))
       return 0
     }
   }
 
-  private static func text(_ version: JSONValue, _ differences: [JSONValue], _ position: Int, _ call: Invocation)
+  private static func text(_ version: JobView, _ differences: [DiffView], _ position: Int, _ call: Invocation)
     -> String
   {
     var pairs = [
-      ("Version", version.text("Version")), ("Stable", "\(version.flag("Stable"))"),
-      ("Submit Date", version.unixTime("SubmitTime").text),
+      ("Version", "\(version.version)"), ("Stable", "\(version.stable)"),
+      ("Submit Date", version.submitTime.text),
     ]
-    let accessor = version.text("NomadTokenID")
-    let author = [version.text("SubmittedBy"), accessor.isEmpty ? "" : "(token \(accessor.prefix(8)))"]
+    let accessor = version.nomadTokenID
+    let author = [version.submittedBy, accessor.isEmpty ? "" : "(token \(accessor.prefix(8)))"]
     if author != ["", ""] { pairs.append(("Submitted By", author.filter { !$0.isEmpty }.joined(separator: " "))) }
-    if let tag = version["VersionTag"], !tag.isNull {
-      pairs += [("Tag Name", tag.text("Name")), ("Tag Description", tag.text("Description"))]
+    if let tag = version.versionTag, !tag.isNull {
+      pairs += [("Tag Name", tag.name), ("Tag Description", tag.description)]
     }
-    if differences.indices.contains(position), differences[position].text("Type") != "None" {
+    if differences.indices.contains(position), differences[position].type != "None" {
       pairs.append(
         (
           "Diff",
@@ -193,7 +196,7 @@ enum JobHistoryCommand {
         ))
     }
     if call.flags.bool(.full) {
-      pairs.append(("Full", "JSON Job:\n" + JSONValue.object(["Job": version]).sorted.text(pretty: true)))
+      pairs.append(("Full", "JSON Job:\n" + JSONValue.object(["Job": version.json]).sorted.text(pretty: true)))
     }
     return keyValues(pairs)
   }

@@ -35,11 +35,12 @@ enum JobRestartCommand {
     if let error = usageError(call) { return call.misuse(error) }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error restarting job") {
-      if try match.client.get(match.path).text("Type") == "sysbatch", call.flags.bool(.reschedule) {
+      if try match.client.get(match.path, as: JobView.self).type == "sysbatch", call.flags.bool(.reschedule) {
         return call.fail("The allocations of a sysbatch job are never replaced. Leave out -reschedule.")
       }
-      let versions = try match.client.get(match.path + "/versions", [("diffs", "false")]).rows("Versions")
-      let all = try match.client.get(match.path + "/allocations", [("all", "true")]).array ?? []
+      let versions = try match.client.get(match.path + "/versions", [("diffs", "false")], as: JobVersionsView.self)
+        .versions
+      let all = try match.client.list(match.path + "/allocations", [("all", "true")], of: AllocationView.self)
       let selected = all.newestFirst.filter { isSelected($0, versions, call.flags) }
       var watch = RestartWatch(match: match, versions: versions, call: call)
       let ordered = selected.isEmpty ? [] : try watch.ordered(selected)
@@ -77,14 +78,14 @@ enum JobRestartCommand {
     return flags.bool(.reschedule) ? "The -reschedule option cannot be used with -task" : nil
   }
 
-  private static func isSelected(_ allocation: JSONValue, _ versions: [JSONValue], _ flags: CommandFlags) -> Bool {
+  private static func isSelected(_ allocation: AllocationView, _ versions: [JobView], _ flags: CommandFlags) -> Bool {
     let groups = flags.strings(.group)
     let tasks = flags.strings(.task)
-    let name = allocation.text("TaskGroup")
-    guard allocation.text("DesiredStatus") == "run", groups.isEmpty || groups.contains(name) else { return false }
-    let version = versions.first { $0.integer("Version") == allocation.integer("JobVersion") }
-    let group = version?.rows("TaskGroups").first { $0.text("Name") == name } ?? nil
-    return tasks.isEmpty || group.rows("Tasks").contains { tasks.contains($0.text("Name")) }
+    let name = allocation.taskGroup
+    guard allocation.desiredStatus == "run", groups.isEmpty || groups.contains(name) else { return false }
+    let version = versions.first { $0.version == allocation.jobVersion }
+    let group = version?.taskGroups.first { $0.name == name } ?? .missing
+    return tasks.isEmpty || group.tasks.contains { tasks.contains($0.name) }
   }
 }
 
@@ -105,7 +106,7 @@ private struct JobRestart {
     return max(1, (count * percentage + 99) / 100)
   }
 
-  func run(_ allocations: [JSONValue], _ watch: inout RestartWatch) -> Int32 {
+  func run(_ allocations: [AllocationView], _ watch: inout RestartWatch) -> Int32 {
     let wanted = Self.batchSize(call.flags.string(.batchSize), of: allocations.count) ?? 1
     let size = min(wanted, allocations.count)
     title("Restarting \(Self.count(allocations.count))")
@@ -154,13 +155,13 @@ private struct JobRestart {
   }
 
   /// Nothing is restarted while a deployment runs.
-  private func obstacle(to batch: ArraySlice<JSONValue>) -> String? {
+  private func obstacle(to batch: ArraySlice<AllocationView>) -> String? {
     for _ in batch {
       do throws(ClientError) {
-        let deployments = try match.client.get(match.path + "/deployments", [("all", "true")]).array ?? []
+        let deployments = try match.client.list(match.path + "/deployments", [("all", "true")], of: DeploymentView.self)
         let ended: Set = ["successful", "failed", "cancelled"]
-        if let active = deployments.first(where: { !ended.contains($0.text("Status")) }) {
-          return "Deployment \"\(id(active.text("ID")))\" is \"\(active.text("Status"))\""
+        if let active = deployments.first(where: { !ended.contains($0.status) }) {
+          return "Deployment \"\(id(active.id))\" is \"\(active.status)\""
         }
       } catch {
         return "Error reading deployments: \(error.text)"
@@ -170,28 +171,28 @@ private struct JobRestart {
   }
 
   /// Returns the errors.
-  private func restart(_ batch: ArraySlice<JSONValue>, _ watch: inout RestartWatch) -> [String] {
+  private func restart(_ batch: ArraySlice<AllocationView>, _ watch: inout RestartWatch) -> [String] {
     batch.compactMap { allocation in
       do throws(ClientError) {
         if call.flags.bool(.reschedule) {
           watch.add(try reschedule(allocation))
         } else {
           try restartInPlace(allocation)
-          watch.add(allocation.text("ID"))
+          watch.add(allocation.id)
         }
         return nil
       } catch {
-        return "Error restarting allocation \"\(id(allocation.text("ID")))\": \(error.text)"
+        return "Error restarting allocation \"\(id(allocation.id))\": \(error.text)"
       }
     }
   }
 
-  private func restartInPlace(_ allocation: JSONValue) throws(ClientError) {
-    let name = allocation.text("ID")
+  private func restartInPlace(_ allocation: AllocationView) throws(ClientError) {
+    let name = allocation.id
     let tasks = call.flags.strings(.task)
     let restartsAll = call.flags.bool(.allTasks)
     let subject = restartsAll ? "all tasks" : tasks.isEmpty ? "running tasks" : "tasks " + tasks.joined(separator: ", ")
-    detail("Restarting \(subject) in allocation \"\(id(name))\" for group \"\(allocation.text("TaskGroup"))\"")
+    detail("Restarting \(subject) in allocation \"\(id(name))\" for group \"\(allocation.taskGroup)\"")
     for task in tasks.isEmpty ? [""] : tasks {
       try match.client.put(
         "/v1/client/allocation/\(name.percentEncoded())/restart", [],
@@ -200,19 +201,19 @@ private struct JobRestart {
   }
 
   /// Returns the ID of the replacement.
-  private func reschedule(_ allocation: JSONValue) throws(ClientError) -> String {
-    let name = allocation.text("ID")
-    detail("Rescheduling allocation \"\(id(name))\" for group \"\(allocation.text("TaskGroup"))\"")
+  private func reschedule(_ allocation: AllocationView) throws(ClientError) -> String {
+    let name = allocation.id
+    detail("Rescheduling allocation \"\(id(name))\" for group \"\(allocation.taskGroup)\"")
     let query = call.flags.bool(.noShutdownDelay) ? [("no_shutdown_delay", "true")] : []
     let stop = try match.client.put("/v1/allocation/\(name.percentEncoded())/stop", query)
     // Nomad's servers replace a stopped allocation of a system job only at the job's next evaluation.
-    if allocation.text("JobType") == "system" {
+    if allocation.jobType == "system" {
       try match.client.put(match.path + "/evaluate", [], ["JobID": .string(match.id)])
     }
     let next = try replacement(of: name, after: match.client.index(stop))
     detail("Allocation \"\(id(name))\" replaced by \"\(id(next))\", waiting for \"\(id(next))\" to start running")
     while true {
-      let status = try match.client.get("/v1/allocation/\(next.percentEncoded())").text("ClientStatus")
+      let status = try match.client.get("/v1/allocation/\(next.percentEncoded())", as: AllocationView.self).clientStatus
       switch status {
       case "running", "complete":
         detail("Allocation \"\(id(next))\" is \"\(status)\"")
@@ -233,24 +234,24 @@ private struct JobRestart {
     let began = call.system.now()
     var failedAt = began
     while true {
-      let allocation = try client.get("/v1/allocation/\(name.percentEncoded())")
-      guard let job = allocation["Job"],
-        let group = job.rows("TaskGroups").first(where: { $0.text("Name") == allocation.text("TaskGroup") })
+      let allocation = try client.get("/v1/allocation/\(name.percentEncoded())", as: AllocationView.self)
+      let job = allocation.job
+      guard let group = job.taskGroups.first(where: { $0.name == allocation.taskGroup })
       else { return }
-      let services = ([group] + group.rows("Tasks")).flatMap { $0.rows("Services") }
-      let health = allocation["DeploymentStatus"] ?? .null
-      let status = allocation.text("ClientStatus")
-      if health.flag("Healthy") || services.allSatisfy({ $0.rows("Checks").isEmpty }) { return }
-      if status == "complete", job.text("Type").hasSuffix("batch") { return }
-      guard health["Healthy"]?.isNull != false, ["running", "pending"].contains(status) else { throw failure }
-      let update = group["Update"] ?? .null
-      if job.text("Type") != "service" || update.text("HealthCheck") == "manual" {
+      let services = group.services + group.tasks.flatMap(\.services)
+      let health = allocation.deploymentStatus
+      let status = allocation.clientStatus
+      if health.healthy == true || services.allSatisfy({ $0.checks.isEmpty }) { return }
+      if status == "complete", job.type.hasSuffix("batch") { return }
+      guard health.healthy == nil, ["running", "pending"].contains(status) else { throw failure }
+      let update = group.update
+      if job.type != "service" || update.healthCheck == "manual" {
         let now = call.system.now()
         if try passesChecks(allocation, client) {
-          if now - failedAt >= update["MinHealthyTime"]?.integer ?? Self.minimumHealthyTime.nanoseconds { return }
+          if now - failedAt >= update.minHealthyTime ?? Self.minimumHealthyTime.nanoseconds { return }
         } else {
           failedAt = now
-          if now - began > update["HealthyDeadline"]?.integer ?? Self.healthyDeadline.nanoseconds { throw failure }
+          if now - began > update.healthyDeadline ?? Self.healthyDeadline.nanoseconds { throw failure }
         }
       }
       call.system.pause(1000)
@@ -262,13 +263,13 @@ private struct JobRestart {
   private static let healthyDeadline = RestartWatch.healthyDeadline
 
   /// The node has the latest results of its own checks. Those that Consul runs are only among `FailingChecks`.
-  private func passesChecks(_ allocation: JSONValue, _ client: APIClient) throws(ClientError) -> Bool {
-    guard allocation.text("ClientStatus") == "running",
-      allocation.rows("FailingChecks").allSatisfy({ $0.text("Kind") == "unready" })
+  private func passesChecks(_ allocation: AllocationView, _ client: APIClient) throws(ClientError) -> Bool {
+    guard allocation.clientStatus == "running",
+      allocation.failingChecks.allSatisfy({ $0.kind == "unready" })
     else { return false }
-    let results = try client.get("/v1/client/allocation/\(allocation.text("ID").percentEncoded())/checks")
-    let checks = (results.object?.members ?? []).map(\.value)
-    return checks.allSatisfy { $0.text("Mode") == "readiness" || $0.text("Status") == "success" }
+    let results = try client.get("/v1/client/allocation/\(allocation.id.percentEncoded())/checks")
+    let checks = (results.object?.members ?? []).map { CheckResultView(json: $0.value) }
+    return checks.allSatisfy { $0.mode == "readiness" || $0.status == "success" }
   }
 
   /// After so many seconds in which an allocation has ended and the scheduler has nothing to do, nothing replaces it.
@@ -278,16 +279,16 @@ private struct JobRestart {
   private func replacement(of name: String, after index: UInt64) throws(ClientError) -> String {
     var idlePolls = 0
     while true {
-      let stopped = try match.client.get("/v1/allocation/\(name.percentEncoded())")
-      let next = stopped.text("NextAllocation")
+      let stopped = try match.client.get("/v1/allocation/\(name.percentEncoded())", as: AllocationView.self)
+      let next = stopped.nextAllocation
       if !next.isEmpty { return next }
-      let evaluations = try match.client.get(match.path + "/evaluations").array ?? []
+      let evaluations = try match.client.list(match.path + "/evaluations", of: EvaluationView.self)
       let isBlocked = evaluations.contains {
-        $0.text("Status") == "blocked" && ($0["CreateIndex"]?.unsigned ?? 0) > index
+        $0.status == "blocked" && $0.createIndex > index
       }
       // A system job gets no blocked evaluation for a node that takes no work.
-      let hasEnded = !["running", "pending"].contains(stopped.text("ClientStatus"))
-      idlePolls = hasEnded && !evaluations.contains { $0.text("Status") == "pending" } ? idlePolls + 1 : 0
+      let hasEnded = !["running", "pending"].contains(stopped.clientStatus)
+      idlePolls = hasEnded && !evaluations.contains { $0.status == "pending" } ? idlePolls + 1 : 0
       if isBlocked || idlePolls > Self.maximumIdlePolls {
         throw ClientError(text: "its replacement could not be placed")
       }

@@ -46,14 +46,14 @@ enum JobRunCommand {
     }
     guard let client = submitted.client(call) else { return 1 }
     if !call.flags.bool(.preserveCounts) {
-      Consequences(client, call).warn { check throws(ClientError) in try check.ofRunning(.object(submitted.job)) }
+      Consequences(client, call).warn { check throws(ClientError) in try check.ofRunning(submitted.view) }
     }
     do throws(ClientError) {
-      let answer = try client.json(client.put("/v1/jobs", [], .object(body)))
-      RegistrationOutput.printWarnings(answer, about: submitted, call)
+      let answer = try client.json(client.put("/v1/jobs", [], .object(body))).as(WriteReplyView.self)
+      RegistrationOutput.printWarnings(answer.warnings, about: submitted, call)
       let page = WebInterface.page(ofJob: submitted.id, in: submitted.job["Namespace"]?.string ?? client.namespace)
       call.hint("View this job", page: page, client, endsParagraph: true)
-      return RegistrationOutput.finish(answer, of: .object(submitted.job), verb: "registration", client, call)
+      return RegistrationOutput.finish(answer, of: submitted.view, verb: "registration", client, call)
     } catch {
       if case .jobIndexConflict(let explanation) = error.code {
         call.console.error(explanation)
@@ -66,20 +66,20 @@ enum JobRunCommand {
 
 /// Output shared by all commands that register a job.
 enum RegistrationOutput {
-  static func printWarnings(_ answer: JSONValue, about job: SubmittedJob? = nil, _ call: Invocation) {
-    let warnings = JobWarnings.merging(job?.warnings ?? [], into: answer.text("Warnings"))
+  static func printWarnings(_ serverWarnings: String, about job: SubmittedJob? = nil, _ call: Invocation) {
+    let warnings = JobWarnings.merging(job?.warnings ?? [], into: serverWarnings)
     if !warnings.isEmpty { call.console.print(call.console.styled("Job Warnings:\n\(warnings)\n", .bold, .yellow)) }
   }
 
   /// Monitors the evaluation, or prints a summary for detached, periodic and parameterized jobs.
   static func finish(
-    _ answer: JSONValue, of job: JSONValue, verb: String, _ client: APIClient, _ call: Invocation
+    _ answer: WriteReplyView, of job: JobView, verb: String, _ client: APIClient, _ call: Invocation
   ) -> Int32 {
-    let periodic = job["Periodic"] ?? .null
-    let isParameterized = job["ParameterizedJob"]?.isNull == false && !job.flag("Dispatched")
-    let evaluation = answer.text("EvalID")
+    let periodic = job.periodic
+    let isParameterized = job.isParameterized
+    let evaluation = answer.evalID
     var client = client
-    let namespace = job.text("Namespace")
+    let namespace = job.namespace
     // The server reads the job's own namespace when a job is registered, but not in later requests.
     if client.namespace.isEmpty, !["", "default"].contains(namespace) { client.namespace = namespace }
     guard call.flags.bool(.detach) || !periodic.isNull || isParameterized else {

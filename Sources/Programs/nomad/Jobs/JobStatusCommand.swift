@@ -23,7 +23,7 @@ enum JobStatusCommand {
     guard let argument = call.arguments.first else { return list(client, call) }
     guard let match = JobLookup.find(argument, client, call) else { return 1 }
     return call.attempt("Error querying job") {
-      let job = try match.client.get(match.path)
+      let job = try match.client.get(match.path, as: JobView.self)
       if call.wantsData { return call.printData(.array([try report(match, call)])) }
       let code = try JobStatusReport(job: job, match: match, call: call).print()
       call.hint(
@@ -34,7 +34,7 @@ enum JobStatusCommand {
 
   static func list(_ client: APIClient, _ call: Invocation) -> Int32 {
     call.attempt("Error querying jobs") {
-      let jobs = try client.get("/v1/jobs").array ?? []
+      let jobs = try client.list("/v1/jobs", of: JobView.self)
       if jobs.isEmpty {
         call.console.print("No running jobs")
       } else if call.wantsData {
@@ -58,8 +58,8 @@ enum JobStatusCommand {
     let deployment = try client.get(path + "/deployment")
     let evaluations = try client.get(path + "/evaluations")
     return [
-      "Allocations": .array((allocations.array ?? []).newestFirst),
-      "Evaluations": .array((evaluations.array ?? []).newestFirst),
+      "Allocations": allocations.list(of: AllocationView.self).newestFirst.json,
+      "Evaluations": evaluations.list(of: EvaluationView.self).newestFirst.json,
       "LatestDeployment": deployment.without("EvalPriority"), "Summary": summary,
     ]
   }
@@ -67,27 +67,26 @@ enum JobStatusCommand {
 
 /// Everything that `nomad job status` prints about one job.
 private struct JobStatusReport {
-  let job: JSONValue
+  let job: JobView
   let match: JobLookup.Match
   let call: Invocation
 
   private var now: Int64 { call.system.now() }
   private var isVerbose: Bool { call.flags.bool(.verbose) }
   private var id: IDLength { IDLength(isVerbose: isVerbose) }
-  private var isPeriodic: Bool { job["Periodic"]?.isNull == false }
-  /// A dispatched job keeps the `parameterized` block of its parent.
-  private var isParameterized: Bool { job["ParameterizedJob"]?.isNull == false && !job.flag("Dispatched") }
+  private var isPeriodic: Bool { !job.periodic.isNull }
+  private var isParameterized: Bool { job.isParameterized }
 
   func print() throws(ClientError) -> Int32 {
     var pairs = [
-      ("ID", job.text("ID")), ("Name", job.text("Name")), ("Submit Date", job.unixTime("SubmitTime").text),
-      ("Type", job.text("Type")), ("Priority", job.text("Priority")),
-      ("Datacenters", job.texts("Datacenters").joined(separator: ",")), ("Namespace", job.text("Namespace")),
-      ("Node Pool", job.text("NodePool")), ("Status", jobStatus(job)), ("Periodic", "\(isPeriodic)"),
+      ("ID", job.id), ("Name", job.name), ("Submit Date", job.submitTime.text),
+      ("Type", job.type), ("Priority", job.priority),
+      ("Datacenters", job.datacenters.joined(separator: ",")), ("Namespace", job.namespace),
+      ("Node Pool", job.nodePool), ("Status", jobStatus(job)), ("Periodic", "\(isPeriodic)"),
       ("Parameterized", "\(isParameterized)"),
     ]
-    if isPeriodic, !isParameterized, let periodic = job["Periodic"] {
-      let next = job.flag("Stop") ? "none (job stopped)" : LaunchTime.next(periodic, at: now)
+    if isPeriodic, !isParameterized {
+      let next = job.stop ? "none (job stopped)" : LaunchTime.next(job.periodic, at: now)
       pairs.append(("Next Periodic Launch", next ?? "none"))
     }
     call.console.print(keyValues(pairs))
@@ -109,14 +108,14 @@ private struct JobStatusReport {
   // MARK: Jobs with children
 
   private func parameterized() throws(ClientError) {
-    let settings = job["ParameterizedJob"] ?? nil
-    let payload = settings.text("Payload")
+    let settings = job.parameterizedJob
+    let payload = settings.payload
     section(
       "Parameterized Job",
       keyValues([
         ("Payload", payload.isEmpty ? "optional" : payload),
-        ("Required Metadata", settings.texts("MetaRequired").joined(separator: ", ")),
-        ("Optional Metadata", settings.texts("MetaOptional").joined(separator: ", ")),
+        ("Required Metadata", settings.metaRequired.joined(separator: ", ")),
+        ("Optional Metadata", settings.metaOptional.joined(separator: ", ")),
       ]))
     try children(
       "Parameterized Job Summary", of: "dispatch", title: "Dispatched Jobs",
@@ -126,19 +125,19 @@ private struct JobStatusReport {
   private func children(
     _ summaryTitle: String, of kind: String, title: String, none: String
   ) throws(ClientError) {
-    let counts = try match.client.get(match.path + "/summary")["Children"] ?? nil
+    let counts = try match.client.get(match.path + "/summary", as: JobSummaryView.self).children
     let names = ["Pending", "Running", "Dead"]
-    section(summaryTitle, table([names, names.map { "\(counts.integer($0))" }]))
+    section(summaryTitle, table([names, [counts.pending, counts.running, counts.dead].map { "\($0)" }]))
     // Children are listed in the command's namespace.
     var client = match.client
     client.namespace = call.client()?.namespace ?? ""
-    var jobs = try client.get("/v1/jobs", [("prefix", "\(match.id)/\(kind)-")]).array ?? []
+    var jobs = try client.list("/v1/jobs", [("prefix", "\(match.id)/\(kind)-")], of: JobView.self)
     // The prefix also matches grandchildren and, with `*`, the children of a namesake.
-    jobs.removeAll { $0.text("ParentID") != match.id || $0.text("Namespace") != job.text("Namespace") }
+    jobs.removeAll { $0.parentID != match.id || $0.namespace != job.namespace }
     if jobs.isEmpty {
       call.console.print("\n" + none)
     } else {
-      section(title, table([["ID", "Status"]] + jobs.map { [$0.text("ID"), jobStatus($0)] }))
+      section(title, table([["ID", "Status"]] + jobs.map { [$0.id, jobStatus($0)] }))
     }
   }
 
@@ -148,13 +147,13 @@ private struct JobStatusReport {
     let client = match.client
     let path = match.path
     let all = [("all", "\(call.flags.bool(.allAllocs))")]
-    let allocations = try client.get(path + "/allocations", all).array ?? []
-    let evaluations = (try client.get(path + "/evaluations").array ?? []).newestFirst
-    let deployment = try client.get(path + "/deployment")
-    summary(try client.get(path + "/summary"))
+    let allocations = try client.list(path + "/allocations", all, of: AllocationView.self)
+    let evaluations = try client.list(path + "/evaluations", of: EvaluationView.self).newestFirst
+    let deployment = try client.get(path + "/deployment", as: DeploymentView.self)
+    summary(try client.get(path + "/summary", as: JobSummaryView.self))
     if isVerbose || call.flags.bool(.evals) { self.evaluations(evaluations) }
-    if evaluations.contains(where: { $0.text("Status") == "blocked" }),
-      let failed = evaluations.map(FailedGroup.all).first(where: { !$0.isEmpty })
+    if evaluations.contains(where: { $0.status == "blocked" }),
+      let failed = evaluations.map({ FailedGroup.all($0.failedTGAllocs) }).first(where: { !$0.isEmpty })
     {
       let groups = failed.map { group in
         (["Task Group \"\(group.name)\":"] + group.reasons(indentation: "  ")).joined(separator: "\n")
@@ -171,47 +170,52 @@ private struct JobStatusReport {
   }
 
   /// The tables above show only whether an allocation runs, and whether its deployment once found it healthy.
-  private func failingChecks(of allocations: [JSONValue]) {
-    let rows = allocations.filter { $0.text("ClientStatus") == "running" }.flatMap { allocation in
-      allocation.rows("FailingChecks").filter { $0.text("Kind") == "unhealthy" }.map { check in
-        [id(allocation.text("ID")), check.text("Service"), check.text("Check"), check.text("Problem")]
+  private func failingChecks(of allocations: [AllocationView]) {
+    let rows = allocations.filter { $0.clientStatus == "running" }.flatMap { allocation in
+      allocation.failingChecks.filter { $0.kind == "unhealthy" }.map { check in
+        [id(allocation.id), check.service, check.check, check.problem]
       }
     }
     if !rows.isEmpty { section("Failing Checks", table([["Alloc ID", "Service", "Check", "Problem"]] + rows)) }
   }
 
-  private func summary(_ summary: JSONValue) {
+  private func summary(_ summary: JobSummaryView) {
     let names = ["Queued", "Starting", "Running", "Failed", "Complete", "Lost", "Unknown"]
-    let rows = summary.members("Summary").map { group in
-      [group.name] + names.map { "\(group.value.integer($0))" }
+    let rows = summary.summary.map { group in
+      let counts = group.value
+      let cells = [
+        counts.queued, counts.starting, counts.running, counts.failed, counts.complete, counts.lost, counts.unknown,
+      ]
+      return [group.name] + cells.map { "\($0)" }
     }
     section("Summary", table([["Task Group"] + names] + rows))
   }
 
-  private func evaluations(_ evaluations: [JSONValue]) {
+  private func evaluations(_ evaluations: [EvaluationView]) {
     section(
       "Evaluations",
       table(
         [["ID", "Priority", "Triggered By", "Status", "Placement Failures"]]
           + evaluations.map {
             [
-              id($0.text("ID")), $0.text("Priority"), $0.text("TriggeredBy"), $0.text("Status"),
+              id($0.id), $0.priority, $0.triggeredBy, $0.status,
               placementFailures($0),
             ]
           }))
   }
 
   /// Failed allocations with a delayed reschedule.
-  private func reschedules(_ allocations: [JSONValue]) throws(ClientError) {
+  private func reschedules(_ allocations: [AllocationView]) throws(ClientError) {
     var rows: [[String]] = []
-    for allocation in allocations where allocation.text("NextAllocation").isEmpty {
-      let waiting = allocation.text("FollowupEvalID")
+    for allocation in allocations where allocation.nextAllocation.isEmpty {
+      let waiting = allocation.followupEvalID
       if waiting.isEmpty { continue }
       var client = match.client
       client.namespace = call.client()?.namespace ?? ""
-      let evaluation = try client.get("/v1/evaluation/\(waiting.percentEncoded())", [("related", "true")])
-      guard evaluation.text("Status") == "pending", let time = evaluation.timestamp("WaitUntil") else { continue }
-      let group = allocation.text("TaskGroup")
+      let evaluation = try client.get(
+        "/v1/evaluation/\(waiting.percentEncoded())", [("related", "true")], as: EvaluationView.self)
+      guard evaluation.status == "pending", let time = evaluation.waitUntil else { continue }
+      let group = allocation.taskGroup
       rows.append([group] + (isVerbose ? [policy(group)] : []) + [id(waiting), time.age(at: now)])
     }
     guard !rows.isEmpty else { return }
@@ -220,19 +224,19 @@ private struct JobStatusReport {
   }
 
   private func policy(_ group: String) -> String {
-    let policy = job.rows("TaskGroups").first { $0.text("Name") == group }?["ReschedulePolicy"] ?? nil
-    func duration(_ name: String) -> String { GoDuration.text(Interval(nanoseconds: policy.integer(name))) }
-    let kind = policy.text("DelayFunction")
-    let limit = kind == "constant" ? "" : ", max_delay = " + duration("MaxDelay")
-    if policy.flag("Unlimited") { return "unlimited with \(kind) delay" + limit }
-    return "\(policy.integer("Attempts")) in \(duration("Interval")) with \(kind) delay" + limit
+    let policy = job.taskGroups.first { $0.name == group }?.reschedulePolicy ?? .missing
+    func duration(_ nanoseconds: Int64) -> String { GoDuration.text(Interval(nanoseconds: nanoseconds)) }
+    let kind = policy.delayFunction
+    let limit = kind == "constant" ? "" : ", max_delay = " + duration(policy.maxDelay)
+    if policy.unlimited { return "unlimited with \(kind) delay" + limit }
+    return "\(policy.attempts) in \(duration(policy.interval)) with \(kind) delay" + limit
   }
 
   private func actions() {
     var rows: [[String]] = []
-    for group in job.rows("TaskGroups") {
-      for task in group.rows("Tasks") {
-        rows += task.rows("Actions").map { [$0.text("Name"), group.text("Name"), task.text("Name")] }
+    for group in job.taskGroups {
+      for task in group.tasks {
+        rows += task.actions.map { [$0.name, group.name, task.name] }
       }
     }
     if !rows.isEmpty { section("Actions", table([["Action Name", "Task Group", "Task"]] + rows)) }

@@ -31,18 +31,19 @@ enum JobVersionCommands {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error starting job") {
-      guard case .object(var job) = try match.client.get(match.path), JSONValue.object(job).flag("Stop") else {
+      let stopped = try match.client.get(match.path, as: JobView.self)
+      guard var job = stopped.json.object, stopped.stop else {
         return call.fail("Job \"\(match.id)\" has not been stopped")
       }
-      let value = JSONValue.object(job)
-      let version = [("version", value.text("Version")), ("region", value.text("Region"))]
+      let version = [("version", "\(stopped.version)"), ("region", stopped.region)]
       let submission = try? match.client.get(match.path + "/submission", version)
       job["Stop"] = false
       var body: JSONObject = ["Job": .object(job)]
       // Keeps the source of the job for the new version too.
       if let submission { body["Submission"] = submission.without("JobID", "JobModifyIndex", "Namespace", "Version") }
       let answer = try client.json((client.namespace == "*" ? match.client : client).put("/v1/jobs", [], .object(body)))
-      return RegistrationOutput.finish(answer, of: value, verb: "start", client, call)
+        .as(WriteReplyView.self)
+      return RegistrationOutput.finish(answer, of: stopped, verb: "start", client, call)
     }
   }
 
@@ -53,7 +54,7 @@ enum JobVersionCommands {
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error tagging job version") {
       var version = call.flags.ifGiven(.version, call.flags.integer).map(Int64.init)
-      if version == nil { version = try match.client.get(match.path).integer("Version") }
+      if version == nil { version = try match.client.get(match.path, as: JobView.self).version }
       try client.put(
         "\(match.path)/versions/\(name.percentEncoded())/tag", [],
         ["Version": .integer(version ?? 0), "Description": .string(call.flags.string(.description))])
@@ -80,11 +81,11 @@ enum JobVersionCommands {
     let isVerbose = call.flags.bool(.verbose)
     return call.attempt("Error listing scaling events") {
       var events: [(time: Int64, row: [String])] = []
-      for group in try match.client.get(match.path + "/scale").members("TaskGroups") {
-        for event in group.value.rows("Events") {
-          var row = [group.name, event.text("Count"), event.text("PreviousCount")]
-          if isVerbose { row += ["\(event.flag("Error"))", event.text("Message"), event.text("EvalID")] }
-          events.append((event.integer("Time"), row + [event.unixTime("Time").text]))
+      for group in try match.client.get(match.path + "/scale", as: ScaleStatusView.self).taskGroups {
+        for event in group.value.events {
+          var row = [group.name, event.count?.description ?? "", event.previousCount]
+          if isVerbose { row += ["\(event.error)", event.message, event.evalID] }
+          events.append((event.time.nanoseconds, row + [event.time.text]))
         }
       }
       let header =

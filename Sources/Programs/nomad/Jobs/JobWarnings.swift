@@ -6,14 +6,14 @@ import JobFile
 /// since Nomad's clients may have more drivers and keys.
 enum JobWarnings {
   /// One sentence each.
-  static func all(in job: JSONValue) -> [String] {
-    job.rows("TaskGroups").flatMap { group in
-      let place = "group \(group.text("Name").quoted)"
-      let ports = labels(of: group.rows("Networks"))
-      let own = services(of: group, ports, place) + diskOfCanaries(in: group, of: job, place)
+  static func all(in job: JobView) -> [String] {
+    job.taskGroups.flatMap { group in
+      let place = "group \(group.name.quoted)"
+      let ports = labels(of: group.networks)
+      let own = unknownPorts(of: group.services, ports, place) + diskOfCanaries(in: group, of: job, place)
       return own
-        + group.rows("Tasks").flatMap { task in
-          warnings(about: task, ports, "task \(task.text("Name").quoted) in \(place)")
+        + group.tasks.flatMap { task in
+          warnings(about: task, ports, "task \(task.name.quoted) in \(place)")
         }
     }
   }
@@ -30,11 +30,11 @@ enum JobWarnings {
     return "\(count) warning\(count == 1 ? "" : "s"):\n\n" + lines.joined(separator: "\n")
   }
 
-  private static func warnings(about task: JSONValue, _ groupPorts: [String], _ place: String) -> [String] {
-    let ports = groupPorts + labels(of: task["Resources"]?.rows("Networks") ?? [])
-    let driver = task.text("Driver")
-    let config = task["Config"] ?? .null
-    var found = services(of: task, ports, place) + portVariables(in: [config, task["Env"] ?? .null], ports, place)
+  private static func warnings(about task: TaskView, _ groupPorts: [String], _ place: String) -> [String] {
+    let ports = groupPorts + labels(of: task.resources.networks)
+    let driver = task.driver
+    let config = task.config
+    var found = unknownPorts(of: task.services, ports, place) + portVariables(in: [config, task.env], ports, place)
     guard let keys = DriverKeys.all[driver] else {
       if driver.isEmpty { return found }
       let known = DriverKeys.all.keys.sorted()
@@ -67,29 +67,32 @@ enum JobWarnings {
   }
 
   /// The canary of a service runs beside the allocation that has the disk. That of a system job takes its place.
-  private static func diskOfCanaries(in group: JSONValue, of job: JSONValue, _ place: String) -> [String] {
-    func update(_ key: String) -> UInt64? { group["Update"]?[key]?.unsigned ?? job["Update"]?[key]?.unsigned }
-    guard ["", "service"].contains(job.text("Type")), update("Canary") ?? 0 > 0, update("MaxParallel") != 0,
-      let disk = group["EphemeralDisk"], let key = ["Migrate", "Sticky"].first(where: { disk.flag($0) })
-    else { return [] }
+  private static func diskOfCanaries(in group: TaskGroupView, of job: JobView, _ place: String) -> [String] {
+    let canaries = group.update.canary ?? job.update.canary ?? 0
+    let maxParallel = group.update.maxParallel ?? job.update.maxParallel
+    let disk = group.ephemeralDisk
+    guard ["", "service"].contains(job.type), canaries > 0, maxParallel != 0, disk.migrate || disk.sticky else {
+      return []
+    }
+    let key = disk.migrate ? "migrate" : "sticky"
     return [
-      "\(place): ephemeral_disk.\(key.lowercased()) has no effect on canaries, which start with an empty disk and "
+      "\(place): ephemeral_disk.\(key) has no effect on canaries, which start with an empty disk and "
         + "keep it when they are promoted; to keep the data, remove update.canary or use a volume"
     ]
   }
 
   // MARK: Ports
 
-  private static func labels(of networks: [JSONValue]) -> [String] {
-    networks.flatMap { $0.rows("ReservedPorts") + $0.rows("DynamicPorts") }.map { $0.text("Label") }
+  private static func labels(of networks: [NetworkView]) -> [String] {
+    networks.flatMap { $0.reservedPorts + $0.dynamicPorts }.map { $0.label }
   }
 
-  private static func services(of owner: JSONValue, _ ports: [String], _ place: String) -> [String] {
+  private static func unknownPorts(of services: [ServiceView], _ ports: [String], _ place: String) -> [String] {
     // Servers add the ports of sidecars and gateways themselves, and a driver may have ports of its own.
-    owner.rows("Services").filter { ($0["Connect"]?.isNull ?? true) && $0.text("AddressMode") != "driver" }
+    services.filter { $0.connect.isNull && $0.addressMode != "driver" }
       .flatMap { service -> [String] in
-        let subject = "\(place): service \(service.text("Name").quoted)"
-        let used = Set(([service] + service.rows("Checks")).map { $0.text("PortLabel") })
+        let subject = "\(place): service \(service.name.quoted)"
+        let used = Set([service.portLabel] + service.checks.map(\.portLabel))
         return used.sorted().filter { Int($0) == nil && !$0.hasPrefix("connect-") }
           .compactMap { unknownPort($0, ports, subject) }
       }

@@ -15,12 +15,14 @@ enum RollingRestart {
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     let path = match.path + "/rolling-restart"
     do throws(ClientError) {
-      let warnings = try match.client.get(path).rows("Warnings").compactMap { $0.string?.withoutControls() }
+      let warnings = try match.client.get(path, as: RollingRestartPreviewView.self).warnings.map {
+        $0.withoutControls()
+      }
       guard Consequences(match.client, call).confirm({ _ in warnings }) else { return 1 }
-      let reply = try match.client.json(match.client.put(path))
+      let reply = try match.client.json(match.client.put(path)).as(WriteReplyView.self)
       call.console.print("The servers are restarting the job, and go on if this command ends.")
       guard call.flags.bool(.detach) else { return follow(reply, match, call) }
-      call.console.print("Evaluation ID: \(reply.text("EvalID"))")
+      call.console.print("Evaluation ID: \(reply.evalID)")
       return 0
     } catch {
       call.console.error("Error restarting job: \(error.text)")
@@ -33,14 +35,14 @@ enum RollingRestart {
   }
 
   /// The outcome is that of the deployment, since an evaluation also completes when it has replaced nothing.
-  private static func follow(_ reply: JSONValue, _ match: JobLookup.Match, _ call: Invocation) -> Int32 {
-    _ = EvaluationMonitor(match.client, call).follow(reply.text("EvalID"))
-    let own: JSONValue?
+  private static func follow(_ reply: WriteReplyView, _ match: JobLookup.Match, _ call: Invocation) -> Int32 {
+    _ = EvaluationMonitor(match.client, call).follow(reply.evalID)
+    let own: DeploymentView?
     do throws(ClientError) { own = try endedDeployment(of: reply, match, call) } catch {
       return call.fail("Error reading the outcome of the restart: \(error.text)")
     }
-    guard own?.text("Status") == "successful" else {
-      call.console.error("The restart has not finished: \(own?.text("StatusDescription") ?? "it has no deployment")")
+    guard own?.status == "successful" else {
+      call.console.error("The restart has not finished: \(own?.statusDescription ?? "it has no deployment")")
       call.console.advise("'nomad status' says why. Instances that it has not reached keep running.")
       return 1
     }
@@ -50,12 +52,12 @@ enum RollingRestart {
 
   /// The monitor gives up at its first error, such as from a follower that does not have the deployment yet.
   private static func endedDeployment(
-    of reply: JSONValue, _ match: JobLookup.Match, _ call: Invocation
-  ) throws(ClientError) -> JSONValue? {
+    of reply: WriteReplyView, _ match: JobLookup.Match, _ call: Invocation
+  ) throws(ClientError) -> DeploymentView? {
     while true {
-      let deployments = try match.client.get(match.path + "/deployments").array ?? []
-      let own = deployments.first { $0.integer("JobSpecModifyIndex") == reply.integer("JobModifyIndex") }
-      guard let status = own?.text("Status"), !["successful", "failed", "cancelled"].contains(status) else {
+      let deployments = try match.client.list(match.path + "/deployments", of: DeploymentView.self)
+      let own = deployments.first { $0.jobSpecModifyIndex == reply.jobModifyIndex }
+      guard let status = own?.status, !["successful", "failed", "cancelled"].contains(status) else {
         return own
       }
       call.system.pause(1000)

@@ -24,8 +24,8 @@ enum ScalingCommands {
     guard let client = call.client() else { return 1 }
     return call.attempt("Error listing scaling policies") {
       let query = Paging.parameters([(.job, "job"), (.type, "type")], call)
-      let found = try client.get("/v1/scaling/policies", query).array ?? []
-      if call.wantsData { return call.printData(.array(found)) }
+      let found = try client.list("/v1/scaling/policies", query, of: ScalingPolicyView.self)
+      if call.wantsData { return call.printData(found.json) }
       call.console.print(found.isEmpty ? "No policies found" : overview(found, call))
       return 0
     }
@@ -37,30 +37,31 @@ enum ScalingCommands {
     if prefix.count == 1 { return call.fail("Identifier must contain at least two characters.") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying scaling policy") {
-      let found = try client.get("/v1/scaling/policies", [("prefix", NodeLookup.sanitized(prefix))]).array ?? []
+      let found = try client.list(
+        "/v1/scaling/policies", [("prefix", NodeLookup.sanitized(prefix))], of: ScalingPolicyView.self)
       if found.isEmpty { throw ClientError(text: "no scaling policies with prefix or ID \(prefix.goQuoted) found") }
       if found.count > 1 { return call.fail("Prefix matched multiple scaling policies\n\n" + overview(found, call)) }
-      let policy = try client.get("/v1/scaling/policy/" + found[0].text("ID").percentEncoded())
+      let policy = try client.get("/v1/scaling/policy/" + found[0].id.percentEncoded(), as: ScalingPolicyView.self)
       if call.wantsData { return call.printData(policy) }
       let id = IDLength(isVerbose: call.flags.bool(.verbose))
       call.console.print(
         keyValues([
-          ("ID", id(policy.text("ID"))), ("Enabled", policy.text("Enabled")), ("Target", target(policy)),
-          ("Min", policy.text("Min")), ("Max", policy.text("Max")),
+          ("ID", id(policy.id)), ("Enabled", policy.enabled), ("Target", target(policy)),
+          ("Min", policy.min), ("Max", policy.max),
         ]))
       call.console.print("\nPolicy:")
-      return call.printData(policy["Policy"] ?? nil)
+      return call.printData(policy.policy)
     }
   }
 
-  private static func overview(_ policies: [JSONValue], _ call: Invocation) -> String {
+  private static func overview(_ policies: [ScalingPolicyView], _ call: Invocation) -> String {
     let id = IDLength(isVerbose: call.flags.bool(.verbose))
-    let rows = policies.map { [id($0.text("ID")), $0.text("Enabled"), $0.text("Type"), target($0)] }
+    let rows = policies.map { [id($0.id), $0.enabled, $0.type, target($0)] }
     return table([["ID", "Enabled", "Type", "Target"]] + rows.sorted { $0[3] < $1[3] })
   }
 
-  private static func target(_ policy: JSONValue) -> String {
-    ["Namespace", "Job", "Group", "Task"].compactMap { name in policy["Target"]?[name]?.string.map { "\(name):\($0)" } }
+  private static func target(_ policy: ScalingPolicyView) -> String {
+    ["Namespace", "Job", "Group", "Task"].compactMap { name in policy.target[name]?.string.map { "\(name):\($0)" } }
       .joined(separator: ",")
   }
 }

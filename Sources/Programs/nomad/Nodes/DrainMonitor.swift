@@ -11,24 +11,24 @@ struct DrainMonitor {
 
   func follow(ignoresSystemJobs: Bool) -> Int32 {
     let path = "/v1/node/" + id.percentEncoded()
-    var known: [String: JSONValue] = [:]
+    var known: [String: AllocationView] = [:]
     var query: [Parameter] = []
     var isComplete = false
     return call.attempt("Error monitoring node") {
       while true {
-        let (list, index) = try client.getIndexed(path + "/allocations", query)
+        let (reply, index) = try client.getIndexed(path + "/allocations", query)
         // A short wait, because the node can change without its allocations.
         query = [("index", "\(max(1, index))"), ("wait", "1s")]
         var remaining = 0
-        for new in list.array ?? [] {
-          if let old = known.updateValue(new, forKey: new.text("ID")) { report(old, new) }
-          let stays = ignoresSystemJobs && new["Job"]?.text("Type") == "system"
-          if !stays, ["pending", "running"].contains(new.text("ClientStatus")) { remaining += 1 }
+        for new in reply.list(of: AllocationView.self) {
+          if let old = known.updateValue(new, forKey: new.id) { report(old, new) }
+          let stays = ignoresSystemJobs && new.job.type == "system"
+          if !stays, ["pending", "running"].contains(new.clientStatus) { remaining += 1 }
         }
         if !isComplete {
-          let node = try client.get(path)
-          guard node["DrainStrategy"]?.object == nil else { continue }
-          if node["LastDrain"]?.text("Status") == "canceled" { return call.fail("The drain was canceled") }
+          let node = try client.get(path, as: NodeView.self)
+          guard node.drainStrategy.isNull else { continue }
+          if node.lastDrain.status == "canceled" { return call.fail("The drain was canceled") }
           log("Drain complete for node \(id)")
           isComplete = true
         }
@@ -39,13 +39,13 @@ struct DrainMonitor {
     }
   }
 
-  private func report(_ old: JSONValue, _ new: JSONValue) {
-    func migrates(_ allocation: JSONValue) -> Bool { allocation["DesiredTransition"]?.flag("Migrate") ?? false }
-    let name = "Alloc \"\(new.text("ID"))\""
+  private func report(_ old: AllocationView, _ new: AllocationView) {
+    func migrates(_ allocation: AllocationView) -> Bool { allocation.desiredTransition.migrate }
+    let name = "Alloc \"\(new.id)\""
     if migrates(new), !migrates(old) { log(name + " marked for migration") }
-    if migrates(new), new.text("DesiredStatus") != old.text("DesiredStatus") { log(name + " draining") }
-    let before = old.text("ClientStatus")
-    let after = new.text("ClientStatus")
+    if migrates(new), new.desiredStatus != old.desiredStatus { log(name + " draining") }
+    let before = old.clientStatus
+    let after = new.clientStatus
     if before != after { log("\(name) status \(before) -> \(after)") }
   }
 }

@@ -35,7 +35,7 @@ enum NodeCommands {
     }
     guard let client = call.client() else { return 1 }
     guard let node = target(client, call, failure: "Error updating scheduling eligibility") else { return 1 }
-    let id = node.text("ID")
+    let id = node.id
     return call.attempt("Error updating scheduling eligibility") {
       try client.put(
         "/v1/node/\(id.percentEncoded())/eligibility", [],
@@ -47,13 +47,13 @@ enum NodeCommands {
   }
 
   /// Finds the node named by `-self` or by the argument.
-  private static func target(_ client: APIClient, _ call: Invocation, failure: String) -> JSONValue? {
+  private static func target(_ client: APIClient, _ call: Invocation, failure: String) -> NodeView? {
     let named =
       call.flags.bool(.localNode) ? NodeLookup.local(client, call, failure: failure) : .found(call.arguments[0])
     guard case .found(let prefix) = named,
       case .found(let id) = NodeLookup.find(prefix, noun: "prefix or id", length: 36, failure: failure, client, call)
     else { return .none }
-    do throws(ClientError) { return try client.get("/v1/node/" + id.percentEncoded()) } catch {
+    do throws(ClientError) { return try client.get("/v1/node/" + id.percentEncoded(), as: NodeView.self) } catch {
       call.console.error("\(failure): \(error.text)")
       return .none
     }
@@ -159,21 +159,22 @@ enum NodeCommands {
     }
     guard let client = call.client() else { return 1 }
     guard let node = target(client, call, failure: "Error toggling drain mode") else { return 1 }
-    let id = node.text("ID")
+    let id = node.id
     if onlyMonitors {
-      guard let strategy = node["DrainStrategy"], !strategy.isNull else {
+      let strategy = node.drainStrategy
+      guard !strategy.isNull else {
         call.console.error("No drain strategy set")
         return 0
       }
       let monitor = DrainMonitor(id: id, client: client, call: call)
       monitor.log("Monitoring node \"\(id)\": Ctrl-C to detach monitoring")
-      return monitor.follow(ignoresSystemJobs: strategy.flag("IgnoreSystemJobs"))
+      return monitor.follow(ignoresSystemJobs: strategy.ignoreSystemJobs)
     }
     let verb = enable ? "enable" : "disable"
     let hasWarned =
       enable && Consequences(client, call).warn { check throws(ClientError) in try check.ofDraining(node) }
     let isUnsure = (!isSelf && call.arguments[0] != id) || (hasWarned && call.system.terminalSize() != nil)
-    let shown = call.arguments.first == node.text("Name") ? node.text("Name") : id
+    let shown = call.arguments.first == node.name ? node.name : id
     if isUnsure, !flags.bool(.yes), let code = declines(shown, verb, call) { return code }
     return change(node, enable: enable, deadline: deadline, client, call)
   }
@@ -191,12 +192,12 @@ enum NodeCommands {
   }
 
   private static func change(
-    _ node: JSONValue, enable: Bool, deadline: Int64, _ client: APIClient, _ call: Invocation
+    _ node: NodeView, enable: Bool, deadline: Int64, _ client: APIClient, _ call: Invocation
   ) -> Int32 {
-    let id = node.text("ID")
+    let id = node.id
     // A drain that is changed or canceled keeps its metadata; a new one starts with none.
-    let isNew = enable && node["DrainStrategy"]?.object == nil
-    var meta = (isNew ? nil : node["LastDrain"]?["Meta"]?.object) ?? JSONObject()
+    let isNew = enable && node.drainStrategy.isNull
+    var meta = (isNew ? nil : node.lastDrain.meta.object) ?? JSONObject()
     let message = call.flags.string(.m)
     if !message.isEmpty { meta[enable ? "message" : "cancel_message"] = .string(message) }
     for pair in call.flags.strings(.meta) {

@@ -40,7 +40,7 @@ enum NodeIdentityCommands {
 
   private static func show(_ call: inout Invocation) -> Int32 {
     withNode(&call, failure: "Error requesting node identity") { (client, id, call) throws(ClientError) in
-      let claims = try client.get("/v1/client/identity", [("node_id", id)])["Claims"] ?? .null
+      let claims = try client.get("/v1/client/identity", [("node_id", id)], as: NodeIdentityView.self).claims
       if call.wantsData { return call.printData(claims) }
       let rows = (claims.object?.members ?? []).map { claim in
         let time = claim.value.number.flatMap { Int64(exactly: $0) }.map {
@@ -76,9 +76,10 @@ enum NodeIdentityCommands {
       "TTL": .string(lifetime),
     ]
     return call.attempt("Error generating introduction token") {
-      let answer = try client.json(client.put("/v1/acl/identity/client-introduction-token", [], body))
+      let answer = try client.json(client.put("/v1/acl/identity/client-introduction-token", [], body)).as(
+        IntroductionTokenView.self)
       if call.wantsData { return call.printData(answer) }
-      call.console.print("Successfully generated client introduction token:\n\n\(answer.text("JWT"))")
+      call.console.print("Successfully generated client introduction token:\n\n\(answer.jwt)")
       return 0
     }
   }

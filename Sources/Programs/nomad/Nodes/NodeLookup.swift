@@ -16,15 +16,16 @@ enum NodeLookup {
   }
 
   /// The nodes that have this name, or whose IDs begin with it.
-  static func matches(_ argument: String, _ client: APIClient) throws(ClientError) -> [JSONValue] {
+  static func matches(_ argument: String, _ client: APIClient) throws(ClientError) -> [NodeView] {
     try Identifier(argument).matches(
-      byPrefix: { () throws(ClientError) in try client.get("/v1/nodes", [("prefix", sanitized(argument))]).array ?? []
+      byPrefix: { () throws(ClientError) in
+        try client.list("/v1/nodes", [("prefix", sanitized(argument))], of: NodeView.self)
       },
       byName: { () throws(ClientError) in try named(argument, client) })
   }
 
-  static func named(_ name: String, _ client: APIClient) throws(ClientError) -> [JSONValue] {
-    try client.get("/v1/nodes", [Identifier(name).nameFilter]).array ?? []
+  static func named(_ name: String, _ client: APIClient) throws(ClientError) -> [NodeView] {
+    try client.list("/v1/nodes", [Identifier(name).nameFilter], of: NodeView.self)
   }
 
   /// Finds the one node that `argument` names, or whose ID begins with it. `noun` is `prefix` or `prefix or id`,
@@ -33,7 +34,7 @@ enum NodeLookup {
     _ argument: String, noun: String = "prefix or id", length: Int = 36, failure: String = "Error querying node",
     _ client: APIClient, _ call: Invocation
   ) -> Outcome {
-    let nodes: [JSONValue]
+    let nodes: [NodeView]
     do throws(ClientError) {
       nodes = try matches(argument, client)
     } catch {
@@ -45,9 +46,9 @@ enum NodeLookup {
     case 0 where Identifier(argument).mayBeID:
       call.console.error("No node(s) with \(noun) \"\(sanitized(argument))\" found")
     case 0: call.console.error("No node(s) with name or \(noun) \"\(argument)\" found")
-    case 1: return .found(nodes[0].text("ID"))
+    case 1: return .found(nodes[0].id)
     default:
-      let isName = nodes.contains { $0.text("Name") == argument }
+      let isName = nodes.contains { $0.name == argument }
       call.console.error(
         (isName ? "\"\(argument)\" matched multiple nodes; use the ID of one" : "Prefix matched multiple nodes")
           + "\n\n" + table(rows(nodes.newestFirst, idLength: length, verbose: false)))
@@ -64,24 +65,24 @@ enum NodeLookup {
   }
 
   /// Returns the rows of a node list, header first.
-  static func rows(_ nodes: [JSONValue], idLength: Int, verbose: Bool) -> [[String]] {
+  static func rows(_ nodes: [NodeView], idLength: Int, verbose: Bool) -> [[String]] {
     let header =
       verbose
       ? ["ID", "DC", "Name", "Class", "Address", "Version", "Drain", "Eligibility", "Status"]
       : ["ID", "DC", "Name", "Class", "Drain", "Eligibility", "Status"]
     return [header]
       + nodes.map { node in
-        [String(node.text("ID").prefix(idLength)), node.text("Datacenter"), node.text("Name"), node.text("NodeClass")]
-          + (verbose ? [node.text("Address"), node.text("Version")] : [])
-          + ["\(node.flag("Drain"))", node.text("SchedulingEligibility"), node.text("Status")]
+        [String(node.id.prefix(idLength)), node.datacenter, node.name, node.nodeClass]
+          + (verbose ? [node.address, node.version] : [])
+          + ["\(node.drain)", node.schedulingEligibility, node.status]
       }
   }
 
   /// Finds the agent's own node ID; prints an error if it has none.
   static func local(_ client: APIClient, _ call: Invocation, failure: String) -> Outcome {
     do throws(ClientError) {
-      let answer = try client.get("/v1/agent/self")
-      if let id = answer["stats"]?["client"]?["node_id"]?.string, !id.isEmpty { return .found(id) }
+      let answer = try client.get("/v1/agent/self", as: AgentView.self)
+      if let id = answer.stats.client?.nodeID, !id.isEmpty { return .found(id) }
       call.console.error("Nomad not running in client mode")
     } catch {
       call.console.error("\(failure): \(error.text)")

@@ -35,11 +35,13 @@ enum NodeMetaCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client(), let query = target(client, call) else { return 1 }
     return call.attempt("Error reading dynamic node metadata") {
-      let answer = try client.get("/v1/client/metadata", query)
+      let answer = try client.get("/v1/client/metadata", query, as: NodeMetadataView.self)
       if call.wantsData { return call.printData(answer) }
-      for (title, name) in [("All Meta", "Meta"), ("\nDynamic Meta", "Dynamic"), ("\nStatic Meta", "Static")] {
+      for (title, meta) in [
+        ("All Meta", answer.meta), ("\nDynamic Meta", answer.dynamicMeta), ("\nStatic Meta", answer.staticMeta),
+      ] {
         call.console.print(title)
-        call.console.print(keyValues(answer.members(name).map { ($0.name, $0.value.string ?? "<unset>") }))
+        call.console.print(keyValues(meta.map { ($0.name, $0.value.string ?? "<unset>") }))
       }
       return 0
     }

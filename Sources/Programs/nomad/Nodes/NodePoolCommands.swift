@@ -35,7 +35,7 @@ enum NodePoolCommands {
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying node pools") {
       let response = try client.send("GET", "/v1/node/pools", Paging.query(call))
-      let found = try client.json(response).array ?? []
+      let found = try client.json(response).list(of: NodePoolView.self)
       if call.wantsData { return call.printData(.array(found.map(shownPool))) }
       call.console.print(ObjectCommands.names(found))
       Paging.printNext(response, call)
@@ -43,21 +43,21 @@ enum NodePoolCommands {
     }
   }
 
-  private static func lifetime(_ pool: JSONValue) -> String {
-    GoDuration.text(Interval(nanoseconds: pool.integer("NodeIdentityTTL")))
+  private static func lifetime(_ pool: NodePoolView) -> String {
+    GoDuration.text(Interval(nanoseconds: pool.nodeIdentityTTL))
   }
 
-  private static func shownPool(_ pool: JSONValue) -> JSONValue {
-    guard case .object(var object) = ObjectCommands.shown(pool) else { return pool }
+  private static func shownPool(_ pool: NodePoolView) -> JSONValue {
+    guard case .object(var object) = ObjectCommands.shown(pool.json) else { return pool.json }
     object["NodeIdentityTTL"] = .string(lifetime(pool))
     return .object(object)
   }
 
   /// Finds a pool by its name or a prefix. Prints an error and returns `nil` unless exactly one matches.
-  private static func find(_ client: APIClient, _ call: Invocation) -> JSONValue? {
+  private static func find(_ client: APIClient, _ call: Invocation) -> NodePoolView? {
     let name = call.arguments[0]
     do throws(ClientError) {
-      let found = try client.get("/v1/node/pools", [("prefix", name)]).array ?? []
+      let found = try client.list("/v1/node/pools", [("prefix", name)], of: NodePoolView.self)
       if found.isEmpty { throw ClientError(text: "No node pool with prefix \"\(name)\" found") }
       if let pool = ObjectCommands.pick(name, found) { return pool }
       call.console.error("Prefix matched multiple node pools\n\n" + ObjectCommands.names(found))
@@ -73,11 +73,11 @@ enum NodePoolCommands {
     if call.wantsData { return call.printData(shownPool(pool)) }
     call.console.print(
       keyValues([
-        ("Name", pool.text("Name")), ("Description", pool.text("Description")), ("Node Identity TTL", lifetime(pool)),
+        ("Name", pool.name), ("Description", pool.description), ("Node Identity TTL", lifetime(pool)),
       ]))
-    let meta = pool.members("Meta").map { (key: $0.name, value: $0.value.string ?? "") }
+    let meta = pool.meta.map { (key: $0.name, value: $0.value.string ?? "") }
     call.console.section("Metadata", (meta.isEmpty ? "No metadata" : keyValues(meta)))
-    let algorithm = pool["SchedulerConfiguration"]?.text("SchedulerAlgorithm") ?? ""
+    let algorithm = pool.schedulerConfiguration.schedulerAlgorithm
     call.console.section(
       "Scheduler Configuration",
       (algorithm.isEmpty ? "No scheduler configuration" : keyValues([("Scheduler Algorithm", algorithm)])))
@@ -85,7 +85,7 @@ enum NodePoolCommands {
   }
 
   private static func nodes(_ call: inout Invocation) -> Int32 {
-    show("nodes", &call) { nodes, call in
+    show("nodes", &call) { (nodes: [NodeView], call) in
       if nodes.isEmpty { return "No nodes" }
       let isVerbose = call.flags.bool(.verbose)
       return table(NodeLookup.rows(nodes, idLength: isVerbose ? 36 : 8, verbose: isVerbose))
@@ -93,23 +93,23 @@ enum NodePoolCommands {
   }
 
   private static func jobs(_ call: inout Invocation) -> Int32 {
-    show("jobs", &call) { jobs, call in
+    show("jobs", &call) { (jobs: [JobView], call) in
       let withNamespace = call.client()?.namespace == "*"
       return jobs.isEmpty ? "No jobs" : jobTable(jobs, withNamespace: withNamespace, isSorted: false)
     }
   }
 
-  private static func show(
-    _ kind: String, _ call: inout Invocation, _ text: ([JSONValue], Invocation) -> String
+  private static func show<Row: APIView>(
+    _ kind: String, _ call: inout Invocation, _ text: ([Row], Invocation) -> String
   ) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <node-pool>") }
     guard let client = call.client(), let pool = find(client, call) else { return 1 }
     return call.attempt("Error querying \(kind) in node pool") {
-      let path = "/v1/node/pool/\(pool.text("Name").percentEncoded())/\(kind)"
+      let path = "/v1/node/pool/\(pool.name.percentEncoded())/\(kind)"
       let response = try client.send("GET", path, Paging.query(call))
       let found = try client.json(response)
       if call.wantsData { return call.printData(found.without("HostVolumes")) }
-      call.console.print(text(found.array ?? [], call))
+      call.console.print(text(found.list(of: Row.self), call))
       Paging.printNext(response, call, margin: call.command.words.last == "jobs" ? " " : "")
       return 0
     }
@@ -122,7 +122,7 @@ enum NodePoolCommands {
     do throws(SettingsFile.Failure) { pool = try readPool(call) } catch { return call.fail(error.text) }
     return call.attempt("Error applying node pool") {
       try client.put("/v1/node/pools", [], pool)
-      call.console.print("Successfully applied node pool \(pool.text("Name").goQuoted)!")
+      call.console.print("Successfully applied node pool \(NodePoolView(json: pool).name.goQuoted)!")
       return 0
     }
   }

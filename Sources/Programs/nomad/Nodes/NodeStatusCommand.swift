@@ -47,36 +47,36 @@ enum NodeStatusCommand {
       return call.fail("-quiet cannot be used with -verbose or -json")
     }
     let response: HTTPResponse
-    let nodes: [JSONValue]
+    let nodes: [NodeView]
     do throws(ClientError) {
       response = try client.send(
         "GET", "/v1/nodes", Paging.query(call) + (call.flags.bool(.os) ? [("os", "true")] : []))
-      nodes = (try client.json(response).array ?? []).newestFirst
+      nodes = try client.json(response).list(of: NodeView.self).newestFirst
     } catch {
       return call.fail("Error querying node status: \(error.text)")
     }
     if call.wantsData {
-      return call.printData(JSONValue.array(nodes).without("HostVolumes"))
+      return call.printData(nodes.json.without("HostVolumes"))
     }
     guard !nodes.isEmpty else {
       if !call.flags.bool(.quiet) { call.console.print("No nodes registered") }
       return 0
     }
     if call.flags.bool(.quiet) {
-      for node in nodes { call.console.print(node.text("ID")) }
+      for node in nodes { call.console.print(node.id) }
       return 0
     }
     var rows = NodeLookup.rows(nodes, idLength: length, verbose: call.flags.bool(.verbose))
-    func insert(_ title: String, at column: Int, _ value: (JSONValue) -> String) {
+    func insert(_ title: String, at column: Int, _ value: (NodeView) -> String) {
       for (row, cell) in ([title] + nodes.map(value)).enumerated() { rows[row].insert(cell, at: column) }
     }
-    insert("Node Pool", at: 1) { $0.text("NodePool") }
-    if call.flags.bool(.os) { insert("OS", at: 5) { $0["Attributes"]?.text("os.name") ?? "" } }
+    insert("Node Pool", at: 1) { $0.nodePool }
+    if call.flags.bool(.os) { insert("OS", at: 5) { $0.attributes.json.text("os.name") } }
     if call.flags.bool(.allocs) {
       rows[0].append("Running Allocs")
       for (index, node) in nodes.enumerated() {
         do throws(ClientError) {
-          rows[index + 1].append("\(try running(node.text("ID"), client))")
+          rows[index + 1].append("\(try running(node.id, client))")
         } catch {
           return call.fail("Error querying node allocations: \(error.text)")
         }
@@ -89,29 +89,29 @@ enum NodeStatusCommand {
   }
 
   private static func running(_ id: String, _ client: APIClient) throws(ClientError) -> Int {
-    let allocations = try client.get("/v1/node/\(id.percentEncoded())/allocations").array ?? []
-    return allocations.filter { $0.text("ClientStatus") == "running" }.count
+    let allocations = try client.list("/v1/node/\(id.percentEncoded())/allocations", of: AllocationView.self)
+    return allocations.filter { $0.clientStatus == "running" }.count
   }
 
   // MARK: One node
 
   private static func show(_ id: String, _ client: APIClient, _ call: Invocation) -> Int32 {
-    let node: JSONValue
+    let node: NodeView
     do throws(ClientError) {
-      node = try client.get("/v1/node/\(id.percentEncoded())")
+      node = try client.get("/v1/node/\(id.percentEncoded())", as: NodeView.self)
     } catch {
       return call.fail("Error querying node info: \(error.text)")
     }
     if call.wantsData {
       return call.printData(
-        node.without(
+        node.json.without(
           "ComputedClass", "LastAllocUpdateIndex", "IdentitySigningKeyID", "HostVolumes.*.Name",
           "NodeResources.NodeNetworks", "NodeResources.Processors"))
     }
     let isVerbose = call.flags.bool(.verbose)
-    let allocations: [JSONValue]
+    let allocations: [AllocationView]
     do throws(ClientError) {
-      allocations = try client.get("/v1/node/\(node.text("ID").percentEncoded())/allocations").array ?? []
+      allocations = try client.list("/v1/node/\(node.id.percentEncoded())/allocations", of: AllocationView.self)
     } catch {
       return call.fail("Error querying node allocations: \(error.text)")
     }
@@ -122,24 +122,24 @@ enum NodeStatusCommand {
       list(allocations, call)
       return 0
     }
-    var stats: JSONValue?
+    var stats: HostStatsView?
     do throws(ClientError) {
-      stats = try client.get("/v1/client/stats", [("node_id", node.text("ID"))])
+      stats = try client.get("/v1/client/stats", [("node_id", node.id)], as: HostStatsView.self)
     } catch {
       call.console.print("")
       call.console.error("error fetching node stats: \(error.text)")
     }
-    if let uptime = stats?["Uptime"]?.integer {
+    if let uptime = stats?.uptime {
       pairs.append(("Uptime", GoDuration.text(.seconds(uptime))))
     }
     if !isVerbose {
-      pairs.append(("Host Volumes", node.members("HostVolumes").map(\.name).joined(separator: ",")))
-      pairs.append(("Host Networks", node.members("HostNetworks").map(\.name).joined(separator: ",")))
+      pairs.append(("Host Volumes", node.hostVolumes.map(\.name).joined(separator: ",")))
+      pairs.append(("Host Networks", node.hostNetworks.map(\.name).joined(separator: ",")))
       pairs.append(("CSI Volumes", ""))
       pairs.append(("Driver Status", driverStatus(node)))
     }
     call.console.print(keyValues(pairs))
-    let volumes = node.members("HostVolumes").map { [$0.name, "\($0.value.flag("ReadOnly"))", $0.value.text("Path")] }
+    let volumes = node.hostVolumes.map { [$0.name, "\($0.value.readOnly)", $0.value.path] }
     if isVerbose, !volumes.isEmpty {
       call.console.section("Host Volumes", table([["Name", "ReadOnly", "Source"]] + volumes))
     }
@@ -149,84 +149,85 @@ enum NodeStatusCommand {
     if call.flags.bool(.stats), let stats { statistics(stats, call) }
     list(allocations, call)
     if isVerbose {
-      section("Attributes", node.members("Attributes"), call)
-      section("Meta", node.members("Meta"), call)
+      section("Attributes", node.attributes, call)
+      section("Meta", node.meta, call)
     }
     call.hint("View client details and metrics", page: "clients/" + id, client)
     return 0
   }
 
-  private static func basics(_ node: JSONValue) -> [(key: String, value: String)] {
+  private static func basics(_ node: NodeView) -> [(key: String, value: String)] {
     [
-      ("ID", node.text("ID")), ("Name", node.text("Name")),
-      ("Node Pool", node.text("NodePool")), ("Class", node.text("NodeClass")),
-      ("DC", node.text("Datacenter")), ("Drain", drain(node)), ("Eligibility", node.text("SchedulingEligibility")),
-      ("Status", node.text("Status")),
-      ("CSI Controllers", node.members("CSIControllerPlugins").map(\.name).joined(separator: ",")),
-      ("CSI Drivers", node.members("CSINodePlugins").map(\.name).joined(separator: ",")),
+      ("ID", node.id), ("Name", node.name),
+      ("Node Pool", node.nodePool), ("Class", node.nodeClass),
+      ("DC", node.datacenter), ("Drain", drain(node)), ("Eligibility", node.schedulingEligibility),
+      ("Status", node.status),
+      ("CSI Controllers", node.csiControllerPlugins.map(\.name).joined(separator: ",")),
+      ("CSI Drivers", node.csiNodePlugins.map(\.name).joined(separator: ",")),
     ]
   }
 
-  private static func drain(_ node: JSONValue) -> String {
-    guard let strategy = node["DrainStrategy"], !strategy.isNull else { return "false" }
-    let deadline = strategy["Deadline"]?.integer ?? 0
+  private static func drain(_ node: NodeView) -> String {
+    let strategy = node.drainStrategy
+    guard !strategy.isNull else { return "false" }
+    let deadline = strategy.deadline
     var text = "true; "
     if deadline < 0 {
       text += "force drain"
-    } else if let force = strategy["ForceDeadline"]?.string {
+    } else if let force = strategy.forceDeadline {
       text += (unixSeconds(force).map(localTime) ?? force) + " deadline"
     } else {
       text += "no deadline"
     }
-    return strategy.flag("IgnoreSystemJobs") ? text + "; ignoring system jobs" : text
+    return strategy.ignoreSystemJobs ? text + "; ignoring system jobs" : text
   }
 
-  private static func attributeDrivers(_ node: JSONValue) -> [String] {
-    node.members("Attributes").compactMap { attribute in
+  private static func attributeDrivers(_ node: NodeView) -> [String] {
+    node.attributes.compactMap { attribute in
       let parts = attribute.name.split(separator: ".")
       guard parts.count == 2, parts[0] == "driver", attribute.value.string == "1" else { return nil }
       return String(parts[1])
     }
   }
 
-  private static func driverStatus(_ node: JSONValue) -> String {
-    node.members("Drivers").filter { $0.value.flag("Detected") }
-      .map { $0.name + ($0.value.flag("Healthy") ? "" : " (unhealthy)") }.joined(separator: ",")
+  private static func driverStatus(_ node: NodeView) -> String {
+    node.drivers.filter { $0.value.detected }
+      .map { $0.name + ($0.value.healthy ? "" : " (unhealthy)") }.joined(separator: ",")
   }
 
-  private static func driverTable(_ node: JSONValue, _ call: Invocation) {
+  private static func driverTable(_ node: NodeView, _ call: Invocation) {
     call.console.section("Drivers")
     call.console.print(
       table(
         [["Driver", "Detected", "Healthy", "Message", "Time"]]
-          + node.members("Drivers").map { driver in
+          + node.drivers.map { driver in
             [
-              driver.name, "\(driver.value.flag("Detected"))", "\(driver.value.flag("Healthy"))",
-              driver.value.text("HealthDescription"), time(driver.value.text("UpdateTime")),
+              driver.name, "\(driver.value.detected)", "\(driver.value.healthy)",
+              driver.value.healthDescription, time(driver.value.updateTime),
             ]
           }))
   }
 
   private static func time(_ text: String) -> String { unixSeconds(text).map(localTime) ?? text }
 
-  private static func events(_ node: JSONValue, _ call: Invocation, isVerbose: Bool) {
+  private static func events(_ node: NodeView, _ call: Invocation, isVerbose: Bool) {
     call.console.section("Node Events")
     let header = ["Time", "Subsystem", "Message"] + (isVerbose ? ["Details"] : [])
-    let rows = node.rows("Events").reversed().map { event in
-      [time(event.text("Timestamp")), event.text("Subsystem"), event.text("Message")]
+    let rows = node.events.reversed().map { event in
+      [time(event.timestamp), event.subsystem, event.message]
         + (isVerbose
-          ? [event.members("Details").map { "\($0.name) : \($0.value.string ?? "")" }.joined(separator: " ")] : [])
+          ? [event.details.map { "\($0.name) : \($0.value.string ?? "")" }.joined(separator: " ")] : [])
     }
     call.console.print(table([header] + rows))
   }
 
-  private static func list(_ allocations: [JSONValue], _ call: Invocation) {
+  private static func list(_ allocations: [AllocationView], _ call: Invocation) {
     let isVerbose = call.flags.bool(.verbose)
     let now = call.system.now()
     call.console.section("Allocations", allocationTable(allocations, isVerbose: isVerbose, now: now, namesNode: false))
   }
 
-  private static func section(_ title: String, _ members: [JSONObject.Member], _ call: Invocation) {
+  private static func section(_ title: String, _ members: ViewMap<JSONValue>, _ call: Invocation) {
     call.console.section(title)
     let pairs = members.map { (key: $0.name, value: $0.value.string ?? "") }
     if !pairs.isEmpty { call.console.print(keyValues(pairs)) }
@@ -234,16 +235,16 @@ enum NodeStatusCommand {
 
   // MARK: Resources
 
-  private static func resources(_ node: JSONValue, _ stats: JSONValue?, _ use: NodeUsage, _ call: Invocation) {
-    func total(_ section: String, _ field: String) -> UInt64 {
-      let have = node["NodeResources"]?[section]?[field]?.unsigned ?? 0
-      let reserved = node["ReservedResources"]?[section]?[field]?.unsigned ?? 0
+  private static func resources(_ node: NodeView, _ stats: HostStatsView?, _ use: NodeUsage, _ call: Invocation) {
+    func total(_ amount: KeyPath<ResourcesView, UInt64>) -> UInt64 {
+      let have = node.nodeResources[keyPath: amount]
+      let reserved = node.reservedResources[keyPath: amount]
       return have >= reserved ? have - reserved : 0
     }
     let mebibyte: UInt64 = 1 << 20
-    let cpu = total("Cpu", "CpuShares")
-    let memory = binarySize(total("Memory", "MemoryMB").multipliedReportingOverflow(by: mebibyte).partialValue)
-    let disk = binarySize(total("Disk", "DiskMB").multipliedReportingOverflow(by: mebibyte).partialValue)
+    let cpu = total(\.cpu.cpuShares)
+    let memory = binarySize(total(\.memory.memoryMB).multipliedReportingOverflow(by: mebibyte).partialValue)
+    let disk = binarySize(total(\.disk.diskMB).multipliedReportingOverflow(by: mebibyte).partialValue)
     call.console.section("Allocated Resources")
     call.console.print(
       table([
@@ -261,42 +262,41 @@ enum NodeStatusCommand {
     call.console.print(
       table([["CPU", "Memory"], ["\(use.used.cpu)/\(cpu) MHz", binarySize(use.used.memory) + "/" + memory]]))
     call.console.section("Host Resource Utilization")
-    let ticks = stats["CPUTicksConsumed"]?.number ?? 0
-    let whole = node["NodeResources"]?["Cpu"]?["CpuShares"]?.unsigned ?? 0
+    let ticks = stats.cpuTicksConsumed
+    let whole = node.nodeResources.cpu.cpuShares
     call.console.print(
       table([
         ["CPU", "Memory", "Disk"],
         [
           "\(ticks >= 0 && ticks < 1e15 ? Int64(ticks) : 0)/\(whole) MHz",
-          size(stats["Memory"], "Used") + "/" + size(stats["Memory"], "Total"),
-          size(stats["AllocDirStats"], "Used") + "/" + size(stats["AllocDirStats"], "Size"),
+          binarySize(stats.memory.used) + "/" + binarySize(stats.memory.total),
+          binarySize(stats.allocDirStats.used) + "/" + binarySize(stats.allocDirStats.size),
         ],
       ]))
   }
 
-  private static func size(_ value: JSONValue?, _ name: String) -> String {
-    binarySize(value?[name]?.unsigned ?? 0)
-  }
-
-  private static func statistics(_ stats: JSONValue, _ call: Invocation) {
+  private static func statistics(_ stats: HostStatsView, _ call: Invocation) {
     call.console.section("CPU Stats")
-    for core in stats.rows("CPU") {
+    for core in stats.cpu {
       call.console.print(
         keyValues([
-          ("CPU", core.text("CPU")), ("User", core.percent("User")), ("System", core.percent("System")),
-          ("Idle", core.percent("Idle")),
+          ("CPU", core.cpu), ("User", core.user), ("System", core.system),
+          ("Idle", core.idle),
         ]))
     }
     call.console.section("Memory Stats")
     call.console.print(
-      keyValues(["Total", "Available", "Used", "Free"].map { ($0, size(stats["Memory"], $0)) }))
+      keyValues([
+        ("Total", binarySize(stats.memory.total)), ("Available", binarySize(stats.memory.available)),
+        ("Used", binarySize(stats.memory.used)), ("Free", binarySize(stats.memory.free)),
+      ]))
     call.console.section("Disk Stats")
-    for disk in stats.rows("DiskStats") {
+    for disk in stats.diskStats {
       call.console.print(
         keyValues([
-          ("Device", disk.text("Device")), ("MountPoint", disk.text("Mountpoint")), ("Size", size(disk, "Size")),
-          ("Used", size(disk, "Used")), ("Available", size(disk, "Available")),
-          ("Used Percent", disk.percent("UsedPercent")), ("Inodes Percent", disk.percent("InodesUsedPercent")),
+          ("Device", disk.device), ("MountPoint", disk.mountpoint), ("Size", binarySize(disk.size)),
+          ("Used", binarySize(disk.used)), ("Available", binarySize(disk.available)),
+          ("Used Percent", disk.usedPercent), ("Inodes Percent", disk.inodesUsedPercent),
         ]))
     }
   }

@@ -44,31 +44,31 @@ struct Consequences {
   // MARK: Draining
 
   /// One sentence for each group on the node that does not simply move.
-  func ofDraining(_ node: JSONValue) throws(ClientError) -> [String] {
-    let path = "/v1/node/\(node.text("ID").percentEncoded())/allocations"
-    let moving = (try client.get(path).array ?? []).filter(\.isLiveAllocation)
+  func ofDraining(_ node: NodeView) throws(ClientError) -> [String] {
+    let path = "/v1/node/\(node.id.percentEncoded())/allocations"
+    let moving = try client.list(path, of: AllocationView.self).filter(\.isLiveAllocation)
     guard !moving.isEmpty else { return [] }
-    let others = (try client.get("/v1/nodes").array ?? []).filter {
-      $0.text("ID") != node.text("ID") && $0.text("Status") == "ready" && $0.text("SchedulingEligibility") == "eligible"
+    let others = try client.list("/v1/nodes", of: NodeView.self).filter {
+      $0.id != node.id && $0.status == "ready" && $0.schedulingEligibility == "eligible"
     }
-    let name = node.text("Name")
-    let byJob = Dictionary(grouping: moving) { $0.text("Namespace") + "/" + $0.text("JobID") }
+    let name = node.name
+    let byJob = Dictionary(grouping: moving) { $0.namespace + "/" + $0.jobID }
     var sentences: Set<String> = []
     for (position, (_, allocations)) in byJob.sorted(by: { $0.key < $1.key }).enumerated() {
-      let job = allocations[0]["Job"] ?? .null
-      let subject = "Job \(allocations[0].text("JobID"))"
-      switch job.text("Type") {
+      let job = allocations[0].job
+      let subject = "Job \(allocations[0].jobID)"
+      switch job.type {
       case "service":
         let unfit = position < Self.plansMax && !others.isEmpty ? groupsThatFitOnly(on: node, of: job) : []
         let siblings = try instances(of: job)
         for allocation in allocations {
-          let group = allocation.text("TaskGroup")
-          let here = allocations.count { $0.text("TaskGroup") == group }
+          let group = allocation.taskGroup
+          let here = allocations.count { $0.taskGroup == group }
           let fate = Self.fate(of: allocation, on: name, others, fitsElsewhere: !unfit.contains(group), here: here)
           if let sentence = fate ?? outage(of: allocation, on: node, siblings) { sentences.insert(sentence) }
         }
       case "system" where !call.flags.bool(.ignoreSystem):
-        guard job.rows("TaskGroups").contains(where: { !$0.rows("Networks").isEmpty }) else { continue }
+        guard job.taskGroups.contains(where: { !$0.networks.isEmpty }) else { continue }
         sentences.insert("\(subject) is a system job and does not move, so its ports on \(name) close.")
       case "batch":
         sentences.insert("\(subject) is stopped if it has not finished by the deadline, and does not run again.")
@@ -79,99 +79,99 @@ struct Consequences {
   }
 
   /// The job's allocations on all nodes. They are not read if no group has more than one.
-  private func instances(of job: JSONValue) throws(ClientError) -> [JSONValue] {
-    guard job.rows("TaskGroups").contains(where: { $0.integer("Count") > 1 }) else { return [] }
+  private func instances(of job: JobView) throws(ClientError) -> [AllocationView] {
+    guard job.taskGroups.contains(where: { $0.count ?? 0 > 1 }) else { return [] }
     var client = client
-    client.namespace = job.text("Namespace")
-    return try client.get("/v1/job/\(job.text("ID").percentEncoded())/allocations").array ?? []
+    client.namespace = job.namespace
+    return try client.list("/v1/job/\(job.id.percentEncoded())/allocations", of: AllocationView.self)
   }
 
   /// Warns if the node has all working instances of the allocation's group, and they cannot move in turn.
-  private func outage(of allocation: JSONValue, on node: JSONValue, _ siblings: [JSONValue]) -> String? {
-    let name = allocation.text("TaskGroup")
+  private func outage(of allocation: AllocationView, on node: NodeView, _ siblings: [AllocationView]) -> String? {
+    let name = allocation.taskGroup
     let working = siblings.filter { sibling in
-      sibling.text("TaskGroup") == name && sibling.isLiveAllocation && sibling.text("ClientStatus") == "running"
-        && sibling.rows("FailingChecks").allSatisfy { $0.text("Kind") == "unready" }
+      sibling.taskGroup == name && sibling.isLiveAllocation && sibling.clientStatus == "running"
+        && sibling.failingChecks.allSatisfy { $0.kind == "unready" }
     }
-    guard !working.isEmpty, working.allSatisfy({ $0.text("NodeID") == node.text("ID") }) else { return nil }
-    let start = "\(Self.subject(of: allocation)) works only on \(node.text("Name"))"
+    guard !working.isEmpty, working.allSatisfy({ $0.nodeID == node.id }) else { return nil }
+    let start = "\(Self.subject(of: allocation)) works only on \(node.name)"
     if call.flags.bool(.force) { return "\(start), so it is down until a replacement is ready." }
-    let group = allocation["Job"]?.rows("TaskGroups").first { $0.text("Name") == name }
-    guard let group, working.count < group.integer("Count") else { return nil }
+    let group = allocation.job.taskGroups.first { $0.name == name }
+    guard let group, working.count < (group.count ?? 0) else { return nil }
     let end = call.flags.bool(.noDeadline) ? "the drain may never end" : "the drain stops it by the deadline"
     return "\(start): its other instances fail their checks or do not run. Unless they recover, \(end)."
   }
 
-  private static func subject(of allocation: JSONValue) -> String {
-    let hasGroups = allocation["Job"]?.rows("TaskGroups").count ?? 0 > 1
-    return (hasGroups ? "Group \(allocation.text("TaskGroup")) of job " : "Job ") + allocation.text("JobID")
+  private static func subject(of allocation: AllocationView) -> String {
+    let hasGroups = allocation.job.taskGroups.count > 1
+    return (hasGroups ? "Group \(allocation.taskGroup) of job " : "Job ") + allocation.jobID
   }
 
   /// Each job is a dry run on the servers.
   private static let plansMax = 20
 
   /// Asks the scheduler to plan the job without the node. Empty for a token that may drain, but not plan.
-  private func groupsThatFitOnly(on node: JSONValue, of job: JSONValue) -> [String] {
-    guard var changed = job.object else { return [] }
-    let rule: JSONValue = ["LTarget": "${node.unique.id}", "Operand": "!=", "RTarget": .string(node.text("ID"))]
-    changed["Constraints"] = .array(job.rows("Constraints") + [rule])
+  private func groupsThatFitOnly(on node: NodeView, of job: JobView) -> [String] {
+    guard var changed = job.json.object else { return [] }
+    let rule: JSONValue = ["LTarget": "${node.unique.id}", "Operand": "!=", "RTarget": .string(node.id)]
+    changed["Constraints"] = .array(job.constraints.map(\.json) + [rule])
     var client = client
-    client.namespace = job.text("Namespace")
-    let path = "/v1/job/\(job.text("ID").percentEncoded())/plan"
-    let plan = try? client.json(client.put(path, [], ["Job": .object(changed)]))
-    return plan?.members("FailedTGAllocs").map { $0.name } ?? []
+    client.namespace = job.namespace
+    let path = "/v1/job/\(job.id.percentEncoded())/plan"
+    let plan = try? client.json(client.put(path, [], ["Job": .object(changed)])).as(PlanView.self)
+    return plan?.failedTGAllocs.map { $0.name } ?? []
   }
 
   /// `here` is how many instances of its group the node has.
   private static func fate(
-    of allocation: JSONValue, on node: String, _ others: [JSONValue], fitsElsewhere: Bool, here: Int
+    of allocation: AllocationView, on node: String, _ others: [NodeView], fitsElsewhere: Bool, here: Int
   ) -> String? {
-    let job = allocation["Job"] ?? .null
-    let groups = job.rows("TaskGroups")
-    guard let group = groups.first(where: { $0.text("Name") == allocation.text("TaskGroup") }) else { return nil }
+    let job = allocation.job
+    let groups = job.taskGroups
+    guard let group = groups.first(where: { $0.name == allocation.taskGroup }) else { return nil }
     let subject = Self.subject(of: allocation)
     func stranded(_ reason: String) -> String {
       "\(subject) cannot move: \(reason). What it runs there stays down until \(node) is eligible again."
     }
     if others.isEmpty { return stranded("no other node takes work") }
     var change: String?
-    for volume in group.members("Volumes").map(\.value) where volume.text("Type") == "host" {
-      let index = allocation.text("Name").split(separator: "[").last ?? ""
-      let name = volume.text("Source") + (volume.flag("PerAlloc") ? "[\(index)" : "")
-      let holders = others.filter { $0["HostVolumes"]?[name] != .none }.map { $0.text("Name") }
-      if holders.isEmpty || volume.flag("Sticky") { return stranded("its volume \(name) is on \(node)") }
-      guard !volume.flag("ReadOnly") else { continue }
+    for volume in group.volumes.map(\.value) where volume.type == "host" {
+      let index = allocation.name.split(separator: "[").last ?? ""
+      let name = volume.source + (volume.perAlloc ? "[\(index)" : "")
+      let holders = others.filter { $0.hostVolumes[name] != nil }.map { $0.name }
+      if holders.isEmpty || volume.sticky { return stranded("its volume \(name) is on \(node)") }
+      guard !volume.readOnly else { continue }
       change =
         "\(subject) will get another volume named \(name), on \(listed(holders, "or")). Its data stays on \(node)."
     }
-    let constraints = ([job, group] + group.rows("Tasks")).flatMap { $0.rows("Constraints") }
+    let constraints = job.constraints + group.constraints + group.tasks.flatMap(\.constraints)
     let isPinned = constraints.contains {
-      $0.text("LTarget").contains(".unique.") && ["=", "==", "is"].contains($0.text("Operand"))
+      $0.leftTarget.contains(".unique.") && ["=", "==", "is"].contains($0.operand)
     }
     if isPinned { return stranded("a constraint ties it to \(node)") }
     if !fitsElsewhere { return stranded("no other node meets its constraints and has room") }
-    if change == nil, here > 1, here == group.integer("Count"), group["Migrate"]?.integer("MaxParallel") ?? 1 >= here {
+    if change == nil, here > 1, here == (group.count ?? 0), group.migrate.maxParallel >= here {
       return "\(subject) moves all its instances at once, as its migrate block allows, and is down meanwhile."
     }
-    return change ?? (group.integer("Count") == 1 ? "\(subject) has one instance, and is down while that moves." : nil)
+    return change ?? ((group.count ?? 0) == 1 ? "\(subject) has one instance, and is down while that moves." : nil)
   }
 
   // MARK: Volumes
 
   /// `wanted` is a volume without an ID, so a new one.
-  func ofCreating(_ wanted: JSONValue) throws(ClientError) -> [String] {
-    let name = wanted.text("Name")
+  func ofCreating(_ wanted: VolumeView) throws(ClientError) -> [String] {
+    let name = wanted.name
     var client = client
-    if !wanted.text("Namespace").isEmpty { client.namespace = wanted.text("Namespace") }
+    if !wanted.namespace.isEmpty { client.namespace = wanted.namespace }
     let twins = try VolumeKind.host.list(client, [Identifier(name).nameFilter])
     // The servers refuse a second one on the same node.
-    guard let first = twins.first, !twins.contains(where: { $0.text("NodeID") == wanted.text("NodeID") }) else {
+    guard let first = twins.first, !twins.contains(where: { $0.nodeID == wanted.nodeID }) else {
       return []
     }
     return [
       "A volume named \(name) exists already, on \(Self.listed(twins.map(nodeName), "and")). This makes another, "
         + "which has none of its data. A job that names \(name) may get either, unless its volume block has "
-        + "sticky = true. To change the one that exists, add -id \(first.text("ID").prefix(8))."
+        + "sticky = true. To change the one that exists, add -id \(first.id.prefix(8))."
     ]
   }
 
@@ -180,19 +180,19 @@ struct Consequences {
     let response = try client.sendAny("GET", VolumeKind.host.path(id))
     if response.status == 404 { return [] }
     guard response.status == 200 else { throw ClientError(response) }
-    let volume = try client.json(response)
-    let name = volume.text("Name")
-    guard !name.isEmpty, !volume.rows("Allocations").contains(where: \.isLiveAllocation) else { return [] }
+    let volume = try client.json(response).as(VolumeView.self)
+    let name = volume.name
+    guard !name.isEmpty, !volume.allocations.contains(where: \.isLiveAllocation) else { return [] }
     // With per_alloc, a job names data[0] as data.
     let source = name.hasSuffix("]") ? String(name.prefix { $0 != "[" }) : name
     let filter =
       "ParentID == \"\" and (any TaskGroups as g { any g.Volumes as _, v { v.Source == \(source.filterLiteral) } })"
-    let jobs = (try client.get("/v1/jobs", [("filter", filter)]).array ?? []).map { $0.text("ID") }
+    let jobs = try client.list("/v1/jobs", [("filter", filter)], of: JobView.self).map { $0.id }
     guard !jobs.isEmpty else {
-      return volume.text("PluginID").isEmpty ? [] : ["The data of \(name) is deleted on \(nodeName(of: volume))."]
+      return volume.pluginID.isEmpty ? [] : ["The data of \(name) is deleted on \(nodeName(of: volume))."]
     }
-    let twins = try VolumeKind.host.list(client, [Identifier(name).nameFilter]).filter { $0.text("ID") != id }
-    let data = volume.text("PluginID").isEmpty ? "Its directory stays" : "Its data is deleted"
+    let twins = try VolumeKind.host.list(client, [Identifier(name).nameFilter]).filter { $0.id != id }
+    let data = volume.pluginID.isEmpty ? "Its directory stays" : "Its data is deleted"
     let next =
       twins.isEmpty
       ? "What needs it cannot start until there is a volume of that name again."
@@ -204,62 +204,63 @@ struct Consequences {
   }
 
   /// The beginning of the node's ID stands in for a name that the token may not read.
-  private func nodeName(of volume: JSONValue) -> String {
-    let id = volume.text("NodeID")
-    return (try? client.get("/v1/node/\(id.percentEncoded())"))?["Name"]?.string ?? "node \(id.prefix(8))"
+  private func nodeName(of volume: VolumeView) -> String {
+    let id = volume.nodeID
+    let name = (try? client.get("/v1/node/\(id.percentEncoded())", as: NodeView.self))?.name ?? ""
+    return name.isEmpty ? "node \(id.prefix(8))" : name
   }
 
   // MARK: Versions
 
   /// `path` is the job's. Nothing for a version that the servers will refuse.
   func ofReverting(_ path: String, to number: Int64) throws(ClientError) -> [String] {
-    let versions = try client.get(path + "/versions").rows("Versions")
-    guard let current = versions.first, current.integer("Version") != number,
-      let target = versions.first(where: { $0.integer("Version") == number })
+    let versions = try client.get(path + "/versions", as: JobVersionsView.self).versions
+    guard let current = versions.first, current.version != number,
+      let target = versions.first(where: { $0.version == number })
     else { return [] }
-    if target.flag("Stop") { return ["Version \(number) is a stopped one, so all instances of the job stop."] }
+    if target.stop { return ["Version \(number) is a stopped one, so all instances of the job stop."] }
     var sentences: [String] = []
-    let deployments = try client.get(path + "/deployments").array ?? []
-    if deployments.newestFirst.first(where: { $0.integer("JobVersion") == number })?.text("Status") == "failed" {
+    let deployments = try client.list(path + "/deployments", of: DeploymentView.self)
+    if deployments.newestFirst.first(where: { $0.jobVersion == number })?.status == "failed" {
       sentences.append("The deployment of version \(number) failed.")
     }
-    let kept = target.rows("TaskGroups").map { $0.text("Name") }
-    for name in current.rows("TaskGroups").map({ $0.text("Name") }) where !kept.contains(name) {
+    let kept = target.taskGroups.map { $0.name }
+    for name in current.taskGroups.map({ $0.name }) where !kept.contains(name) {
       sentences.append("Group \(name) is not in version \(number), so its instances stop.")
     }
-    for group in target.rows("TaskGroups") {
-      let name = group.text("Name")
-      let count = group.integer("Count")
-      let now = current.rows("TaskGroups").first { $0.text("Name") == name }?.integer("Count") ?? count
+    for group in target.taskGroups {
+      let name = group.name
+      let count = group.count ?? 0
+      let now = current.taskGroups.first { $0.name == name }.map { $0.count ?? 0 } ?? count
       if now != count { sentences.append("The count of group \(name) goes from \(now) to \(count).") }
-      let update = group["Update"] ?? .null
-      if update.integer("Canary") > 0, !call.flags.bool(.skipCanary) {
-        let until = update.flag("AutoPromote") ? "they are healthy" : "you run 'nomad job promote \(target.text("ID"))'"
+      let update = group.update
+      if update.canary ?? 0 > 0, !call.flags.bool(.skipCanary) {
+        let until = update.autoPromote ? "they are healthy" : "you run 'nomad job promote \(target.id)'"
         sentences.append(
           "Group \(name) replaces instances only after canaries: those that run now go on serving until \(until). "
             + "-skip-canary does without.")
       }
-      let written = group.members("Volumes").filter { !$0.value.flag("ReadOnly") }.map { $0.value.text("Source") }
+      let written = group.volumes.filter { !$0.value.readOnly }.map { $0.value.source }
       if !written.isEmpty { sentences.append("The data in \(Self.listed(written, "and")) is not reverted.") }
     }
     return sentences
   }
 
   /// Names the groups that were scaled by hand, and to which the file `job` gives another count.
-  func ofRunning(_ job: JSONValue) throws(ClientError) -> [String] {
+  func ofRunning(_ job: JobView) throws(ClientError) -> [String] {
     var client = client
-    if !job.text("Namespace").isEmpty { client.namespace = job.text("Namespace") }
+    if !job.namespace.isEmpty { client.namespace = job.namespace }
     // A new job has no counts, and a token that may only submit is not told at each run that it may not read.
-    guard let response = try? client.sendAny("GET", "/v1/job/\(job.text("ID").percentEncoded())/scale"),
+    guard let response = try? client.sendAny("GET", "/v1/job/\(job.id.percentEncoded())/scale"),
       response.status == 200
     else { return [] }
-    let scaled = try client.json(response)["TaskGroups"]
-    return job.rows("TaskGroups").compactMap { group in
-      guard let status = scaled?[group.text("Name")] else { return nil }
-      let count = group["Count"]?.integer ?? group["Scaling"]?["Min"]?.integer ?? 1
-      let last = status.rows("Events").compactMap { $0["Count"]?.integer }.first
-      guard let last, last == status.integer("Desired"), last != count else { return nil }
-      return "Group \(group.text("Name")) was scaled to \(last), and this file sets it to \(count). "
+    let scaled = try client.json(response).as(ScaleStatusView.self).taskGroups
+    return job.taskGroups.compactMap { group in
+      guard let status = scaled[group.name] else { return nil }
+      let count = group.count ?? Int64(group.scaling.min) ?? 1
+      let last = status.events.compactMap { $0.count }.first
+      guard let last, last == status.desired, last != count else { return nil }
+      return "Group \(group.name) was scaled to \(last), and this file sets it to \(count). "
         + "-preserve-counts keeps the count."
     }
   }

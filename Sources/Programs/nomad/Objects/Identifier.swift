@@ -16,9 +16,9 @@ struct Identifier {
 
   /// Everything that the argument may stand for. A short word such as `db` can be both a name and the beginning of an
   /// ID; both are returned then, so that no command acts on a guess.
-  func matches(
-    byPrefix: () throws(ClientError) -> [JSONValue], byName: () throws(ClientError) -> [JSONValue]
-  ) throws(ClientError) -> [JSONValue] {
+  func matches<Match: Identifiable>(
+    byPrefix: () throws(ClientError) -> [Match], byName: () throws(ClientError) -> [Match]
+  ) throws(ClientError) -> [Match] {
     guard mayBeID else {
       let named = try byName()
       // The servers' refusal of the prefix is the error that Nomad's command prints. What they find is not meant:
@@ -29,7 +29,7 @@ struct Identifier {
     let found = try byPrefix()
     if text.count >= Self.shortLength, !found.isEmpty { return found }
     let named = try byName()
-    return found + named.filter { one in !found.contains { $0.text("ID") == one.text("ID") } }
+    return found + named.filter { one in !found.contains { $0.id == one.id } }
   }
 }
 

@@ -44,13 +44,13 @@ enum ObjectCommands {
   }
 
   /// The exact name match, or the only prefix match.
-  static func pick(_ name: String, _ found: [JSONValue]) -> JSONValue? {
-    found.first { $0.text("Name") == name } ?? (found.count == 1 ? found[0] : nil)
+  static func pick<Object: NamedView>(_ name: String, _ found: [Object]) -> Object? {
+    found.first { $0.name == name } ?? (found.count == 1 ? found[0] : nil)
   }
 
-  static func names(_ found: [JSONValue]) -> String {
+  static func names(_ found: [some NamedView]) -> String {
     table(
-      [["Name", "Description"]] + found.map { [$0.text("Name"), $0.text("Description")] }.sorted { $0[0] < $1[0] })
+      [["Name", "Description"]] + found.map { [$0.name, $0.description] }.sorted { $0[0] < $1[0] })
   }
 
   /// Removes the hash, which only servers need.
@@ -66,19 +66,19 @@ enum ObjectCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error retrieving namespaces") {
-      let found = try client.get("/v1/namespaces").array ?? []
-      if call.wantsData { return call.printData(.array(found.newestFirst.map(shown))) }
+      let found = try client.list("/v1/namespaces", of: NamespaceView.self)
+      if call.wantsData { return call.printData(.array(found.newestFirst.map { shown($0.json) })) }
       call.console.print(names(found))
       return 0
     }
   }
 
-  private static func findNamespace(_ call: Invocation) throws(ClientError) -> JSONValue? {
+  private static func findNamespace(_ call: Invocation) throws(ClientError) -> NamespaceView? {
     guard let client = call.client() else { return nil }
     let name = call.arguments[0]
-    let found = try client.get("/v1/namespaces", [("prefix", name)]).array ?? []
+    let found = try client.list("/v1/namespaces", [("prefix", name)], of: NamespaceView.self)
     if found.isEmpty { throw ClientError(text: "Namespace \"\(name)\" matched no namespaces") }
-    if let namespace = pick(name, found) { return shown(namespace) }
+    if let namespace = pick(name, found) { return NamespaceView(json: shown(namespace.json)) }
     call.console.error("Prefix matched multiple namespaces\n\n" + names(found))
     return nil
   }
@@ -95,20 +95,19 @@ enum ObjectCommands {
     return call.attempt("Error retrieving namespaces") {
       guard let namespace = try findNamespace(call) else { return 1 }
       if call.wantsData { return call.printData(namespace) }
-      let capabilities = namespace["Capabilities"] ?? nil
-      func list(_ name: String, none: String = "") -> String {
-        let texts = capabilities.texts(name)
-        return texts.isEmpty ? none : texts.joined(separator: ",")
+      let capabilities = namespace.capabilities
+      func list(_ texts: [String], none: String = "") -> String {
+        texts.isEmpty ? none : texts.joined(separator: ",")
       }
       call.console.print(
         keyValues([
-          ("Name", namespace.text("Name")), ("Description", namespace.text("Description")),
-          ("Quota", namespace.text("Quota")), ("Enabled Drivers", list("EnabledTaskDrivers", none: "*")),
-          ("Disabled Drivers", list("DisabledTaskDrivers")),
-          ("Enabled Network Modes", list("EnabledNetworkModes", none: "*")),
-          ("Disabled Network Modes", list("DisabledNetworkModes")),
+          ("Name", namespace.name), ("Description", namespace.description),
+          ("Quota", namespace.quota), ("Enabled Drivers", list(capabilities.enabledTaskDrivers, none: "*")),
+          ("Disabled Drivers", list(capabilities.disabledTaskDrivers)),
+          ("Enabled Network Modes", list(capabilities.enabledNetworkModes, none: "*")),
+          ("Disabled Network Modes", list(capabilities.disabledNetworkModes)),
         ]))
-      let meta = namespace.members("Meta")
+      let meta = namespace.meta
       if !meta.isEmpty {
         call.console.section("Metadata", keyValues(meta.map { ($0.name, $0.value.string ?? "") }))
       }
@@ -128,7 +127,7 @@ enum ObjectCommands {
       } catch {
         return call.fail(error.text)
       }
-      name = JSONValue.object(namespace).text("Name")
+      name = NamespaceView(json: .object(namespace)).name
     }
     return call.attempt("Error applying namespace") {
       if !isFile {
@@ -206,7 +205,7 @@ enum ObjectCommands {
 
   // MARK: Services
 
-  private static func tags(_ service: JSONValue) -> String { "[\(service.texts("Tags").joined(separator: ","))]" }
+  private static func tags(_ service: ServiceRegistrationView) -> String { "[\(service.tags.joined(separator: ","))]" }
 
   private static func services(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
@@ -216,10 +215,10 @@ enum ObjectCommands {
       if call.wantsData { return call.printData(namespaces) }
       let withNamespace = client.namespace == "*"
       var rows: [[String]] = []
-      for namespace in namespaces.array ?? [] {
-        for service in namespace.rows("Services") {
+      for namespace in namespaces.list(of: ServiceListView.self) {
+        for service in namespace.services {
           rows.append(
-            [service.text("ServiceName")] + (withNamespace ? [namespace.text("Namespace")] : []) + [tags(service)])
+            [service.serviceName] + (withNamespace ? [namespace.namespace] : []) + [tags(service)])
         }
       }
       let header = ["Service Name"] + (withNamespace ? ["Namespace"] : []) + ["Tags"]
@@ -235,13 +234,13 @@ enum ObjectCommands {
     let name = call.arguments[0]
     let filter = Paging.parameters([(.filter, "filter")], call)
     return call.attempt("Error listing service registrations") {
-      let found = try client.get("/v1/services", [("prefix", name)] + filter).array ?? []
-      let namespace = found.first { $0.rows("Services").contains { $0.text("ServiceName") == name } }
-      client.namespace = namespace?.text("Namespace") ?? client.namespace
+      let found = try client.list("/v1/services", [("prefix", name)] + filter, of: ServiceListView.self)
+      let namespace = found.first { $0.services.contains { $0.serviceName == name } }
+      client.namespace = namespace?.namespace ?? client.namespace
       let response = try client.send("GET", "/v1/service/\(name.percentEncoded())", Paging.query(call))
       let registrations = try client.json(response)
       if call.wantsData { return call.printData(registrations) }
-      let rows = registrations.array ?? []
+      let rows = registrations.list(of: ServiceRegistrationView.self)
       if rows.isEmpty {
         call.console.print("No service registrations found")
       } else if call.flags.bool(.verbose) {
@@ -252,7 +251,7 @@ enum ObjectCommands {
           table(
             [["Job ID", "Address", "Tags", "Node ID", "Alloc ID"]]
               + rows.map {
-                [$0.text("JobID"), address($0), tags($0), id($0.text("NodeID")), id($0.text("AllocID"))]
+                [$0.jobID, address($0), tags($0), id($0.nodeID), id($0.allocID)]
               }))
       }
       Paging.printNext(response, call, before: call.arguments[0])
@@ -272,17 +271,17 @@ enum ObjectCommands {
     }
   }
 
-  private static func address(_ service: JSONValue) -> String {
-    let host = service.text("Address")
-    return (host.contains(":") ? "[\(host)]" : host) + ":\(service.integer("Port"))"
+  private static func address(_ service: ServiceRegistrationView) -> String {
+    let host = service.address
+    return (host.contains(":") ? "[\(host)]" : host) + ":\(service.port)"
   }
 
-  private static func details(_ service: JSONValue) -> String {
+  private static func details(_ service: ServiceRegistrationView) -> String {
     keyValues([
-      ("ID", service.text("ID")), ("Service Name", service.text("ServiceName")),
-      ("Namespace", service.text("Namespace")), ("Job ID", service.text("JobID")),
-      ("Alloc ID", service.text("AllocID")), ("Node ID", service.text("NodeID")),
-      ("Datacenter", service.text("Datacenter")), ("Address", address(service)), ("Tags", tags(service)),
+      ("ID", service.id), ("Service Name", service.serviceName),
+      ("Namespace", service.namespace), ("Job ID", service.jobID),
+      ("Alloc ID", service.allocID), ("Node ID", service.nodeID),
+      ("Datacenter", service.datacenter), ("Address", address(service)), ("Tags", tags(service)),
     ])
   }
 }

@@ -3,7 +3,7 @@ import HTTP
 
 /// The table of `job allocs`, `job status` and others.
 func allocationTable(
-  _ allocations: [JSONValue], isVerbose: Bool, now: Int64, idLength: IDLength? = nil, namesNode: Bool = true
+  _ allocations: [AllocationView], isVerbose: Bool, now: Int64, idLength: IDLength? = nil, namesNode: Bool = true
 ) -> String {
   guard !allocations.isEmpty else { return "No allocations placed" }
   let id = idLength ?? IDLength(isVerbose: isVerbose)
@@ -12,80 +12,80 @@ func allocationTable(
       + ["Task Group", "Version", "Desired", "Status", "Created", "Modified"]
   ]
   for allocation in allocations.newestFirst {
-    let times = ["CreateTime", "ModifyTime"].map(allocation.unixTime)
-    var row = [id(allocation.text("ID"))]
-    if isVerbose { row.append(id(allocation.text("EvalID"))) }
-    row.append(id(allocation.text("NodeID")))
-    if isVerbose, namesNode { row.append(allocation.text("NodeName")) }
-    row += [allocation.text("TaskGroup"), "\(version(allocation))"]
-    row += [allocation.text("DesiredStatus"), allocation.text("ClientStatus")]
+    let times = [allocation.createTime, allocation.modifyTime]
+    var row = [id(allocation.id)]
+    if isVerbose { row.append(id(allocation.evalID)) }
+    row.append(id(allocation.nodeID))
+    if isVerbose, namesNode { row.append(allocation.nodeName) }
+    row += [allocation.taskGroup, "\(version(allocation))"]
+    row += [allocation.desiredStatus, allocation.clientStatus]
     rows.append(row + times.map { isVerbose ? $0.text : $0.age(at: now) })
   }
   return table(rows)
 }
 
 /// A node's allocation list embeds full jobs; other lists only have the version.
-private func version(_ allocation: JSONValue) -> Int64 {
-  allocation["JobVersion"]?.integer ?? allocation["Job"]?.integer("Version") ?? 0
+private func version(_ allocation: AllocationView) -> Int64 {
+  allocation.jobVersion ?? allocation.job.version
 }
 
-func jobTable(_ jobs: [JSONValue], withNamespace: Bool, isSorted: Bool = true) -> String {
-  let jobs = isSorted ? jobs.sorted { $0.text("ID") < $1.text("ID") } : jobs
+func jobTable(_ jobs: [JobView], withNamespace: Bool, isSorted: Bool = true) -> String {
+  let jobs = isSorted ? jobs.sorted { $0.id < $1.id } : jobs
   return table(
     [["ID"] + (withNamespace ? ["Namespace"] : []) + ["Type", "Priority", "Status", "Submit Date"]]
       + jobs.map { job in
-        [job.text("ID")] + (withNamespace ? [job.text("Namespace")] : [])
-          + [jobType(job), job.text("Priority"), jobStatus(job), job.unixTime("SubmitTime").text]
+        [job.id] + (withNamespace ? [job.namespace] : [])
+          + [jobType(job), job.priority, jobStatus(job), job.submitTime.text]
       })
 }
 
 /// `batch/periodic`. These fields are booleans in list stubs and objects in full jobs.
-private func jobType(_ job: JSONValue) -> String {
-  func has(_ name: String) -> Bool { job.flag(name) || job[name]?.object != nil }
-  return job.text("Type") + (has("Periodic") ? "/periodic" : "") + (has("ParameterizedJob") ? "/parameterized" : "")
+private func jobType(_ job: JobView) -> String {
+  func has(_ block: JSONValue) -> Bool { block.bool == true || block.object != nil }
+  return job.type + (has(job.periodic) ? "/periodic" : "") + (has(job.parameterizedJob.json) ? "/parameterized" : "")
 }
 
-func jobStatus(_ job: JSONValue) -> String { job.text("Status") + (job.flag("Stop") ? " (stopped)" : "") }
+func jobStatus(_ job: JobView) -> String { job.status + (job.stop ? " (stopped)" : "") }
 
-func evaluationTable(_ evaluations: [JSONValue], id: IDLength) -> String {
+func evaluationTable(_ evaluations: [EvaluationView], id: IDLength) -> String {
   table(
     [["ID", "Priority", "Triggered By", "Job ID", "Namespace", "Node ID", "Status", "Placement Failures"]]
       + evaluations.map { evaluation in
         [
-          id(evaluation.text("ID")), evaluation.text("Priority"), evaluation.text("TriggeredBy"),
-          evaluation.text("JobID"), evaluation.text("Namespace"), id(evaluation.text("NodeID")),
-          evaluation.text("Status"), placementFailures(evaluation),
+          id(evaluation.id), evaluation.priority, evaluation.triggeredBy,
+          evaluation.jobID, evaluation.namespace, id(evaluation.nodeID),
+          evaluation.status, placementFailures(evaluation),
         ]
       })
 }
 
-func placementFailures(_ evaluation: JSONValue) -> String {
-  if evaluation.text("Status") == "blocked" { return "N/A - In Progress" }
-  return evaluation.members("FailedTGAllocs").isEmpty ? "false" : "true"
+func placementFailures(_ evaluation: EvaluationView) -> String {
+  if evaluation.status == "blocked" { return "N/A - In Progress" }
+  return evaluation.failedTGAllocs.isEmpty ? "false" : "true"
 }
 
-func deploymentTable(_ deployments: [JSONValue], id: IDLength) -> String {
+func deploymentTable(_ deployments: [DeploymentView], id: IDLength) -> String {
   guard !deployments.isEmpty else { return "No deployments found" }
   return table(
     [["ID", "Job ID", "Job Version", "Status", "Description"]]
       + deployments.newestFirst.map { deployment in
         [
-          id(deployment.text("ID")), deployment.text("JobID"), deployment.text("JobVersion"),
-          deployment.text("Status"), deployment.text("StatusDescription"),
+          id(deployment.id), deployment.jobID, "\(deployment.jobVersion)",
+          deployment.status, deployment.statusDescription,
         ]
       })
 }
 
 /// One deployment: its fields and a table of its groups. Columns that no group needs are omitted.
-func deploymentText(_ deployment: JSONValue, for console: Console, id: IDLength, withJob: Bool = true) -> String {
-  var pairs = [("ID", id(deployment.text("ID")))]
-  if withJob { pairs += [("Job ID", deployment.text("JobID")), ("Job Version", deployment.text("JobVersion"))] }
-  pairs += [("Status", deployment.text("Status")), ("Description", deployment.text("StatusDescription"))]
-  let groups = deployment.members("TaskGroups")
+func deploymentText(_ deployment: DeploymentView, for console: Console, id: IDLength, withJob: Bool = true) -> String {
+  var pairs = [("ID", id(deployment.id))]
+  if withJob { pairs += [("Job ID", deployment.jobID), ("Job Version", "\(deployment.jobVersion)")] }
+  pairs += [("Status", deployment.status), ("Description", deployment.statusDescription)]
+  let groups = deployment.taskGroups
   guard !groups.isEmpty else { return keyValues(pairs) }
-  let reverts = groups.contains { $0.value.flag("AutoRevert") }
-  let hasCanaries = groups.contains { $0.value.integer("DesiredCanaries") > 0 }
-  let hasDeadline = groups.contains { $0.value.integer("ProgressDeadline") > 0 }
+  let reverts = groups.contains { $0.value.autoRevert }
+  let hasCanaries = groups.contains { $0.value.desiredCanaries > 0 }
+  let hasDeadline = groups.contains { $0.value.progressDeadline > 0 }
   var header = ["Task Group"]
   if reverts { header.append("Auto Revert") }
   if hasCanaries { header.append("Promoted") }
@@ -95,14 +95,14 @@ func deploymentText(_ deployment: JSONValue, for console: Console, id: IDLength,
   if hasDeadline { header.append("Progress Deadline") }
   let rows = groups.map { member in
     let group = member.value
-    let canaries = group.integer("DesiredCanaries")
+    let canaries = group.desiredCanaries
     var row = [member.name]
-    if reverts { row.append("\(group.flag("AutoRevert"))") }
-    if hasCanaries { row.append(canaries > 0 ? "\(group.flag("Promoted"))" : "N/A") }
-    row.append("\(group.integer("DesiredTotal"))")
+    if reverts { row.append("\(group.autoRevert)") }
+    if hasCanaries { row.append(canaries > 0 ? "\(group.promoted)" : "N/A") }
+    row.append("\(group.desiredTotal)")
     if hasCanaries { row.append(canaries > 0 ? "\(canaries)" : "N/A") }
-    row += ["PlacedAllocs", "HealthyAllocs", "UnhealthyAllocs"].map { "\(group.integer($0))" }
-    if hasDeadline { row.append(group.timestamp("RequireProgressBy")?.text ?? "N/A") }
+    row += [group.placedAllocs, group.healthyAllocs, group.unhealthyAllocs].map { "\($0)" }
+    if hasDeadline { row.append(group.requireProgressBy?.text ?? "N/A") }
     return row
   }
   return keyValues(pairs) + "\n\n\(console.styled("Deployed", .bold))\n" + table([header] + rows)

@@ -18,8 +18,8 @@ enum AlertCommand {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error sending a test") {
-      let reply = try client.json(client.put("/v1/agent/test-alert"))
-      call.console.print("Test sent from \(reply.text("Server")): \(reply.text("Outcome"))".withoutControls())
+      let reply = try client.json(client.put("/v1/agent/test-alert")).as(AlertTestView.self)
+      call.console.print("Test sent from \(reply.server): \(reply.outcome)".withoutControls())
       return 0
     }
   }

@@ -18,9 +18,9 @@ enum BackupCommand {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error taking a backup") {
-      let reply = try client.json(client.put("/v1/operator/backup"))
+      let reply = try client.json(client.put("/v1/operator/backup")).as(BackupView.self)
       if call.wantsData { return call.printData(reply) }
-      call.console.print("Backup written to \(reply.text("Path")) on \(reply.text("Server"))".withoutControls())
+      call.console.print("Backup written to \(reply.path) on \(reply.server)".withoutControls())
       return 0
     }
   }

@@ -23,8 +23,8 @@ enum DetachCommand {
     let region = call.arguments[0]
     let isDryRun = call.flags.bool(.dryRun)
     return call.attempt("Error detaching region \(region)") {
-      let answer = try client.get("/v1/agent/members")
-      let own = answer.text("ServerRegion")
+      let answer = try client.get("/v1/agent/members", as: MembersView.self)
+      let own = answer.serverRegion
       guard region != own else {
         return call.fail(
           "\(region) is this agent's own region; run this against a server in the region you want to keep")
@@ -35,21 +35,21 @@ enum DetachCommand {
         call.console.print("\(isDryRun ? "would be " : "")allowed again: \(region)")
         return 0
       }
-      report(answer.rows("Members"), own: own, region: region, isDryRun: isDryRun, call)
+      report(answer.members, own: own, region: region, isDryRun: isDryRun, call)
       return 0
     }
   }
 
-  private static func report(_ members: [JSONValue], own: String, region: String, isDryRun: Bool, _ call: Invocation) {
-    let foreign = members.filter { ServerCommands.tag($0, "region") == region }
+  private static func report(_ members: [MemberView], own: String, region: String, isDryRun: Bool, _ call: Invocation) {
+    let foreign = members.filter { $0.tags.region == region }
     if foreign.isEmpty {
       call.console.print("no known servers in region \(region); new ones will be refused")
     }
-    for member in foreign { call.console.print("\(isDryRun ? "would be " : "")forgotten: \(member.text("Name"))") }
+    for member in foreign { call.console.print("\(isDryRun ? "would be " : "")forgotten: \(member.name)") }
     for member in members
-    where ServerCommands.tag(member, "region") == own && ServerCommands.tag(member, "nomadd").isEmpty {
+    where member.tags.region == own && member.tags.nomadd.isEmpty {
       call.console.error(
-        "\(member.text("Name")) does not run nomadd and stays in both pools, so the regions "
+        "\(member.name) does not run nomadd and stays in both pools, so the regions "
           + "will merge again until nomadd replaces it"
       )
     }

@@ -83,11 +83,11 @@ enum OperatorCommands {
     guard let client = call.client() else { return 1 }
     return call.attempt("Failed to retrieve raft configuration") {
       let query: [Parameter] = call.flags.bool(.stale) ? [("stale", "")] : []
-      let servers = try client.get("/v1/operator/raft/configuration", query).rows("Servers")
+      let servers = try client.get("/v1/operator/raft/configuration", query, as: RaftConfigurationView.self).servers
       let rows = servers.map { server in
         [
-          server.text("Node"), server.text("ID"), server.text("Address"),
-          server.flag("Leader") ? "leader" : "follower", "\(server.flag("Voter"))", server.text("RaftProtocol"),
+          server.node, server.id, server.address,
+          server.leader ? "leader" : "follower", "\(server.voter)", server.raftProtocol,
         ]
       }
       let header = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol"]
@@ -206,54 +206,54 @@ enum OperatorCommands {
         throw ClientError(
           text: "Unexpected response code: \(response.status) (\(String(decoding: response.body, as: UTF8.self)))")
       }
-      let health = try client.json(response)
+      let health = try client.json(response).as(AutopilotHealthView.self)
       if call.wantsData {
         let code = call.printData(health)
         if code != 0 { return code }
       } else {
         printHealth(health, call)
       }
-      return health.flag("Healthy") ? 0 : 1
+      return health.healthy ? 0 : 1
     }
   }
 
-  private static func printHealth(_ health: JSONValue, _ call: Invocation) {
-    let servers = health.rows("Servers")
-    let leader = servers.first { $0.flag("Leader") }?.text("ID") ?? ""
-    call.console.print("Healthy: \(health.flag("Healthy"))")
-    call.console.print("FailureTolerance: \(health.text("FailureTolerance"))")
+  private static func printHealth(_ health: AutopilotHealthView, _ call: Invocation) {
+    let servers = health.servers
+    let leader = servers.first { $0.leader }?.id ?? ""
+    call.console.print("Healthy: \(health.healthy)")
+    call.console.print("FailureTolerance: \(health.failureTolerance)")
     call.console.print("Leader: \(leader)")
     call.console.print("Voters:")
-    for server in servers where server.flag("Voter") { call.console.print("\t\(server.text("ID"))") }
+    for server in servers where server.voter { call.console.print("\t\(server.id)") }
     call.console.print("Servers:")
     let fields = [
       "ID", "Name", "Address", "SerfStatus", "Version", "Leader", "Voter", "Healthy", "LastContact", "LastTerm",
       "LastIndex", "StableSince",
     ]
-    call.console.print(table([fields] + servers.map { server in fields.map { server.text($0) } }, emptyCell: ""))
+    call.console.print(table([fields] + servers.map { server in fields.map { server.json.text($0) } }, emptyCell: ""))
   }
 
   private static func getScheduler(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying scheduler configuration") {
-      let answer = try client.get("/v1/operator/scheduler/configuration")
+      let answer = try client.get("/v1/operator/scheduler/configuration", as: SchedulerReplyView.self)
       if call.wantsData {
         return call.printData(answer)
       }
-      let settings = answer["SchedulerConfig"] ?? nil
-      let preemption = settings["PreemptionConfig"] ?? nil
+      let settings = answer.schedulerConfig
+      let preemption = settings.preemptionConfig
       call.console.print(
         keyValues([
-          ("Scheduler Algorithm", settings.text("SchedulerAlgorithm")),
-          ("Memory Oversubscription", "\(settings.flag("MemoryOversubscriptionEnabled"))"),
-          ("Reject Job Registration", "\(settings.flag("RejectJobRegistration"))"),
-          ("Pause Eval Broker", "\(settings.flag("PauseEvalBroker"))"),
-          ("Preemption System Scheduler", "\(preemption.flag("SystemSchedulerEnabled"))"),
-          ("Preemption Service Scheduler", "\(preemption.flag("ServiceSchedulerEnabled"))"),
-          ("Preemption Batch Scheduler", "\(preemption.flag("BatchSchedulerEnabled"))"),
-          ("Preemption SysBatch Scheduler", "\(preemption.flag("SysBatchSchedulerEnabled"))"),
-          ("Node Limit For Feasibility Checks", "\(settings.integer("NodeLimitForFeasibilityChecks"))"),
-          ("Modify Index", settings.text("ModifyIndex")),
+          ("Scheduler Algorithm", settings.schedulerAlgorithm),
+          ("Memory Oversubscription", "\(settings.memoryOversubscriptionEnabled)"),
+          ("Reject Job Registration", "\(settings.rejectJobRegistration)"),
+          ("Pause Eval Broker", "\(settings.pauseEvalBroker)"),
+          ("Preemption System Scheduler", "\(preemption.systemSchedulerEnabled)"),
+          ("Preemption Service Scheduler", "\(preemption.serviceSchedulerEnabled)"),
+          ("Preemption Batch Scheduler", "\(preemption.batchSchedulerEnabled)"),
+          ("Preemption SysBatch Scheduler", "\(preemption.sysBatchSchedulerEnabled)"),
+          ("Node Limit For Feasibility Checks", "\(settings.nodeLimitForFeasibilityChecks)"),
+          ("Modify Index", settings.modifyIndex),
         ]))
       return 0
     }
@@ -267,7 +267,7 @@ enum OperatorCommands {
     return call.attempt("Error querying the quorum report") {
       let report = try QuorumReportLookup.find(client)
       if call.wantsData { return call.printData(report) }
-      call.console.print(QuorumOutput.text(report))
+      call.console.print(QuorumOutput.text(report.json))
       return 0
     }
   }

@@ -6,23 +6,23 @@ enum QuorumReportLookup {
   private static let path = "/v1/operator/quorum"
   private static let maximumServersAsked = 3
 
-  static func find(_ client: APIClient) throws(ClientError) -> JSONValue {
+  static func find(_ client: APIClient) throws(ClientError) -> QuorumReportView {
     var agent = client
     agent.region = ""
-    var own: JSONValue?
+    var own: QuorumReportView?
     let response = try agent.sendAny("GET", path)
     if response.status == 200 {
-      let report = try agent.json(response)
+      let report = try agent.json(response).as(QuorumReportView.self)
       if client.region.isEmpty { return report }
       own = report
     } else if response.status != 501 {
       throw ClientError(response)
     }
-    let pool = try agent.get("/v1/agent/members")
-    let region = client.region.isEmpty ? pool.text("ServerRegion") : client.region
-    if let own, region == pool.text("ServerRegion") { return own }
-    let servers = pool.rows("Members").filter { ServerCommands.tag($0, "region") == region }
-    let alive = servers.filter { $0.text("Status") == "alive" }
+    let pool = try agent.get("/v1/agent/members", as: MembersView.self)
+    let region = client.region.isEmpty ? pool.serverRegion : client.region
+    if let own, region == pool.serverRegion { return own }
+    let servers = pool.members.filter { $0.tags.region == region }
+    let alive = servers.filter { $0.status == "alive" }
     for server in alive.prefix(maximumServersAsked) {
       if let report = report(of: server, like: client) { return report }
     }
@@ -32,16 +32,17 @@ enum QuorumReportLookup {
   }
 
   /// Servers do not announce their HTTP port. It is usually the one below RPC, so that is tried, without the token.
-  private static func report(of server: JSONValue, like first: APIClient) -> JSONValue? {
-    let host = server.text("Addr")
+  private static func report(of server: MemberView, like first: APIClient) -> QuorumReportView? {
+    let host = server.address
     var tls = first.tls
-    tls.serverName = PeerIdentity.Role.server.name(in: ServerCommands.tag(server, "region"))
-    guard let port = UInt16(ServerCommands.tag(server, "port")), port > 1, !first.address.isSocket,
+    tls.serverName = PeerIdentity.Role.server.name(in: server.tags.region)
+    guard let port = UInt16(server.tags.port), port > 1, !first.address.isSocket,
       let address = try? Address("\(first.address.scheme)://\(host.contains(":") ? "[\(host)]" : host):\(port - 1)"),
-      let report = try? APIClient(address: address, transport: first.transport, tls: tls).impatient.get(path)
+      let report = try? APIClient(address: address, transport: first.transport, tls: tls).impatient.get(
+        path, as: QuorumReportView.self)
     else { return nil }
     // The port may belong to an agent of another cluster.
-    let id = ServerCommands.tag(server, "id")
-    return report.rows("Servers").contains { $0.text("ID") == id } ? .some(report) : .none
+    let id = server.tags.id
+    return report.servers.contains { $0.id == id } ? .some(report) : .none
   }
 }

@@ -18,9 +18,9 @@ enum RegionsCommand {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying regions") {
-      let members = try client.get("/v1/agent/members").rows("Members")
+      let members = try client.get("/v1/agent/members", as: MembersView.self).members
       let listed = try client.get("/v1/regions").array?.compactMap(\.string) ?? []
-      let present = members.filter { $0.text("Status") != "left" }.map { ServerCommands.tag($0, "region") }
+      let present = members.filter { $0.status != "left" }.map { $0.tags.region }
       let regions = Set(listed + present)
       let rows = regions.sorted().map { region in self.region(region, members, client) }
       if call.wantsData {
@@ -35,12 +35,12 @@ enum RegionsCommand {
     }
   }
 
-  private static func region(_ region: String, _ members: [JSONValue], _ client: APIClient) -> JSONObject {
-    let own = members.filter { ServerCommands.tag($0, "region") == region && $0.text("Status") != "left" }
+  private static func region(_ region: String, _ members: [MemberView], _ client: APIClient) -> JSONObject {
+    let own = members.filter { $0.tags.region == region && $0.status != "left" }
     var row = JSONObject()
     row["Region"] = .string(region)
     row["Servers"] = .integer(Int64(own.count))
-    row["Alive"] = .integer(Int64(own.count { $0.text("Status") == "alive" }))
+    row["Alive"] = .integer(Int64(own.count { $0.status == "alive" }))
     do throws(ClientError) {
       let leader = try client.get("/v1/status/leader", [("region", region), ("stale", "")]).string ?? ""
       row["Leader"] = .string(leader)

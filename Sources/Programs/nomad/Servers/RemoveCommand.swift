@@ -25,29 +25,30 @@ enum RemoveCommand {
     guard let client = call.client() else { return 1 }
     let name = call.arguments[0]
     return call.attempt("Error removing server \(name)") {
-      let members = try client.get("/v1/agent/members").rows("Members")
-      let peers = try client.get("/v1/operator/raft/configuration", [("stale", "")]).rows("Servers")
+      let members = try client.get("/v1/agent/members", as: MembersView.self).members
+      let peers = try client.get("/v1/operator/raft/configuration", [("stale", "")], as: RaftConfigurationView.self)
+        .servers
       let member = ServerCommands.member(name, of: members)
       // A server that lives is never taken out of Raft, even if a lost one had its name or address before.
-      let living = members.filter { $0.text("Status") == "alive" }.map { ServerCommands.tag($0, "id") }
-      let peer = peer(name, member, peers.filter { !living.contains($0.text("ID")) })
+      let living = members.filter { $0.status == "alive" }.map { $0.tags.id }
+      let peer = peer(name, member, peers.filter { !living.contains($0.id) })
       guard member != nil || peer != nil else {
         return call.fail("No server has the name, ID or address \"\(name)\"")
       }
       if let member, let current = successor(of: member, in: members, peers) {
         call.console.print(
-          "\(member.text("Name")) is a former name of \(current.text("Name")): both have the ID "
-            + "\(ServerCommands.tag(member, "id")). It is the same server, and nothing is to be done.")
+          "\(member.name) is a former name of \(current.name): both have the ID "
+            + "\(member.tags.id). It is the same server, and nothing is to be done.")
         return 0
       }
-      if let member, living.count(where: { $0 == ServerCommands.tag(member, "id") }) > 1 {
+      if let member, living.count(where: { $0 == member.tags.id }) > 1 {
         return call.fail(
-          "\(member.text("Name")) has the same ID as another server that is alive, and was not removed. A former name "
+          "\(member.name) has the same ID as another server that is alive, and was not removed. A former name "
             + "of a server goes away by itself; on a copy of one, run 'nomadd join'")
       }
-      if let member, member.text("Status") == "alive" {
+      if let member, member.status == "alive" {
         return call.fail(
-          "\(member.text("Name")) is alive and was not removed; if it is meant to go for good, "
+          "\(member.name) is alive and was not removed; if it is meant to go for good, "
             + "run 'nomad server leave' on its own machine"
         )
       }
@@ -59,50 +60,51 @@ enum RemoveCommand {
   }
 
   /// The living member that is the same server as `member` under another name.
-  private static func successor(of member: JSONValue, in members: [JSONValue], _ peers: [JSONValue]) -> JSONValue? {
-    let id = ServerCommands.tag(member, "id")
+  private static func successor(of member: MemberView, in members: [MemberView], _ peers: [RaftPeerView]) -> MemberView?
+  {
+    let id = member.tags.id
     guard !id.isEmpty else { return nil }
     // Gossip takes a while to notice that a name is silent, and Raft's configuration has the current one meanwhile.
-    let current = peers.first { $0.text("ID") == id }?.text("Node") ?? ""
+    let current = peers.first { $0.id == id }?.node ?? ""
     return members.first { other in
-      other.text("Name") != member.text("Name") && other.text("Status") == "alive"
-        && ServerCommands.tag(other, "id") == id && (member.text("Status") != "alive" || other.text("Name") == current)
+      other.name != member.name && other.status == "alive"
+        && other.tags.id == id && (member.status != "alive" || other.name == current)
     }
   }
 
-  private static func peer(_ name: String, _ member: JSONValue?, _ peers: [JSONValue]) -> JSONValue? {
-    let id = member.map { ServerCommands.tag($0, "id") } ?? ""
+  private static func peer(_ name: String, _ member: MemberView?, _ peers: [RaftPeerView]) -> RaftPeerView? {
+    let id = member.map { $0.tags.id } ?? ""
     return peers.first { peer in
-      [peer.text("ID"), peer.text("Address"), peer.text("Node")].contains(name)
-        || (!id.isEmpty && peer.text("ID") == id)
-        || (member != nil && peer.text("Node") == member?.text("Name"))
+      [peer.id, peer.address, peer.node].contains(name)
+        || (!id.isEmpty && peer.id == id)
+        || (member != nil && peer.node == member?.name)
     }
   }
 
   /// Checks that the remaining voters are a quorum: without one, no removal can be committed.
   private static func obstacle(
-    removing peer: JSONValue?, _ peers: [JSONValue], _ members: [JSONValue]
+    removing peer: RaftPeerView?, _ peers: [RaftPeerView], _ members: [MemberView]
   ) -> String? {
-    guard let peer, peer.flag("Voter") else { return nil }
-    let staying = peers.filter { $0.flag("Voter") && $0.text("ID") != peer.text("ID") }
+    guard let peer, peer.voter else { return nil }
+    let staying = peers.filter { $0.voter && $0.id != peer.id }
     let alive = staying.filter { one in
-      members.contains { $0.text("Status") == "alive" && $0.text("Name") == one.text("Node") }
+      members.contains { $0.status == "alive" && $0.name == one.node }
     }
     if staying.isEmpty { return "It is the only voter; removing it would leave no cluster" }
-    guard alive.count < peers.count(where: { $0.flag("Voter") }) / 2 + 1 else { return nil }
+    guard alive.count < peers.count(where: { $0.voter }) / 2 + 1 else { return nil }
     return "only \(alive.count) of \(staying.count + 1) voters are alive, which is not a quorum: start other servers "
       + "before removing one"
   }
 
   private static func remove(
-    _ member: JSONValue?, _ peer: JSONValue?, _ client: APIClient, _ call: Invocation
+    _ member: MemberView?, _ peer: RaftPeerView?, _ client: APIClient, _ call: Invocation
   ) throws(ClientError) -> Int32 {
     let isDryRun = call.flags.bool(.dryRun)
     func report(_ text: String) { call.console.print((isDryRun ? "would be " : "") + text) }
     if let member {
-      let name = member.text("Name")
+      let name = member.name
       if !isDryRun { try client.put("/v1/agent/force-leave", [("node", name), ("prune", "1")]) }
-      report("removed from gossip: \(name) (\(member.text("Status")))")
+      report("removed from gossip: \(name) (\(member.status))")
     } else {
       call.console.print("not in gossip")
     }
@@ -110,10 +112,10 @@ enum RemoveCommand {
       call.console.print("not in Raft")
       return 0
     }
-    if !isDryRun, try !removePeer(peer.text("ID"), client) {
-      return call.fail("\(peer.text("ID")) is still in Raft; try again, or use nomad operator raft remove-peer")
+    if !isDryRun, try !removePeer(peer.id, client) {
+      return call.fail("\(peer.id) is still in Raft; try again, or use nomad operator raft remove-peer")
     }
-    report("removed from Raft: \(peer.text("ID")) (\(peer.text("Address")))")
+    report("removed from Raft: \(peer.id) (\(peer.address))")
     report("removed from the clients' lists: nomadd clients immediately, others at their next heartbeat")
     return 0
   }
@@ -121,8 +123,8 @@ enum RemoveCommand {
   /// The leader removes servers that left gossip on its own; this is a fallback.
   private static func removePeer(_ id: String, _ client: APIClient) throws(ClientError) -> Bool {
     for attempt in 0..<maximumAttempts {
-      let peers = try client.get("/v1/operator/raft/configuration").rows("Servers")
-      guard peers.contains(where: { $0.text("ID") == id }) else { return true }
+      let peers = try client.get("/v1/operator/raft/configuration", as: RaftConfigurationView.self).servers
+      guard peers.contains(where: { $0.id == id }) else { return true }
       if attempt == maximumAttempts / 2 { _ = try client.sendAny("DELETE", "/v1/operator/raft/peer", [("id", id)]) }
       sleepBriefly()
     }

@@ -66,35 +66,35 @@ enum RestartCheck {
         let text = String(decoding: response.body, as: UTF8.self)
         return Verdict(status: ClientError(response).code == .noLeader ? 1 : 2, reasons: [text])
       }
-      let members = try client.get("/v1/agent/members").rows("Members")
-      return judge(try client.json(response), members)
+      let members = try client.get("/v1/agent/members", as: MembersView.self).members
+      return judge(try client.json(response).as(AutopilotHealthView.self), members)
     } catch {
       return Verdict(status: 2, reasons: [error.text])
     }
   }
 
   /// Decides from the leader's view of health and this server's view of gossip.
-  static func judge(_ health: JSONValue, _ members: [JSONValue]) -> Verdict {
-    let servers = health.rows("Servers")
-    let voters = servers.filter { $0.flag("Voter") }
+  static func judge(_ health: AutopilotHealthView, _ members: [MemberView]) -> Verdict {
+    let servers = health.servers
+    let voters = servers.filter { $0.voter }
     var reasons: [String] = []
-    for server in servers where !server.flag("Healthy") {
+    for server in servers where !server.healthy {
       reasons.append(
-        "\(server.text("Name")) is not healthy (\(server.text("SerfStatus")), last contact "
-          + "\(server.text("LastContact")))")
+        "\(server.name) is not healthy (\(server.serfStatus), last contact "
+          + "\(server.lastContact))")
     }
-    let known = Set(servers.map { $0.text("Name") })
-    let region = servers.first?.text("Name").split(separator: ".").last.map(String.init) ?? ""
+    let known = Set(servers.map { $0.name })
+    let region = servers.first?.name.split(separator: ".").last.map(String.init) ?? ""
     for member in members
-    where ServerCommands.tag(member, "region") == region && ["alive", "failed"].contains(member.text("Status"))
-      && !known.contains(member.text("Name"))
+    where member.tags.region == region && ["alive", "failed"].contains(member.status)
+      && !known.contains(member.name)
     {
-      reasons.append("\(member.text("Name")) is \(member.text("Status")) in gossip but not in Raft")
+      reasons.append("\(member.name) is \(member.status) in gossip but not in Raft")
     }
-    for server in servers where !server.flag("Voter") && ServerCommands.votes(server, members) {
-      reasons.append("\(server.text("Name")) is not a voter yet")
+    for server in servers where !server.voter && ServerCommands.votes(server, members) {
+      reasons.append("\(server.name) is not a voter yet")
     }
-    let healthy = voters.count { $0.flag("Healthy") }
+    let healthy = voters.count { $0.healthy }
     let needed = voters.count / 2 + 1
     if voters.count == 1 {
       reasons.append("there is only one voter, so the cluster is down while it restarts")
@@ -102,7 +102,7 @@ enum RestartCheck {
       reasons.append("\(healthy) of \(voters.count) voters are healthy, and \(needed) must stay up")
     }
     guard reasons.isEmpty else { return Verdict(status: 1, reasons: reasons) }
-    let leader = servers.first { $0.flag("Leader") }?.text("Name") ?? "unknown"
+    let leader = servers.first { $0.leader }?.name ?? "unknown"
     let count = "\(healthy) of \(voters.count) voters are healthy, and \(needed) must stay up"
     return Verdict(status: 0, reasons: [count, "restart the leader, \(leader), last"])
   }
@@ -110,7 +110,7 @@ enum RestartCheck {
 
 extension ServerCommands {
   /// False for a server that is configured not to vote.
-  static func votes(_ server: JSONValue, _ members: [JSONValue]) -> Bool {
-    !members.contains { $0.text("Name") == server.text("Name") && !tag($0, "nonvoter").isEmpty }
+  static func votes(_ server: ServerHealthView, _ members: [MemberView]) -> Bool {
+    !members.contains { $0.name == server.name && !$0.tags.nonvoter.isEmpty }
   }
 }

@@ -30,7 +30,7 @@ enum RootKeyCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("error") {
-      show(try client.get("/v1/operator/keyring/keys").array ?? [], call)
+      show(try client.list("/v1/operator/keyring/keys", of: RootKeyView.self), call)
       return 0
     }
   }
@@ -45,7 +45,7 @@ enum RootKeyCommands {
     var query = call.flags.bool(.full) ? [("full", "true")] : []
     if delay > .zero { query.append(("publish_time", "\((delay + .nanoseconds(unixNanosecondsNow())).nanoseconds)")) }
     return call.attempt("error") {
-      show([try client.json(client.put("/v1/operator/keyring/rotate", query))["Key"] ?? .null], call)
+      show([try client.json(client.put("/v1/operator/keyring/rotate", query)).as(KeyRotationView.self).key], call)
       return 0
     }
   }
@@ -61,11 +61,11 @@ enum RootKeyCommands {
     }
   }
 
-  private static func show(_ keys: [JSONValue], _ call: Invocation) {
+  private static func show(_ keys: [RootKeyView], _ call: Invocation) {
     let rows = keys.map { key in
       [
-        String(key.text("KeyID").prefix(call.flags.bool(.verbose) ? 36 : 8)), key.text("State"),
-        key.unixTime("CreateTime").text, key.integer("PublishTime") > 0 ? key.unixTime("PublishTime").text : "",
+        String(key.keyID.prefix(call.flags.bool(.verbose) ? 36 : 8)), key.state,
+        key.createTime.text, key.publishTime.nanoseconds > 0 ? key.publishTime.text : "",
       ]
     }
     call.console.print(table([["Key", "State", "Create Time", "Publish Time"]] + rows))

@@ -36,8 +36,8 @@ enum SchedulerCommands {
     ]
   }
 
-  private static func current(_ client: APIClient, _ call: Invocation) -> JSONValue? {
-    do throws(ClientError) { return try client.get(path)["SchedulerConfig"] ?? .null } catch {
+  private static func current(_ client: APIClient, _ call: Invocation) -> SchedulerConfigView? {
+    do throws(ClientError) { return try client.get(path, as: SchedulerReplyView.self).schedulerConfig } catch {
       call.console.error("Error querying scheduler configuration: \(error.text)")
       return .none
     }
@@ -47,15 +47,16 @@ enum SchedulerCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client(), let old = current(client, call) else { return 1 }
     let flags = call.flags
-    var settings = old.object ?? JSONObject()
-    var preemption = old["PreemptionConfig"]?.object ?? JSONObject()
+    var settings = old.json.object ?? JSONObject()
+    var preemption = old.preemptionConfig.json.object ?? JSONObject()
     for (name, field, _) in switches where flags.isGiven(name) { settings[field] = .bool(flags.bool(name)) }
     for (name, field, _) in preemptions where flags.isGiven(name) { preemption[field] = .bool(flags.bool(name)) }
     if let name = flags.ifGiven(.schedulerAlgorithm, flags.string) { settings["SchedulerAlgorithm"] = .string(name) }
     settings["PreemptionConfig"] = .object(preemption)
     return call.attempt("Error setting scheduler configuration") {
-      let index = flags.ifGiven(.checkIndex, flags.string) ?? old.text("ModifyIndex")
-      guard try client.json(client.put(path, [("cas", index)], .object(settings))).flag("Updated") else {
+      let index = flags.ifGiven(.checkIndex, flags.string) ?? old.modifyIndex
+      guard try client.json(client.put(path, [("cas", index)], .object(settings))).as(SchedulerReplyView.self).updated
+      else {
         return call.fail("Scheduler configuration could not be atomically updated, please try again")
       }
       call.console.print("Scheduler configuration updated!")
@@ -68,7 +69,7 @@ enum SchedulerCommands {
       return call.fail("Error validating command args and flags: evaluation ID or filter flag required")
     }
     guard let client = call.client(), let settings = current(client, call) else { return 1 }
-    guard settings.flag("PauseEvalBroker") else {
+    guard settings.pauseEvalBroker else {
       let how = "the eval broker by running \"nomad operator scheduler set-config -pause-eval-broker"
       call.console.error("Eval broker is not paused")
       call.console.print("To delete evaluations you must first pause \(how)=true\"")
@@ -87,15 +88,18 @@ enum SchedulerCommands {
     let filter = call.flags.string(.filter)
     var body: JSONValue = ["Filter": .string(filter)]
     if let id = call.arguments.first {
-      let evaluation = try client.get("/v1/evaluation/" + id.percentEncoded(), [("related", "true")])
-      body = ["EvalIDs": [.string(evaluation.text("ID"))]]
+      let evaluation = try client.get(
+        "/v1/evaluation/" + id.percentEncoded(), [("related", "true")], as: EvaluationView.self)
+      body = ["EvalIDs": [.string(evaluation.id)]]
     } else if !call.flags.bool(.yes) {
-      let count = try client.get("/v1/evaluations/count", [("filter", filter)]).integer("Count")
+      let count = try client.get("/v1/evaluations/count", [("filter", filter)], as: EvaluationCountView.self).count
       call.console.print("Are you sure you want to delete \(count) evals? [y/N] ", terminator: "")
       let isConfirmed = ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "")
       call.console.print(isConfirmed ? "" : "Cancelling eval deletion\n")
       guard isConfirmed else { return 0 }
     }
-    return try client.json(client.send("DELETE", "/v1/evaluations", body: Array(body.text().utf8))).integer("Count")
+    return try client.json(client.send("DELETE", "/v1/evaluations", body: Array(body.text().utf8))).as(
+      EvaluationCountView.self
+    ).count
   }
 }

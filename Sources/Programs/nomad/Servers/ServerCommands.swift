@@ -38,13 +38,13 @@ enum ServerCommands {
   private static func members(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
-    let answer: JSONValue
+    let answer: MembersView
     do throws(ClientError) {
-      answer = try client.get("/v1/agent/members")
+      answer = try client.get("/v1/agent/members", as: MembersView.self)
     } catch {
       return call.fail("Error querying servers: \(error.text)")
     }
-    let members = answer.rows("Members").sorted { sortKey($0).lexicographicallyPrecedes(sortKey($1)) }
+    let members = answer.members.sorted { sortKey($0).lexicographicallyPrecedes(sortKey($1)) }
     let (leaders, failures) = leaders(members, client)
     if call.wantsData {
       let code = call.printData(.array(members.map { withLeaderTag($0, leaders) }))
@@ -64,17 +64,15 @@ enum ServerCommands {
     return call.fail("Error determining leaders: " + count + list + "\n")
   }
 
-  static func tag(_ member: JSONValue, _ name: String) -> String { member["Tags"]?.text(name) ?? "" }
-
-  private static func sortKey(_ member: JSONValue) -> [String] {
-    [tag(member, "region"), tag(member, "dc"), member.text("Name")]
+  private static func sortKey(_ member: MemberView) -> [String] {
+    [member.tags.region, member.tags.datacenter, member.name]
   }
 
   /// Asks each region for its leader, unless all its members have left.
-  private static func leaders(_ members: [JSONValue], _ client: APIClient) -> (Set<String>, [String]) {
+  private static func leaders(_ members: [MemberView], _ client: APIClient) -> (Set<String>, [String]) {
     var leaders: Set<String> = []
     var failures: [String] = []
-    let regions = Set(members.filter { $0.text("Status") != "left" }.map { tag($0, "region") })
+    let regions = Set(members.filter { $0.status != "left" }.map { $0.tags.region })
     for region in regions.sorted() {
       do throws(ClientError) {
         let leader = try client.get("/v1/status/leader", [("region", region)])
@@ -86,35 +84,35 @@ enum ServerCommands {
     return (leaders, failures)
   }
 
-  private static func isLeader(_ member: JSONValue, _ leaders: Set<String>) -> Bool {
-    let address = member.text("Addr")
+  private static func isLeader(_ member: MemberView, _ leaders: Set<String>) -> Bool {
+    let address = member.address
     let host = address.contains(":") ? "[\(address)]" : address
-    return leaders.contains(tag(member, "region") + "/" + host + ":" + tag(member, "port"))
+    return leaders.contains(member.tags.region + "/" + host + ":" + member.tags.port)
   }
 
-  private static func standardTable(_ members: [JSONValue], _ leaders: Set<String>) -> String {
+  private static func standardTable(_ members: [MemberView], _ leaders: Set<String>) -> String {
     let header = ["Name", "Address", "Port", "Status", "Leader", "Raft Version", "Build", "Datacenter", "Region"]
     return table(
       [header]
         + members.map {
           [
-            $0.text("Name"), $0.text("Addr"), $0.text("Port"), $0.text("Status"), "\(isLeader($0, leaders))",
-            tag($0, "raft_vsn"), tag($0, "build"), tag($0, "dc"), tag($0, "region"),
+            $0.name, $0.address, $0.port, $0.status, "\(isLeader($0, leaders))",
+            $0.tags.raftVersion, $0.tags.build, $0.tags.datacenter, $0.tags.region,
           ]
         }, emptyCell: "")
   }
 
-  private static func tagList(_ member: JSONValue) -> String {
-    member.members("Tags").map { "\($0.name)=\($0.value.string ?? "")" }.joined(separator: ",")
+  private static func tagList(_ member: MemberView) -> String {
+    member.tags.json.entries(of: JSONValue.self).map { "\($0.name)=\($0.value.string ?? "")" }.joined(separator: ",")
   }
 
-  private static func detailedTable(_ members: [JSONValue]) -> String {
+  private static func detailedTable(_ members: [MemberView]) -> String {
     table(
       [["Name", "Address", "Port", "Tags"]]
-        + members.map { [$0.text("Name"), $0.text("Addr"), $0.text("Port"), tagList($0)] }, emptyCell: "")
+        + members.map { [$0.name, $0.address, $0.port, tagList($0)] }, emptyCell: "")
   }
 
-  private static func verboseTable(_ members: [JSONValue], _ leaders: Set<String>) -> String {
+  private static func verboseTable(_ members: [MemberView], _ leaders: Set<String>) -> String {
     let header = [
       "Name", "Address", "Port", "Status", "Leader", "Protocol", "Raft Version", "Build", "Datacenter", "Region",
       "Tags",
@@ -123,15 +121,15 @@ enum ServerCommands {
       [header]
         + members.map {
           [
-            $0.text("Name"), $0.text("Addr"), $0.text("Port"), $0.text("Status"), "\(isLeader($0, leaders))",
-            $0.text("ProtocolCur"), tag($0, "raft_vsn"), tag($0, "build"), tag($0, "dc"), tag($0, "region"),
+            $0.name, $0.address, $0.port, $0.status, "\(isLeader($0, leaders))",
+            $0.protocolCur, $0.tags.raftVersion, $0.tags.build, $0.tags.datacenter, $0.tags.region,
             tagList($0),
           ]
         }, emptyCell: "")
   }
 
-  private static func withLeaderTag(_ member: JSONValue, _ leaders: Set<String>) -> JSONValue {
-    guard var object = member.object, var tags = object["Tags"]?.object else { return member }
+  private static func withLeaderTag(_ member: MemberView, _ leaders: Set<String>) -> JSONValue {
+    guard var object = member.json.object, var tags = member.tags.json.object else { return member.json }
     tags["Leader"] = .string("\(isLeader(member, leaders))")
     object["Tags"] = .object(tags)
     return .object(object)
@@ -143,10 +141,11 @@ enum ServerCommands {
     }
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
-      let answer = try client.json(client.put("/v1/agent/join", call.arguments.map { ("address", $0) }))
-      let error = answer.text("error")
+      let answer = try client.json(client.put("/v1/agent/join", call.arguments.map { ("address", $0) })).as(
+        JoinReplyView.self)
+      let error = answer.error
       if !error.isEmpty { return call.fail("Error joining: failed joining: \(error)") }
-      call.console.print("Joined \(answer.text("num_joined")) servers successfully")
+      call.console.print("Joined \(answer.numJoined) servers successfully")
       return 0
     } catch {
       return call.fail("Error joining: failed joining: \(error.textForServerCommand)")
@@ -170,8 +169,10 @@ enum ServerCommands {
     var query: [Parameter] = [("node", name)]
     if call.flags.bool(.prune) { query.append(("prune", "1")) }
     // The member list is only used for the report; the command works without it.
-    var members: [JSONValue]?
-    do throws(ClientError) { members = try client.get("/v1/agent/members").rows("Members") } catch { members = nil }
+    var members: [MemberView]?
+    do throws(ClientError) { members = try client.get("/v1/agent/members", as: MembersView.self).members } catch {
+      members = nil
+    }
     return call.attempt("Error force-leaving server \(name)") {
       try client.put("/v1/agent/force-leave", query)
       if let members { report(name, members, call) }
@@ -179,12 +180,12 @@ enum ServerCommands {
     }
   }
 
-  private static func report(_ name: String, _ members: [JSONValue], _ call: Invocation) {
+  private static func report(_ name: String, _ members: [MemberView], _ call: Invocation) {
     guard let member = member(name, of: members) else {
       return call.console.error("No server has the name, ID or address \"\(name)\"; nothing was done")
     }
-    let known = member.text("Name")
-    switch member.text("Status") {
+    let known = member.name
+    switch member.status {
     case "alive":
       call.console.error(
         "\(known) is alive and was not changed; if it is meant to go for good, run 'nomad server leave' on it")
@@ -197,17 +198,17 @@ enum ServerCommands {
   }
 
   /// Finds a member by its gossip name, its name without region, its ID, or one of its addresses.
-  static func member(_ name: String, of members: [JSONValue]) -> JSONValue? {
-    func names(_ member: JSONValue) -> [String] {
-      let address = member.text("Addr")
+  static func member(_ name: String, of members: [MemberView]) -> MemberView? {
+    func names(_ member: MemberView) -> [String] {
+      let address = member.address
       let host = address.contains(":") ? "[\(address)]" : address
-      let full = member.text("Name")
-      let region = "." + tag(member, "region")
+      let full = member.name
+      let region = "." + member.tags.region
       let short = full.hasSuffix(region) ? String(full.dropLast(region.count)) : full
-      let addresses = ["\(host):\(member.text("Port"))", "\(host):\(tag(member, "port"))", address]
-      return [full, short, tag(member, "id")] + addresses
+      let addresses = ["\(host):\(member.port)", "\(host):\(member.tags.port)", address]
+      return [full, short, member.tags.id] + addresses
     }
     // Full names first: one server's short name may be another's full name.
-    return members.first { $0.text("Name") == name } ?? members.first { names($0).contains(name) }
+    return members.first { $0.name == name } ?? members.first { names($0).contains(name) }
   }
 }

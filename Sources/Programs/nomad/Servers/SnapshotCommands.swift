@@ -181,7 +181,8 @@ enum SnapshotCommands {
 
   /// The state of another region knows none of this one's allocations, so the clients would stop them all.
   private static func requireRegion(_ wanted: String, of client: APIClient) throws(ClientError) {
-    let region = client.region.isEmpty ? try client.get("/v1/agent/members").text("ServerRegion") : client.region
+    let region =
+      client.region.isEmpty ? try client.get("/v1/agent/members", as: MembersView.self).serverRegion : client.region
     guard region != wanted else { return }
     throw ClientError(
       text: "the backup is of the region \(wanted.quoted), and would stop the tasks of \(region.quoted). Add -region "
@@ -193,13 +194,13 @@ enum SnapshotCommands {
   private static func requireCluster(
     of manifest: ClusterBackup.Manifest, _ archive: Spool, at client: APIClient
   ) throws(ClientError) {
-    let members = try client.get("/v1/agent/members").rows("Members")
-    guard !members.contains(where: { $0["Tags"]?.text("cluster") == manifest.cluster }),
+    let members = try client.get("/v1/agent/members", as: MembersView.self).members
+    guard !members.contains(where: { $0.tags.cluster == manifest.cluster }),
       try client.get("/v1/jobs", [("namespace", "*"), ("per_page", "1")]).array?.isEmpty == false
     else { return }
-    let nodes = try client.get("/v1/nodes").array ?? []
+    let nodes = try client.list("/v1/nodes", of: NodeView.self)
     do {
-      if try SnapshotState.hasNode(among: Set(nodes.map { $0.text("ID") }), in: archive) { return }
+      if try SnapshotState.hasNode(among: Set(nodes.map { $0.id }), in: archive) { return }
     } catch {
       throw ClientError(text: "the snapshot cannot be read: \(error)")
     }
@@ -267,7 +268,7 @@ enum SnapshotCommands {
     }
     return call.attempt("error") {
       guard let key else {
-        let keys = try client.get("/v1/agent/keyring/list").members("Keys")
+        let keys = try client.get("/v1/agent/keyring/list", as: GossipKeyringView.self).keys
         call.console.print(table([["Key"]] + keys.map { [$0.name] }))
         return 0
       }

@@ -41,15 +41,20 @@ struct Timestamp {
   }
 }
 
+extension Timestamp {
+  /// Returns `nil` for text that is no time, and for Go's zero time.
+  init?(rfc3339 text: String) {
+    guard !text.hasPrefix("0001-"), let nanoseconds = unixNanoseconds(text) else { return nil }
+    self.init(nanoseconds: nanoseconds)
+  }
+}
+
 extension JSONValue {
   /// A member with nanoseconds since 1970.
   func unixTime(_ name: String) -> Timestamp { Timestamp(nanoseconds: integer(name)) }
 
   /// A member such as `2026-12-17T08:42:15.5Z`; `nil` when there is none, and for Go's zero time.
-  func timestamp(_ name: String) -> Timestamp? {
-    let text = text(name)
-    return text.hasPrefix("0001-") ? nil : unixNanoseconds(text).map { Timestamp(nanoseconds: $0) }
-  }
+  func timestamp(_ name: String) -> Timestamp? { Timestamp(rfc3339: text(name)) }
 
   /// A member that is a percentage, with two decimals: `12.50%`.
   func percent(_ name: String) -> String {
@@ -89,20 +94,18 @@ extension JSONValue {
   func texts(_ name: String) -> [String] { rows(name).compactMap(\.string) }
 }
 
-extension [JSONValue] {
+extension Array where Element: IndexedView {
   /// Newest first, by `CreateIndex`. Ties keep their order.
-  var newestFirst: [JSONValue] {
+  var newestFirst: [Element] {
     enumerated().sorted {
-      let a = $0.element.integer("CreateIndex")
-      let b = $1.element.integer("CreateIndex")
+      let a = $0.element.createIndex
+      let b = $1.element.createIndex
       return a == b ? $0.offset < $1.offset : a > b
     }.map(\.element)
   }
-}
 
-extension [JSONValue] {
   /// Newest first, by `CreateIndex`. Ties are reversed, as in evaluation lists.
-  var latestFirst: [JSONValue] { [JSONValue](reversed()).newestFirst }
+  var latestFirst: [Element] { [Element](reversed()).newestFirst }
 }
 
 extension String {

@@ -73,20 +73,20 @@ enum VariableCommands {
       let query = call.arguments.map { ("prefix", $0) } + Paging.query(call)
       let response = try client.send("GET", "/v1/vars", query)
       let variables = try client.json(response)
-      let rows = variables.array ?? []
+      let rows = variables.list(of: VariableView.self)
       let isTerse = format == "terse"
       switch format {
       case "json": call.console.print(variables.sorted.text(pretty: true), terminator: "")
       case "go-template": return printTemplate(variables, call)
       case _ where rows.isEmpty: call.console.print("No variables found")
       case _ where isTerse && client.namespace != "*":
-        call.console.print(rows.map { $0.text("Path") }.joined(separator: "\n"))
+        call.console.print(rows.map { $0.path }.joined(separator: "\n"))
       default:
         call.console.print(
           table(
             (isTerse ? [] : [["Namespace", "Path", "Last Updated"]])
               + rows.map {
-                [$0.text("Namespace"), $0.text("Path")] + (isTerse ? [] : [$0.unixTime("ModifyTime").text])
+                [$0.namespace, $0.path] + (isTerse ? [] : [$0.modifyTime.text])
               }))
       }
       if let token = response.headers.first(named: "x-nomad-nexttoken"), !token.isEmpty {
@@ -103,9 +103,9 @@ enum VariableCommands {
       let response = try client.sendAny("GET", path(call.arguments[0]))
       if response.status == 404 { return call.fail("Variable not found") }
       guard response.status == 200 else { throw ClientError(response) }
-      let variable = try client.json(response)
+      let variable = try client.json(response).as(VariableView.self)
       guard let key = call.flags.ifGiven(.item, call.flags.string) else { return print(variable, format, call) }
-      guard let value = variable["Items"]?[key]?.string else {
+      guard let value = variable.items[key]?.string else {
         return call.fail("Variable does not contain \(key.goQuoted) item")
       }
       call.console.print(value, terminator: "")
@@ -122,29 +122,29 @@ enum VariableCommands {
     }
   }
 
-  private static func print(_ variable: JSONValue, _ format: String, _ call: Invocation) -> Int32 {
-    let items = variable.members("Items").map { (key: $0.name, value: $0.value.string ?? "") }
+  private static func print(_ variable: VariableView, _ format: String, _ call: Invocation) -> Int32 {
+    let items = variable.items.map { (key: $0.name, value: $0.value.string ?? "") }
     switch format {
     case "none": break
-    case "go-template": return printTemplate(variable, call)
+    case "go-template": return printTemplate(variable.json, call)
     case "table":
-      let times = (variable.unixTime("CreateTime"), variable.unixTime("ModifyTime"))
+      let times = (variable.createTime, variable.modifyTime)
       var pairs = [
-        ("Namespace", variable.text("Namespace")), ("Path", variable.text("Path")), ("Create Time", times.0.text),
+        ("Namespace", variable.namespace), ("Path", variable.path), ("Create Time", times.0.text),
       ]
       if times.0.nanoseconds != times.1.nanoseconds { pairs.append(("Modify Time", times.1.text)) }
-      call.console.print(keyValues(pairs + [("Check Index", variable.text("ModifyIndex"))]))
+      call.console.print(keyValues(pairs + [("Check Index", variable.modifyIndex)]))
       call.console.section("Items", keyValues(items))
     case "hcl":
       call.console.print(
         """
 
-        namespace    = \(variable.text("Namespace").goQuoted)
-        path         = \(variable.text("Path").goQuoted)
-        create_index = \(variable.text("CreateIndex"))  # Set by server
-        modify_index = \(variable.text("ModifyIndex"))  # Set by server; consulted for check-and-set
-        create_time  = \(variable.text("CreateTime"))   # Set by server
-        modify_time  = \(variable.text("ModifyTime"))   # Set by server
+        namespace    = \(variable.namespace.goQuoted)
+        path         = \(variable.path.goQuoted)
+        create_index = \(variable.createIndex)  # Set by server
+        modify_index = \(variable.modifyIndex)  # Set by server; consulted for check-and-set
+        create_time  = \(variable.createTime.nanoseconds)   # Set by server
+        modify_time  = \(variable.modifyTime.nanoseconds)   # Set by server
 
         items = {
         \(items.map { "  \(Self.hclKey($0.key)) = \(Self.hclString($0.value))" }.joined(separator: "\n"))
@@ -153,7 +153,7 @@ enum VariableCommands {
         """)
     default:
       // Here JSON is indented by two columns, not four.
-      let lines = variable.text(pretty: true).split(separator: "\n", omittingEmptySubsequences: false)
+      let lines = variable.json.text(pretty: true).split(separator: "\n", omittingEmptySubsequences: false)
       call.console.print(
         lines.map { line in line.dropFirst(line.prefix { $0 == " " }.count / 2) }.joined(separator: "\n"),
         terminator: "")
@@ -215,9 +215,11 @@ enum VariableCommands {
       let query = call.flags.bool(.force) ? [] : [("cas", "\(variable.index)")]
       let body = Array(variable.json.text().utf8)
       let response = try client.sendAny("PUT", path(variable.path), query, body: body)
-      if response.status == 409 { return conflict(variable.index, try client.json(response), call) }
+      if response.status == 409 {
+        return conflict(variable.index, try client.json(response).as(VariableView.self), call)
+      }
       guard response.status == 200 else { throw ClientError(response) }
-      return print(try client.json(response), format, call)
+      return print(try client.json(response).as(VariableView.self), format, call)
     }
   }
 
@@ -228,7 +230,9 @@ enum VariableCommands {
     guard let client = call.client() else { return 1 }
     return call.attempt("Error purging variable") {
       let response = try client.sendAny("DELETE", path(call.arguments[0]), index.map { [("cas", $0)] } ?? [])
-      if response.status == 409 { return conflict(Int64(index ?? "") ?? 0, try client.json(response), call) }
+      if response.status == 409 {
+        return conflict(Int64(index ?? "") ?? 0, try client.json(response).as(VariableView.self), call)
+      }
       guard (200..<300).contains(response.status) else { throw ClientError(response) }
       call.console.print("Successfully purged variable \"\(call.arguments[0])\"!")
       return 0
@@ -239,11 +243,11 @@ enum VariableCommands {
     call.fail("Invalid -check-index value \(text.goQuoted): not parsable as uint64")
   }
 
-  private static func conflict(_ index: Int64, _ stored: JSONValue, _ call: Invocation) -> Int32 {
-    let current = stored.text("ModifyIndex")
+  private static func conflict(_ index: Int64, _ stored: VariableView, _ call: Invocation) -> Int32 {
+    let current = stored.modifyIndex
     let text =
       "Your provided check-index (\(index)) does not match the server-side index (\(current)). The server-side item "
-      + "was last updated on \(stored.unixTime("ModifyTime").text). If you are sure you want to perform this "
+      + "was last updated on \(stored.modifyTime.text). If you are sure you want to perform this "
       + "operation, add the -force or -check-index=\(current) flag before the positional arguments."
     let lines = wrapped(text, at: 80).split(separator: "\n").map { "    " + $0 }
     return call.fail("\nCheck-and-Set conflict\n\n\(lines.joined(separator: "\n"))\n")

@@ -56,7 +56,7 @@ struct VariableLockCommand {
     let body: JSONValue = ["Path": .string(call.arguments[0]), "Lock": lock]
     while true {
       let response = try client.sendAny("PUT", path, [("lock-acquire", "")], body: Array(body.text().utf8))
-      if response.status == 200 { return try client.json(response)["Lock"]?.text("ID") ?? "" }
+      if response.status == 200 { return try client.json(response).as(VariableView.self).lock.id }
       guard response.status == 409 else { throw ClientError(response) }
       if call.flags.bool(.earlyReturn) { return nil }
       call.system.pause(max(100, Int(call.flags.duration(.backoff).nanoseconds / 1_000_000)))

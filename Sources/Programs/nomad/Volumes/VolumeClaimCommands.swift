@@ -23,14 +23,14 @@ enum VolumeClaimCommands {
     ]
   }
 
-  private static func claims(_ query: [Parameter], _ client: APIClient) throws(ClientError) -> [JSONValue] {
-    try client.get("/v1/volumes/claims", query.filter { !$0.1.isEmpty }).array ?? []
+  private static func claims(_ query: [Parameter], _ client: APIClient) throws(ClientError) -> [VolumeClaimView] {
+    try client.list("/v1/volumes/claims", query.filter { !$0.1.isEmpty }, of: VolumeClaimView.self)
   }
 
-  private static func rows(_ claims: [JSONValue], _ call: Invocation) -> String {
+  private static func rows(_ claims: [VolumeClaimView], _ call: Invocation) -> String {
     let id = IDLength(isVerbose: call.flags.bool(.verbose))
     let rows: [[String]] = claims.map {
-      [id($0.text("ID")), $0.text("Namespace"), $0.text("JobID"), id($0.text("VolumeID")), $0.text("VolumeName")]
+      [id($0.id), $0.namespace, $0.jobID, id($0.volumeID), $0.volumeName]
     }
     return table([["ID", "Namespace", "Job ID", "Volume ID", "Volume Name"]] + rows)
   }
@@ -44,7 +44,7 @@ enum VolumeClaimCommands {
     ]
     return call.attempt("Error listing task group host volume claims") {
       let found = try claims(query, client)
-      if call.wantsData { return call.printData(.array(found)) }
+      if call.wantsData { return call.printData(found.json) }
       call.console.print(found.isEmpty ? "No task group host volume claims found" : rows(found, call))
       return 0
     }
@@ -67,9 +67,9 @@ enum VolumeClaimCommands {
           "The group may then start on another volume, without its data. Go on? [y/N]", terminator: " ")
         guard ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "") else { return 0 }
       }
-      client.namespace = claim.text("Namespace")
-      try client.delete("/v1/volumes/claim/" + claim.text("ID").percentEncoded(), [])
-      call.console.print("Task group host volume claim \(claim.text("ID")) successfully deleted")
+      client.namespace = claim.namespace
+      try client.delete("/v1/volumes/claim/" + claim.id.percentEncoded(), [])
+      call.console.print("Task group host volume claim \(claim.id) successfully deleted")
       return 0
     }
   }

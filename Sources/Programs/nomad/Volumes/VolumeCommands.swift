@@ -61,9 +61,9 @@ enum VolumeCommands {
         guard let id = NodeLookup.wholeID(node, client, call) else { return 1 }
         wanted["NodeID"] = .string(id)
       }
-      if (wanted["ID"]?.string ?? "").isEmpty {
-        let volume = JSONValue.object(wanted)
-        guard Consequences(client, call).confirm({ check throws(ClientError) in try check.ofCreating(volume) })
+      let requested = VolumeView(json: .object(wanted))
+      if requested.id.isEmpty {
+        guard Consequences(client, call).confirm({ check throws(ClientError) in try check.ofCreating(requested) })
         else { return 1 }
       }
       let path = "/v1/volume/host/" + (isNew ? "create" : "register")
@@ -73,29 +73,29 @@ enum VolumeCommands {
         throw ClientError(text: "this agent has no dynamic host volumes; use host_volume in a client's configuration")
       }
       guard response.status == 200 else { throw ClientError(response) }
-      let answer = try client.json(response)
-      if !answer.text("Warnings").isEmpty { call.console.print("Volume Warnings:\n\(answer.text("Warnings"))\n") }
-      let volume = answer["Volume"] ?? .null
+      let answer = try client.json(response).as(VolumeReplyView.self)
+      if !answer.warnings.isEmpty { call.console.print("Volume Warnings:\n\(answer.warnings)\n") }
+      let volume = answer.volume
       let waits = isNew && !call.flags.bool(.detach)
       let verb = waits ? "==> Created" : isNew ? "Created" : "Registered"
-      call.console.print("\(verb) host volume \(volume.text("Name")) with ID \(volume.text("ID"))")
+      call.console.print("\(verb) host volume \(volume.name) with ID \(volume.id)")
       if waits { try follow(volume, from: client.index(response), client, call) }
       return 0
     }
   }
 
   private static func follow(
-    _ volume: JSONValue, from first: UInt64, _ client: APIClient, _ call: Invocation
+    _ volume: VolumeView, from first: UInt64, _ client: APIClient, _ call: Invocation
   ) throws(ClientError) {
     func log(_ text: String) { call.console.print("==> \(Timestamp(nanoseconds: call.system.now()).text): \(text)") }
-    log("Monitoring volume \"\(IDLength(isVerbose: call.flags.bool(.verbose))(volume.text("ID")))\"...")
+    log("Monitoring volume \"\(IDLength(isVerbose: call.flags.bool(.verbose))(volume.id))\"...")
     // A volume that was ready before its update will not change again.
-    var index = volume.text("State") == "ready" ? 1 : first
+    var index = volume.state == "ready" ? 1 : first
     while true {
-      let query = [("index", "\(max(1, index))"), ("namespace", volume.text("Namespace")), ("wait", "5000ms")]
-      let answer = try client.getIndexed(VolumeKind.host.path(volume.text("ID")), query)
-      switch answer.value.text("State") {
-      case "ready": return log("Volume \(volume.text("Name").goQuoted) ready")
+      let query = [("index", "\(max(1, index))"), ("namespace", volume.namespace), ("wait", "5000ms")]
+      let answer = try client.getIndexed(VolumeKind.host.path(volume.id), query)
+      switch VolumeView(json: answer.value).state {
+      case "ready": return log("Volume \(volume.name.goQuoted) ready")
       case "pending": index = answer.index
       case let state: throw ClientError(text: "its state is \(state.goQuoted)")
       }

@@ -43,7 +43,7 @@ struct VolumeStatusCommand {
         if volumes.isEmpty {
           call.console.error(kind == .host ? "No dynamic host volumes" : "No CSI volumes")
         } else if call.wantsData {
-          code = max(code, call.printData(.array(volumes)))
+          code = max(code, call.printData(volumes.json))
         } else {
           call.console.print(table(kind.rows(volumes, call)))
         }
@@ -59,7 +59,7 @@ struct VolumeStatusCommand {
     for kind in kinds {
       do throws(ClientError) {
         guard let (id, client) = try kind.find(prefix, client, call) else { return 1 }
-        let volume = try client.get(kind.path(id))
+        let volume = try client.get(kind.path(id), as: VolumeView.self)
         if call.wantsData { return call.printData(volume) }
         print(volume, kind)
         return 0
@@ -70,17 +70,17 @@ struct VolumeStatusCommand {
     return call.fail(failures.joined(separator: "\n"))
   }
 
-  private func print(_ volume: JSONValue, _ kind: VolumeKind) {
-    var pairs = kind.columns.map { ($0, volume.text($0.filter { $0 != " " })) }
+  private func print(_ volume: VolumeView, _ kind: VolumeKind) {
+    var pairs = Array(zip(kind.columns, kind.cells(of: volume)))
     if kind == .host {
-      pairs.insert(("Capacity", binarySize(volume["CapacityBytes"]?.unsigned ?? 0)), at: pairs.count - 1)
-      pairs.append(("Host Path", volume.text("HostPath")))
+      pairs.insert(("Capacity", binarySize(volume.capacityBytes)), at: pairs.count - 1)
+      pairs.append(("Host Path", volume.hostPath))
     }
     call.console.print(keyValues(pairs))
     if call.flags.bool(.short) { return }
-    let modes = volume.rows("RequestedCapabilities").map { [$0.text("AccessMode"), $0.text("AttachmentMode")] }
+    let modes = volume.requestedCapabilities.map { [$0.accessMode, $0.attachmentMode] }
     call.console.section("Capabilities", table([["Access Mode", "Attachment Mode"]] + modes))
-    let allocations = volume.rows("Allocations")
+    let allocations = volume.allocations
     let isVerbose = call.flags.bool(.verbose)
     call.console.section("Allocations", allocationTable(allocations, isVerbose: isVerbose, now: call.system.now()))
   }
@@ -91,17 +91,25 @@ enum VolumeKind: String, CaseIterable {
 
   var adjective: String { self == .host ? "host" : "CSI" }
 
-  /// Without their spaces, these are the names of the fields.
+  /// The headings of `cells(of:)`.
   fileprivate var columns: [String] {
     let own = self == .host ? ["Node ID", "Node Pool", "State"] : ["Schedulable", "Access Mode"]
     return ["ID", "Name", "Namespace", "Plugin ID"] + own
   }
 
+  fileprivate func cells(of volume: VolumeView, id: (String) -> String = { $0 }) -> [String] {
+    let shared = [volume.name, volume.namespace, volume.pluginID]
+    switch self {
+    case .host: return [id(volume.id)] + shared + [id(volume.nodeID), volume.nodePool, volume.state]
+    case .csi: return [volume.id] + shared + [volume.schedulable, volume.accessMode]
+    }
+  }
+
   func path(_ id: String) -> String { "/v1/volume/\(rawValue)/\(id.percentEncoded())" }
 
-  func list(_ client: APIClient, _ query: [Parameter] = []) throws(ClientError) -> [JSONValue] {
-    let volumes = try client.get("/v1/volumes", query + [("type", rawValue)]).array ?? []
-    return volumes.sorted { $0.text("ID") < $1.text("ID") }
+  func list(_ client: APIClient, _ query: [Parameter] = []) throws(ClientError) -> [VolumeView] {
+    let volumes = try client.list("/v1/volumes", query + [("type", rawValue)], of: VolumeView.self)
+    return volumes.sorted { $0.id < $1.id }
   }
 
   /// The full ID for a prefix or a name, and a client for its namespace.
@@ -109,24 +117,22 @@ enum VolumeKind: String, CaseIterable {
   func find(_ prefix: String, _ client: APIClient, _ call: Invocation) throws(ClientError) -> (String, APIClient)? {
     var found = try list(client, [("prefix", prefix)])
     // The servers also compare the prefix with names. A whole name is not the beginning of a longer one.
-    let isName = found.contains { $0.text("Name") == prefix }
-    if isName { found.removeAll { $0.text("Name") != prefix && !$0.text("ID").hasPrefix(prefix) } }
+    let isName = found.contains { $0.name == prefix }
+    if isName { found.removeAll { $0.name != prefix && !$0.id.hasPrefix(prefix) } }
     guard let first = found.first else {
       throw ClientError(text: "no volumes with prefix or ID \(prefix.goQuoted) found")
     }
-    guard found.count == 1 || (first.text("ID") == prefix && found[1].text("ID") != prefix) else {
+    guard found.count == 1 || (first.id == prefix && found[1].id != prefix) else {
       call.console.error("Prefix matched multiple \(adjective) volumes\n\n" + table(rows(found, call)))
       return nil
     }
     var client = client
-    if client.namespace == "*" { client.namespace = first.text("Namespace") }
-    return (first.text("ID"), client)
+    if client.namespace == "*" { client.namespace = first.namespace }
+    return (first.id, client)
   }
 
-  fileprivate func rows(_ volumes: [JSONValue], _ call: Invocation) -> [[String]] {
+  fileprivate func rows(_ volumes: [VolumeView], _ call: Invocation) -> [[String]] {
     let id = IDLength(isVerbose: call.flags.bool(.verbose))
-    let fields = columns.map { $0.filter { $0 != " " } }
-    let shortened = self == .host ? ["ID", "NodeID"] : []
-    return [columns] + volumes.map { one in fields.map { shortened.contains($0) ? id(one.text($0)) : one.text($0) } }
+    return [columns] + volumes.map { volume in cells(of: volume) { id($0) } }
   }
 }
