@@ -46,7 +46,7 @@ enum OtherCommands {
         call.console.print(ProgramVersion.text)
         return 0
       },
-      WebInterface.make(), FormatCommand.make(),
+      WebUI.make(), FormatCommand.make(),
     ]
   }
 
@@ -108,7 +108,7 @@ enum OtherCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     var query: [Parameter] = [("plain", "true")]
-    guard let node = NodeLookup.wholeID(call.flags.string(.nodeID), client, call) else { return 1 }
+    guard let node = NodeLookup.fullID(call.flags.string(.nodeID), client, call) else { return 1 }
     if !node.isEmpty { query.append(("node_id", node)) }
     for (option, parameter) in [(FlagName.logLevel, "log_level"), (.serverID, "server_id")] {
       let value = call.flags.string(option)

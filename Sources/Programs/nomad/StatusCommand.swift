@@ -21,7 +21,7 @@ enum StatusCommand {
     guard let client = call.client() else { return 1 }
     guard let id = call.arguments.last else {
       // The list would only fail, after waiting for a leader.
-      if !call.wantsData, !VerdictReport.print(client, call) { return 1 }
+      if !call.wantsData, !DiagnosticReport.print(client, call) { return 1 }
       return JobStatusCommand.list(client, call)
     }
     do throws(ClientError) {

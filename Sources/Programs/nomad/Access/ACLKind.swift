@@ -18,7 +18,7 @@ struct ACLKind<Object: ACLObjectView> {
 
   private var plural: String { noun.hasSuffix("y") ? noun.dropLast() + "ies" : noun + "s" }
   /// The texts about tokens and policies are older than the others, and follow no pattern.
-  private var isOld: Bool { word == "token" || word == "policy" }
+  private var hasLegacyMessages: Bool { word == "token" || word == "policy" }
 
   func path(_ key: String = "") -> String { "/v1/acl/" + word + (key.isEmpty ? "" : "/" + key.percentEncoded()) }
 
@@ -46,7 +46,8 @@ struct ACLKind<Object: ACLObjectView> {
       let found = try client.ask("GET", path, failing: "Error listing \(plural)")
       if call.wantsData { return call.printACLData(found) }
       let rows = found.list(of: Object.self).map { row($0, call) }
-      call.console.print(rows.isEmpty ? "No \(plural.dropFirst(isOld ? 4 : 0)) found" : table([columns] + rows))
+      call.console.print(
+        rows.isEmpty ? "No \(plural.dropFirst(hasLegacyMessages ? 4 : 0)) found" : table([columns] + rows))
       return 0
     }
   }
@@ -72,13 +73,13 @@ struct ACLKind<Object: ACLObjectView> {
 
   /// The object that an `update` is about.
   func current(_ call: Invocation, _ client: APIClient) throws(ClientError) -> JSONObject {
-    let failing = isOld ? "Error fetching \(word)" : "Error when retrieving \(noun)"
+    let failing = hasLegacyMessages ? "Error fetching \(word)" : "Error when retrieving \(noun)"
     return try client.ask("GET", path(call.arguments[0]), failing: failing).object ?? [:]
   }
 
   /// Ends a `create` or an `update`.
   func save(_ object: JSONObject, _ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
-    let failing = "Error \(call.arguments.isEmpty ? "creating" : "updating") \(isOld ? word : noun)"
+    let failing = "Error \(call.arguments.isEmpty ? "creating" : "updating") \(hasLegacyMessages ? word : noun)"
     return show(try client.ask("PUT", path(call.arguments.first ?? ""), .object(object), failing: failing), call)
   }
 

@@ -17,7 +17,7 @@ struct APIClient {
   var tls = CommandTLS()
 
   /// The same client for a side question, which must not keep anybody waiting.
-  var impatient: APIClient {
+  var withShortTimeouts: APIClient {
     var client = self
     client.timeouts = RequestTimeouts(connect: 2, read: 2)
     return client

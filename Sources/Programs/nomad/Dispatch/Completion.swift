@@ -65,7 +65,7 @@ struct Completion {
     let call = Invocation(
       command: command, console: Console(isLive: false), environment: dispatcher.environment,
       transport: dispatcher.transport, flags: flags, system: dispatcher.system, typed: "")
-    guard let client = call.client()?.impatient,
+    guard let client = call.client()?.withShortTimeouts,
       let answer = try? client.json(
         client.put("/v1/search", [], ["Context": .string(context), "Prefix": .string(prefix)])
       ).as(SearchReplyView.self)

@@ -26,11 +26,11 @@ struct Dispatcher {
       Completion(dispatcher: self).candidates(for: typed).forEach { console.print($0) }
       return 0
     }
-    let diagnosis = Diagnosis(transport)
+    let advisor = FailureAdvisor(transport)
     var observed = self
-    observed.transport = { request, sink throws(TransportError) in try diagnosis.exchange(request, sink) }
+    observed.transport = { request, sink throws(TransportError) in try advisor.exchange(request, sink) }
     let code = observed.dispatch(arguments)
-    if code != 0, let advice = diagnosis.advice { console.advise(advice) }
+    if code != 0, let advice = advisor.advice { console.advise(advice) }
     return code
   }
 

@@ -192,7 +192,7 @@ enum JobChangeCommands {
       }
       call.console.print(keyValues(pairs))
       guard !evaluation.isEmpty, !call.flags.bool(.detach) else { return 0 }
-      let page = WebInterface.page(ofJob: answer.dispatchedJobID, in: match.client.namespace)
+      let page = WebUI.page(ofJob: answer.dispatchedJobID, in: match.client.namespace)
       call.hint("View this job", page: page, client, endsParagraph: true)
       call.console.print("")
       return EvaluationMonitor(client, call).follow(evaluation)

@@ -22,7 +22,7 @@ struct JobLogPrinter {
   private let job: String
   private let token: String
   private let since: Int64
-  private let mentionsCuts: Bool
+  private let warnsOfTruncation: Bool
   private var sources: [Int64: Source] = [:]
   private var waiting: [Line] = []
   private var sortedAt: Int64 = 0
@@ -33,12 +33,12 @@ struct JobLogPrinter {
   private static let maximumHoldTime: Int64 = 5_000_000
   private static let sortingPause: Int64 = 200_000
 
-  init(_ call: Invocation, job: String, token: String, since: Int64, mentionsCuts: Bool) {
+  init(_ call: Invocation, job: String, token: String, since: Int64, warnsOfTruncation: Bool) {
     self.call = call
     self.job = job
     self.token = token
     self.since = since
-    self.mentionsCuts = mentionsCuts
+    self.warnsOfTruncation = warnsOfTruncation
   }
 
   /// The handler of a `WebSocketSession`.
@@ -86,7 +86,7 @@ struct JobLogPrinter {
     for (index, line) in message.lines.enumerated() {
       let time = index < times.count ? times[index] : 0
       let isWanted = time == 0 || time >= since
-      if source.order == nil, isWanted, mentionsCuts, message.cut {
+      if source.order == nil, isWanted, warnsOfTruncation, message.cut {
         warn("\(source.name) has earlier output, which 'nomad alloc logs' shows.")
       }
       if time == 0 { warn("\(source.name) has lines without a time, which are neither sorted nor left out by -since.") }
@@ -112,9 +112,9 @@ struct JobLogPrinter {
     sortedAt = now
     // The sort is stable, so lines of one time keep their order.
     waiting.sort { $0.order < $1.order }
-    let ripe = waiting.prefix { abs(now - $0.arrival) >= Self.holdTime }.count
+    let ready = waiting.prefix { abs(now - $0.arrival) >= Self.holdTime }.count
     let overdue = waiting.lastIndex { now - $0.arrival >= Self.maximumHoldTime } ?? -1
-    let count = max(ripe, overdue + 1)
+    let count = max(ready, overdue + 1)
     call.console.passOn(waiting.prefix(count).flatMap(\.text.utf8))
     waiting.removeFirst(count)
   }

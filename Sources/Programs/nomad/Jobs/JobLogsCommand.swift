@@ -42,7 +42,7 @@ enum JobLogsCommand {
     do throws(ClientError) { job = try latestRun(of: match) ?? match.id } catch {
       return call.fail("Error listing the runs of the job: \(error.text)")
     }
-    var printer = JobLogPrinter(call, job: job, token: client.token, since: since / 1000, mentionsCuts: !isBrief)
+    var printer = JobLogPrinter(call, job: job, token: client.token, since: since / 1000, warnsOfTruncation: !isBrief)
     do throws(TransportError) {
       let runWebSocket = call.system.runWebSocket
       try runWebSocket(match.client.request("GET", "/v1/logs/\(job.percentEncoded())", query), .none) {

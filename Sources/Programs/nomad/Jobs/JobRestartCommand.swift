@@ -42,13 +42,13 @@ enum JobRestartCommand {
         .versions
       let all = try match.client.list(match.path + "/allocations", [("all", "true")], of: AllocationView.self)
       let selected = all.newestFirst.filter { isSelected($0, versions, call.flags) }
-      var watch = RestartWatch(match: match, versions: versions, call: call)
-      let ordered = selected.isEmpty ? [] : try watch.ordered(selected)
+      var monitor = RestartHealthMonitor(match: match, versions: versions, call: call)
+      let ordered = selected.isEmpty ? [] : try monitor.ordered(selected)
       guard !ordered.isEmpty else {
         call.console.print("No allocations to restart")
         return 0
       }
-      return JobRestart(match: match, call: call).run(ordered, &watch)
+      return JobRestart(match: match, call: call).run(ordered, &monitor)
     }
   }
 
@@ -106,7 +106,7 @@ private struct JobRestart {
     return max(1, (count * percentage + 99) / 100)
   }
 
-  func run(_ allocations: [AllocationView], _ watch: inout RestartWatch) -> Int32 {
+  func run(_ allocations: [AllocationView], _ monitor: inout RestartHealthMonitor) -> Int32 {
     let wanted = Self.batchSize(call.flags.string(.batchSize), of: allocations.count) ?? 1
     let size = min(wanted, allocations.count)
     title("Restarting \(Self.count(allocations.count))")
@@ -116,23 +116,23 @@ private struct JobRestart {
       let batch = allocations[start..<min(start + size, allocations.count)]
       if start > 0, !waitBetweenBatches(&wait) { break }
       do throws(ClientError) {
-        try watch.awaitOthers(than: batch, report: detail)
+        try monitor.awaitOthers(than: batch, report: detail)
       } catch {
         errors.append(error.text)
         detail(error.text)
         if !shouldContinue() { break }
       }
       if wanted > 1 { title("Restarting \(Self.ordinal(start / size + 1)) batch of \(Self.count(batch.count))") }
-      if let obstacle = obstacle(to: batch) {
-        errors.append(obstacle)
+      if let blockingReason = blockingReason(for: batch) {
+        errors.append(blockingReason)
         break
       }
-      let failures = restart(batch, &watch)
+      let failures = restart(batch, &monitor)
       errors += failures
       if !failures.isEmpty, batch.endIndex < allocations.count, !shouldContinue() { break }
     }
     do throws(ClientError) {
-      if errors.isEmpty { try watch.awaitRestarted(report: detail) }
+      if errors.isEmpty { try monitor.awaitRestarted(report: detail) }
     } catch {
       errors.append(error.text)
     }
@@ -155,7 +155,7 @@ private struct JobRestart {
   }
 
   /// Nothing is restarted while a deployment runs.
-  private func obstacle(to batch: ArraySlice<AllocationView>) -> String? {
+  private func blockingReason(for batch: ArraySlice<AllocationView>) -> String? {
     for _ in batch {
       do throws(ClientError) {
         let deployments = try match.client.list(match.path + "/deployments", [("all", "true")], of: DeploymentView.self)
@@ -171,14 +171,14 @@ private struct JobRestart {
   }
 
   /// Returns the errors.
-  private func restart(_ batch: ArraySlice<AllocationView>, _ watch: inout RestartWatch) -> [String] {
+  private func restart(_ batch: ArraySlice<AllocationView>, _ monitor: inout RestartHealthMonitor) -> [String] {
     batch.compactMap { allocation in
       do throws(ClientError) {
         if call.flags.bool(.reschedule) {
-          watch.add(try reschedule(allocation))
+          monitor.add(try reschedule(allocation))
         } else {
           try restartInPlace(allocation)
-          watch.add(allocation.id)
+          monitor.add(allocation.id)
         }
         return nil
       } catch {
@@ -260,7 +260,7 @@ private struct JobRestart {
 
   /// The defaults of an `update` block, for a group that has none.
   private static let minimumHealthyTime = Interval.seconds(10)
-  private static let healthyDeadline = RestartWatch.healthyDeadline
+  private static let healthyDeadline = RestartHealthMonitor.healthyDeadline
 
   /// The node has the latest results of its own checks. Those that Consul runs are only among `FailingChecks`.
   private func passesChecks(_ allocation: AllocationView, _ client: APIClient) throws(ClientError) -> Bool {

@@ -51,7 +51,7 @@ enum JobRunCommand {
     do throws(ClientError) {
       let answer = try client.json(client.put("/v1/jobs", [], .object(body))).as(WriteReplyView.self)
       RegistrationOutput.printWarnings(answer.warnings, about: submitted, call)
-      let page = WebInterface.page(ofJob: submitted.id, in: submitted.job["Namespace"]?.string ?? client.namespace)
+      let page = WebUI.page(ofJob: submitted.id, in: submitted.job["Namespace"]?.string ?? client.namespace)
       call.hint("View this job", page: page, client, endsParagraph: true)
       return RegistrationOutput.finish(answer, of: submitted.view, verb: "registration", client, call)
     } catch {

@@ -27,7 +27,7 @@ enum JobStatusCommand {
       if call.wantsData { return call.printData(.array([try report(match, call)])) }
       let code = try JobStatusReport(job: job, match: match, call: call).print()
       call.hint(
-        "View job details and metrics", page: WebInterface.page(ofJob: match.id, in: match.client.namespace), client)
+        "View job details and metrics", page: WebUI.page(ofJob: match.id, in: match.client.namespace), client)
       return code
     }
   }

@@ -58,7 +58,7 @@ enum NodeLookup {
 
   /// The ID for an option that the API takes only as a whole ID; empty for an empty option. A whole ID is not looked
   /// up, which would need `node:read`. Returns `nil` after printing an error.
-  static func wholeID(_ argument: String, _ client: APIClient, _ call: Invocation) -> String? {
+  static func fullID(_ argument: String, _ client: APIClient, _ call: Invocation) -> String? {
     if argument.isEmpty || (argument.count == 36 && Identifier(argument).mayBeID) { return argument }
     guard case .found(let id) = find(argument, client, call) else { return nil }
     return id

@@ -119,7 +119,7 @@ enum NodePoolCommands {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <input>") }
     guard let client = call.client() else { return 1 }
     let pool: JSONValue
-    do throws(SettingsFile.Failure) { pool = try readPool(call) } catch { return call.fail(error.text) }
+    do throws(SpecificationFile.Failure) { pool = try readPool(call) } catch { return call.fail(error.text) }
     return call.attempt("Error applying node pool") {
       try client.put("/v1/node/pools", [], pool)
       call.console.print("Successfully applied node pool \(NodePoolView(json: pool).name.goQuoted)!")
@@ -127,19 +127,19 @@ enum NodePoolCommands {
     }
   }
 
-  private static func readPool(_ call: Invocation) throws(SettingsFile.Failure) -> JSONValue {
-    let content = try SettingsFile.content(call.arguments[0], call)
+  private static func readPool(_ call: Invocation) throws(SpecificationFile.Failure) -> JSONValue {
+    let content = try SpecificationFile.content(call.arguments[0], call)
     if call.flags.bool(.json) { return content }
     guard content.rows("node_pool").count == 1, let labeled = content.block("node_pool"),
       let name = labeled.members.first?.name, let block = JSONValue.object(labeled).block(name)
-    else { throw SettingsFile.Failure(text: "The file must have one node_pool block with a name") }
+    else { throw SpecificationFile.Failure(text: "The file must have one node_pool block with a name") }
     var pool: JSONObject = ["Name": .string(name)]
     for member in block.members {
       switch member.name {
       case "description": pool["Description"] = member.value
       case "node_identity_ttl": pool["NodeIdentityTTL"] = member.value
       case "meta": pool["Meta"] = member.value.array?.first ?? member.value
-      default: throw SettingsFile.Failure(text: "\(member.name.goQuoted) is not supported in a node pool")
+      default: throw SpecificationFile.Failure(text: "\(member.name.goQuoted) is not supported in a node pool")
       }
     }
     return .object(pool)

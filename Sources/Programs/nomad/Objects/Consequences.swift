@@ -59,13 +59,14 @@ struct Consequences {
       let subject = "Job \(allocations[0].jobID)"
       switch job.type {
       case "service":
-        let unfit = position < Self.plansMax && !others.isEmpty ? groupsThatFitOnly(on: node, of: job) : []
+        let unfit = position < Self.maximumPlans && !others.isEmpty ? groupsThatFitOnly(on: node, of: job) : []
         let siblings = try instances(of: job)
         for allocation in allocations {
           let group = allocation.taskGroup
           let here = allocations.count { $0.taskGroup == group }
-          let fate = Self.fate(of: allocation, on: name, others, fitsElsewhere: !unfit.contains(group), here: here)
-          if let sentence = fate ?? outage(of: allocation, on: node, siblings) { sentences.insert(sentence) }
+          let warning = Self.migrationWarning(
+            of: allocation, on: name, others, fitsElsewhere: !unfit.contains(group), here: here)
+          if let sentence = warning ?? outage(of: allocation, on: node, siblings) { sentences.insert(sentence) }
         }
       case "system" where !call.flags.bool(.ignoreSystem):
         guard job.taskGroups.contains(where: { !$0.networks.isEmpty }) else { continue }
@@ -108,7 +109,7 @@ struct Consequences {
   }
 
   /// Each job is a dry run on the servers.
-  private static let plansMax = 20
+  private static let maximumPlans = 20
 
   /// Asks the scheduler to plan the job without the node. Empty for a token that may drain, but not plan.
   private func groupsThatFitOnly(on node: NodeView, of job: JobView) -> [String] {
@@ -123,23 +124,23 @@ struct Consequences {
   }
 
   /// `here` is how many instances of its group the node has.
-  private static func fate(
+  private static func migrationWarning(
     of allocation: AllocationView, on node: String, _ others: [NodeView], fitsElsewhere: Bool, here: Int
   ) -> String? {
     let job = allocation.job
     let groups = job.taskGroups
     guard let group = groups.first(where: { $0.name == allocation.taskGroup }) else { return nil }
     let subject = Self.subject(of: allocation)
-    func stranded(_ reason: String) -> String {
+    func cannotMove(_ reason: String) -> String {
       "\(subject) cannot move: \(reason). What it runs there stays down until \(node) is eligible again."
     }
-    if others.isEmpty { return stranded("no other node takes work") }
+    if others.isEmpty { return cannotMove("no other node takes work") }
     var change: String?
     for volume in group.volumes.map(\.value) where volume.type == "host" {
       let index = allocation.name.split(separator: "[").last ?? ""
       let name = volume.source + (volume.perAlloc ? "[\(index)" : "")
       let holders = others.filter { $0.hostVolumes[name] != nil }.map { $0.name }
-      if holders.isEmpty || volume.sticky { return stranded("its volume \(name) is on \(node)") }
+      if holders.isEmpty || volume.sticky { return cannotMove("its volume \(name) is on \(node)") }
       guard !volume.readOnly else { continue }
       change =
         "\(subject) will get another volume named \(name), on \(listed(holders, "or")). Its data stays on \(node)."
@@ -148,8 +149,8 @@ struct Consequences {
     let isPinned = constraints.contains {
       $0.leftTarget.contains(".unique.") && ["=", "==", "is"].contains($0.operand)
     }
-    if isPinned { return stranded("a constraint ties it to \(node)") }
-    if !fitsElsewhere { return stranded("no other node meets its constraints and has room") }
+    if isPinned { return cannotMove("a constraint ties it to \(node)") }
+    if !fitsElsewhere { return cannotMove("no other node meets its constraints and has room") }
     if change == nil, here > 1, here == (group.count ?? 0), group.migrate.maxParallel >= here {
       return "\(subject) moves all its instances at once, as its migrate block allows, and is down meanwhile."
     }
@@ -163,13 +164,13 @@ struct Consequences {
     let name = wanted.name
     var client = client
     if !wanted.namespace.isEmpty { client.namespace = wanted.namespace }
-    let twins = try VolumeKind.host.list(client, [Identifier(name).nameFilter])
+    let sameNamed = try VolumeKind.host.list(client, [Identifier(name).nameFilter])
     // The servers refuse a second one on the same node.
-    guard let first = twins.first, !twins.contains(where: { $0.nodeID == wanted.nodeID }) else {
+    guard let first = sameNamed.first, !sameNamed.contains(where: { $0.nodeID == wanted.nodeID }) else {
       return []
     }
     return [
-      "A volume named \(name) exists already, on \(Self.listed(twins.map(nodeName), "and")). This makes another, "
+      "A volume named \(name) exists already, on \(Self.listed(sameNamed.map(nodeName), "and")). This makes another, "
         + "which has none of its data. A job that names \(name) may get either, unless its volume block has "
         + "sticky = true. To change the one that exists, add -id \(first.id.prefix(8))."
     ]
@@ -191,12 +192,12 @@ struct Consequences {
     guard !jobs.isEmpty else {
       return volume.pluginID.isEmpty ? [] : ["The data of \(name) is deleted on \(nodeName(of: volume))."]
     }
-    let twins = try VolumeKind.host.list(client, [Identifier(name).nameFilter]).filter { $0.id != id }
+    let sameNamed = try VolumeKind.host.list(client, [Identifier(name).nameFilter]).filter { $0.id != id }
     let data = volume.pluginID.isEmpty ? "Its directory stays" : "Its data is deleted"
     let next =
-      twins.isEmpty
+      sameNamed.isEmpty
       ? "What needs it cannot start until there is a volume of that name again."
-      : "What needs it gets the volume of that name on \(Self.listed(twins.map(nodeName), "or")), with other data."
+      : "What needs it gets the volume of that name on \(Self.listed(sameNamed.map(nodeName), "or")), with other data."
     return [
       "The volume \(name) is named by the job\(jobs.count > 1 ? "s" : "") \(Self.listed(jobs, "and")). "
         + "\(data) on \(nodeName(of: volume)). \(next)"

@@ -122,7 +122,7 @@ enum ObjectCommands {
     var namespace = JSONObject()
     let isFile = call.flags.bool(.json) || name == "-" || call.system.exists(name)
     if isFile {
-      do throws(SettingsFile.Failure) {
+      do throws(SpecificationFile.Failure) {
         namespace = try readNamespace(name, call)
       } catch {
         return call.fail(error.text)
@@ -146,8 +146,9 @@ enum ObjectCommands {
     }
   }
 
-  private static func readNamespace(_ name: String, _ call: Invocation) throws(SettingsFile.Failure) -> JSONObject {
-    let content = try SettingsFile.content(name, call)
+  private static func readNamespace(_ name: String, _ call: Invocation) throws(SpecificationFile.Failure) -> JSONObject
+  {
+    let content = try SpecificationFile.content(name, call)
     if call.flags.bool(.json) {
       // The API ignores keys that it does not know, as Nomad's does.
       for member in content.object?.members ?? [] where member.name.lowercased() == "capabilities" {
@@ -165,7 +166,7 @@ enum ObjectCommands {
     if let meta = content.block("meta") { namespace["Meta"] = .object(meta) }
     guard content["capabilities"] != nil else { return namespace }
     guard let block = content.block("capabilities"), content.rows("capabilities").count <= 1 else {
-      throw SettingsFile.Failure(text: "\"capabilities\" must be one block")
+      throw SpecificationFile.Failure(text: "\"capabilities\" must be one block")
     }
     try refuse(keysOf: .object(block), except: capabilityKeys.map(\.word))
     var capabilities = JSONObject()
@@ -182,15 +183,15 @@ enum ObjectCommands {
   /// A key that the servers never see could be a restriction, such as `node_pool_config` or a misspelt capability.
   private static func refuse(
     keysOf block: JSONValue, except known: [String], ignoresCase: Bool = false
-  ) throws(SettingsFile.Failure) {
+  ) throws(SpecificationFile.Failure) {
     for key in block.object?.members.map(\.name) ?? []
     where !known.contains(where: { ignoresCase ? $0.lowercased() == key.lowercased() : $0 == key }) {
       throw unsupported(key)
     }
   }
 
-  private static func unsupported(_ key: String) -> SettingsFile.Failure {
-    SettingsFile.Failure(text: "\(key.goQuoted) is not supported in a namespace; correct or remove it")
+  private static func unsupported(_ key: String) -> SpecificationFile.Failure {
+    SpecificationFile.Failure(text: "\(key.goQuoted) is not supported in a namespace; correct or remove it")
   }
 
   private static func deleteNamespace(_ call: inout Invocation) -> Int32 {

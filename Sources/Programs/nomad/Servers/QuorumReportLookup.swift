@@ -38,7 +38,7 @@ enum QuorumReportLookup {
     tls.serverName = PeerIdentity.Role.server.name(in: server.tags.region)
     guard let port = UInt16(server.tags.port), port > 1, !first.address.isSocket,
       let address = try? Address("\(first.address.scheme)://\(host.contains(":") ? "[\(host)]" : host):\(port - 1)"),
-      let report = try? APIClient(address: address, transport: first.transport, tls: tls).impatient.get(
+      let report = try? APIClient(address: address, transport: first.transport, tls: tls).withShortTimeouts.get(
         path, as: QuorumReportView.self)
     else { return nil }
     // The port may belong to an agent of another cluster.

@@ -52,8 +52,8 @@ enum RemoveCommand {
             + "run 'nomad server leave' on its own machine"
         )
       }
-      if let obstacle = obstacle(removing: peer, peers, members), !call.flags.bool(.force) {
-        return call.fail(obstacle)
+      if let quorumError = quorumError(removing: peer, peers, members), !call.flags.bool(.force) {
+        return call.fail(quorumError)
       }
       return try remove(member, peer, client, call)
     }
@@ -82,7 +82,7 @@ enum RemoveCommand {
   }
 
   /// Checks that the remaining voters are a quorum: without one, no removal can be committed.
-  private static func obstacle(
+  private static func quorumError(
     removing peer: RaftPeerView?, _ peers: [RaftPeerView], _ members: [MemberView]
   ) -> String? {
     guard let peer, peer.voter else { return nil }

@@ -18,7 +18,7 @@ enum RestartCheck {
       ], run: run)
   }
 
-  struct Verdict {
+  struct Decision {
     /// 0 yes, 1 no, 2 unknown.
     var status: Int32
     var reasons: [String]
@@ -45,36 +45,36 @@ enum RestartCheck {
     let wait = call.flags.duration(.wait)
     // Without a leader one check takes seconds, so the time cannot be told from the number of checks.
     let end = ContinuousClock.now + .nanoseconds(wait.nanoseconds)
-    var verdict = check(client)
-    while verdict.status != 0, ContinuousClock.now < end {
+    var decision = check(client)
+    while decision.status != 0, ContinuousClock.now < end {
       sleepBriefly()
-      verdict = check(client)
+      decision = check(client)
     }
     if call.wantsData {
-      let code = call.printData(verdict.json)
-      return code == 0 ? verdict.status : code
+      let code = call.printData(decision.json)
+      return code == 0 ? decision.status : code
     }
-    if verdict.status == 0 { call.console.print(verdict.text) } else { call.console.error(verdict.text) }
-    return verdict.status
+    if decision.status == 0 { call.console.print(decision.text) } else { call.console.error(decision.text) }
+    return decision.status
   }
 
-  private static func check(_ client: APIClient) -> Verdict {
+  private static func check(_ client: APIClient) -> Decision {
     do throws(ClientError) {
       // An unhealthy cluster answers 429, with the same body.
       let response = try client.sendAny("GET", "/v1/operator/autopilot/health")
       guard response.status == 200 || response.status == 429 else {
         let text = String(decoding: response.body, as: UTF8.self)
-        return Verdict(status: ClientError(response).code == .noLeader ? 1 : 2, reasons: [text])
+        return Decision(status: ClientError(response).code == .noLeader ? 1 : 2, reasons: [text])
       }
       let members = try client.get("/v1/agent/members", as: MembersView.self).members
-      return judge(try client.json(response).as(AutopilotHealthView.self), members)
+      return decide(try client.json(response).as(AutopilotHealthView.self), members)
     } catch {
-      return Verdict(status: 2, reasons: [error.text])
+      return Decision(status: 2, reasons: [error.text])
     }
   }
 
   /// Decides from the leader's view of health and this server's view of gossip.
-  static func judge(_ health: AutopilotHealthView, _ members: [MemberView]) -> Verdict {
+  static func decide(_ health: AutopilotHealthView, _ members: [MemberView]) -> Decision {
     let servers = health.servers
     let voters = servers.filter { $0.voter }
     var reasons: [String] = []
@@ -101,10 +101,10 @@ enum RestartCheck {
     } else if healthy - 1 < needed {
       reasons.append("\(healthy) of \(voters.count) voters are healthy, and \(needed) must stay up")
     }
-    guard reasons.isEmpty else { return Verdict(status: 1, reasons: reasons) }
+    guard reasons.isEmpty else { return Decision(status: 1, reasons: reasons) }
     let leader = servers.first { $0.leader }?.name ?? "unknown"
     let count = "\(healthy) of \(voters.count) voters are healthy, and \(needed) must stay up"
-    return Verdict(status: 0, reasons: [count, "restart the leader, \(leader), last"])
+    return Decision(status: 0, reasons: [count, "restart the leader, \(leader), last"])
   }
 }
 

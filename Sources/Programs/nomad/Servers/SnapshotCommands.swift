@@ -155,18 +155,19 @@ enum SnapshotCommands {
     }
     call.console.print("Snapshot Restored")
     guard !client.token.isEmpty else { return 0 }
-    var refusal = tokenRefusal(at: client)
+    var tokenError = checkToken(at: client)
     // A region that copies its ACLs suspends global tokens until it has compared them, which takes about a second.
-    var isSuspended: Bool { refusal?.code == .tokenSuspended }
+    var isSuspended: Bool { tokenError?.code == .tokenSuspended }
     for _ in 0..<40 where isSuspended {
       call.system.pause(250)
-      refusal = tokenRefusal(at: client)
+      tokenError = checkToken(at: client)
     }
-    if let refusal, isSuspended {
-      call.console.error("Your token is not accepted yet: \(refusal.text)")
-    } else if let refusal {
+    if let tokenError, isSuspended {
+      call.console.error("Your token is not accepted yet: \(tokenError.text)")
+    } else if let tokenError {
       call.console.error(
-        "Your token may not be valid in the restored state: \(refusal.text)\nThe tokens are those of the snapshot again. "
+        "Your token may not be valid in the restored state: \(tokenError.text)\n"
+          + "The tokens are those of the snapshot again. "
           + "On a server that 'nomadd init' or 'nomadd join' has set up, 'nomadd init' puts a valid one into "
           + "management.token.")
     }
@@ -174,7 +175,7 @@ enum SnapshotCommands {
   }
 
   /// Nil if the client has a management token. Any of those may list the peers, with ACLs or without.
-  private static func tokenRefusal(at client: APIClient) -> ClientError? {
+  private static func checkToken(at client: APIClient) -> ClientError? {
     do throws(ClientError) { _ = try client.get("/v1/operator/raft/configuration") } catch { return error }
     return nil
   }

@@ -191,7 +191,7 @@ enum VariableCommands {
     guard let format = format(call, of: formats) else { return 1 }
     var variable = VariableInput()
     var rest = call.arguments[...]
-    do throws(SettingsFile.Failure) {
+    do throws(SpecificationFile.Failure) {
       if first != "-", !first.hasPrefix("@") {
         variable.path = first
         rest.removeFirst()
@@ -266,18 +266,18 @@ private struct VariableInput {
   var json: JSONValue { ["Path": .string(path), "ModifyIndex": .integer(index), "Items": .object(items)] }
 
   /// Reads a whole variable from a file or standard input. A path given as an argument takes precedence.
-  mutating func read(_ source: String, format: String, _ system: LocalSystem) throws(SettingsFile.Failure) {
+  mutating func read(_ source: String, format: String, _ system: LocalSystem) throws(SpecificationFile.Failure) {
     let name = source == "-" ? "stdin" : String(source.dropFirst())
     let bytes = source == "-" ? system.standardInput() : try Self.content(name, system)
     let isJSON = format.isEmpty ? bytes.first { $0 > 0x20 } == UInt8(ascii: "{") : format == "json"
     let value: JSONValue
     if isJSON {
       guard let parsed = try? JSONValue(parsing: bytes) else {
-        throw SettingsFile.Failure(text: "Error parsing variable: \(name) is not JSON")
+        throw SpecificationFile.Failure(text: "Error parsing variable: \(name) is not JSON")
       }
       value = parsed
     } else {
-      value = try SettingsFile.read(bytes, name: name)
+      value = try SpecificationFile.read(bytes, name: name)
     }
     if path.isEmpty { path = value["Path"]?.string ?? value.text("path") }
     namespace = value["Namespace"]?.string ?? value.text("namespace")
@@ -286,10 +286,10 @@ private struct VariableInput {
   }
 
   /// Adds `key=value`, `key=@file` or `key=-` for standard input. `key=` removes the item, and `\@` is a plain `@`.
-  mutating func add(_ argument: String, _ system: LocalSystem) throws(SettingsFile.Failure) {
+  mutating func add(_ argument: String, _ system: LocalSystem) throws(SpecificationFile.Failure) {
     let halves = argument.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
     guard halves.count == 2, !halves[0].isEmpty else {
-      throw SettingsFile.Failure(
+      throw SpecificationFile.Failure(
         text: "Failed to parse K=V data: invalid key/value pair \(argument.goQuoted): format must be key=value")
     }
     let key = halves[0]
@@ -303,11 +303,11 @@ private struct VariableInput {
     }
   }
 
-  private static func content(_ name: String, _ system: LocalSystem) throws(SettingsFile.Failure) -> [UInt8] {
+  private static func content(_ name: String, _ system: LocalSystem) throws(SpecificationFile.Failure) -> [UInt8] {
     do throws(SystemError) {
       return try system.read(name)
     } catch {
-      throw SettingsFile.Failure(text: "Error reading \(name.goQuoted): \(error.text)")
+      throw SpecificationFile.Failure(text: "Error reading \(name.goQuoted): \(error.text)")
     }
   }
 }

@@ -44,8 +44,8 @@ enum VolumeCommands {
   private static func submit(isNew: Bool, _ call: Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <input>") }
     var wanted: JSONObject
-    do throws(SettingsFile.Failure) {
-      let file = try SettingsFile.content(call.arguments[0], call, guessesJSON: true)
+    do throws(SpecificationFile.Failure) {
+      let file = try SpecificationFile.content(call.arguments[0], call, guessesJSON: true)
       guard file.text("type") == "host" else { return call.fail(unsupportedType) }
       wanted = try fields(of: file.without("type"), names: volumeFields)
     } catch {
@@ -58,7 +58,7 @@ enum VolumeCommands {
         wanted["ID"] = .string(id)
       }
       if let node = wanted["NodeID"]?.string {
-        guard let id = NodeLookup.wholeID(node, client, call) else { return 1 }
+        guard let id = NodeLookup.fullID(node, client, call) else { return 1 }
         wanted["NodeID"] = .string(id)
       }
       let requested = VolumeView(json: .object(wanted))
@@ -169,7 +169,9 @@ enum VolumeCommands {
     "constraint": ["attribute": "LTarget", "operator": "Operand", "value": "RTarget"],
   ]
 
-  private static func fields(of block: JSONValue, names: [String: String]) throws(SettingsFile.Failure) -> JSONObject {
+  private static func fields(of block: JSONValue, names: [String: String]) throws(SpecificationFile.Failure)
+    -> JSONObject
+  {
     var result: JSONObject = names["operator"] == nil ? [:] : ["Operand": "="]
     for key in block.object?.members.map(\.name) ?? [] {
       if names["operator"] != nil, ["version", "semver", "regexp", "set_contains"].contains(key) {
@@ -177,7 +179,7 @@ enum VolumeCommands {
         result["RTarget"] = .string(block.text(key))
         continue
       }
-      guard let name = names[key] else { throw SettingsFile.Failure(text: "unknown setting \(key.goQuoted)") }
+      guard let name = names[key] else { throw SpecificationFile.Failure(text: "unknown setting \(key.goQuoted)") }
       if let inner = blockFields[key] {
         var blocks: [JSONValue] = []
         for one in block[key]?.array ?? [block[key] ?? .null] {
@@ -197,9 +199,9 @@ enum VolumeCommands {
   }
 
   /// `10MiB`, `1.5 GB`, `2g` or a number.
-  private static func bytes(_ text: String) throws(SettingsFile.Failure) -> Int64 {
+  private static func bytes(_ text: String) throws(SpecificationFile.Failure) -> Int64 {
     guard let size = ByteSize.parse(text)
-    else { throw SettingsFile.Failure(text: "\(text.goQuoted) is not a size, such as \"10GiB\"") }
+    else { throw SpecificationFile.Failure(text: "\(text.goQuoted) is not a size, such as \"10GiB\"") }
     return size
   }
 }

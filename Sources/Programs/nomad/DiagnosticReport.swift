@@ -1,19 +1,19 @@
 import Base
 import HTTP
 
-/// The verdicts of `/v1/overview`, as `nomad status` prints them.
-enum VerdictReport {
-  /// Prints the verdicts and the age of the last backup. Prints nothing if the agent has no overview, as Nomad's have
-  /// not. False if there is no leader.
+/// The diagnostics of `/v1/overview`, as `nomad status` prints them.
+enum DiagnosticReport {
+  /// Prints the diagnostics and the age of the last backup. Prints nothing if the agent has no overview, as with
+  /// Nomad. Returns false if there is no leader.
   static func print(_ client: APIClient, _ call: Invocation) -> Bool {
     // Whatever else has gone wrong will also go wrong for the list of jobs, which says so.
-    guard let overview = try? client.get("/v1/overview", as: OverviewView.self), let verdicts = overview.diagnostics
+    guard let overview = try? client.get("/v1/overview", as: OverviewView.self), let diagnostics = overview.diagnostics
     else {
       return true
     }
     let now = overview.now
-    for verdict in verdicts { call.console.print(text(of: verdict, at: now, call.console) + "\n") }
-    let omitted = overview.totals.diagnostics - Int64(verdicts.count)
+    for diagnostic in diagnostics { call.console.print(text(of: diagnostic, at: now, call.console) + "\n") }
+    let omitted = overview.totals.diagnostics - Int64(diagnostics.count)
     if omitted > 0 { call.console.print("... and \(omitted) more\n") }
     printLastBackup(of: overview.backups, at: now, call.console)
     if overview.cluster.state == "ready" { return true }
@@ -34,21 +34,21 @@ enum VerdictReport {
     console.print("Last backup: \(age) ago, on \(last.server.withoutControls())\n")
   }
 
-  private static func text(of verdict: DiagnosticView, at now: Int64, _ console: Console) -> String {
-    let namespace = ["", "default"].contains(verdict.namespace) ? "" : "@" + verdict.namespace.withoutControls()
-    let severity = verdict.severity
+  private static func text(of diagnostic: DiagnosticView, at now: Int64, _ console: Console) -> String {
+    let namespace = ["", "default"].contains(diagnostic.namespace) ? "" : "@" + diagnostic.namespace.withoutControls()
+    let severity = diagnostic.severity
     let mark = console.styled(
       severity.withoutControls(), .bold, severity == "error" ? .red : severity == "warning" ? .yellow : .blue)
-    var details = [verdict.cause.withoutControls()]
-    details += verdict.lines.map { "| " + $0.withoutControls() }
-    if let time = verdict.nextAt, time > now {
+    var details = [diagnostic.cause.withoutControls()]
+    details += diagnostic.lines.map { "| " + $0.withoutControls() }
+    if let time = diagnostic.nextAt, time > now {
       details.append(
-        "\(verdict.next.withoutControls()) in \(GoDuration.text(.seconds((time - max(0, now)) / 1000 + 1))).")
+        "\(diagnostic.next.withoutControls()) in \(GoDuration.text(.seconds((time - max(0, now)) / 1000 + 1))).")
     }
-    details.append(verdict.remedy.withoutControls())
-    details += verdict.actions.map { "$ " + $0.command.withoutControls() }
-    let subject = console.styled(verdict.subject.withoutControls() + namespace, .bold)
-    let head = "\(mark) \(subject): \(verdict.summary.withoutControls())"
+    details.append(diagnostic.remedy.withoutControls())
+    details += diagnostic.actions.map { "$ " + $0.command.withoutControls() }
+    let subject = console.styled(diagnostic.subject.withoutControls() + namespace, .bold)
+    let head = "\(mark) \(subject): \(diagnostic.summary.withoutControls())"
     return ([head] + details.filter { !$0.isEmpty }.map { "  " + $0 }).joined(separator: "\n")
   }
 }

@@ -2,7 +2,7 @@ import Flags
 import HTTP
 
 /// `nomad ui`, and the hints that other commands print.
-enum WebInterface {
+enum WebUI {
   static func make() -> Subcommand {
     Subcommand(
       words: ["ui"], synopsis: "Open the web page", usage: "[options] [<identifier>]",

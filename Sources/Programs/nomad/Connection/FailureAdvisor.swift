@@ -2,7 +2,7 @@ import Base
 import HTTP
 
 /// Watches the requests of one command, so that its failure can be explained in one place for all commands.
-final class Diagnosis {
+final class FailureAdvisor {
   private let transport: Transport
   private var wasAnswered = false
   private var unanswered: (request: OutgoingRequest, error: TransportError)?
@@ -10,7 +10,7 @@ final class Diagnosis {
   private var wantsHTTPS: Address?
   private var leaderless: OutgoingRequest?
   /// The request in which a word was refused as the beginning of an ID, after it was not found as a name.
-  private var misnamed: OutgoingRequest?
+  private var invalidIDRequest: OutgoingRequest?
 
   init(_ transport: @escaping Transport) { self.transport = transport }
 
@@ -22,7 +22,7 @@ final class Diagnosis {
       switch ClientError(response).code {
       case .httpsRequired: wantsHTTPS = request.address
       case .noLeader where response.status >= 500: leaderless = request
-      case .invalidID: misnamed = request
+      case .invalidID: invalidIDRequest = request
       default: break
       }
       return response
@@ -35,14 +35,14 @@ final class Diagnosis {
   /// What the user can do about a failed command; `nil` if its own message says it all. May ask the agent.
   var advice: String? {
     if let leaderless { return adviceOnQuorum(leaderless) }
-    if misnamed?.target.hasPrefix("/v1/nodes?") == true {
+    if invalidIDRequest?.target.hasPrefix("/v1/nodes?") == true {
       return "No node has this name, and it is no ID. 'nomad node status' lists the nodes."
     }
-    if misnamed?.target.hasPrefix("/v1/allocations?") == true {
+    if invalidIDRequest?.target.hasPrefix("/v1/allocations?") == true {
       return
         "No job of this name has an allocation in this namespace, and it is no ID. 'nomad job status' lists the jobs."
     }
-    if misnamed?.target.hasPrefix("/v1/deployment") == true {
+    if invalidIDRequest?.target.hasPrefix("/v1/deployment") == true {
       return "This is no ID of a deployment. 'nomad job deployments JOB' lists those of a job."
     }
     if let wantsHTTPS {
@@ -65,7 +65,7 @@ final class Diagnosis {
     let parameters = failed.target.drop { $0 != "?" }.dropFirst().split(separator: "&")
     client.region = parameters.first { $0.hasPrefix("region=") }.map { String($0.dropFirst("region=".count)) } ?? ""
     do throws(ClientError) {
-      let report = try QuorumReportLookup.find(client.impatient)
+      let report = try QuorumReportLookup.find(client.withShortTimeouts)
       let sentences = [report.summary, report.explanation].filter { !$0.isEmpty }
       return (sentences + ["'nomad operator quorum' has the details."]).joined(separator: " ")
     } catch {

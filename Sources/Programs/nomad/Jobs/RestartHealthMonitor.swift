@@ -2,7 +2,7 @@ import Base
 import HTTP
 
 /// Keeps `job restart` from stopping a working instance, and from reporting success, while others do not serve.
-struct RestartWatch {
+struct RestartHealthMonitor {
   private let match: JobLookup.Match
   private let versions: [JobView]
   private let call: Invocation

@@ -3,7 +3,7 @@ import HTTP
 import JobFile
 
 /// Files in the configuration language that are not jobs: variables, namespaces, node pools and volumes.
-enum SettingsFile {
+enum SpecificationFile {
   struct Failure: Error {
     var text: String
   }
