@@ -6,7 +6,7 @@ enum DiagnosticReport {
   /// Prints the diagnostics and the age of the last backup. Prints nothing if the agent has no overview, as with
   /// Nomad. Returns false if there is no leader.
   static func print(_ client: APIClient, _ call: Invocation) -> Bool {
-    // Whatever else has gone wrong will also go wrong for the list of jobs, which says so.
+    // Any other failure also affects the request for the job list, which reports it.
     guard let overview = try? client.get("/v1/overview", as: OverviewView.self), let diagnostics = overview.diagnostics
     else {
       return true

@@ -4,7 +4,7 @@ import HTTP
 
 /// One kind of ACL object, with the commands that all kinds share. The texts are Nomad's.
 struct ACLKind<Object: ACLObjectView> {
-  /// After `nomad acl`, and after `/v1/acl/`.
+  /// The kind's name in commands, after `nomad acl`, and in paths, after `/v1/acl/`.
   let word: String
   /// `ACL role`
   let noun: String

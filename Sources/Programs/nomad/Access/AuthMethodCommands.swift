@@ -73,7 +73,7 @@ enum AuthMethodCommands {
     guard options.contains(where: { call.flags.parsed.isGiven($0.name) }) else {
       return call.fail("Please provide at least one flag to update the ACL auth method")
     }
-    // Servers keep the old one, and with it the secrets that they do not show.
+    // Without a config, the servers keep the stored one, including the secrets that they do not show.
     method["Config"] = nil
     return try kind.save(try changed(method, call, sets: call.flags.isGiven), call, client)
   }

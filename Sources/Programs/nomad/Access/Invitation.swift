@@ -32,12 +32,12 @@ struct Invitation: Equatable {
     return Self.prefix + Base64.encodeForURL(bytes)
   }
 
-  /// What it says in place of each environment variable.
+  /// The invitation's values, by the environment variable that each replaces.
   var variables: [String: String] {
     ["NOMAD_ADDR": address, "NOMAD_TOKEN": token, "NOMAD_TLS_SERVER_NAME": serverName, "NOMAD_NAMESPACE": namespace]
   }
 
-  /// Where `nomad acl accept` keeps it; nil for a user without a home.
+  /// Where `nomad acl accept` stores the invitation; nil for a user without a home.
   static func file(in environment: (String) -> String?) -> String? {
     let directory = SetUpFiles.directory(
       isRoot: false, configHome: environment("XDG_CONFIG_HOME"), home: environment("HOME"))
@@ -46,7 +46,7 @@ struct Invitation: Equatable {
 }
 
 extension Invitation {
-  /// Reads the form alone. Line breaks that a mail has added do no harm. Errors never repeat the text.
+  /// Parses an invitation without contacting an agent, and ignores white space. Errors never repeat the text.
   init(_ text: String) throws(ClientError) {
     let word = text.filter { !$0.isWhitespace }
     guard word.hasPrefix(Self.prefix) else {
@@ -64,7 +64,7 @@ extension Invitation {
     self.init(
       address: object.text("address"), token: object.text("token"), serverName: object.text("server_name"),
       namespace: object.text("namespace"))
-    // These go into the headers of requests, and into messages.
+    // These values go into the headers of requests, and into messages.
     guard variables.values.allSatisfy({ $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } }) else { throw damaged }
     for encoded in object.texts("ca") {
       guard let der = try? Base64.decodeFromURL(encoded.utf8), let certificate = try? Certificate(der: der) else {

@@ -28,8 +28,8 @@ struct ReadyPolicy: Equatable {
     return Self.descriptionPrefix + rights + " in " + (namespace.map { "the namespace \($0)" } ?? "all namespaces")
   }
 
-  /// The policy in HCL. None allows a snapshot, which holds the management tokens. One that is for a single namespace
-  /// allows no change outside it, and so no registering of a host's directory as a volume.
+  /// The policy in HCL. No ready policy allows a snapshot, which holds the management tokens. A policy for one
+  /// namespace allows no change outside it, so it cannot register a host's directory as a volume.
   var rules: String {
     let isEverywhere = namespace == nil
     let extras: [String] =
@@ -104,7 +104,7 @@ struct PolicyChoice {
     return names
   }
 
-  /// Nil if there is none of this name.
+  /// Fetches a stored policy; `nil` if no policy has this name.
   private func policy(_ name: String) throws(ClientError) -> ACLPolicyView? {
     // These two paths are other endpoints.
     guard !name.isEmpty, name != "self" else { return nil }

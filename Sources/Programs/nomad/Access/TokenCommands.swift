@@ -82,7 +82,7 @@ enum TokenCommands {
     }
   }
 
-  /// `token` with what the options say.
+  /// Returns `token` with the name, type, policies and roles from the flags.
   private static func changed(_ token: JSONObject, by call: Invocation, _ client: APIClient) throws(ClientError)
     -> JSONObject
   {

@@ -172,7 +172,7 @@ enum AllocationLookup {
     return try client.list("/v1/allocations", [("filter", filter)], of: AllocationView.self)
   }
 
-  /// Those that have not ended. If all have, the last of each instance, whose logs and events tell why.
+  /// The live allocations. If all have ended, the last of each instance, whose logs and events tell why.
   private static func current(_ allocations: [AllocationView]) -> [AllocationView] {
     let live = allocations.filter(\.isLiveAllocation)
     guard live.isEmpty else { return live }
@@ -189,7 +189,7 @@ enum AllocationLookup {
       ? "Identifier must contain at least two characters." : "No allocation(s) with prefix or id \"\(argument)\" found"
   }
 
-  /// Whether any of them was found by a name.
+  /// Whether `argument` is the name, or the job ID, of one of the allocations.
   static func isName(_ argument: String, of found: [AllocationView]) -> Bool {
     found.contains { $0.jobID == argument || $0.name == argument }
   }

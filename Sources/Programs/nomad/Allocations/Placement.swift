@@ -27,7 +27,8 @@ struct PlacementMetrics {
 
   init(_ value: AllocationMetricsView) { self.value = value }
 
-  /// One sentence each. The first may come from the server: nomadd explains the failure in `Reason`.
+  /// Why placement failed, one sentence per reason. The first may come from the server:
+  /// nomadd explains the failure in `Reason`.
   var reasons: [String] {
     var lines: [String] = []
     let reason = value.reason

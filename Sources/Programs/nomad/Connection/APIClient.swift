@@ -16,7 +16,7 @@ struct APIClient {
   var timeouts = RequestTimeouts()
   var tls = CommandTLS()
 
-  /// The same client for a side question, which must not keep anybody waiting.
+  /// A copy of this client for optional requests, which must not keep the user waiting.
   var withShortTimeouts: APIClient {
     var client = self
     client.timeouts = RequestTimeouts(connect: 2, read: 2)

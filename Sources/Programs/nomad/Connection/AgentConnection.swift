@@ -4,11 +4,11 @@ import Glibc
 
 /// A blocking connection to an agent, with TLS if its address says so. Closed when it is released.
 final class AgentConnection {
-  /// For `poll`. If it is readable, `receive` does not block.
+  /// The socket, for `poll`. If it is readable, `receive` does not block.
   let descriptor: Int32
   private let tls: TLSSession?
 
-  /// Connects, and shakes hands.
+  /// Connects, and completes the TLS handshake for an HTTPS address.
   init(for request: OutgoingRequest) throws(TransportError) {
     let address = request.address
     let timeouts = request.timeouts

@@ -1,16 +1,16 @@
 import Base
 import Crypto
 
-/// What `-ca-cert` and its kin say. They concern `https://` addresses only.
+/// The settings from `-ca-cert` and the other TLS flags. They apply to `https://` addresses only.
 struct CommandTLS {
-  /// Nil: those of the operating system.
+  /// The trusted CAs; `nil` for those of the operating system.
   var authorities: [Certificate]?
   var credentials: TLSContext.Credentials?
   /// The name that the agent's certificate must have; empty for the host of its address.
   var serverName = ""
   var verifies = true
 
-  /// Each has a context of its own, because commands talk on several threads.
+  /// Each session has its own TLS context, because commands send requests from several threads.
   func makeSession(with address: Address) throws(TransportError) -> TLSSession {
     do {
       let context = try TLSContext(trusting: verifies ? authorities : [], showing: credentials)

@@ -50,7 +50,7 @@ final class FailureAdvisor {
     }
     guard !wasAnswered, let (request, error) = unanswered else { return nil }
     let address = request.address
-    // Whoever has named a CA expects TLS. Advice to do without would hand the token to what has taken the port.
+    // A user who names a CA expects TLS. Advising plain HTTP would send the token to any program on that port.
     if error.tls == .notTLS, request.tls.authorities != nil {
       return "\(address.authority) answers without TLS, although a CA is set for it. Send it no token: check which "
         + "program has that port, and that the agent has tls.http."
@@ -73,7 +73,7 @@ final class FailureAdvisor {
     }
   }
 
-  /// Nil if the address may be wrong altogether.
+  /// Advice on a TLS failure; `nil` if the failure suggests a wrong address instead.
   private static func advice(on failure: TLSFailure, at address: Address) -> String? {
     switch failure {
     case .untrusted:

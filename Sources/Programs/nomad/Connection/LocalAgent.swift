@@ -17,7 +17,7 @@ func variablesOfLocalAgent(for words: [String]) -> [String: String] {
   guard
     let directory = SetUpFiles.directory(
       isRoot: geteuid() == 0, configHome: environment("XDG_CONFIG_HOME"), home: environment("HOME")),
-    // Most machines have none.
+    // Most hosts have no such file.
     let lines = try? readFile(directory + "/" + SetUpFiles.commandEnvironment)
   else { return [:] }
   var variables: [String: String] = [:]
@@ -25,7 +25,7 @@ func variablesOfLocalAgent(for words: [String]) -> [String: String] {
     let halves = line.split(separator: "=", maxSplits: 1)
     if halves.count == 2 { variables[String(halves[0])] = String(halves[1]) }
   }
-  // Clients have none.
+  // Client agents have no management token.
   if let token = try? readFile(directory + "/" + SetUpFiles.managementToken) {
     variables["NOMAD_TOKEN"] = String(decoding: token, as: UTF8.self).filter { !$0.isWhitespace }
   }

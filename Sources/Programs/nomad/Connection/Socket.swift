@@ -23,7 +23,7 @@ struct OutgoingRequest {
   var target: String
   var headers: [HTTPHeader] = []
   var body: [UInt8]?
-  /// In place of `body`, for a file of any size.
+  /// A file of any size that is streamed in place of `body`.
   var upload: Spool?
   var timeouts = RequestTimeouts()
   var tls = CommandTLS()
@@ -31,7 +31,7 @@ struct OutgoingRequest {
 
 /// How long a request may wait, in seconds.
 struct RequestTimeouts {
-  /// By default as long as Go's client does.
+  /// The default is that of Go's HTTP client.
   var connect: Int32 = 30
   /// For each part of the response; `nil` waits as long as it takes.
   var read: Int32?

@@ -70,7 +70,7 @@ struct Completion {
         client.put("/v1/search", [], ["Context": .string(context), "Prefix": .string(prefix)])
       ).as(SearchReplyView.self)
     else { return [] }
-    // Others choose these names, and the shell puts them on the line as they are.
+    // Other users choose these names, and the shell puts them on the line as they are.
     return answer.matches.json.texts(context).filter { $0.hasPrefix(prefix) }.map(\.shellQuoted)
   }
 

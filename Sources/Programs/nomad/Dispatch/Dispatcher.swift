@@ -135,7 +135,7 @@ struct Dispatcher {
     return Set(inside.map { $0.words[path.count] }).sorted()
   }
 
-  /// What people know from other programs.
+  /// Subcommands of other CLIs, each with the equivalent to suggest.
   private static let synonyms = ["list": "status", "ls": "status", "ps": "status", "delete": "stop", "apply": "run"]
 
   /// Nomad's commands that are not implemented here, each with what to use instead.

@@ -28,7 +28,7 @@ struct EvaluationMonitor {
   }
 
   private enum Outcome {
-    /// With this exit code.
+    /// Monitoring has ended with this exit code.
     case ended(Int32)
     /// Continues with the evaluation with this ID.
     case continued(String)
@@ -45,7 +45,7 @@ struct EvaluationMonitor {
         evaluation = try client.get(path, [("related", "true")], as: EvaluationView.self)
         allocations = try client.list(path + "/allocations", of: AllocationView.self)
       } catch {
-        // A token may change a job without the right to read it. One that ends while it is in use is a failure.
+        // A token may change a job without the right to read it. A token that expires meanwhile is a failure.
         if error.isPermissionDenied, isFirst, !last.hasTrigger {
           call.console.error(
             "Warning: The change was accepted, but its outcome is unknown: monitoring needs the capability read-job. "

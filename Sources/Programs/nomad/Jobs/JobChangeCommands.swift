@@ -51,7 +51,7 @@ enum JobChangeCommands {
 
   /// Prints the evaluation's ID with `-detach`; otherwise monitors it.
   static func finish(_ evaluation: String, _ client: APIClient, _ call: Invocation) -> Int32 {
-    // Periodic and parameterized jobs have none.
+    // Periodic and parameterized jobs have no evaluation.
     guard !evaluation.isEmpty else { return 0 }
     guard call.flags.bool(.detach) else { return EvaluationMonitor(client, call).follow(evaluation) }
     call.console.print("Evaluation ID: \(evaluation)")

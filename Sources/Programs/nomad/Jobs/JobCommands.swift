@@ -120,7 +120,7 @@ enum JobStopCommand {
           ])
       ).as(WriteReplyView.self)
       let evaluation = answer.evalID
-      // Periodic and parameterized jobs have none.
+      // Periodic and parameterized jobs have no evaluation.
       guard !evaluation.isEmpty else { return 0 }
       guard call.flags.bool(.detach) else { return EvaluationMonitor(client, call).follow(evaluation) }
       call.console.print(evaluation)

@@ -6,13 +6,13 @@ import HTTP
 struct JobLogPrinter {
   private struct Source {
     let name: String
-    /// The `order` of its last line; nil before the first.
+    /// The `order` of the source's last line; nil before the first.
     var order: Int64?
   }
 
   private struct Line {
     let text: String
-    /// Its time, but never less than that of the line before it in its source: a clock may be set back.
+    /// The line's time, but never less than that of the source's previous line: a clock may be set back.
     let order: Int64
     let arrival: Int64
   }

@@ -24,7 +24,7 @@ struct JobLookup {
 
   /// A job that was found.
   struct Match {
-    /// As in the list of jobs.
+    /// The job's stub from the list of jobs.
     var job: JobView
     /// A client for the job's namespace.
     var client: APIClient

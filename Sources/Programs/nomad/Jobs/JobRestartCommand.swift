@@ -170,7 +170,7 @@ private struct JobRestart {
     return nil
   }
 
-  /// Returns the errors.
+  /// Restarts the allocations of one batch, and returns the error messages.
   private func restart(_ batch: ArraySlice<AllocationView>, _ monitor: inout RestartHealthMonitor) -> [String] {
     batch.compactMap { allocation in
       do throws(ClientError) {

@@ -5,7 +5,7 @@ import JobFile
 /// Mistakes that servers accept, because only a client that starts the task would notice them. They are warnings,
 /// since Nomad's clients may have more drivers and keys.
 enum JobWarnings {
-  /// One sentence each.
+  /// Returns the warnings about a job, one sentence each.
   static func all(in job: JobView) -> [String] {
     job.taskGroups.flatMap { group in
       let place = "group \(group.name.quoted)"

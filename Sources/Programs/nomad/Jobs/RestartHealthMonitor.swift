@@ -13,7 +13,7 @@ struct RestartHealthMonitor {
   /// The restart counts at which a node last said that an allocation passes. Later failures are in `FailingChecks`.
   private var passed: [String: [Int]] = [:]
 
-  /// A program that exits at once is reported as running for a moment, so one good look proves nothing.
+  /// A program that exits at once is reported as running for a moment, so one healthy poll proves nothing.
   private static let steadyPolls = 3
   /// The default of an `update` block, for a group that has none.
   static let healthyDeadline = Interval.minutes(5)
@@ -43,7 +43,7 @@ struct RestartHealthMonitor {
     return selected.filter { idle.contains($0.id) } + selected.filter { !idle.contains($0.id) }
   }
 
-  /// Notes an allocation that has restarted, or has replaced another.
+  /// Records an allocation that has restarted, or has replaced another.
   mutating func add(_ name: String) {
     let before = allocations.first { $0.id == name }
     restarted[name] = before?.taskStates ?? .missing
@@ -109,7 +109,7 @@ struct RestartHealthMonitor {
     return version?.taskGroups.first { $0.name == allocation.taskGroup } ?? .missing
   }
 
-  /// Whether it has failed, or a task has needed a further restart than the one that was asked for.
+  /// Whether the allocation has failed, or a task has needed a further restart than the one that was asked for.
   private func hasCrashed(_ allocation: AllocationView) -> Bool {
     guard let before = restarted[allocation.id] else { return false }
     if allocation.clientStatus == "failed" { return true }
@@ -135,7 +135,7 @@ struct RestartHealthMonitor {
     }
     let name = allocation.id
     let counts = states.map { Int($0.value.restarts) }
-    // The node knows of a check before the servers do. If it cannot be asked, their word stands.
+    // The node knows of a check before the servers do. If the node is unreachable, the servers' view counts.
     guard passed[name] != counts,
       let results = try? match.client.get("/v1/client/allocation/\(name.percentEncoded())/checks")
     else { return nil }

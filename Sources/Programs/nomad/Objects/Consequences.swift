@@ -1,6 +1,6 @@
 import HTTP
 
-/// Says what a step will do to jobs and their data, before it is taken. The web page says the same in its dialogs.
+/// Warns of an operation's effects on jobs and their data before it runs. The web UI shows the same warnings.
 struct Consequences {
   let client: APIClient
   let call: Invocation
@@ -108,7 +108,7 @@ struct Consequences {
     return (hasGroups ? "Group \(allocation.taskGroup) of job " : "Job ") + allocation.jobID
   }
 
-  /// Each job is a dry run on the servers.
+  /// Limits how many jobs are planned before a drain, because each plan runs the scheduler.
   private static let maximumPlans = 20
 
   /// Asks the scheduler to plan the job without the node. Empty for a token that may drain, but not plan.
@@ -123,7 +123,7 @@ struct Consequences {
     return plan?.failedTGAllocs.map { $0.name } ?? []
   }
 
-  /// `here` is how many instances of its group the node has.
+  /// Warns if the allocation cannot migrate, or loses data or uptime. `here` counts its group's instances on the node.
   private static func migrationWarning(
     of allocation: AllocationView, on node: String, _ others: [NodeView], fitsElsewhere: Bool, here: Int
   ) -> String? {
@@ -159,7 +159,7 @@ struct Consequences {
 
   // MARK: Volumes
 
-  /// `wanted` is a volume without an ID, so a new one.
+  /// Warns if the new volume `wanted` has the name of an existing one.
   func ofCreating(_ wanted: VolumeView) throws(ClientError) -> [String] {
     let name = wanted.name
     var client = client
@@ -176,7 +176,8 @@ struct Consequences {
     ]
   }
 
-  /// Nothing for a volume that is in use, which the servers refuse to delete, or that only its node knows.
+  /// Warns of lost data and of jobs that need the volume.
+  /// There is no warning for a volume that is in use, which the servers refuse to delete, or that only its node knows.
   func ofDeleting(volume id: String) throws(ClientError) -> [String] {
     let response = try client.sendAny("GET", VolumeKind.host.path(id))
     if response.status == 404 { return [] }
@@ -213,7 +214,7 @@ struct Consequences {
 
   // MARK: Versions
 
-  /// `path` is the job's. Nothing for a version that the servers will refuse.
+  /// Warns of the effects of reverting the job at the API path `path`, unless the servers will refuse the version.
   func ofReverting(_ path: String, to number: Int64) throws(ClientError) -> [String] {
     let versions = try client.get(path + "/versions", as: JobVersionsView.self).versions
     guard let current = versions.first, current.version != number,

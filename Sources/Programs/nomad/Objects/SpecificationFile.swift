@@ -33,7 +33,7 @@ enum SpecificationFile {
 }
 
 extension JSONValue {
-  /// A block of a settings file, which may also be written as a map.
+  /// A block of a specification file, which may also be written as a map.
   func block(_ name: String) -> JSONObject? {
     self[name]?.object ?? self[name]?.array?.first?.object
   }

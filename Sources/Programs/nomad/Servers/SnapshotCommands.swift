@@ -135,7 +135,7 @@ enum SnapshotCommands {
     var manifest: ClusterBackup.Manifest?
     do {
       let file = try openSpool(call.arguments[0])
-      // The keys in a server's backup stay on this machine.
+      // The keys in a server's backup stay on this host.
       archive = try ClusterBackup.snapshot(in: file)
       if try ClusterBackup.isBackup(file) { manifest = try ClusterBackup.manifest(of: file) }
     } catch let error as SystemError {
@@ -174,7 +174,7 @@ enum SnapshotCommands {
     return 0
   }
 
-  /// Nil if the client has a management token. Any of those may list the peers, with ACLs or without.
+  /// Tests the token by listing the Raft peers, which any management token may do. Returns `nil` on success.
   private static func checkToken(at client: APIClient) -> ClientError? {
     do throws(ClientError) { _ = try client.get("/v1/operator/raft/configuration") } catch { return error }
     return nil
@@ -190,8 +190,8 @@ enum SnapshotCommands {
         + "\(wanted) to restore it there, or -force to restore it here")
   }
 
-  /// The same holds for another cluster's state. A recovery changes the cluster's ID, so a backup also counts as this
-  /// cluster's if it has one of its nodes. A cluster without jobs has no tasks to lose.
+  /// Refuses another cluster's backup, which would stop all tasks. A recovery changes the cluster's ID, so a backup
+  /// that has one of this cluster's nodes is accepted too. A cluster without jobs has no tasks to lose.
   private static func requireCluster(
     of manifest: ClusterBackup.Manifest, _ archive: Spool, at client: APIClient
   ) throws(ClientError) {

@@ -179,7 +179,10 @@ private final class InputFile: SpoolFile {
   private let descriptor: Int32
   let waitingBytes = 0
 
-  init(path: String, descriptor: Int32) { (self.path, self.descriptor) = (path, descriptor) }
+  init(path: String, descriptor: Int32) {
+    self.path = path
+    self.descriptor = descriptor
+  }
   deinit { close(descriptor) }
 
   func append(_ bytes: RawSpan) { preconditionFailure("\(path) is only read") }
