@@ -159,7 +159,8 @@ final class Player {
       submission.members.removeAll { $0.name == "Source" }
       sent["Submission"] = .object(submission)
     }
-    let (real, ours) = (wanted.significant, JSONValue.object(sent).significant)
+    let real = wanted.significant
+    let ours = JSONValue.object(sent).significant
     if real != ours { strayRequests.append("sent to \(request.target): \(ours.text()) instead of \(real.text())") }
   }
 }

@@ -6,7 +6,8 @@ import Testing
 
 @Suite struct RecordedCommandTests {
   @Test func `commands print the same output as Nomad's`() throws {
-    let (files, jobs) = (FileManager.default, Recording.folder.appending(path: "jobs"))
+    let files = FileManager.default
+    let jobs = Recording.folder.appending(path: "jobs")
     let copies = files.temporaryDirectory.appending(path: "commands-\(UUID())")
     try files.createDirectory(at: copies, withIntermediateDirectories: true)
     defer { try? files.removeItem(at: copies) }
@@ -45,7 +46,8 @@ import Testing
     let isOrdered = recording.isOrdered
     var output = (real: recording.output, ours: player.output)
     if recording.hasTerminal {
-      let (real, ours) = (Screen(output.real, typed: recording.value["stdin"]?.string ?? ""), Screen(output.ours))
+      let real = Screen(output.real, typed: recording.value["stdin"]?.string ?? "")
+      let ours = Screen(output.ours)
       if real.styled != ours.styled { differences.append("styles \(ours.styled) instead of \(real.styled)") }
       output = (real.text, ours.text)
     }
@@ -67,7 +69,8 @@ import Testing
     {
       return a.significant == b.significant
     }
-    let (a, b) = (withoutTimes(real), withoutTimes(ours))
+    let a = withoutTimes(real)
+    let b = withoutTimes(ours)
     guard isOrdered else { return lines(a).sorted() == lines(b).sorted() }
     return a == b || matches(a, b)
   }

@@ -6,11 +6,14 @@ struct Screen {
 
   /// `typed` is left out: the terminal has echoed it, at any time.
   init(_ output: String, typed: String = "") {
-    var (isBold, color) = (false, 0)
+    var isBold = false
+    var color = 0
     for part in ("0m" + output.replacing("\r\n", with: "\n")).split(separator: "\u{1B}[") {
       let digits = part.prefix(while: \.isNumber)
       switch Int(digits) ?? 0 {
-      case 0: (isBold, color) = (false, 0)
+      case 0:
+        isBold = false
+        color = 0
       case 1: isBold = true
       case let code: color = code
       }
