@@ -30,6 +30,21 @@ extension RawSpan {
   /// An owned copy of all bytes.
   public func copy() -> [UInt8] { copy(0..<byteCount) }
 
+  /// Copies all bytes. Most names and values are short, and two words that overlap cost less than a call.
+  /// Precondition: `target` has room for the bytes, and lies outside them.
+  @inlinable @inline(__always) func copy(to target: UnsafeMutableRawPointer) {
+    unsafe withUnsafeBytes { source in
+      guard let first = source.baseAddress else { return }
+      @inline(__always) func copyEnds<Word: BitwiseCopyable>(_ word: Word.Type) {
+        let last = source.count &- MemoryLayout<Word>.size
+        unsafe target.storeBytes(of: first.loadUnaligned(as: word), as: word)
+        unsafe (target + last).storeBytes(of: (first + last).loadUnaligned(as: word), as: word)
+      }
+      if source.count > 16 || source.count < 4 { return unsafe target.copyMemory(from: first, byteCount: source.count) }
+      if source.count >= 8 { copyEnds(UInt64.self) } else { copyEnds(UInt32.self) }
+    }
+  }
+
   /// True when both spans hold the same bytes.
   @inlinable public func equals(_ other: RawSpan) -> Bool {
     guard byteCount == other.byteCount else { return false }
@@ -91,6 +106,30 @@ extension Array where Element == UInt8 {
     unsafe Swift.withUnsafeBytes(of: value.bigEndian) { unsafe append(contentsOf: $0) }
   }
 
+  /// Appends `lead` and then the integer in network byte order, for the cost of one append.
+  @inlinable @inline(__always)
+  public mutating func append<T: FixedWidthInteger & BitwiseCopyable>(_ lead: UInt8, bigEndian value: T) {
+    unsafe append(lead, count: MemoryLayout<T>.size) { unsafe $0.storeBytes(of: value.bigEndian, as: T.self) }
+  }
+
+  /// Appends `lead` and then the bytes, for the cost of one append.
+  @inlinable @inline(__always) public mutating func append(_ lead: UInt8, contentsOf span: RawSpan) {
+    unsafe append(lead, count: span.byteCount) { unsafe span.copy(to: $0) }
+  }
+
+  /// Appends `lead` and `count` further bytes, all of which `fill` must write.
+  @inlinable @inline(__always)
+  mutating func append(_ lead: UInt8, count: Int, _ fill: (UnsafeMutableRawPointer) -> Void) {
+    append(addingCapacity: 1 + count) { added in
+      unsafe added.withUnsafeMutableBufferPointer { buffer, written in
+        guard let start = buffer.baseAddress else { return }
+        unsafe start.initialize(to: lead)
+        unsafe fill(UnsafeMutableRawPointer(start + 1))
+        written = 1 + count
+      }
+    }
+  }
+
   /// Appends some of the bytes of these words, each in network byte order. One append of forty bytes costs about as
   /// much as one of a single byte. Precondition: the range lies inside the words.
   @inlinable @inline(__always)
@@ -128,6 +167,13 @@ extension Array where Element == UInt8 {
   public func bytes(_ range: Range<Int>) -> RawSpan { unsafe span.bytes.extracting(range) }
 }
 
+extension InlineArray where Element == UInt8 {
+  /// Lends the first `length` bytes. Precondition: there are that many.
+  @inlinable public func withBytes<Result>(first length: Int, _ body: (RawSpan) -> Result) -> Result {
+    unsafe body(span.bytes.extracting(0..<length))
+  }
+}
+
 extension String {
   /// Lends the UTF-8 of the text.
   @inlinable public func withBytes<Result>(_ body: (RawSpan) -> Result) -> Result {
@@ -161,18 +207,25 @@ extension String {
 
   /// Adds borrowed bytes.
   @inlinable @inline(__always) public mutating func put(_ bytes: RawSpan) {
-    let target = unsafe extend(by: bytes.byteCount)
+    unsafe bytes.copy(to: extend(by: bytes.byteCount))
+  }
+
+  /// Adds the bytes in `range`. If they are few and others follow them, a block of fixed size is copied and the surplus
+  /// dropped, which needs no branch for each length. Precondition: the range lies inside `bytes`.
+  @inlinable @inline(__always) public mutating func put(_ range: Range<Int>, of bytes: RawSpan) {
+    let block = 32
+    let count = range.upperBound &- range.lowerBound
+    guard range.lowerBound >= 0, range.lowerBound <= bytes.byteCount &- block, count <= block else {
+      return putWithCall(bytes.extracting(range))
+    }
     unsafe bytes.withUnsafeBytes { source in
       guard let first = source.baseAddress else { return }
-      guard source.count >= 8, source.count <= 16 else {
-        return unsafe target.copyMemory(from: first, byteCount: source.count)
-      }
-      // Most names have such a length, and two words that overlap cost less than a call.
-      let last = source.count &- 8
-      unsafe target.storeBytes(of: first.loadUnaligned(as: UInt64.self), as: UInt64.self)
-      unsafe (target + last).storeBytes(of: (first + last).loadUnaligned(as: UInt64.self), as: UInt64.self)
+      unsafe extend(by: block).copyMemory(from: first + range.lowerBound, byteCount: block)
+      used &-= block &- count
     }
   }
+
+  @usableFromInline @inline(never) mutating func putWithCall(_ bytes: RawSpan) { put(bytes) }
 
   /// Adds the UTF-8 of a string literal.
   @inlinable @inline(__always) public mutating func put(_ text: StaticString) {

@@ -41,17 +41,30 @@ extension GoTime {
   }
 
   /// RFC 3339 with up to nine fractional digits and no trailing zeros; `nil` outside the years 0 to 9999.
-  public var text: String? {
+  public var text: String? { withText { $0.text() } }
+
+  /// Lends the UTF-8 of `text` without allocating memory. Returns nil if there is no text.
+  @inlinable public func withText<Result>(_ body: (RawSpan) -> Result) -> Result? {
+    var text = InlineArray<40, UInt8>(repeating: 0x30)
+    guard let length = writeText(over: &text) else { return nil }
+    return text.withBytes(first: length, body)
+  }
+
+  /// Returns the length of the text. Precondition: `text` is filled with the digit 0.
+  @inline(never) @usableFromInline func writeText(over text: inout InlineArray<40, UInt8>) -> Int? {
     let offsetMinutes = zoneMinutes == -1 ? 0 : zoneMinutes
     let (local, overflows) = seconds.addingReportingOverflow(Int64(offsetMinutes) * 60 - Self.unixEpoch)
     let time = CalendarTime(seconds: local)
     guard !overflows, time.isValid else { return nil }
-    var text: [UInt8] = []
-    text.reserveCapacity(35)
+    var length = 0
     func append(_ lead: Unicode.Scalar?, _ value: Int, digits: Int = 2) {
-      if let lead { text.append(UInt8(ascii: lead)) }
-      text.append(contentsOf: repeatElement(0x30, count: digits))
-      var (rest, position) = (value, text.count)
+      if let lead {
+        text[length] = UInt8(ascii: lead)
+        length += 1
+      }
+      length += digits
+      var rest = UInt32(value)
+      var position = length
       while rest > 0 {
         position -= 1
         text[position] += UInt8(rest % 10)
@@ -66,15 +79,15 @@ extension GoTime {
     append(":", time.second)
     if nanoseconds > 0 {
       append(".", Int(nanoseconds), digits: nanoseconds < 1_000_000_000 ? 9 : 10)
-      while text.last == 0x30 { text.removeLast() }
+      while text[length - 1] == 0x30 { length -= 1 }
     }
     let minutes = Int(offsetMinutes.magnitude)
     if minutes == 0 {
-      text.append(UInt8(ascii: "Z"))
+      append("Z", 0, digits: 0)
     } else {
       append(offsetMinutes < 0 ? "-" : "+", minutes / 60, digits: minutes < 6000 ? 2 : 3)
       append(":", minutes % 60)
     }
-    return text.bytes.text()
+    return length
   }
 }

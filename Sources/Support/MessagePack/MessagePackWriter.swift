@@ -14,18 +14,10 @@ extension [UInt8] {
   public mutating func pack(unsigned value: UInt64) {
     switch value {
     case 0...0x7F: append(UInt8(value))
-    case 0...0xFF:
-      append(0xCC)
-      append(UInt8(value))
-    case 0...0xFFFF:
-      append(0xCD)
-      append(bigEndian: UInt16(value))
-    case 0...0xFFFF_FFFF:
-      append(0xCE)
-      append(bigEndian: UInt32(value))
-    default:
-      append(0xCF)
-      append(bigEndian: value)
+    case 0...0xFF: append(0xCC, bigEndian: UInt8(value))
+    case 0...0xFFFF: append(0xCD, bigEndian: UInt16(value))
+    case 0...0xFFFF_FFFF: append(0xCE, bigEndian: UInt32(value))
+    default: append(0xCF, bigEndian: value)
     }
   }
 
@@ -33,55 +25,44 @@ extension [UInt8] {
   public mutating func pack(signed value: Int64) {
     switch value {
     case -32...127: append(UInt8(bitPattern: Int8(value)))
-    case -0x80...0x7F:
-      append(0xD0)
-      append(bigEndian: Int8(value))
-    case -0x8000...0x7FFF:
-      append(0xD1)
-      append(bigEndian: Int16(value))
-    case -0x8000_0000...0x7FFF_FFFF:
-      append(0xD2)
-      append(bigEndian: Int32(value))
-    default:
-      append(0xD3)
-      append(bigEndian: value)
+    case -0x80...0x7F: append(0xD0, bigEndian: Int8(value))
+    case -0x8000...0x7FFF: append(0xD1, bigEndian: Int16(value))
+    case -0x8000_0000...0x7FFF_FFFF: append(0xD2, bigEndian: Int32(value))
+    default: append(0xD3, bigEndian: value)
     }
   }
 
   /// Appends a float 64, even if the value is whole.
-  public mutating func pack(_ value: Double) {
-    append(0xCB)
-    append(bigEndian: value.bitPattern)
-  }
+  public mutating func pack(_ value: Double) { append(0xCB, bigEndian: value.bitPattern) }
 
   /// Appends a float 32.
-  public mutating func pack(_ value: Float) {
-    append(0xCA)
-    append(bigEndian: value.bitPattern)
-  }
+  public mutating func pack(_ value: Float) { append(0xCA, bigEndian: value.bitPattern) }
 
   /// Appends the nanoseconds as a signed integer, like Go's `time.Duration`.
   public mutating func pack(_ value: Interval) { pack(signed: value.nanoseconds) }
 
   /// String literals use the overload for `StaticString`, which allocates no string.
   @_disfavoredOverload
-  public mutating func pack(_ text: String) { text.withBytes { pack(raw: $0) } }
+  @inline(never) public mutating func pack(_ text: String) {
+    // Unlike `withBytes`, this counts no reference, which would write to memory that other threads read.
+    let packed: Void? = unsafe text.utf8.withContiguousStorageIfAvailable {
+      unsafe pack(raw: RawSpan(_unsafeElements: $0))
+    }
+    if packed == nil { pack(raw: Array(text.utf8)) }
+  }
 
   /// Appends a literal as a raw string, without making a `String`.
   public mutating func pack(_ text: StaticString) {
-    packRawHeader(text.utf8CodeUnitCount)
-    text.withUTF8Buffer { unsafe append(contentsOf: $0) }
+    unsafe pack(raw: RawSpan(_unsafeStart: text.utf8Start, count: text.utf8CodeUnitCount))
   }
 
   /// Appends the bytes as a raw string, with its header.
-  public mutating func pack(raw bytes: [UInt8]) {
-    packRawHeader(bytes.count)
-    append(contentsOf: bytes)
-  }
+  public mutating func pack(raw bytes: [UInt8]) { pack(raw: bytes.bytes) }
 
   /// Appends the bytes as a raw string, with its header.
-  public mutating func pack(raw bytes: RawSpan) {
-    packRawHeader(bytes.byteCount)
+  @inline(never) public mutating func pack(raw bytes: RawSpan) {
+    guard bytes.byteCount > 31 else { return append(0xA0 | UInt8(bytes.byteCount), contentsOf: bytes) }
+    packLongRawHeader(bytes.byteCount)
     append(contentsOf: bytes)
   }
 
@@ -97,12 +78,8 @@ extension [UInt8] {
 
   @inline(never) private mutating func packLongRawHeader(_ count: Int) {
     switch count {
-    case 0...0xFFFF:
-      append(0xDA)
-      append(bigEndian: UInt16(count))
-    default:
-      append(0xDB)
-      append(bigEndian: UInt32(count))
+    case 0...0xFFFF: append(0xDA, bigEndian: UInt16(count))
+    default: append(0xDB, bigEndian: UInt32(count))
     }
   }
 
@@ -110,12 +87,8 @@ extension [UInt8] {
   public mutating func packMapHeader(_ count: Int) {
     switch count {
     case 0...15: append(0x80 | UInt8(count))
-    case 0...0xFFFF:
-      append(0xDE)
-      append(bigEndian: UInt16(count))
-    default:
-      append(0xDF)
-      append(bigEndian: UInt32(count))
+    case 0...0xFFFF: append(0xDE, bigEndian: UInt16(count))
+    default: append(0xDF, bigEndian: UInt32(count))
     }
   }
 
@@ -123,12 +96,8 @@ extension [UInt8] {
   public mutating func packArrayHeader(_ count: Int) {
     switch count {
     case 0...15: append(0x90 | UInt8(count))
-    case 0...0xFFFF:
-      append(0xDC)
-      append(bigEndian: UInt16(count))
-    default:
-      append(0xDD)
-      append(bigEndian: UInt32(count))
+    case 0...0xFFFF: append(0xDC, bigEndian: UInt16(count))
+    default: append(0xDD, bigEndian: UInt32(count))
     }
   }
 
