@@ -188,15 +188,16 @@ public struct APIMachine: Sendable {
       try converter.convert(span, at: 0, as: shape)
       return jsonResponse(converter.finish(), try ReplyMeta(span, headers).headers)
     case .member(let name, let shape, let headers, let missing):
-      let meta = try ReplyMeta(span, headers).headers
-      if let offset = try offset(of: name, in: span) {
-        try converter.convert(span, at: offset, as: shape)
-      } else if let missing {
-        return notFound(missing, meta)
-      } else {
+      guard let offset = try offset(of: name, in: span) else {
+        let meta = try ReplyMeta(span, headers).headers
+        if let missing { return notFound(missing, meta) }
         converter.writeZero(shape)
+        return jsonResponse(converter.finish(), meta)
       }
-      return jsonResponse(converter.finish(), meta)
+      let end = try converter.convert(span, at: offset, as: shape)
+      // Copying what surrounds a long member costs less than stepping over all its values again.
+      let others = end - offset > 1024 ? span.copy(0..<offset) + Untyped().packed + bytes[end...] : bytes
+      return jsonResponse(converter.finish(), try ReplyMeta(others.bytes, headers).headers)
     case .picked(let shape, let headers, let missing, let pick):
       let (meta, value) = (try ReplyMeta(span, headers).headers, try pick(span.copy()))
       if value == nil, let missing { return notFound(missing, meta) }

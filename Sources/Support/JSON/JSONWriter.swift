@@ -75,10 +75,11 @@ public struct JSONWriter: ~Copyable {
     last = .name
   }
 
-  /// The same for a name that already has its quotes, its escapes and its colon.
-  @inlinable @inline(__always) public mutating func name(encoded text: RawSpan) {
+  /// The same for a part of `names` that already has its quotes, its escapes and its colon. It is quickest if 32 bytes
+  /// follow the start of the range.
+  @inlinable @inline(__always) public mutating func name(_ range: Range<Int>, ofEncoded names: RawSpan) {
     separate()
-    output.put(text)
+    output.put(range, of: names)
     last = .name
   }
 
@@ -109,6 +110,13 @@ public struct JSONWriter: ~Copyable {
   /// Writes an integer in decimal, with all its digits. Precondition: it has at most 64 bits.
   @inlinable public mutating func write(_ value: some FixedWidthInteger) {
     write(magnitude: UInt64(value.magnitude), isNegative: value < 0)
+  }
+
+  /// Writes a number of one digit, as most counts are, without a call. Precondition: it is below 10.
+  @inlinable @inline(__always) public mutating func write(digit: UInt8) {
+    precondition(digit < 10)
+    separate()
+    output.put(0x30 | digit)
   }
 
   @usableFromInline mutating func write(magnitude: UInt64, isNegative: Bool) {
@@ -185,6 +193,7 @@ public struct JSONWriter: ~Copyable {
 
   /// Most records have times of nineteen digits, so eight digits are made at once, each in one byte of a word.
   private mutating func putDigits(_ number: UInt64) {
+    if number < 10 { return output.put(0x30 | UInt8(number)) }
     let (upper, lower) = number.quotientAndRemainder(dividingBy: 100_000_000)
     if upper > 0 { putDigits(upper) }
     // The multiplications and shifts divide each part of the word by 100, and then by 10.

@@ -2,7 +2,7 @@ import Base
 
 /// The type of a MessagePack value, with what MessagePack itself cannot express: times, byte strings, durations, and
 /// how a missing or nil value looks. JSON, filters and type checks work on encoded values, guided by it.
-public indirect enum Shape: Sendable {
+public enum Shape: Sendable {
   /// Decided by the value's kind; nil is null. Maps keep their order, and a raw value in Go's time form is a time, or
   /// null if it is the zero time.
   case any
@@ -29,13 +29,13 @@ public indirect enum Shape: Sendable {
   /// Always the empty string, for secrets.
   case blank
   /// In a structure: whether another of its fields is not nil.
-  case presence(of: String)
+  indirect case presence(of: String)
   /// nil is null.
-  case list(Shape)
+  indirect case list(Shape)
   /// nil is `[]`, for lists that are the whole answer.
-  case rows(Shape)
+  indirect case rows(Shape)
   /// Names to values, sorted by name; nil is null.
-  case map(Shape)
+  indirect case map(Shape)
   /// A Go struct: every field is present, sorted by name; nil gives all zero values. Fields that are not in the table
   /// are `any`.
   case structure(Members)
@@ -43,7 +43,7 @@ public indirect enum Shape: Sendable {
   /// table are `any`; nil is null.
   case record(Members)
   /// nil is null.
-  case optional(Shape)
+  indirect case optional(Shape)
 
   /// One field of a struct.
   public struct Field: Sendable {
@@ -63,8 +63,8 @@ public indirect enum Shape: Sendable {
     }
   }
 
-  /// The fields of a struct.
-  public struct Members: Sendable {
+  /// The fields of a struct. It is a class so that a look at a shape counts one reference, and not one for each table.
+  public final class Members: Sendable {
     /// What a field needs for most values, without references that would have to be counted.
     public struct Key: Sendable {
       /// The shapes that are frequent.
@@ -76,16 +76,33 @@ public indirect enum Shape: Sendable {
       public let options: FieldOptions
       /// `nullable` stands for a list, a map or another value whose nil is null.
       public let kind: Kind
+      /// The first eight bytes of its name in MessagePack, big-endian. A shorter name fills the lower bytes.
+      @usableFromInline let head: UInt64
 
       /// Where its name is in `names`, without the quotes and the colon.
       @inlinable public var bareName: Range<Int> { (name.lowerBound &+ 1)..<(name.upperBound &- 2) }
+
+      /// The offset after its name, if that is at `offset` with a header of one byte. Also nil in the last seven bytes.
+      @inlinable @inline(__always) public func end(in bytes: RawSpan, at offset: Int, names: RawSpan) -> Int? {
+        // The header takes the place of the opening quote, so a letter is equally far from both starts.
+        let length = name.upperBound &- name.lowerBound &- 2
+        guard length <= 32, max(8, length) <= bytes.byteCount &- offset,
+          bytes.uint64(at: offset) &>> (8 &* max(0, 8 &- length)) == head
+        else { return nil }
+        var place = length &- 8
+        while place > 0 {
+          guard bytes.uint64(at: offset &+ place) == names.uint64(at: name.lowerBound &+ place) else { return nil }
+          place &-= 8
+        }
+        return offset &+ length
+      }
     }
 
     /// By name, bytewise.
     public let sorted: [Field]
     /// One for each of `sorted`.
     public let keys: [Key]
-    /// All names as JSON has them before a value: `"ID":"Name":`.
+    /// All names as JSON has them: `"ID":"Name":`. Padding follows, so that they can be copied in blocks.
     public let names: [UInt8]
     /// A hash table of the positions in `sorted`, with linear probing. Its length is a power of two, and -1 is free.
     @usableFromInline let slots: [Int16]
@@ -108,9 +125,10 @@ public indirect enum Shape: Sendable {
           case .list, .map, .optional: field.options.contains(.neverNil) ? .other : .nullable
           default: .other
           }
-        return Key(name: start..<names.count, options: field.options, kind: kind)
+        let head = field.name.utf8.prefix(7).reduce(0xA0 | UInt64(field.name.utf8.count & 31)) { $0 << 8 | UInt64($1) }
+        return Key(name: start..<names.count, options: field.options, kind: kind, head: head)
       }
-      self.names = names
+      self.names = names + repeatElement(0, count: 32)
       var slots = [Int16](repeating: -1, count: 2 << (Int.bitWidth - fields.count.leadingZeroBitCount))
       for (position, field) in sorted.enumerated() {
         var slot = field.name.withBytes { Self.hash($0) } % slots.count
@@ -122,6 +140,7 @@ public indirect enum Shape: Sendable {
 
     /// Where a field is in `sorted`. O(1).
     @inlinable @inline(__always) public func position(of name: RawSpan) -> Int? {
+      let names = names
       let mask = slots.count &- 1
       var slot = Self.hash(name) & mask
       while case let position = Int(slots[slot]), position >= 0 {

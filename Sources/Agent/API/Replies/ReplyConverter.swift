@@ -107,10 +107,10 @@ struct ReplyConverter: ~Copyable {
       json.endArray()
     case .structure(let fields):
       json.beginObject()
-      let keys = fields.keys.span
-      let names = fields.names.bytes
+      let keys = fields.keys
+      let names = fields.names
       for index in keys.indices where keys[index].options.isDisjoint(with: [.sparseInJSON, .hidden]) {
-        json.name(encoded: names.extracting(keys[index].name))
+        json.name(keys[index].name, ofEncoded: names.bytes)
         writeZero(keys[index].kind, of: fields, at: index)
       }
       json.endObject()
@@ -148,18 +148,22 @@ struct ReplyConverter: ~Copyable {
   private mutating func convertField(
     _ bytes: RawSpan, at offset: Int, _ kind: Shape.Members.Key.Kind, of fields: Shape.Members, _ index: Int, depth: Int
   ) throws(WireError) -> Int {
-    switch (kind, try bytes.lead(at: offset)) {
-    case (.string, 0xA0...0xBF), (.string, 0xDA):
+    let lead = try bytes.lead(at: offset)
+    switch kind {
+    case .string where lead == 0xA0: json.write(encoded: #""""#)
+    case .string where lead & 0xE0 == 0xA0 || lead == 0xDA:
       guard let text = try bytes.string(at: offset) else { throw .malformed }
       json.write(utf8: bytes.extracting(text))
       return text.upperBound
-    case (.integer, 0xCC...0xD3):
+    case .integer where lead < 10: json.write(digit: lead)
+    case .integer where lead < 0x80: json.write(lead)
+    case .integer where lead >= 0xCC && lead <= 0xD3:
       var reader = MessagePackReader(bytes, at: offset)
       try writeInteger(&reader)
       return reader.offset
-    case (.integer, let number) where number < 0x80: json.write(number)
-    case (.bool, 0xC2): json.write(encoded: "false")
-    case (.nullable, 0xC0): json.write(encoded: "null")
+    case .bool where lead == 0xC2: json.write(encoded: "false")
+    case .bool where lead == 0xC3: json.write(encoded: "true")
+    case .nullable where lead == 0xC0: json.write(encoded: "null")
     default: return try convert(bytes, at: offset, as: fields.sorted[index].shape, depth: depth + 1)
     }
     return offset &+ 1
@@ -170,38 +174,36 @@ struct ReplyConverter: ~Copyable {
   private mutating func convertSorted(
     _ bytes: RawSpan, at offset: Int, _ fields: Shape.Members, depth: Int
   ) throws(WireError) -> Int? {
-    let keys = fields.keys.span
-    let names = fields.names.bytes
+    let keys = fields.keys
+    let names = fields.names
     var header = MessagePackReader(bytes, at: offset)
     var pairsLeft = try header.readMapHeader()
     var next = header.offset
-    var nextName = pairsLeft > 0 ? try bytes.string(at: next) : nil
+    let allKeys = keys.span
+    let allNames = names.bytes
     json.beginObject()
-    for index in keys.indices {
-      let key = keys[index]
+    for index in allKeys.indices {
+      let key = allKeys[index]
       if case .other = key.kind, case .presence = fields.sorted[index].shape { return nil }
-      guard let name = nextName, name.count == key.bareName.count,
-        bytes.extracting(name).equals(names.extracting(key.bareName))
-      else {
-        guard key.options.isDisjoint(with: [.sparseInJSON, .hidden]) else { continue }
-        json.name(encoded: names.extracting(key.name))
+      let isAlwaysShown = key.options.isDisjoint(with: [.sparseInJSON, .hidden])
+      guard pairsLeft > 0, let value = try bytes.end(of: key, at: next, names: allNames) else {
+        guard isAlwaysShown else { continue }
+        json.name(key.name, ofEncoded: allNames)
         writeZero(key.kind, of: fields, at: index)
         continue
       }
-      next = name.upperBound
-      let isOmitted = key.options.contains(.sparseInJSON) ? try isEmpty(bytes, at: next) : false
-      if isOmitted || key.options.contains(.hidden) {
-        next = try bytes.end(ofValueAt: next)
-      } else if try bytes.isNil(at: next) {
-        json.name(encoded: names.extracting(key.name))
-        writeZero(key.kind, of: fields, at: index)
-        next += 1
-      } else {
-        json.name(encoded: names.extracting(key.name))
-        next = try convertField(bytes, at: next, key.kind, of: fields, index, depth: depth)
+      pairsLeft &-= 1
+      if !isAlwaysShown, key.options.contains(.hidden) ? true : try isEmpty(bytes, at: value) {
+        next = try bytes.end(ofValueAt: value)
+        continue
       }
-      pairsLeft -= 1
-      nextName = pairsLeft > 0 ? try bytes.string(at: next) : nil
+      json.name(key.name, ofEncoded: allNames)
+      if try bytes.isNil(at: value) {
+        writeZero(key.kind, of: fields, at: index)
+        next = value + 1
+      } else {
+        next = try convertField(bytes, at: value, key.kind, of: fields, index, depth: depth)
+      }
     }
     json.endObject()
     return pairsLeft == 0 ? next : nil
@@ -211,8 +213,8 @@ struct ReplyConverter: ~Copyable {
   private mutating func convertStructure(
     _ bytes: RawSpan, at offset: Int, _ fields: Shape.Members, depth: Int
   ) throws(WireError) -> Int {
-    let keys = fields.keys.span
-    let names = fields.names.bytes
+    let keys = fields.keys
+    let names = fields.names
     let first = openFields
     openFields += keys.count
     defer { openFields = first }
@@ -225,7 +227,7 @@ struct ReplyConverter: ~Copyable {
       if !unknown.isEmpty { try convert(bytes, &unknown, before: fields.sorted[index].name, depth: depth) }
       if key.options.contains(.hidden) { continue }
       if key.options.contains(.sparseInJSON), start < 0 ? true : try isEmpty(bytes, at: start) { continue }
-      json.name(encoded: names.extracting(key.name))
+      json.name(key.name, ofEncoded: names.bytes)
       if case .other = key.kind, case .presence(let name) = fields.sorted[index].shape,
         let other = name.withBytes({ fields.position(of: $0) }), start < 0 || offsets[first + other] >= 0
       {
@@ -286,6 +288,7 @@ struct ReplyConverter: ~Copyable {
   private mutating func convertRecord(
     _ bytes: RawSpan, at offset: Int, _ special: Shape.Members, depth: Int
   ) throws(WireError) -> Int {
+    let names = special.names
     var header = MessagePackReader(bytes, at: offset)
     let count = try header.readMapHeader()
     var next = header.offset
@@ -306,7 +309,7 @@ struct ReplyConverter: ~Copyable {
         next = try bytes.end(ofValueAt: next)
         continue
       }
-      json.name(encoded: special.names.bytes.extracting(key.name))
+      json.name(key.name, ofEncoded: names.bytes)
       next = try convertField(bytes, at: next, key.kind, of: special, index, depth: depth)
     }
     json.endObject()
@@ -330,13 +333,9 @@ struct ReplyConverter: ~Copyable {
   ) throws(WireError) -> Int {
     var reader = MessagePackReader(bytes, at: offset)
     let count = try reader.readMapHeader()
-    // Nothing to sort, as for the tasks of most groups.
-    if count == 1, try reader.peekKind() == .raw {
-      json.beginObject()
-      json.name(utf8: try reader.readRaw())
-      defer { json.endObject() }
-      return try convert(bytes, at: reader.offset, as: value, depth: depth + 1)
-    }
+    let checkpoint = json.checkpoint
+    if let end = try convertSortedPairs(count, in: bytes, at: reader.offset, as: value, depth: depth) { return end }
+    json.rewind(to: checkpoint)
     var entries: [(name: String, offset: Int)] = []
     entries.reserveCapacity(count)
     for _ in 0..<count {
@@ -355,6 +354,25 @@ struct ReplyConverter: ~Copyable {
     }
     json.endObject()
     return reader.offset
+  }
+
+  /// Does the work of `convertMap` in one pass, if the names are in order, as they are in our own records. Otherwise it
+  /// returns nil, and what it has written must be discarded.
+  private mutating func convertSortedPairs(
+    _ count: Int, in bytes: RawSpan, at offset: Int, as value: Shape, depth: Int
+  ) throws(WireError) -> Int? {
+    var next = offset
+    var previous: Range<Int>?
+    json.beginObject()
+    for _ in 0..<count {
+      guard let name = try bytes.string(at: next) else { return nil }
+      if let previous, !bytes.extracting(previous).surelyPrecedes(bytes.extracting(name)) { return nil }
+      previous = name
+      json.name(utf8: bytes.extracting(name))
+      next = try convert(bytes, at: name.upperBound, as: value, depth: depth + 1)
+    }
+    json.endObject()
+    return next
   }
 
   private mutating func convertAny(_ bytes: RawSpan, at offset: Int, depth: Int) throws(WireError) -> Int {
@@ -391,7 +409,7 @@ struct ReplyConverter: ~Copyable {
   }
 
   private mutating func write(_ time: GoTime?) {
-    if let text = time?.text { json.write(text) } else { json.null() }
+    if time?.withText({ json.write(utf8: $0) }) == nil { json.null() }
   }
 }
 
@@ -419,6 +437,24 @@ extension RawSpan {
     guard lead == 0xDA ? true : try reader.peekKind() == .raw else { return nil }
     let length = try reader.readRaw().byteCount
     return (reader.offset - length)..<reader.offset
+  }
+
+  /// The offset after the string at `offset`, if that is the name of `key`.
+  @inline(__always)
+  fileprivate func end(of key: Shape.Members.Key, at offset: Int, names: RawSpan) throws(WireError) -> Int? {
+    if let end = key.end(in: self, at: offset, names: names) { return end }
+    guard let name = try string(at: offset), extracting(name).equals(names.extracting(key.bareName)) else { return nil }
+    return name.upperBound
+  }
+
+  /// Whether this name sorts before the other at a byte of ASCII. Other bytes may change when UTF-8 is repaired.
+  fileprivate func surelyPrecedes(_ other: RawSpan) -> Bool {
+    let common = min(byteCount, other.byteCount)
+    var place = 0
+    while place + 8 <= common, uint64(at: place) == other.uint64(at: place) { place += 8 }
+    while place < common, byte(at: place) == other.byte(at: place) { place += 1 }
+    guard place < other.byteCount, other.byte(at: place) < 0x80 else { return false }
+    return place == byteCount || byte(at: place) < other.byte(at: place)
   }
 
   @inline(__always) fileprivate func end(ofValueAt offset: Int) throws(WireError) -> Int {
