@@ -98,6 +98,16 @@ extension Listing where Record: WireValue {
   }
 }
 
+extension Listing where Record: Records.Record & Sendable {
+  /// Of records with many fields, of which only those are packed that the filter reads.
+  fileprivate static func selective(token: @escaping @Sendable (Record) -> PageToken) -> Listing {
+    Listing(token: token, shape: Record.shape) { fields in
+      let selection = FieldSelection(fields)
+      return { $0.pack(only: selection, into: &$1) }
+    }
+  }
+}
+
 extension Listing where Record: Hashable & Sendable {
   /// The wanted page of a list that is in the order of its tokens. `isShown` says what the caller may see and asks for.
   func rows(
@@ -157,8 +167,9 @@ extension Listing<VariableRecord> {
   /// Nomad only knows `VariableMetadata.Path`; the plain `Path` is what people try first.
   /// `visible` removes what the caller may not read.
   static func variables(seenAs visible: @escaping @Sendable (VariableRecord) -> VariableRecord) -> Listing {
-    Listing(token: { PageToken($0.key) }, shape: variableShape) { _ in
-      { variable, out in
+    Listing(token: { PageToken($0.key) }, shape: variableShape) { fields in
+      guard fields.contains("VariableMetadata") else { return { visible($0).packMetadata(withLock: true, into: &$1) } }
+      return { variable, out in
         let metadata = visible(variable).metadata
         metadata.pack(with: EncodedFields("VariableMetadata", metadata), into: &out)
       }
@@ -239,9 +250,9 @@ extension Listing<Allocation> {
 }
 
 extension Listing<Evaluation> {
-  static let evaluations = Listing { PageToken(index: $0.createIndex, name: "\($0.id)") }
+  static let evaluations = selective { PageToken(index: $0.createIndex, name: "\($0.id)") }
 }
 
 extension Listing<Deployment> {
-  static let deployments = Listing { PageToken(index: $0.createIndex, name: "\($0.id)") }
+  static let deployments = selective { PageToken(index: $0.createIndex, name: "\($0.id)") }
 }
