@@ -135,6 +135,31 @@ extension AuditEntry {
     #expect(outcomes() == [.failed])
   }
 
+  @Test(arguments: ["Permission denied", "msgpack decode error"])
+  mutating func `a session that may have run is neither refused nor failed`(cause: String) {
+    let text = AuditEntry.interruptionPrefix + cause
+    ledger.begin(entry(.allocationsExec), for: 1, at: start.instant)
+    ledger.expire(at: later(.seconds(3)).instant)
+    for key in [2, 3] { ledger.begin(entry(.allocationsExec), for: key, at: start.instant) }
+    for key in [1, 2] { ledger.observe(StreamPiece(error: .init(text: text)).packed, of: key) }
+    ledger.end(3) { $0.settle(status: 403, body: Array(text.utf8)) }
+    #expect(outcomes() == [.open, .unknown, .unknown])
+  }
+
+  @Test mutating func `an error after which a write may have happened is no failure`() {
+    let errors: [(RPCMethod, String)] = [
+      (.operatorSnapshotRestore, "failed to restore from snapshot: leadership lost before a majority had confirmed"),
+      (.operatorSnapshotRestore, "failed to restore from snapshot: leadership lost; nothing was changed"),
+      (.hostVolumeCreate, "HostVolume.Create error: rpc error: EOF"),
+      (.hostVolumeCreate, "HostVolume.Create error: no such plugin"),
+    ]
+    for (method, text) in errors {
+      ledger.begin(entry(method), for: 1, at: start.instant)
+      ledger.end(1) { $0.settle(error: text) }
+    }
+    #expect(outcomes() == [.unknown, .failed, .unknown, .failed])
+  }
+
   @Test mutating func `callers that hang up cannot make it grow`() {
     for key in 0..<5000 {
       ledger.begin(entry(), for: key, at: start.instant)

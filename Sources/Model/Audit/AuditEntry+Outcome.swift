@@ -22,12 +22,21 @@ extension AuditEntry {
 
   private var isCheckAndSet: Bool { object["cas"] == true }
 
+  /// Begins the error of an `exec` that had already been passed on to its task. It tells every agent on the way that
+  /// the command may have run, so that none records it as refused or failed.
+  public static let interruptionPrefix = "session interrupted: "
+
   /// Takes the error of an RPC.
   public mutating func settle(error text: String) {
-    if Denial.isDenial(text) { return settle(.refused, because: printable(Self.withoutPrefixes(text))) }
-    if text.hasPrefix("RPC Error:: 403,") { return settle(.refused) }
     let bare = Self.withoutPrefixes(text)
-    guard Self.lostAnswers.contains(where: { bare.hasPrefix($0) }) else { return settle(.failed) }
+    if method == .allocationsExec, bare.hasPrefix(Self.interruptionPrefix) {
+      return settle(.unknown, because: "the session was allowed, and was interrupted before any output")
+    }
+    if Denial.isDenial(text) { return settle(.refused, because: printable(bare)) }
+    if text.hasPrefix("RPC Error:: 403,") { return settle(.refused) }
+    // A server puts the method's name before the error of its call to the node of a volume.
+    let cause = Self.withoutPrefixes(String(bare.trimmingPrefix("\(action) error: ")))
+    guard Self.lostAnswers.contains(where: { cause.hasPrefix($0) }) else { return settle(.failed) }
     settle(.unknown, because: "the connection or the leadership ended before the answer")
   }
 
@@ -36,7 +45,7 @@ extension AuditEntry {
     self.status = status
     guard status >= 300 else { return settle(.done) }
     settle(error: String(decoding: body.prefix(1024), as: UTF8.self))
-    if status == 401 || status == 403 { outcome = .refused }
+    if outcome == .failed, status == 401 || status == 403 { outcome = .refused }
   }
 
   /// Sets the outcome. `reason` must not quote the request.
@@ -72,6 +81,8 @@ extension AuditEntry {
   /// How the errors begin after which a write may still have been carried out.
   private static let lostAnswers = [
     "EOF", "i/o timeout", "leadership lost", "No cluster leader: leadership lost", "the connection to the next agent",
+    "failed to restore from snapshot: leadership lost before", "leadership transfer timeout", "exit code unknown",
+    "the transfer has stalled", "the connection to the server was lost",
   ]
 
   private static func withoutPrefixes(_ text: String) -> String {

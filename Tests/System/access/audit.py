@@ -4,10 +4,11 @@ import json
 import shutil
 import socket
 import time
+import urllib.parse
 
 from client_access import ACL, CLIENT, GROUP, SERVER, UNKNOWN, execute, running, start, through_socket
 from harness import eventually, expect, expect_in, rpc, wait
-from harness.websocket import WebSocket
+from harness.websocket import Closed, WebSocket
 
 FOLLOWER = 'server {\n  enabled = true\n  server_join { retry_join = ["127.0.0.1"] }\n}\n'
 # The follower gets no vote, so that no election on a busy machine exchanges the two servers' parts.
@@ -112,6 +113,25 @@ def hanging_up(leader, follower, ada):
                 holds(only(agent, variable=path), outcome="done")
 
 
+def revoked_while_silent(leader, agent, allocation):
+    name = f"thief-at-{agent.name}"
+    token = make_token(leader, name)
+    headers = {"X-Nomad-Token": token["SecretID"]}
+    eventually(lambda: expect(execute(agent, allocation, token["SecretID"]), "hello\n"))
+    command = urllib.parse.quote(json.dumps(["sh", "-c", f"touch $NOMAD_ALLOC_DIR/{name}; exec sleep 600"]))
+    path = f"/v1/client/allocation/{allocation}/exec?task=t&command={command}"
+    with contextlib.closing(WebSocket(agent.address, path, headers)) as session:
+        eventually(lambda: leader.ask(f"client/fs/stat/{allocation}?path=alloc/{name}"))
+        leader.ask(f"acl/token/{token['AccessorID']}", method="DELETE")
+        with contextlib.suppress(Closed):
+            while True:
+                session.receive()
+    # Lines are written in order, so the session has no further one after this.
+    put(agent, f"app/{name}", leader.token)
+    only(agent, variable=f"app/{name}")
+    expect_in(["unknown", "open"], only(agent, program="sh", via="http")["outcome"])
+
+
 def into_tasks(leader, follower, client, ada, command):
     leader.ask("jobs", {"Job": {"ID": "j", "TaskGroups": [GROUP]}}, headers={"X-Nomad-Token": ada["SecretID"]})
     allocation = running(leader)
@@ -130,6 +150,8 @@ def into_tasks(leader, follower, client, ada, command):
     expect(only(leader, program="pwd", via="rpc")["outcome"] in ("done", "open"), True)
     rpc.stream(leader.address, "Allocations.Exec", "", AllocID=allocation, Task="t", Cmd=["id"])
     holds(only(leader, program="id"), outcome="refused")
+    for agent in (leader, client):
+        revoked_while_silent(leader, agent, allocation)
     ask, identity = through_socket(client, allocation)
     expect(ask("job/j", identity, "DELETE"), 403)
     holds(only(client, via="task-socket"), action="Job.Deregister", outcome="refused", name="default/j/t")

@@ -138,12 +138,12 @@ struct ServedStreams: Sendable {
         core.emit(.files(.input(id, input)))
       } catch {
         if error == .truncated { break }
-        return end(id, FileFailure(400, "msgpack decode error: \(error)"), &core, &effects)
+        return interrupt(id, 400, "msgpack decode error: \(error)", &core, &effects)
       }
       offset = reader.offset
     }
     guard bytes.count - offset <= ExecInput.maximumBytes else {
-      return end(id, FileFailure(400, "too much input for a program that cannot take it yet"), &core, &effects)
+      return interrupt(id, 400, "too much input for a program that cannot take it yet", &core, &effects)
     }
     readers[position].bytes.removeFirst(offset)
   }
@@ -161,7 +161,7 @@ struct ServedStreams: Sendable {
       checkAt = core.now + Self.checkInterval
     }
     switch access.check(reader.method, reader.request, &core, &effects) {
-    case .refused(let denial): end(id, FileFailure(403, denial.text), &core, &effects)
+    case .refused(let denial): interrupt(id, 403, denial.text, &core, &effects)
     case .allowed where reader.stage == .checking:
       do throws(FileFailure) { core.emit(try reader.request.opening(reader.method, for: id, core)) } catch {
         return end(id, error, &core, &effects)
@@ -186,7 +186,7 @@ struct ServedStreams: Sendable {
   ) {
     for reader in readers where reader.stage != .reading && reader.request.token == token {
       if let error, !reader.request.wantsDisk(reader.method) {
-        end(reader.id, FileFailure(Denial.isDenial(error) ? 403 : 500, error), &core, &effects)
+        interrupt(reader.id, Denial.isDenial(error) ? 403 : 500, error, &core, &effects)
       } else {
         check(reader.id, &access, &core, &effects)
       }
@@ -211,6 +211,15 @@ struct ServedStreams: Sendable {
 
   private func backlog(of reader: Reader, _ core: ClientCore) -> Int {
     if case .server(let handle) = reader.id.asker { core.rpc.streamBacklog(handle) } else { reader.isPaused ? .max : 0 }
+  }
+
+  /// Ends a stream with an error, which says so if its command may already have run.
+  private mutating func interrupt(
+    _ id: FileReaderID, _ status: Int, _ text: String, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
+    guard let position = position(of: id) else { return }
+    let hasCommand = readers[position].method == .allocationsExec && readers[position].stage == .serving
+    end(id, FileFailure(status, hasCommand ? AuditEntry.interruptionPrefix + text : text), &core, &effects)
   }
 
   mutating func end(_ id: FileReaderID, _ failure: FileFailure?, _ core: inout ClientCore, _ effects: inout Effects) {

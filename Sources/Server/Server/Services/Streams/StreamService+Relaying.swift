@@ -270,7 +270,8 @@ extension StreamService {
       guard isKeyEnded || reader(of: id, &core).map({ filters[id]?.isAllowed($0) ?? true }) != true else { continue }
       let denial = isKeyEnded ? Denial.unexplained : .revoked
       if tasks[id]?.stage == .relaying {
-        breakOff(id, denial.text, &core, &effects)
+        let prefix = tasks[id]?.method == .allocationsExec ? AuditEntry.interruptionPrefix : ""
+        breakOff(id, prefix + denial.text, &core, &effects)
       } else {
         failStream(id, 403, denial.text, &core, &effects)
       }
