@@ -143,6 +143,32 @@ import Testing
     }
   }
 
+  @Test func `an older name does not widen a list of what is allowed`() throws {
+    let old = file("client.options", "= { \"docker.caps.whitelist\" = \"all\" }") + "\n"
+    #expect(refusal(old + "plugin \"docker\" { config { allow_caps = [] } }", both)?.contains("older name") == true)
+    _ = try accepted(old + "plugin \"docker\" { config { allow_caps = [\"all\"] } }", both)
+    let drivers = file("client.options", "= { \"driver.whitelist\" = \"docker\", \"driver.allowlist\" = \"exec\" }")
+    #expect(refusal(drivers, both)?.contains("older name") == true)
+    let misplaced = file("client.options", "= { \"docker.allow_caps\" = \"kill\" }")
+    #expect(refusal(misplaced, both)?.contains("did you mean docker.caps.allowlist?") == true)
+  }
+
+  @Test func `an empty value withdraws what an earlier file has allowed`() throws {
+    let variables = "client.artifact.set_environment_variables"
+    let earlier = "trusted_networks = [\"10.0.0.0/8\"]\n" + file(variables, "= \"KEY\"")
+    let later = "trusted_networks = []\n" + file(variables, "= \"\"")
+    let outcome = resolve(both + ["--config=z.hcl"], hcl: earlier, files: ["z.hcl": later])
+    let configuration = try #require(outcome.configuration)
+    #expect(configuration.agent.api.trustedNetworks.isEmpty)
+    #expect(configuration.artifactVariables == "")
+  }
+
+  @Test(arguments: [("nomadvar", true), ("Sprig*", true), ("nomadVar", false), ("sprig_*", false), ("plugin", false)])
+  func `a denied function that does not exist is named`(name: String, isNamed: Bool) {
+    let outcome = resolve(both, hcl: file("client.template.function_denylist", "= [\"\(name)\"]"))
+    #expect(outcome.warnings.contains { $0.contains("function_denylist") } == isNamed)
+  }
+
   @Test func `a misspelt restriction is not dropped`() {
     let text = refusal("plugin \"exec\" { config { denied_host_uid = \"0\" } }", both)
     #expect(text?.contains("did you mean denied_host_uids?") == true)

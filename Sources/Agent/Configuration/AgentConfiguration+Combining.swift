@@ -8,6 +8,7 @@ import RPC
 import Region
 import Server
 import State
+import Templates
 import Wire
 import Workload
 
@@ -192,7 +193,12 @@ extension AgentConfiguration {
     // An operator who tells networks apart does not expect a port of one to answer in another.
     if !node.networks.isEmpty { client.rules.publishesPortsEverywhere = false }
     try settings.checkDriverOptions(driverOptions)
+    // An empty list asks for no variables, and must not fall back to the default of all.
+    if artifactVariables == nil, settings["client.artifact.set_environment_variables"] != nil { artifactVariables = "" }
     try completeTemplates(settings)
+    for name in client.rules.templates.deniedFunctions where !TemplateInputs.hasFunction(matching: name) {
+      settings.warn("ignored: \(name.quoted) in function_denylist: templates have no such function; check its spelling")
+    }
   }
 
   private mutating func completeConsul(_ settings: Settings, host: HostFacts) throws(ConfigurationError) {

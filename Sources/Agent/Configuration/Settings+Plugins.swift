@@ -67,6 +67,13 @@ extension Settings {
       if row == nil, let meant = DriverOption.misspelt(as: option.key) {
         throw refused("unknown key \(option.key.quoted) in client.options: did you mean \(meant)?", "client.options")
       }
+      // Two lists of what is denied add up. Of two lists of what is allowed, one would widen the other.
+      if let row, row.help != nil, case let name = row.names[0], name.hasSuffix(".allowlist"), name != option.key,
+        options.contains(where: { $0.key == name && $0.value != option.value })
+      {
+        let other = row.pluginPath.map { "\(name) (\($0) in a plugin block)" } ?? name
+        throw refused("\(option.key) is an older name of \(other), and they differ; keep one of them", "client.options")
+      }
       if row?.isBoolean == true, option.value.optionFlag == nil {
         throw refused(Self.notBoolean("\(option.key) in client.options is \(option.value.quoted)"), "client.options")
       }

@@ -134,8 +134,14 @@ struct Settings: Sendable {
     }
   }
 
+  /// The settings that list what is allowed. An empty value withdraws an earlier one, which it does not elsewhere.
+  private static let grants = [
+    "trusted_networks", "http_api_hosts", "server.federates_with", "client.dns_addresses",
+    "client.artifact.set_environment_variables",
+  ]
+
   private mutating func apply(_ setting: GivenValue, to path: String) {
-    guard let earlier = byPath[path], !Self.isSetUpDefault(earlier, at: path) else {
+    guard let earlier = byPath[path], !Self.isSetUpDefault(earlier, at: path), !Self.grants.contains(path) else {
       byPath[path] = setting
       return
     }

@@ -31,10 +31,16 @@ struct TemplateFunction: Sendable {
     // As in Nomad, these only fail when they are reached.
     if disabled.contains(name) { return refusal("function is disabled") }
     if unsupported.contains(name) { return refusal("this function is not supported") }
-    if ["connect", "caLeaf", "caRoots"].contains(name) {
+    if needingConnect.contains(name) {
       throw TemplateError("function \"\(name)\" needs Consul Connect, which is not supported")
     }
     throw TemplateError("function \"\(name)\" not defined")
+  }
+
+  /// The names of all functions, including those that are refused, in no particular order.
+  static var knownNames: [String] {
+    let own: [String] = tables.flatMap { $0.0.keys }
+    return [own, Array(aliases.keys), disabled, unsupported, needingConnect].flatMap(\.self)
   }
 
   private static let tables = [
@@ -57,6 +63,7 @@ struct TemplateFunction: Sendable {
     Self(0, to: .max) { _, _ throws(TemplateError) in throw TemplateError(text) }
   }
 
+  private static let needingConnect = ["connect", "caLeaf", "caRoots"]
   private static let disabled = ["executeTemplate", "plugin", "writeToFile"]
 
   /// Generating keys and hashing passwords takes long, and most give different output on every render.
@@ -67,7 +74,8 @@ struct TemplateFunction: Sendable {
       "genCAWithKey", "genSelfSignedCert", "genSelfSignedCertWithKey", "genSignedCert", "genSignedCertWithKey",
     ].map { "sprig_" + $0 }
 
-  private static let aliases: [String: String] = {
+  /// Further names of functions, and the names that they stand for.
+  static let aliases: [String: String] = {
     var aliases = [
       "spew_sprintf": "printf", "sprig_push": "sprig_append", "sprig_mustPush": "sprig_append",
       "sprig_tuple": "sprig_list",

@@ -30,9 +30,14 @@ public struct TemplateInputs {
 
   /// A function is denied together with its variants, which read the same thing.
   func denies(_ function: String) -> Bool {
-    [function, Self.plainForms[function] ?? function].contains { name in
+    [function, Self.plainForms[function] ?? TemplateFunction.aliases[function] ?? function].contains { name in
       deniedFunctions.contains { Self.matches(name, pattern: $0) }
     }
+  }
+
+  /// Whether `pattern`, as an entry of `deniedFunctions`, names any function.
+  public static func hasFunction(matching pattern: String) -> Bool {
+    TemplateFunction.knownNames.contains { matches($0, pattern: pattern) }
   }
 
   private static func matches(_ name: String, pattern: String) -> Bool {

@@ -22,6 +22,7 @@ struct DriverOption: Sendable {
   /// The key of `client.options` that an unknown one is a slip for, if any. Those of other drivers, such as
   /// `driver.java.enable`, are only alike.
   static func misspelt(as key: String) -> String? {
+    if let row = all.first(where: { $0.pluginPath == key && $0.help != nil }) { return row.names[0] }
     let names = all.filter { $0.help != nil }.flatMap(\.names)
     return Spelling.nearest(to: key, among: names.filter { abs($0.count - key.count) <= 2 })
   }
