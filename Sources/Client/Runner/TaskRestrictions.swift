@@ -53,6 +53,11 @@ public struct TaskRestrictions: Sendable {
       default: break
       }
     }
+    // A user with a group, or a range of IDs, would match nobody.
+    for entry in deniedUsers
+    where entry.contains(":") || UInt32(entry) == nil && entry.allSatisfy({ $0.isNumber || $0 == "-" }) {
+      throw TaskFailure(.setup, "user.denylist has \(entry.quoted); list single names or IDs, like \"root,1000\"")
+    }
     execAllowedNamespaces.formUnion(execDefaultNamespaces)
   }
 
@@ -84,6 +89,9 @@ public struct TaskRestrictions: Sendable {
     !deniedDrivers.contains(driver) && (allowedDrivers.isEmpty || allowedDrivers.contains(driver))
   }
 
+  /// The ID that an entry of `user.denylist` stands for; nil for a name that the host lacks.
+  private static func userID(_ entry: String) -> UInt32? { UInt32(entry) ?? HostUser(named: entry)?.id }
+
   /// Refuses a task whose driver or user the operator has ruled out.
   func check(_ task: TaskSpecification) throws(TaskFailure) {
     guard allows(driver: task.driver) else {
@@ -96,18 +104,19 @@ public struct TaskRestrictions: Sendable {
     let name = user?.name ?? String(task.user.prefix { $0 != ":" })
     let id = user?.id ?? UInt32(name)
     if checkedDrivers.contains(task.driver),
-      deniedUsers.contains(where: { $0 == name || id != nil && HostUser(named: $0)?.id == id })
+      deniedUsers.contains(where: { $0 == name || id != nil && Self.userID($0) == id })
     {
       throw TaskFailure(
         .hook, "validate: running as user \(name.quoted) is disallowed; see user.denylist in client.options")
     }
-    // An image chooses its default user and what a name stands for, so only a number shows that it is not root.
+    // An image chooses its default user and what a name stands for, so only a number shows that it is neither root
+    // nor a denied ID.
     if !runsOnHost, checkedDrivers.contains(task.driver), id == nil,
-      deniedUsers.contains(where: { HostUser(named: $0)?.id == 0 })
+      let denied = deniedUsers.first(where: { UInt32($0) != nil || Self.userID($0) == 0 })
     {
       throw TaskFailure(
         .hook,
-        "validate: the image could run as root, which is disallowed by user.denylist in client.options; set the "
+        "validate: the image could run as \(denied), which is disallowed by user.denylist in client.options; set the "
           + "task's user to a number, such as \"65534\"")
     }
     // A user that the host lacks is reported when the process starts.
