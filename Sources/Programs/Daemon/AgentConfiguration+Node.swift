@@ -110,6 +110,19 @@ extension AgentConfiguration {
     return restrictions.withheldVariables(among: Array(environmentForTasks.names))
   }
 
+  /// Throws for a value of a driver's option with which the client would not start.
+  func checkDriverValues() throws(StartFailure) {
+    var restrictions = TaskRestrictions()
+    var docker = DockerSettings()
+    do throws(TaskFailure) {
+      try restrictions.apply(options)
+      try docker.apply(options)
+      try docker.findEngine(endpoint: options["docker.endpoint"], environment: ProcessEnvironment.all)
+    } catch {
+      throw StartFailure(sentence: error.text)
+    }
+  }
+
   /// What a download gets besides the variables of `set_environment_variables`.
   private static let fetcherVariables = [
     "PATH", "HOME", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy",

@@ -118,6 +118,20 @@ def no_socket_of_an_engine_is_dropped(cluster):
     expect([is_refused(*pair) for pair in pairs], [False, True, True, True])
 
 
+def validation_checks_the_values_of_driver_options(cluster):
+    file = pathlib.Path(sandbox.HOME, "values.hcl")
+    for key, value, status in [
+            ("docker.pids_limit", "10", 0), ("docker.pids_limit", "ten", 1), ("exec.denied_host_uids", "a", 1),
+            ("docker.endpoint", "tcp://engine", 1), ("user.denylist", "0-999", 1), ("user.denylist", "0:0", 1)]:
+        file.write_text(f"""data_dir = "{sandbox.HOME}/unused"
+            client {{
+              enabled = true
+              options = {{ "{key}" = "{value}" }}
+            }}""")
+        result = subprocess.run([f"{cluster.bin}/nomadd", "config", "validate", file], capture_output=True, text=True)
+        expect((key, result.returncode, f'"{value}"' in result.stderr), (key, status, status == 1))
+
+
 def no_port_becomes_public_unannounced(cluster):
     def is_announced(task):
         network = {"Mode": "none", "DynamicPorts": [{"Label": "web", "HostNetwork": "public"}]}
@@ -153,6 +167,6 @@ BY_DEFAULT = [
     a_group_without_its_network_has_no_checks, a_check_aims_at_no_port_that_may_be_unmapped,
     the_rule_for_a_volume_holds_for_its_indexed_names, no_socket_of_an_engine_is_dropped,
     a_check_aims_at_no_address_that_may_be_the_hosts, a_network_without_an_address_has_no_checks,
-    the_logs_are_read_only_in_every_mount_of_a_container,
+    the_logs_are_read_only_in_every_mount_of_a_container, validation_checks_the_values_of_driver_options,
 ]
 HARDENED = [no_port_becomes_public_unannounced, rotated_logs_are_covered_too, a_task_inherits_no_password_of_a_proxy]
