@@ -90,6 +90,11 @@ import Workload
     #expect(node?.status == Node.down && node?.secretID == secret)
   }
 
+  @Test func `a node may change its own drain, but not make itself eligible`() throws {
+    #expect(try !server.denies(.nodeUpdateDrain, ["NodeID": LoneServer.nodeID], as: secret))
+    #expect(try server.denies(.nodeUpdateDrain, ["NodeID": LoneServer.nodeID, "MarkEligible": true], as: secret))
+  }
+
   @Test func `a ban ends a node's secret, or its signed identity, and the identities of its tasks`() throws {
     let allocation = JSONValue.string("\(try #require(server.allocation).id)")
     let pulled = try server.call(.allocationGetAllocations, ["AllocIDs": [allocation]], as: secret)

@@ -76,6 +76,9 @@ struct NodeService: Service {
 
   mutating func updateDrain(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let change = try core.replica.state.prepareDrain(request.body, at: core.now.wall)
+    // A node may drain itself, but must not undo the operator's decision to give it no work.
+    let drain = try NodeDrainUpdate(request: request.body).drain
+    if drain.marksEligible, drain.strategy == nil { try request.from.require(.level(.write, on: .node)) }
     propose(change, .change(change.nodeID, fillsModifyIndex: true), request.caller, &core, &effects)
   }
 
