@@ -21,6 +21,11 @@ import Testing
     #expect(throws: ClientError.self) { try Invitation(forged.text) }
   }
 
+  @Test func `a namespace whose volumes another one could mount is noticed`() {
+    let found = ["shop-", "shop--eu", "shop-eu"].map { ReadyPolicy(kind: .admin, namespace: $0).overlappingNamespace }
+    #expect(found == ["shop", "shop", nil])
+  }
+
   @Test func `a viewer changes nothing and reads no secret`() throws {
     let viewer = try rights(.viewer)
     #expect(viewer.allows(.readLogs, in: "any") && viewer.allows(.read, on: .node))

@@ -15,6 +15,13 @@ struct ReadyPolicy: Equatable {
   /// `viewer`, or `viewer-shop` for one namespace.
   var name: String { namespace.map { "\(kind.rawValue)-\($0)" } ?? kind.rawValue }
 
+  /// The other namespace whose ready policies also match this one's volumes, as `shop--*` does those of `shop-`.
+  var overlappingNamespace: String? {
+    guard kind != .viewer, let namespace, case let prefix = namespace + "-", let hyphens = prefix.firstRange(of: "--")
+    else { return nil }
+    return String(prefix[..<hyphens.lowerBound])
+  }
+
   /// Tells a policy that this command has written from an operator's own of the same name.
   static let descriptionPrefix = "Ready policy: "
 
@@ -93,6 +100,11 @@ struct PolicyChoice {
             + "another name.")
       }
       try requireNamespace(of: ready)
+      if let other = ready.overlappingNamespace, !call.flags.bool("force") {
+        throw ClientError(
+          text: "The ready policies of a namespace \(other.quoted) could mount the volumes of \(ready.name.quoted). "
+            + "Use a namespace without \"--\" or a final \"-\", or add -force.")
+      }
       let existing = ready.namespace == nil ? stored : try policy(ready.name)
       if let existing, existing.rules != ready.rules, !isOperators {
         call.console.advise("The policy \(ready.name.quoted) has other rules than the ready one, and keeps them.")

@@ -31,11 +31,23 @@ struct VolumeDrafter {
       if volume.site.nodeID.isEmpty { throw refusal("cannot register volume: node ID is required") }
       if volume.site.path.isEmpty { throw refusal("cannot register volume: host path is required") }
     }
+    if volume.site.id.isEmpty { try requireName(of: volume) }
     if volume.site.id.isEmpty { volume.site.id = random.uuid() } else { try merge(into: &volume) }
     if let text = errorInPlace(of: volume) {
       throw refusal("validating volume \(volume.site.name.quoted) against state failed: \(text)")
     }
     return volume
+  }
+
+  /// A node has each name once, and the ready policies give the names `shop--*` to the namespace `shop`. So in any
+  /// other namespace, only a caller who may mount such a name can take it.
+  private func requireName(of volume: HostVolume) throws(RequestError) {
+    let name = String(volume.site.name.prefix { $0 != "[" })
+    guard name.contains("--"), !name.hasPrefix(volume.site.namespace + "--"),
+      !query.caller.rights.allowsMounting(hostVolume: name, readOnly: false)
+    else { return }
+    let right = "\(HostVolumeCapability.mountReadwrite.name) on the host_volume \(Denial.quote(name))"
+    throw .forbidden(query.caller.denial(lacking: right))
   }
 
   private func refusal(_ text: String) -> RequestError { .refused(text) }
