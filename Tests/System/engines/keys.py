@@ -273,6 +273,19 @@ def privileges_need_consent(site):
         expect_in(job.events(), "unable to apply caps")
 
 
+def expect_own_images(site, folder):
+    """The tasks of a group load archives at the same time, whose images all have one name."""
+    tasks = []
+    for name in "xyz":
+        site.engine.add_image("same:latest", f"ENV WHO={name}")
+        (folder / name).write_bytes(site.engine.request("/images/same:latest/get")[1])
+        site.engine.ask("/images/same:latest", method="DELETE")
+        artifact = {"GetterSource": f"http://127.0.0.1:8000/{name}", "RelativeDest": "local/"}
+        tasks.append(container_task("echo $WHO", name, image="same:latest", load=name) | {"Artifacts": [artifact]})
+    job = site.start("true", beside=tasks).finish()
+    eventually(lambda: expect([job.output(task=name) for name in "xyz"], ["x\n", "y\n", "z\n"]))
+
+
 @shows("load")
 def an_image_is_loaded_from_an_archive(site):
     site.engine.add_image("packed:1", "ENV PACKED=yes")
@@ -296,6 +309,7 @@ def an_image_is_loaded_from_an_archive(site):
             wait("the removal of the other image", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
             (folder / "image.bin").write_text("no archive")
             expect_in(site.refusal(task=artifact, load="image.bin", force_pull=True), "cannot load the image archive")
+            expect_own_images(site, folder)
         finally:
             server.kill()
 

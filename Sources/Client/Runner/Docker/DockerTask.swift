@@ -347,7 +347,8 @@ final class DockerTask: DriverTask {
       switch result {
       case .success(let image):
         var config = config
-        if !config.hostArchive.isEmpty { config.image = image.id }
+        // Another archive may take the name before the container is created.
+        if !config.hostArchive.isEmpty || config.texts["load"]?.isEmpty == false { config.image = image.id }
         let request = ContainerRequest(
           specification: specification, config: config, settings: settings, directory: directory,
           readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },

@@ -24,7 +24,11 @@ final class ImageStore {
   private let allocations: String
   private let engine: DockerEngine
   private var pulls: [ImagePull.Key: ImagePull] = [:]
+  /// The first one is under way, and the others wait for it.
+  private var loads: [() -> Void] = []
   private var isClosed = false
+
+  private static let ignoredLoad = "Ignored in config: load (the node has the image; force_pull loads it anyway)"
 
   init(_ settings: RunnerSettings, on loop: Loop) {
     self.loop = loop
@@ -39,6 +43,35 @@ final class ImageStore {
     _ config: DockerConfig, in directory: TaskDirectory, note: @escaping (String) -> Void,
     completion: @escaping Completion
   ) {
+    guard !config.hostArchive.isEmpty || config.texts["load"]?.isEmpty == false else {
+      return fetch(config, in: directory, note: note, completion: completion)
+    }
+    // The engine tells only the name of what it has loaded, and any other archive may take that name. So no load
+    // begins before the previous one has its image's ID.
+    let enqueue = { [self] in
+      loads.append { [self] in
+        fetch(config, in: directory, note: note) { [self] result in
+          loads = Array(loads.dropFirst())
+          if let next = loads.first { next() }
+          completion(result)
+        }
+      }
+      if loads.count == 1, let only = loads.first { only() }
+    }
+    let image = DockerImage(config.image)
+    guard config.hostArchive.isEmpty, !image.isLatest, !config.flags.contains("force_pull") else { return enqueue() }
+    // A task whose image is there does not wait for the archives of others.
+    identify(image) { local, _ in
+      guard let local else { return enqueue() }
+      note(Self.ignoredLoad)
+      completion(.success(local))
+    }
+  }
+
+  private func fetch(
+    _ config: DockerConfig, in directory: TaskDirectory, note: @escaping (String) -> Void,
+    completion: @escaping Completion
+  ) {
     guard config.hostArchive.isEmpty else {
       return load(config.hostArchive, directory) { result in completion(result.map { $0[0] }) }
     }
@@ -50,7 +83,7 @@ final class ImageStore {
       }
       // A mutable tag is looked up at every start.
       if let local, !image.isLatest, !config.flags.contains("force_pull") {
-        if !archive.isEmpty { note("Ignored in config: load (the node has the image; force_pull loads it anyway)") }
+        if !archive.isEmpty { note(Self.ignoredLoad) }
         return completion(.success(local))
       }
       let finish = { [self] (error: String?) in
@@ -86,6 +119,7 @@ final class ImageStore {
     sweeper.close()
     for pull in pulls.values { pull.cancel() }
     pulls = [:]
+    loads = []
   }
 
   private func identify(_ image: DockerImage, then next: @escaping (Found?, EngineFailure?) -> Void) {
