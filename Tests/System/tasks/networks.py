@@ -113,7 +113,7 @@ def what_others_break_is_repaired(desk):
     inside = f"nsenter --net=/run/netns/{one}"
     routes = f"ip route delete 172.26.64.0/20; {inside} ip route delete default"
     for damage in (reload, change, files, routes, f"{inside} ip address flush dev eth0",
-                   f"ip link delete nomad; {flush}"):
+                   "echo 0 >/proc/sys/net/ipv4/conf/nomad/forwarding", f"ip link delete nomad; {flush}"):
         earlier = repairs()
         # A repair between two commands would make the second fail, as when a chain is in use again.
         desk.clients[0].process.send_signal(signal.SIGSTOP)

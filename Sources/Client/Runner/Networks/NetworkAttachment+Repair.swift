@@ -71,6 +71,18 @@ extension NetworkAttachment {
     }
   }
 
+  /// Turns the bridge's own switch for forwarding on, which `ip_forward` does not show. Returns whether it was off.
+  func restoreForwarding() throws(TaskFailure) -> Bool {
+    guard needsForwarding, let bridgeName else { return false }
+    let file = "/proc/sys/net/ipv4/conf/\(bridgeName)/forwarding"
+    // Turning `ip_forward` on sets the switches of all devices.
+    guard FileBytes.read(file) == "0\n", FileBytes.read(HostNetwork.forwardingSwitch) != "0\n" else { return false }
+    guard FileBytes.overwrite(file, with: Array("1".utf8)) else {
+      throw TaskDirectory.failure("turn forwarding on for the bridge \(bridgeName)")
+    }
+    return true
+  }
+
   private var bridgeName: String? { plugin(ofType: "bridge").map { $0["bridge"]?.string ?? "cni0" } }
 
   /// The IPv4 address of the bridge, if the plugin gives it one.

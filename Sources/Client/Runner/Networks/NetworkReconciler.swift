@@ -75,6 +75,7 @@ struct NetworkReconciler: Sendable {
     guard attachment.isLive else { return }
     if let fault = try attachment.deviceFault() { try reconnect(&attachment, because: fault) }
     if try attachment.restoreRoute() { note(repairOf: attachment, "the host had lost its route to the bridge") }
+    if try attachment.restoreForwarding() { note(repairOf: attachment, "forwarding was off on the bridge") }
     if try attachment.restoreLease() { note(repairOf: attachment, "the lease of its address was gone") }
   }
 
