@@ -16,6 +16,19 @@ private struct SimulatedConsul {
   var writes: [String] = []
   /// How many of the next registrations meet an anti-entropy sync, which puts the former tags back.
   var tagReversals = 0
+  /// What the servers list while the agent cannot sync.
+  var staleCatalog: JSONObject?
+  var catalogFailure: Int?
+  var hidesNode = false
+
+  func answer(catalog path: String) -> ConsulMachine.Reply {
+    if let catalogFailure { return .failure(status: catalogFailure, "no") }
+    let listed = staleCatalog ?? services
+    guard path == "services" else { return .success(hidesNode ? .null : ["Services": .object(listed)]) }
+    var names = JSONObject()
+    for member in listed.members { names[member.value["Name"]?.string ?? ""] = .array([]) }
+    return .success(.object(names))
+  }
 
   mutating func probe(_ status: String) {
     for member in checks.members {
@@ -29,7 +42,7 @@ private struct SimulatedConsul {
     if isAway { return .failure(status: 0, "connection refused") }
     guard let body = call.body else {
       let agent: JSONValue = [
-        "Config": ["Version": "1.7.3", "Datacenter": "dc1"],
+        "Config": ["Version": "1.7.3", "Datacenter": "dc1", "NodeName": "one"],
         "DebugConfig": ["DiscardCheckOutput": .bool(discardsOutput)],
       ]
       return .success(call.path == "self" ? agent : .object(call.path == "services" ? services : checks))
@@ -70,15 +83,15 @@ private struct ConsulPlayer {
   var consul = SimulatedConsul()
   var version = ""
 
-  static func allocation(limit: Int64 = 0, path: String = "/", tag: String = "a", port: String = "80")
-    -> TestAllocation
-  {
+  static func allocation(
+    limit: Int64 = 0, path: String = "/", tag: String = "a", port: String = "80", name: String = "web"
+  ) -> TestAllocation {
     let check: Tree = [
       "Name": "up", "Type": "http", "Path": .text(path), "Interval": .seconds(10),
       "CheckRestart": ["Limit": .number(limit)],
     ]
     let service: Tree = [
-      "Name": "web", "Provider": "consul", "PortLabel": .text(port), "Checks": [check], "Tags": [.text(tag)],
+      "Name": .text(name), "Provider": "consul", "PortLabel": .text(port), "Checks": [check], "Tags": [.text(tag)],
       "EnableTagOverride": true,
     ]
     let migrate: Tree = ["HealthCheck": "checks", "MinHealthyTime": .seconds(2), "HealthyDeadline": .seconds(60)]
@@ -103,6 +116,7 @@ private struct ConsulPlayer {
     machine.announce(
       ConsulAnnouncement(services: services.forConsul(isAwaited: true), paused: services.pausedIDs), at: now)
     for _ in 0..<calls {
+      while let path = machine.nextCatalogPath(at: now) { machine.handleCatalog(consul.answer(catalog: path), at: now) }
       guard let call = machine.nextCall(at: now) else { break }
       machine.handle(consul.answer(call), at: now)
     }
@@ -161,6 +175,52 @@ private struct ConsulPlayer {
     world.consul = SimulatedConsul()
     world.run(seconds: 2)
     #expect(world.version == ConsulMachine.substitute.value && world.consul.services.members.count == 1)
+  }
+
+  @Test(arguments: [false, true]) func `health waits until the catalogue lists the service`(hidesNode: Bool) throws {
+    var world = try ConsulPlayer()
+    world.consul.hidesNode = hidesNode
+    world.consul.staleCatalog = JSONObject()
+    world.run(seconds: 2)
+    world.consul.probe("passing")
+    world.run(seconds: 20)
+    #expect(world.isHealthy == nil && world.player.status.hasSuffix("synced the service \"web\" to the catalog"))
+    world.consul.staleCatalog = nil
+    world.run(seconds: 12)
+    #expect(world.isHealthy == true && world.player.status == "running: Tasks are running")
+  }
+
+  @Test func `the former version in the catalogue does not count for an update`() throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.staleCatalog = world.consul.services
+    try world.player.update(ConsulPlayer.allocation(tag: "b"))
+    world.run(seconds: 5)
+    #expect(world.player.machine.services.registrationProblem?.hasSuffix("to the catalog") == true)
+  }
+
+  @Test(arguments: [0, 403, 500])
+  func `a catalogue that fails restarts nothing, and one that is forbidden blocks nothing`(status: Int) throws {
+    var world = try ConsulPlayer(limit: 2)
+    world.consul.catalogFailure = status
+    world.run(seconds: 2)
+    world.consul.probe("passing")
+    world.run(seconds: 70)
+    #expect(world.isHealthy == (status == 403) && world.player.take() == [])
+    #expect(world.player.status.hasSuffix("catalog is not available: no") == (status != 403))
+    #expect(world.version == ConsulMachine.substitute.value)
+  }
+
+  @Test func `a renamed service keeps its old name until Consul has accepted the new one`() throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.refusal = 400
+    try world.player.update(ConsulPlayer.allocation(name: "site"))
+    world.run(seconds: 5)
+    #expect(!world.consul.writes.contains("service deregister"))
+    world.consul.refusal = nil
+    world.run(seconds: 20)
+    #expect(world.consul.services.members.map { $0.value["Name"] } == ["site"])
   }
 
   @Test(arguments: [(10, false), (13, true)])

@@ -2,7 +2,7 @@
 
 `verdicts`: Consul's word decides deployments, restarts and the overview. `restarts`: either side goes away and comes
 back. `finding`: each way to name a Consul. `changes`: updates in place. `no-output`: Consul discards the output of
-checks. `compare` needs --nomad, and `upgrade` needs --former.
+checks. `catalog`: Consul's agent has no server. `compare` needs --nomad, and `upgrade` needs --former.
 """
 import argparse
 import os
@@ -13,10 +13,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness import sandbox
 
-from . import changes, finding, restarts, verdicts
+from . import catalog, changes, finding, restarts, verdicts
 
 PARTS = {"verdicts": verdicts.run, "restarts": restarts.run, "finding": finding.run, "compare": verdicts.compare,
-         "changes": changes.run, "no-output": changes.run_without_output, "upgrade": restarts.upgrade}
+         "changes": changes.run, "no-output": changes.run_without_output, "upgrade": restarts.upgrade,
+         "catalog": catalog.run}
 
 
 def options():

@@ -130,6 +130,16 @@ def a_token_that_may_only_read_fails_the_deployment(site):
     site.await_events(name, "Consul has refused", "Permission denied")
 
 
+def a_token_that_may_not_read_nodes_can_deploy(site):
+    rules = 'service_prefix "" { policy = "write" }\nagent_prefix "" { policy = "read" }'
+    site.consul.ask("acl/policy", {"Name": "services", "Rules": rules})
+    token = site.consul.ask("acl/token", {"Policies": [{"Name": "services"}]})["SecretID"]
+    name = start_client(site, 22, f'token = "{token}"', **PLAIN)
+    run_on(site, name)
+    site.await_deployment(name)
+    expect(len(site.consul.instances(name)), 1)
+
+
 def run(wanted):
     certificate, key = f"{sandbox.HOME}/consul.pem", f"{sandbox.HOME}/consul-key.pem"
     openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=consul",
@@ -145,6 +155,6 @@ def run(wanted):
     return play([
         by_a_host_name, by_a_socket_and_a_token_file, with_tls_from_the_configuration, with_tls_from_the_environment,
         a_client_that_does_not_trust_its_consul_takes_no_services, a_client_with_an_unknown_token_takes_no_services,
-        a_token_that_may_only_read_fails_the_deployment, through_a_proxy,
+        a_token_that_may_only_read_fails_the_deployment, through_a_proxy, a_token_that_may_not_read_nodes_can_deploy,
         through_the_tunnel_of_a_proxy_with_a_password, a_client_waits_for_consul_as_long_as_it_is_told,
         a_client_whose_consul_is_silent_takes_no_services_from_the_start], site)

@@ -14,14 +14,14 @@ from .expectations import Failure, eventually, expect
 class Consul:
     """It listens at `url`. `settings` are added to its configuration, and `token` goes with every request."""
 
-    def __init__(self, program, settings=None, token=""):
+    def __init__(self, program, settings=None, token="", has_leader=True):
         self.program, self.token, self.process = program, token, None
         self.url = f"http://127.0.0.1:{(settings or {}).get('ports', {}).get('http', 8500)}"
         self.data, self.file = pathlib.Path(sandbox.HOME, "consul"), pathlib.Path(sandbox.HOME, "consul.json")
         self.file.write_text(json.dumps({
             "server": True, "bootstrap": True, "data_dir": str(self.data), "bind_addr": "127.0.0.1", "node_name": "one",
             "disable_update_check": True, "performance": {"raft_multiplier": 1}} | (settings or {})))
-        self.start()
+        self.start(has_leader)
 
     def start(self, has_leader=True):
         self.process = subprocess.Popen([self.program, "agent", "-config-file", self.file], **sandbox.log("consul"))

@@ -56,7 +56,10 @@ extension AllocationServices {
     if let refusal { return refusal.text }
     for service in inConsul {
       switch consul.state(of: service) {
-      case .registered, .refused: continue
+      case .refused: continue
+      case .registered:
+        guard let finding = consul.statuses[service.id]?.catalog else { return "Consul's catalog has not answered yet" }
+        if let problem = finding.problem(service: service.name) { return problem }
       case .unavailable(let reason): return "Consul is not available: \(reason)"
       case nil: return "Consul does not list the service \(service.name.quoted) yet"
       }
@@ -77,6 +80,9 @@ extension AllocationServices {
       let isUnnamed = run.check.name == "service: \"\(service.name)\" check"
       let check = isUnnamed ? "the check" : "the check \(run.check.name.quoted)"
       return (service, "Consul finds \(check) of the service \(service.name.quoted) critical")
+    }
+    for service in inConsul where consul.state(of: service) != nil {
+      if let text = consul.statuses[service.id]?.catalog?.problem(service: service.name) { return (service, text) }
     }
     return exclusion
   }

@@ -12,6 +12,8 @@ import Workload
 ///
 /// Calling order: `nextCall` after every input and at `deadline`, `handle` with the reply to that call, and
 /// `takeEvents` after either. There is one call at a time, so that a deregistration cannot overtake its registration.
+/// Call `nextCatalogPath` before each `nextCall`. Its calls run beside the others, because they can hang while Consul
+/// has no leader, and `check_restart` must not count a verdict that has gone stale meanwhile.
 public struct ConsulMachine: Sendable {
   /// One request to Consul's HTTP API.
   public struct Call: Hashable, Sendable {
@@ -79,6 +81,9 @@ public struct ConsulMachine: Sendable {
   /// The results of script checks that were sent, and when they must be sent again.
   private var sentResults: [String: (result: JSONValue, expiresAt: Instant)] = [:]
   private var results = ConsulCheckResults()
+  private var catalog = ConsulCatalog()
+  /// The name of Consul's node; nil if the token may not read the agent.
+  private var nodeName: String?
   /// An update has come since the last round began. It takes over tags, maintenance and the states of checks from the
   /// lists, which may be seconds old, so they are read again first.
   private var needsFreshLists = false
@@ -152,7 +157,7 @@ public struct ConsulMachine: Sendable {
       })
     if isAvailable { withdrawn.formUnion(formerIDs.filter { entries[$0] == nil && services[$0] != nil }) }
     // A service that waits for its successor has not stopped, and goes on as it is if the job is reverted.
-    withdrawn = withdrawn.filter { id in !changed.contains { isPredecessor(id, of: $0) } }
+    withdrawn = withdrawn.filter { id in !changed.contains { isReplaced(id, by: $0) } }
     if changed.contains(where: { services[$0.id] != nil || predecessor(of: $0) != nil }) { needsFreshLists = true }
     roundAt = min(roundAt, now + interval)
   }
@@ -179,11 +184,13 @@ public struct ConsulMachine: Sendable {
     case (_, .failure(0, let reason)): fail(reason, at: now)
     case (.describing, .success(let answer)):
       attributes = Self.attributes(of: answer["Config"] ?? .null)
+      nodeName = answer["Config"]?["NodeName"]?.string
       results.mayDiscardOutput = answer["DebugConfig"]?["DiscardCheckOutput"]?.bool != false
       listing = .listingServices
     // A token may be good for services without being allowed to read the agent.
     case (.describing, .failure(403, _)) where isNamed:
       attributes = [Self.substitute]
+      nodeName = nil
       listing = .listingServices
     case (.listingServices, .success(.object(let listed))):
       services = NameMap(listed.members.map { (name: $0.name, value: $0.value) })
@@ -216,6 +223,19 @@ public struct ConsulMachine: Sendable {
     case (.updatingCheck, _): break
     }
   }
+
+  /// What follows `/v1/catalog/` in a GET that is due, percent-encoded. Its reply goes to `handleCatalog`.
+  public mutating func nextCatalogPath(at now: Instant) -> String? {
+    var registered: [ConsulCatalog.Registration] = []
+    for entry in entries.values where isAvailable && isRegistered(entry) && !withdrawn.contains(entry.service.id) {
+      if let local = services[entry.service.id] { registered.append((entry.service, local)) }
+    }
+    let node = nodeName ?? checks.values.compactMap { $0["Node"]?.string }.first
+    return catalog.nextPath(for: registered, node: node, at: now)
+  }
+
+  /// Takes the reply to the last call to the catalogue.
+  public mutating func handleCatalog(_ reply: Reply, at now: Instant) { catalog.handle(reply, at: now) }
 
   // MARK: Rounds
 
@@ -305,7 +325,7 @@ public struct ConsulMachine: Sendable {
     for (id, listed) in services where entries[id] == nil || withdrawn.contains(id) {
       guard announcement.owns(listed),
         !announcement.undecided.contains(where: { id.hasPrefix(OfferedService.idPrefix(of: $0)) }),
-        !entries.values.contains(where: { isPredecessor(id, of: $0.service) })
+        !entries.values.contains(where: { isReplaced(id, by: $0.service) })
       else { continue }
       return (.removingService(id: id), Call(path: "service/deregister/\(id.percentEncoded())", body: .null))
     }
@@ -330,8 +350,14 @@ public struct ConsulMachine: Sendable {
   /// Whether the listed service `id` is what `service`, which Consul lacks, was before an update. An ID names the task
   /// and the port, as in Nomad, so it changes when a service moves between a task and its group, or to another port.
   private func isPredecessor(_ id: String, of service: ConsulService) -> Bool {
+    isReplaced(id, by: service) && services[id].map(service.hasName) == true
+  }
+
+  /// Whether the listed service `id` stays until Consul has `service`: its successor, or a new name for its port.
+  private func isReplaced(_ id: String, by service: ConsulService) -> Bool {
     guard services[service.id] == nil, entries[id] == nil, let listed = services[id] else { return false }
-    return service.hasName(of: listed) && id.hasPrefix(OfferedService.idPrefix(of: service.allocation))
+    let hasPort = listed["Port"]?.integer ?? 0 == service.definition["Port"]?.integer
+    return (hasPort || service.hasName(of: listed)) && id.hasPrefix(OfferedService.idPrefix(of: service.allocation))
       && announcement?.paused.contains(id) == false
   }
 
@@ -481,6 +507,7 @@ public struct ConsulMachine: Sendable {
       let service = entry.service
       var status = ConsulStatus(revision: service.revision, lastRunNumber: service.lastRunNumber, state: state)
       if status.isRegistered { status.exclusion = exclusions[service.id] ?? exclusions[""] }
+      if status.isRegistered { status.catalog = catalog.finding(about: service) }
       current[service.allocation, default: [:]][service.id] = status
     }
     for id in Set(current.keys).union(reported.keys).sorted() where current[id] != reported[id] {

@@ -5,7 +5,7 @@ import Workload
 /// What Consul says about one service of an allocation.
 public struct ConsulStatus: Hashable, Sendable {
   enum State: Hashable, Sendable {
-    /// Consul lists the service. Its checks are given by their IDs in Consul.
+    /// Consul's agent lists the service. Its checks are given by their IDs in Consul.
     case registered(checks: [String: ConsulCheck])
     /// Consul has answered the registration with this error. A final refusal is about the service itself, so that
     /// asking again cannot help.
@@ -56,6 +56,8 @@ public struct ConsulStatus: Hashable, Sendable {
   let state: State
   /// Why Consul sends the instance no traffic, whatever its own checks say; nil if nothing else keeps it out.
   var exclusion: Exclusion?
+  /// Whether Consul's servers have the service too; nil until they have been asked.
+  var catalog: ConsulCatalog.Finding?
 
   var isRegistered: Bool { if case .registered = state { true } else { false } }
 }

@@ -79,6 +79,12 @@ public final class ConsulAgent {
   }
 
   private func advance() {
+    if let path = machine.nextCatalogPath(at: loop.now) {
+      endpoint.send("GET", "/v1/catalog/" + path, body: [], within: settings.timeout) { [self] result in
+        machine.handleCatalog(Self.reply(result), at: loop.now)
+        advance(after: .zero)
+      }
+    }
     let call = machine.nextCall(at: loop.now)
     if let due = machine.deadline { advance(after: max(.zero, due - loop.now)) }
     for event in machine.takeEvents() {

@@ -1,0 +1,102 @@
+import Base
+import JSON
+import Wire
+
+/// Finds out whether Consul's servers list the services that the local Consul agent has. Does no IO.
+///
+/// An agent of Consul 1.7.3 accepts a service, and runs its checks, even if it cannot pass the service on to a server.
+/// Nobody can find such a service.
+struct ConsulCatalog: Sendable {
+  /// What the catalogue says about one service.
+  enum Finding: Hashable, Sendable {
+    case listed, missing
+    /// The client may not read the catalogue, so the word of the local agent has to do.
+    case forbidden
+    /// The servers do not answer, for this reason.
+    case unavailable(String)
+
+    /// Nil if the service counts as listed.
+    func problem(service: String) -> String? {
+      switch self {
+      case .listed, .forbidden: nil
+      case .missing: "Consul's agent has not synced the service \(service.quoted) to the catalog"
+      case .unavailable(let reason): "Consul's catalog is not available: \(reason)"
+      }
+    }
+  }
+
+  /// A service with its entry of `/v1/agent/services`.
+  typealias Registration = (service: ConsulService, local: JSONValue)
+
+  private enum Step { case idle, readingNode, needingNames, readingNames }
+
+  private var step = Step.idle
+  /// What the agent had when the current call began. The answer says nothing about later registrations.
+  private var asked: [Registration] = []
+  /// By `ConsulService.revision`, which covers the ID.
+  private var findings: [Int: Finding] = [:]
+  private var readAt = Instant.start
+
+  /// Between two calls while all is listed. Every client's calls go to Consul's leader.
+  private static let calmInterval = Interval.seconds(15)
+
+  /// Nil until the catalogue has been asked about this version of the service.
+  func finding(about service: ConsulService) -> Finding? { findings[service.revision] }
+
+  /// What follows `/v1/catalog/` in the next call, if one is due. `node` is the name of Consul's node, if known.
+  mutating func nextPath(for registered: [Registration], node: String?, at now: Instant) -> String? {
+    let revisions = Set(registered.map { $0.service.revision })
+    findings = findings.filter { revisions.contains($0.key) }
+    asked.removeAll { !revisions.contains($0.service.revision) }
+    switch step {
+    case .readingNode, .readingNames: return nil
+    case .needingNames: break
+    case .idle:
+      guard !registered.isEmpty, now >= readAt || findings.count < revisions.count else { return nil }
+      asked = registered
+      guard let node else { break }
+      step = .readingNode
+      return "node/\(node.percentEncoded())"
+    }
+    step = .readingNames
+    return "services"
+  }
+
+  /// Takes the reply to the last call.
+  mutating func handle(_ reply: ConsulMachine.Reply, at now: Instant) {
+    // Consul 1.7.3 answers 200 and null to a token without `node:read`. But a token that may register a service also
+    // sees its name in the list of all services.
+    if step == .readingNode, case .success(let answer) = reply, answer.isNull {
+      step = .needingNames
+      return
+    }
+    for registration in asked {
+      let finding = judge(registration, by: reply)
+      findings[registration.service.revision] = finding
+    }
+    let isCalm = findings.values.allSatisfy { $0 == .listed || $0 == .forbidden }
+    readAt = now + (isCalm ? Self.calmInterval : ConsulMachine.watchInterval)
+    asked = []
+    step = .idle
+  }
+
+  private func judge(_ registration: Registration, by reply: ConsulMachine.Reply) -> Finding {
+    let (service, local) = registration
+    switch reply {
+    case .failure(401, _), .failure(403, _): return .forbidden
+    case .failure(_, let reason):
+      // The words change from call to call with the server that was tried, and each change would be a task event.
+      if case .unavailable(let first)? = finding(about: service) { return .unavailable(first) }
+      return .unavailable(reason)
+    case .success(let names) where step == .readingNames:
+      return names[service.definition["Name"]?.string ?? ""] == .none ? .missing : .listed
+    case .success(let node):
+      guard let entry = node["Services"]?[service.id] else { return .missing }
+      let isCurrent =
+        ["Address", "Meta"].allSatisfy { entry[$0] == local[$0] }
+        && entry["Port"]?.integer ?? 0 == local["Port"]?.integer ?? 0
+      let hasTags = service.allowsTagOverride || entry["Tags"]?.array ?? [] == local["Tags"]?.array ?? []
+      return isCurrent && hasTags ? .listed : .missing
+    }
+  }
+}
