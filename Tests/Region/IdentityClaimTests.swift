@@ -25,4 +25,11 @@ import Testing
     #expect(!holds(.isGone(to: "b", isTaken: false), ServerIdentity()))
     #expect(holds(.isGone(to: "b", isTaken: true), ServerIdentity()))
   }
+
+  @Test func `an unanswered query removes no server that answers Raft`() {
+    let left = IdentityClaim(id: "a", address: "10.0.0.1:4647", expectation: .isGone(to: "", isTaken: true))
+    #expect(left.isUndecidedBySilence(lastContact: .milliseconds(50)))
+    #expect(!left.isUndecidedBySilence(lastContact: .seconds(3)))
+    #expect(!left.isUndecidedBySilence(lastContact: nil))
+  }
 }

@@ -64,6 +64,13 @@ public struct IdentityClaim: Hashable, Sendable {
   var address: String
   var expectation: Expectation
 
+  /// Whether an unanswered query leaves the claim undecided. Raft has connections of its own, so a server that has used
+  /// them lately is not gone. `lastContact` is nil for a server that is no Raft peer.
+  func isUndecidedBySilence(lastContact: Interval?) -> Bool {
+    guard case .isGone(let newAddress, _) = expectation, newAddress.isEmpty, let lastContact else { return false }
+    return lastContact < ConfigurationQuery.timeout
+  }
+
   /// `answer` is nil when no server answered.
   func holds(_ answer: ServerIdentity?) -> Bool {
     switch expectation {
@@ -172,6 +179,12 @@ extension RegionMachine {
       case .refused: ServerIdentity()
       case .none: nil
       }
+    let lastContact = raft.peers(at: now.instant).first { $0.id == claim.id }?.lastContact
+    if identity == nil, verifiesServers, claim.isUndecidedBySilence(lastContact: lastContact) {
+      duties?.configurationQuery = nil
+      duties?.reconcileAt = now.instant + ConfigurationQuery.timeout / 4
+      return
+    }
     if let identity, !claim.holds(identity),
       claim.expectation == .isNotAhead(of: raft.configurationIndex, cluster: raft.cluster ?? "")
     {

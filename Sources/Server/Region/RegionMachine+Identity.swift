@@ -172,6 +172,8 @@ extension RegionMachine {
     }
     nomadVoters = nomadVoters.filter { id, _ in strangers.contains { $0.id == id } }
     for entry in strangers where nomadVoters[entry.id] == nil {
+      // Each answer leads back here, so the other members get their turn.
+      guard nomadVoters.values.count(where: { $0.addresses == nil }) < Self.probedStrangersMax else { return }
       nomadVoters[entry.id] = NomadVoters()
       askForConfiguration(at: entry.address, .voters(of: entry.id))
     }

@@ -62,7 +62,7 @@ struct ServerProbe: Sendable {
 /// query to the server, and its answer decides about votes, leadership and the addresses that Raft and clients use.
 extension RegionMachine {
   /// Servers of the Raft configuration are always asked. This bounds the queries about other members.
-  private static let probedStrangersMax = 16
+  static let probedStrangersMax = 16
 
   /// Without TLS an answer proves no more than gossip does.
   var verifiesServers: Bool { raft.handshake != nil }

@@ -151,7 +151,8 @@ extension ServerMachine {
     cluster.bootstrapExpect = core.region.raft.configuration.isEmpty ? own.bootstrapExpect : 0
     cluster.gossipKey = core.region.membership.gossip.cipher?.keys.first ?? []
     cluster.gossipAddresses = [own.gossipAdvertise] + others.map(\.gossipAddress)
-    cluster.rpcAddresses = [own.rpcAdvertise] + others.map(\.clientAddress)
+    let verified = core.region.serversForClients.compactMap { SocketAddress($0.rpcAdvertiseAddress) }
+    cluster.rpcAddresses = [own.rpcAdvertise] + verified.filter { $0 != own.rpcAdvertise }
     let isCurrent = core.region.isEstablished || core.region.raft.leader != nil && core.region.raft.hasCaughtUp
     cluster.details = detailsForJoiners(isCurrent: isCurrent)
     cluster.isPresent = presenceForJoiners(isCurrent: isCurrent)
