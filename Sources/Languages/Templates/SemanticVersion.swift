@@ -1,4 +1,6 @@
 /// A version such as `v1.2.3-beta+build`. In a constraint, numbers may be missing or be `x`.
+///
+/// This is Sprig's grammar, not that of `VersionRange`: it has `||`, `^` and wildcards, and `= 1.2` matches 1.2.3.
 struct SemanticVersion {
   private let numbers: [Int64]
   private let prerelease: Substring

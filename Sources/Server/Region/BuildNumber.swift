@@ -1,4 +1,6 @@
 /// A version as Nomad servers compare it: any suffix is ignored.
+///
+/// `VersionNumber` would order `1.7.0-dev` before `1.7.0`, whose features it has, and refuse an unusual suffix.
 public struct BuildNumber: Hashable, Comparable, Sendable, CustomStringConvertible {
   private var parts: [UInt16]
 

@@ -76,10 +76,10 @@ extension Validation {
     case "regexp":
       error = context.regularExpressionError(value).map { "Regular expression failed to compile: \($0)" }
     case "version":
-      error = VersionConstraint.malformedPart(of: value, isStrict: false)
+      error = Self.malformedPart(ofVersionRange: value, isSemantic: false)
         .map { "Version constraint is invalid: malformed constraint: \($0)" }
     case "semver":
-      error = VersionConstraint.malformedPart(of: value, isStrict: true)
+      error = Self.malformedPart(ofVersionRange: value, isSemantic: true)
         .map { "Semver constraint is invalid: Malformed constraint: \($0)" }
     default: return nil
     }
@@ -93,29 +93,13 @@ extension Validation {
     return names.contains { attribute == "${node.\($0)}" }
       || ["${attr.", "${device.", "${meta."].contains { attribute.hasPrefix($0) }
   }
-}
 
-/// Checks the syntax of strings like `>= 1.2, < 2`.
-enum VersionConstraint {
-  /// The first part of a list that is not a version constraint. `isStrict` applies semver rules, which exclude `~>`.
-  static func malformedPart(of text: String, isStrict: Bool) -> String? {
-    text.split(separator: ",", omittingEmptySubsequences: false).lazy
-      .map { $0.drop(while: \.isWhitespace) }
-      .first { !isComparison($0, isStrict: isStrict) }
-      .map(String.init)
-  }
-
-  private static func isComparison(_ text: Substring, isStrict: Bool) -> Bool {
-    let operators = [">=", "<=", "!=", "=", ">", "<"] + (isStrict ? [] : ["~>"])
-    let prefix = operators.first { text.hasPrefix($0) } ?? ""
-    var version = text.dropFirst(prefix.count).drop(while: \.isWhitespace)
-    while version.last?.isWhitespace == true { version.removeLast() }
-    if version.first == "v" { version.removeFirst() }
-    let numbers = version.prefix { $0 != "-" && $0 != "+" }
-    let rest = version.dropFirst(numbers.count)
-    let parts = numbers.split(separator: ".", omittingEmptySubsequences: false)
-    return (1...(isStrict ? 3 : 16)).contains(parts.count)
-      && parts.allSatisfy { !$0.isEmpty && $0.utf8.allSatisfy { (0x30...0x39).contains($0) } }
-      && rest.count != 1 && rest.utf8.allSatisfy { $0.isLetterOrDigit || [0x2B, 0x2D, 0x2E, 0x7E].contains($0) }
+  private static func malformedPart(ofVersionRange text: String, isSemantic: Bool) -> String? {
+    do {
+      _ = try VersionRange(text, isSemantic: isSemantic)
+      return nil
+    } catch {
+      return error.part
+    }
   }
 }

@@ -1,3 +1,4 @@
+import Base
 import Patterns
 import Workload
 
@@ -37,7 +38,7 @@ struct Condition {
     case "version", "semver":
       let isSemantic = constraint.operand == "semver"
       comparison = .version(
-        literal.flatMap { VersionRange($0, isSemantic: isSemantic) }, isSemantic: isSemantic)
+        literal.flatMap { try? VersionRange($0, isSemantic: isSemantic) }, isSemantic: isSemantic)
     case "set_contains", "set_contains_all": comparison = .containsAll
     case "set_contains_any": comparison = .containsAny
     case "is_set": comparison = .isSet
@@ -78,7 +79,7 @@ struct Condition {
     case .pattern(let pattern): return (pattern ?? CompiledPatterns.pattern(right))?.matches(left) == true
     case .version(let range, let isSemantic):
       guard let version = VersionNumber(left) else { return false }
-      return (range ?? VersionRange(right, isSemantic: isSemantic))?.contains(version) == true
+      return (range ?? (try? VersionRange(right, isSemantic: isSemantic)))?.contains(version) == true
     case .containsAll: return Self.items(right).isSubset(of: Self.items(left))
     case .containsAny: return !Self.items(right).isDisjoint(with: Self.items(left))
     case .different, .isSet, .isNotSet, .never: return false
@@ -94,5 +95,14 @@ struct Condition {
 
   private static func items(_ text: String) -> Set<Substring> {
     Set(text.split(separator: ",", omittingEmptySubsequences: false).map(\.trimmingSpaces))
+  }
+}
+
+extension StringProtocol {
+  var trimmingSpaces: SubSequence {
+    var part = self[...]
+    while part.first == " " { part = part.dropFirst() }
+    while part.last == " " { part = part.dropLast() }
+    return part
   }
 }

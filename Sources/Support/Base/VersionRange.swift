@@ -1,5 +1,12 @@
-/// Comma-separated version constraints: `>= 1.2, < 1.4`.
-struct VersionRange {
+/// Comma-separated version constraints: `>= 1.2, < 1.4`. Validation and the scheduler both parse them here, so that
+/// the scheduler understands every job that was accepted.
+public struct VersionRange: Sendable {
+  /// A part of the list is not a constraint.
+  public struct ParseError: Error {
+    /// The first such part, as it was written.
+    public let part: String
+  }
+
   private enum Comparison: String, CaseIterable {
     // Longer operators first.
     case notEqual = "!="
@@ -15,21 +22,33 @@ struct VersionRange {
   /// Semver rules: pre-releases are ordered like any other version, and there is no `~>`.
   private let isSemantic: Bool
 
-  /// Nil if any part is invalid.
-  init?(_ text: String, isSemantic: Bool) {
+  /// Parses the value of a `version` constraint or, with `isSemantic`, of a `semver` constraint.
+  public init(_ text: String, isSemantic: Bool) throws(ParseError) {
     var parts: [(Comparison, VersionNumber)] = []
     for part in text.split(separator: ",", omittingEmptySubsequences: false) {
-      let words = part.trimmingSpaces
+      let words = Self.trimmingWhitespace(part)
       let comparison = Comparison.allCases.first { words.hasPrefix($0.rawValue) }
-      let number = words.dropFirst(comparison?.rawValue.count ?? 0).trimmingSpaces
-      guard let version = VersionNumber(number), !(isSemantic && comparison == .compatible) else { return nil }
+      let number = Self.trimmingWhitespace(words.dropFirst(comparison?.rawValue.count ?? 0))
+      guard let version = VersionNumber(number, isSemantic: isSemantic), !(isSemantic && comparison == .compatible)
+      else { throw ParseError(part: String(part)) }
       parts.append((comparison ?? .equal, version))
     }
     self.parts = parts
     self.isSemantic = isSemantic
   }
 
-  func contains(_ version: VersionNumber) -> Bool { parts.allSatisfy { holds($0.comparison, version, $0.version) } }
+  /// Whether the version satisfies every constraint of the list.
+  public func contains(_ version: VersionNumber) -> Bool {
+    parts.allSatisfy { holds($0.comparison, version, $0.version) }
+  }
+
+  /// Nomad refuses other white space, such as a vertical tab or a no-break space.
+  private static func trimmingWhitespace(_ text: Substring) -> Substring {
+    let whitespace = " \t\n\r\u{C}".utf8
+    var bytes = text.utf8.drop(while: whitespace.contains)
+    while let last = bytes.last, whitespace.contains(last) { bytes.removeLast() }
+    return Substring(bytes)
+  }
 
   private func holds(_ comparison: Comparison, _ version: VersionNumber, _ limit: VersionNumber) -> Bool {
     switch comparison {
@@ -53,14 +72,5 @@ struct VersionRange {
   /// All numbers but the last are equal.
   private func isCompatible(_ version: VersionNumber, _ limit: VersionNumber) -> Bool {
     (0..<max(limit.numbers.count - 1, 1)).allSatisfy { version[$0] == limit[$0] }
-  }
-}
-
-extension StringProtocol {
-  var trimmingSpaces: SubSequence {
-    var part = self[...]
-    while part.first == " " { part = part.dropFirst() }
-    while part.last == " " { part = part.dropLast() }
-    return part
   }
 }
