@@ -19,25 +19,9 @@ extension GoTime {
 
   /// Reads RFC 3339, and gives the time in UTC; `nil` for anything else.
   public init?(text: String) {
-    let bytes = Array(text.utf8)
-    guard bytes.count >= 20 else { return nil }
-    func number(_ range: Range<Int>) -> Int? { Int(String(decoding: bytes[range], as: UTF8.self)) }
-    var offset = 0
-    if bytes.last != UInt8(ascii: "Z") {
-      let sign = bytes.count - 6
-      guard sign >= 19, "+-".utf8.contains(bytes[sign]), let hours = number(sign + 1..<sign + 3),
-        let minutes = number(sign + 4..<sign + 6)
-      else { return nil }
-      offset = (hours * 3600 + minutes * 60) * (bytes[sign] == UInt8(ascii: "-") ? -1 : 1)
-    }
-    guard let year = number(0..<4), let month = number(5..<7), let day = number(8..<10), let hour = number(11..<13),
-      let minute = number(14..<16), let second = number(17..<19)
-    else { return nil }
-    let time = CalendarTime(year: year, month: month, day: day, hour: hour, minute: minute, second: second)
-    guard time.isValid, year > 0 else { return nil }
-    self.init(unixSeconds: time.seconds - Int64(offset))
-    let digits = bytes[19...].drop { $0 == UInt8(ascii: ".") }.prefix { (0x30...0x39).contains($0) }.prefix(9)
-    nanoseconds = (digits + repeatElement(0x30, count: 9 - digits.count)).reduce(0) { $0 * 10 + UInt32($1 - 0x30) }
+    guard let time = try? DateTime(text), time.local.year > 0 else { return nil }
+    self.init(unixSeconds: time.local.seconds - Int64(time.offset))
+    nanoseconds = UInt32(time.nanoseconds)
   }
 
   /// RFC 3339 with up to nine fractional digits and no trailing zeros; `nil` outside the years 0 to 9999.

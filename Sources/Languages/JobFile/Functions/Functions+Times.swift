@@ -71,28 +71,28 @@ extension Function {
   }
 
   private static func value(of verb: String, at time: DateTime) throws(FunctionError) -> String {
-    let hour = time.hour % 12 == 0 ? 12 : time.hour % 12
+    let hour = time.local.hour % 12 == 0 ? 12 : time.local.hour % 12
     switch verb {
-    case "YYYY": return time.year.digits(4)
-    case "YY": return (time.year % 100).digits(2)
-    case "M": return "\(time.month)"
-    case "MM": return time.month.digits(2)
-    case "MMM": return String(months[time.month - 1].prefix(3))
-    case "MMMM": return months[time.month - 1]
-    case "D": return "\(time.day)"
-    case "DD": return time.day.digits(2)
+    case "YYYY": return time.local.year.digits(4)
+    case "YY": return (time.local.year % 100).digits(2)
+    case "M": return "\(time.local.month)"
+    case "MM": return time.local.month.digits(2)
+    case "MMM": return String(months[time.local.month - 1].prefix(3))
+    case "MMMM": return months[time.local.month - 1]
+    case "D": return "\(time.local.day)"
+    case "DD": return time.local.day.digits(2)
     case "EEE": return String(weekdays[time.weekday].prefix(3))
     case "EEEE": return weekdays[time.weekday]
-    case "h": return "\(time.hour)"
-    case "hh": return time.hour.digits(2)
+    case "h": return "\(time.local.hour)"
+    case "hh": return time.local.hour.digits(2)
     case "H": return "\(hour)"
     case "HH": return hour.digits(2)
-    case "AA": return time.hour < 12 ? "AM" : "PM"
-    case "aa": return time.hour < 12 ? "am" : "pm"
-    case "m": return "\(time.minute)"
-    case "mm": return time.minute.digits(2)
-    case "s": return "\(time.second)"
-    case "ss": return time.second.digits(2)
+    case "AA": return time.local.hour < 12 ? "AM" : "PM"
+    case "aa": return time.local.hour < 12 ? "am" : "pm"
+    case "m": return "\(time.local.minute)"
+    case "mm": return time.local.minute.digits(2)
+    case "s": return "\(time.local.second)"
+    case "ss": return time.local.second.digits(2)
     case "Z": return time.offset == 0 ? "Z" : time.offsetText(colon: true)
     case "ZZZ": return time.offset == 0 ? "UTC" : time.offsetText(colon: false)
     case "ZZZZ": return time.offsetText(colon: false)

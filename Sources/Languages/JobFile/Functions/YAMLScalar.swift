@@ -1,3 +1,5 @@
+import Base
+
 /// Resolves a plain (unquoted) YAML scalar.
 enum YAMLScalar {
   static func value(_ text: String) -> Value {

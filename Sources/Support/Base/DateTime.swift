@@ -1,25 +1,22 @@
-import Base
-
 /// An RFC 3339 timestamp: a time with its UTC offset.
-struct DateTime {
-  var year = 0
-  var month = 0
-  var day = 0
-  var hour = 0
-  var minute = 0
-  var second = 0
+public struct DateTime {
+  /// The date and the time of day in the timestamp's own zone.
+  public private(set) var local: CalendarTime
   /// Seconds east of Greenwich.
-  var offset = 0
-  private var nanoseconds = 0
+  public private(set) var offset = 0
+  /// The fraction of the second. Digits after the ninth are dropped.
+  public private(set) var nanoseconds = 0
 
   /// The message that follows `not a valid RFC3339 timestamp: `.
-  struct ParseError: Error {
-    var text: String
+  public struct ParseError: Error {
+    /// Names the part of the timestamp that is wrong.
+    public let text: String
   }
 
-  init(_ text: String) throws(ParseError) {
+  /// Throws unless the whole text is a timestamp of a day that exists.
+  public init(_ text: String) throws(ParseError) {
     var rest = Array(text.utf8)[...]
-    func left(_ bytes: ArraySlice<UInt8>) -> String { Value.jsonQuoted(String(decoding: bytes, as: UTF8.self)) }
+    func left(_ bytes: ArraySlice<UInt8>) -> String { String(decoding: bytes, as: UTF8.self).quoted }
     func number(_ count: Int, _ name: String, _ range: ClosedRange<Int>) throws(ParseError) -> Int {
       let digits = rest.prefix(count)
       guard digits.count == count, digits.allSatisfy({ (0x30...0x39).contains($0) }) else {
@@ -36,17 +33,18 @@ struct DateTime {
       }
     }
 
-    year = try number(4, "year", 0...9999)
+    let year = try number(4, "year", 0...9999)
     try sign(UInt8(ascii: "-"), "date separator")
-    month = try number(2, "month", 1...12)
+    let month = try number(2, "month", 1...12)
     try sign(UInt8(ascii: "-"), "date separator")
-    day = try number(2, "day of month", 1...31)
+    let day = try number(2, "day of month", 1...31)
     try sign(UInt8(ascii: "T"), "time introducer")
-    hour = try number(2, "hour", 0...23)
+    let hour = try number(2, "hour", 0...23)
     try sign(UInt8(ascii: ":"), "time separator")
-    minute = try number(2, "minute", 0...59)
+    let minute = try number(2, "minute", 0...59)
     try sign(UInt8(ascii: ":"), "time separator")
-    second = try number(2, "second", 0...59)
+    let second = try number(2, "second", 0...59)
+    local = CalendarTime(year: year, month: month, day: day, hour: hour, minute: minute, second: second)
     if rest.first == UInt8(ascii: ".") {
       let digits = rest.dropFirst().prefix { (0x30...0x39).contains($0) }
       guard !digits.isEmpty else { throw ParseError(text: "cannot use \(left(rest)) as fraction of a second") }
@@ -73,40 +71,26 @@ struct DateTime {
   }
 
   /// 0 is Sunday.
-  var weekday: Int { CalendarTime.weekday(year, month, day) }
+  public var weekday: Int { CalendarTime.weekday(local.year, local.month, local.day) }
 
   /// Adds a duration, keeping the zone.
-  func adding(_ interval: Interval) -> DateTime {
-    let nanosecondsPerDay = 86_400 * 1_000_000_000
-    let ofDay = ((hour * 60 + minute) * 60 + second) * 1_000_000_000 + nanoseconds
-    let amount = Int(interval.nanoseconds)
-    // Days are added separately to avoid overflow.
-    var days = Int(CalendarTime.dayNumber(year, month, day)) + amount / nanosecondsPerDay
-    var rest = ofDay + amount % nanosecondsPerDay
-    if rest < 0 {
-      rest += nanosecondsPerDay
-      days -= 1
-    } else if rest >= nanosecondsPerDay {
-      rest -= nanosecondsPerDay
-      days += 1
-    }
+  public func adding(_ interval: Interval) -> DateTime {
+    let perSecond: Int64 = 1_000_000_000
+    // One second is borrowed, so that the fraction is never negative.
+    let fraction = Int64(nanoseconds) + interval.nanoseconds % perSecond + perSecond
+    let seconds = interval.nanoseconds / perSecond - 1 + fraction / perSecond
     var result = self
-    let date = CalendarTime(seconds: Int64(days) * 86_400)
-    (result.year, result.month, result.day) = (date.year, date.month, date.day)
-    result.nanoseconds = rest % 1_000_000_000
-    let seconds = rest / 1_000_000_000
-    (result.hour, result.minute, result.second) = (seconds / 3600, seconds / 60 % 60, seconds % 60)
+    result.local = CalendarTime(seconds: local.seconds + seconds)
+    result.nanoseconds = Int(fraction % perSecond)
     return result
   }
 
   /// `+02:00`, or `+0200` without the colon.
-  func offsetText(colon: Bool) -> String {
+  public func offsetText(colon: Bool) -> String {
     let minutes = abs(offset) / 60
     return (offset < 0 ? "-" : "+") + (minutes / 60).digits(2) + (colon ? ":" : "") + (minutes % 60).digits(2)
   }
 
-  var text: String {
-    "\(year.digits(4))-\(month.digits(2))-\(day.digits(2))T\(hour.digits(2)):"
-      + "\(minute.digits(2)):\(second.digits(2))" + (offset == 0 ? "Z" : offsetText(colon: true))
-  }
+  /// RFC 3339 in whole seconds.
+  public var text: String { local.text + (offset == 0 ? "Z" : offsetText(colon: true)) }
 }
