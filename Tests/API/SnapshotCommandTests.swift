@@ -17,7 +17,7 @@ import Wire
     )
     var writer = SnapshotArchive.Writer(into: Spool())
     try writer.add(state.bytes)
-    return try writer.finish(metadata, checksum: SHA256.digest(state), unixSeconds: 0).inMemory
+    return try writer.finish(metadata, checksum: Digest.sha256.of(state), unixSeconds: 0).inMemory
   }
 
   /// Passes `body` the path of a file with these bytes, and removes the file afterwards.

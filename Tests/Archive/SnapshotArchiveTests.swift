@@ -24,7 +24,7 @@ import Testing
     for start in stride(from: 0, to: state.count, by: 300_001) {
       try writer.add(state.bytes(start..<min(state.count, start + 300_001)))
     }
-    return try writer.finish(metadata, checksum: SHA256.digest(state), unixSeconds: 1_795_351_479).inMemory
+    return try writer.finish(metadata, checksum: Digest.sha256.of(state), unixSeconds: 1_795_351_479).inMemory
   }
 
   private func read(_ bytes: [UInt8]) throws -> (metadata: SnapshotArchiveMetadata, state: [UInt8]) {

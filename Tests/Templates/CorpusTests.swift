@@ -86,7 +86,7 @@ import Testing
         bytes += (record[name]?.string ?? "default").utf8
       }
       for tag in record["Tags"]?.array ?? [] { bytes += (tag.string ?? "").utf8 }
-      return SHA256.digest(bytes + parts[1].utf8) ?? []
+      return Digest.sha256.of(bytes + parts[1].utf8) ?? []
     }
     return Array(all.sorted { rank($0).lexicographicallyPrecedes(rank($1)) }.prefix(count))
   }

@@ -153,6 +153,6 @@ extension AgentMachine {
   /// `sha256:` and eight hexadecimal digits.
   private static func digest(of key: String) -> String {
     let bytes = (try? Base64.decode(key)) ?? Array(key.utf8)
-    return "sha256:" + (SHA256.digest(bytes) ?? []).prefix(4).hexadecimal
+    return "sha256:" + (Digest.sha256.of(bytes) ?? []).prefix(4).hexadecimal
   }
 }

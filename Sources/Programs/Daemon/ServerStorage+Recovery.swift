@@ -190,7 +190,9 @@ struct RaftSummary {
     let leftOut = configuration.servers.count { $0.isVoter && after.server(id: $0.id) == nil }
     guard let cluster, after.servers.count > 1, leftOut >= configuration.quorum else { return nil }
     let text = ([cluster] + after.servers.map(\.id).sorted()).joined(separator: " ")
-    guard let digest = SHA256.digest(Array(text.utf8)) else { throw StartFailure(sentence: "SHA-256 is not available") }
+    guard let digest = Digest.sha256.of(Array(text.utf8)) else {
+      throw StartFailure(sentence: "SHA-256 is not available")
+    }
     return RecoveryGeneration.raftCluster(Array(digest.prefix(16)).uuidText, succeeding: cluster, at: nil)
   }
 }

@@ -82,7 +82,7 @@ public struct ClusterBackup: Sendable {
     var sums = ""
     for (name, content) in members {
       head += Tar.file(name, content, manifest.unixSeconds)
-      sums += try Self.line(SHA256.digest(content), name)
+      sums += try Self.line(Digest.sha256.of(content), name)
     }
     head += Tar.header(Self.snapshotName, snapshot.count, manifest.unixSeconds)
     try output(head.bytes)

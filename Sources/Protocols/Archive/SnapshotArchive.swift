@@ -59,7 +59,7 @@ public enum SnapshotArchive {
       // What comes before the state names its size, so it is made last.
       let description = metadata.encoded
       let sums =
-        try "\(hexadecimal(SHA256.digest(description)))  \(metadataName)\n"
+        try "\(hexadecimal(Digest.sha256.of(description)))  \(metadataName)\n"
         + "\(hexadecimal(checksum))  \(stateName)\n"
       let head = Tar.file(metadataName, description, unixSeconds) + Tar.header(stateName, size, unixSeconds)
       let tail = Tar.padding(after: size) + Tar.file(sumsName, Array(sums.utf8), unixSeconds) + Tar.end
@@ -126,7 +126,7 @@ public enum SnapshotArchive {
     }
     try checkNames(tar.names)
     let description = small[metadataName] ?? []
-    try check(small[sumsName] ?? [], [(metadataName, SHA256.digest(description)), (stateName, sum.finish())])
+    try check(small[sumsName] ?? [], [(metadataName, Digest.sha256.of(description)), (stateName, sum.finish())])
     let metadata = try SnapshotArchiveMetadata(decoding: description)
     guard metadata.size == size else {
       throw Failure.unreadable("\(metadataName) says \(metadata.size) bytes, \(stateName) has \(size)")

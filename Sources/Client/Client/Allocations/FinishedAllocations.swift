@@ -35,7 +35,7 @@ struct FinishedAllocations: Record, Hashable, Sendable {
   private static func workDigest(_ name: String, of job: Job) -> UInt64? {
     guard job.type.ends, job.submitTime.unixNanoseconds > 0 else { return nil }
     let text = "\(job.submitTime.unixNanoseconds) \(job.createIndex) \(job.version) \(job.key.namespace) \(name)"
-    return SHA256.digest(Array(text.utf8))?.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
+    return Digest.sha256.of(Array(text.utf8))?.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
   }
 
   /// Remembers a machine that is about to be removed, if it has finished.

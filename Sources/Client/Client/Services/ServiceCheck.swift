@@ -33,7 +33,7 @@ struct ServiceCheck: Hashable, Sendable {
     guard let kind = CheckRequest.Kind(rawValue: text(block.type).lowercased()) else {
       throw TaskFailure(.validation, "check \(name.quoted): the type must be http, tcp, grpc or script")
     }
-    guard let digest = SHA256.digest(Array("\(service.id) \(service.checks.count) \(name)".utf8)) else {
+    guard let digest = Digest.sha256.of(Array("\(service.id) \(service.checks.count) \(name)".utf8)) else {
       throw TaskFailure(.setup, "check \(name.quoted): OpenSSL cannot compute SHA-256")
     }
     id = digest.hexadecimal

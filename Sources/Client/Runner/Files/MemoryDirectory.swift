@@ -9,7 +9,8 @@ public enum MemoryDirectory {
   /// machine has no such place.
   public static func path(forNode secret: String) -> String? {
     let mounts = FileBytes.read("/proc/self/mounts", maximum: 16 << 20) ?? ""
-    let name = (SHA256.digest(Array(("memory " + secret).utf8)) ?? []).prefix(12).map { String($0, radix: 16) }.joined()
+    let name = (Digest.sha256.of(Array(("memory " + secret).utf8)) ?? []).prefix(12).map { String($0, radix: 16) }
+      .joined()
     return ["/run", "/dev/shm"].filter { mounts.contains(" \($0) tmpfs ") }.map { "\($0)/nomadd-\(name)" }.first {
       unsafe mkdir($0, 0o700)
       guard let status = FileTree.status($0) else { return false }

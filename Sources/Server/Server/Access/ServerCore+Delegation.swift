@@ -48,7 +48,7 @@ extension ServerCore {
 
   private func peerDigest(of session: SessionID) -> [UInt8]? {
     guard let peer = rpc.peer(of: session) else { return nil }
-    return SHA256.digest(Array("\(peer.host) ".utf8) + (rpc.certificate(of: session)?.certificate ?? []))
+    return Digest.sha256.of(Array("\(peer.host) ".utf8) + (rpc.certificate(of: session)?.certificate ?? []))
   }
 
   /// Answers a node that asks what a delegation token allows, and refuses every other use of such a token. `isInUse`

@@ -181,7 +181,7 @@ public struct Certificate: Hashable, Sendable {
     guard unsafe certificate != nil,
       let der = unsafe OpenSSL.encode({ unsafe i2d_X509_PUBKEY(X509_get_X509_PUBKEY(certificate), $0) })
     else { return [] }
-    return SHA256.digest(der) ?? []
+    return Digest.sha256.of(der) ?? []
   }
 
   private static func alternativeNames(of certificate: OpaquePointer) -> (dns: [String], addresses: [IPAddress]) {

@@ -9,7 +9,7 @@ public struct PublicKey: Hashable, Sendable {
 
   init(_ key: OpaquePointer?) throws(CryptoError) {
     guard unsafe key != nil, let der = unsafe OpenSSL.encode({ unsafe i2d_PUBKEY(key, $0) }),
-      let fingerprint = SHA256.digest(der)
+      let fingerprint = Digest.sha256.of(der)
     else { throw OpenSSL.failure("its public key cannot be read") }
     self.der = der
     self.fingerprint = fingerprint

@@ -98,7 +98,7 @@ struct DiscoveryService {
       let texts = [one.allocationID, one.key.name, one.key.namespace, one.address, one.service.name]
       for text in texts + one.tags { bytes += text.utf8 }
       bytes += parts[1].utf8
-      guard let hash = SHA256.digest(bytes) else { throw RequestError.refused("SHA-256 is not available") }
+      guard let hash = Digest.sha256.of(bytes) else { throw RequestError.refused("SHA-256 is not available") }
       ranked.append((hash, one))
     }
     return ranked.sorted { $0.hash.lexicographicallyPrecedes($1.hash) }.prefix(count).map(\.instance)

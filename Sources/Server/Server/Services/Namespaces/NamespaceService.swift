@@ -109,7 +109,7 @@ extension Record {
   func digest(as noun: String) throws(RequestError) -> [UInt8] {
     let bytes = packed
     try RequestError.checkSize(bytes.count, of: "the \(noun)", limit: 256 << 10)
-    guard let hash = SHA256.digest(bytes) else { throw .refused("SHA-256 is not available") }
+    guard let hash = Digest.sha256.of(bytes) else { throw .refused("SHA-256 is not available") }
     return hash
   }
 }

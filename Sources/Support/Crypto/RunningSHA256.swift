@@ -1,23 +1,9 @@
 import COpenSSL
 
-/// SHA-256 digests, using OpenSSL.
-public enum SHA256 {
-  /// The length of every digest, whatever the input.
-  public static let digestBytes = 32
-
-  /// The digest of the bytes; nil when the library cannot compute it (a build without the algorithm).
-  public static func digest(_ bytes: [UInt8]) -> [UInt8]? {
-    var digest = [UInt8](repeating: 0, count: digestBytes)
-    var count = UInt32(digestBytes)
-    let isDone = unsafe bytes.withUnsafeBytes { input in
-      unsafe EVP_Digest(input.baseAddress, input.count, &digest, &count, EVP_sha256(), nil) == 1
-    }
-    return isDone && Int(count) == digestBytes ? digest : nil
-  }
-}
-
 /// The SHA-256 digest of bytes that come in pieces.
 @safe public final class RunningSHA256 {
+  private static let digestBytes = 32
+
   private let context = unsafe EVP_MD_CTX_new()
   private var isUsable: Bool
 
@@ -34,7 +20,7 @@ public enum SHA256 {
   /// Nil when the library cannot compute it, and after the first call.
   public func finish() -> [UInt8]? {
     defer { isUsable = false }
-    var digest = [UInt8](repeating: 0, count: SHA256.digestBytes)
+    var digest = [UInt8](repeating: 0, count: Self.digestBytes)
     return unsafe isUsable && EVP_DigestFinal_ex(context, &digest, nil) == 1 ? digest : nil
   }
 }
