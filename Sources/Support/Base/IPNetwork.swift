@@ -1,7 +1,9 @@
 /// A range of addresses in CIDR notation, such as `10.0.0.0/8`.
 public struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
-  private let base: IPAddress
-  private let prefixLength: Int
+  /// The address as it was written, with its host bits.
+  public let base: IPAddress
+  /// The number of leading bits that the addresses of the network share.
+  public let prefixLength: Int
 
   /// Nil unless the text is `address/length` with a length that fits the address. Host bits may be set.
   public init?(_ text: String) {

@@ -48,7 +48,7 @@ extension Function {
   ]
 }
 
-/// Addresses that begin with the same bits, such as `10.0.0.0/8`.
+/// An `IPNetwork` as a number without its host bits, for the arithmetic that only the `cidr` functions need.
 private struct NetworkPrefix: CustomStringConvertible {
   /// The lowest address, as a number.
   let first: UInt128
@@ -57,16 +57,15 @@ private struct NetworkPrefix: CustomStringConvertible {
   let size: Int
 
   init(_ text: String) throws(FunctionError) {
-    let error = FunctionError.call("invalid CIDR expression: invalid CIDR address: \(text)")
-    let parts = text.split(separator: "/", omittingEmptySubsequences: false)
-    guard parts.count == 2, let address = IPAddress(parts[0]), parts[1].utf8.allSatisfy({ (0x30...0x39).contains($0) }),
-      let bits = Int(parts[1])
-    else { throw error }
-    switch address {
+    // `IPNetwork` allows a sign before the length, which job files do not.
+    guard let network = IPNetwork(text), text.drop(while: { $0 != "/" }).dropFirst().allSatisfy(\.isNumber) else {
+      throw .call("invalid CIDR expression: invalid CIDR address: \(text)")
+    }
+    let bits = network.prefixLength
+    switch network.base {
     case .v4(let value): self.init(UInt128(value), bits: bits, size: 32)
     case .v6(let high, let low, _): self.init(UInt128(high) << 64 | UInt128(low), bits: bits, size: 128)
     }
-    guard bits <= size else { throw error }
   }
 
   private init(_ address: UInt128, bits: Int, size: Int) {
