@@ -57,17 +57,15 @@ extension String {
     return kept.joined(separator: " ")
   }
 
-  /// In quotes if a shell would otherwise change it. A terminal acts on pasted control characters even between quotes,
-  /// so those are written as escapes.
+  /// `shellQuoted` with control characters as escapes, because a terminal acts on pasted ones even between quotes.
+  /// Not every POSIX shell reads these escapes.
   public var forShell: String {
-    let isPlain = allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "@%+=:,./_-".contains($0)) }
-    if isPlain, !isEmpty { return self }
-    let escaped = unicodeScalars.map { scalar -> String in
-      guard scalar.isControl else { return scalar == "'" ? #"'\''"# : String(scalar) }
+    let escaped = shellQuoted.unicodeScalars.map { scalar -> String in
+      guard scalar.isControl else { return String(scalar) }
       let bytes = String(scalar).utf8.map { #"\x"# + [$0].hexadecimal }
       return "'$'\(bytes.joined())''"
     }
-    return "'" + escaped.joined() + "'"
+    return escaped.joined()
   }
 
   /// Of a UUID, as the command shows and takes it.

@@ -1,3 +1,4 @@
+import Base
 import Flags
 import HTTP
 import JobRules

@@ -108,17 +108,6 @@ extension Array where Element: IndexedView {
   var latestFirst: [Element] { [Element](reversed()).newestFirst }
 }
 
-extension String {
-  /// One word for a POSIX shell, in quotes only if it needs them.
-  var shellQuoted: String {
-    let isPlain = unicodeScalars.allSatisfy {
-      $0.isASCII && (Character($0).isLetter || Character($0).isNumber) || "_-+=:,./@%".unicodeScalars.contains($0)
-    }
-    if isPlain, !isEmpty { return self }
-    return "'" + unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"
-  }
-}
-
 extension Double {
   /// Three significant digits without trailing zeros: `0.246`, `-0.393`, `0.0733`, `1`.
   var threeDigits: String {
