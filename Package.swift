@@ -115,7 +115,7 @@ let package = Package(
     module("Client/Client", ["ACLRecords", "Audit", "Policies", "Gossip", "JobFile", "RPC", "Templates", "Workload"]),
     module("Client/Runner", ["Client", "HTTP", "Reactor"]),
 
-    module("Agent/API", ["ACLRecords", "Audit", "HTTP", "JobRules", "Workload"]),
+    module("Agent/API", ["ACLRecords", "Audit", "Crypto", "HTTP", "JobRules", "Workload"]),
     // The files of the web page, as constants.
     .target(name: "CPage", path: "Sources/Agent/Page", exclude: ["Files"]),
     module("Agent/Dashboard", ["API", "CPage", "Verdicts"]),

@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import HTTP
 
 /// The checks that need no ACLs: they keep web pages out and, while ACLs are off, keep strangers from making changes.
@@ -110,7 +111,7 @@ extension APISettings {
   /// a certificate, on this machine, on a server, or in `trusted_networks`.
   func isOperator(_ request: HTTPRequest, _ sender: Sender) -> Bool {
     guard operatorToken.isEmpty else {
-      return Self.areEqual(sender.token, operatorToken)
+      return Array(sender.token.utf8).isEqualInConstantTime(to: Array(operatorToken.utf8))
     }
     guard !sender.isTask else { return false }
     let host = request.remote.host
@@ -143,12 +144,5 @@ extension APISettings {
           + "operator_token in the agent's configuration"
         : "this operation requires the agent's operator_token; pass it with -token or NOMAD_TOKEN",
       status: 403)
-  }
-
-  /// Constant-time comparison, so that timing does not leak the token.
-  private static func areEqual(_ a: String, _ b: String) -> Bool {
-    let (a, b) = (Array(a.utf8), Array(b.utf8))
-    guard a.count == b.count else { return false }
-    return zip(a, b).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
   }
 }
