@@ -72,10 +72,11 @@ let package = Package(
     shim("CJobFile", ["CMPFR", "COpenSSL"], linking: ["mpfr", "gmp", "crypto", "crypt", "m"]),
 
     module("Support/Base"),
+    module("Support/Descriptors"),
     module("Support/Flags", ["Base"]),
     module("Support/Patterns", ["CPatterns"]),
     module("Support/Crypto", ["Base", "COpenSSL"]),
-    module("Support/Logging", ["Base"]),
+    module("Support/Logging", ["Base", "Descriptors"]),
     module("Support/Metrics", ["Base"]),
     module("Support/MessagePack", ["Base"]),
     module("Support/JSON", ["Base"]),
@@ -110,10 +111,10 @@ let package = Package(
       "Server/Server", ["Archive", "Audit", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State", "Verdicts"]),
 
     module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto"]),
-    module("System/Durable", ["Base", "CLMDB"]),
+    module("System/Durable", ["Base", "CLMDB", "Descriptors"]),
 
     module("Client/Client", ["ACLRecords", "Audit", "Policies", "Gossip", "JobFile", "RPC", "Templates", "Workload"]),
-    module("Client/Runner", ["Client", "HTTP", "Reactor"]),
+    module("Client/Runner", ["Client", "Descriptors", "HTTP", "Reactor"]),
 
     module("Agent/API", ["ACLRecords", "Audit", "Crypto", "HTTP", "JobRules", "Workload"]),
     // The files of the web page, as constants.
@@ -124,7 +125,7 @@ let package = Package(
 
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
     executable("Programs/nomadd", ["Daemon"]),
-    executable("Programs/nomad", ["Archive", "Flags", "HTTP", "JobRules", "Templates"]),
+    executable("Programs/nomad", ["Archive", "Descriptors", "Flags", "HTTP", "JobRules", "Templates"]),
 
     module("Product", ["nomad", "nomadd"], in: "Tools"),
     // The baseline of the gossip bench.

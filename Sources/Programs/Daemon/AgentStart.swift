@@ -3,6 +3,7 @@ import Agent
 import Base
 import Client
 import Configuration
+import Descriptors
 import Durable
 import Flags
 import Glibc
@@ -54,16 +55,8 @@ func printText(_ text: String, to descriptor: Int32) {
   }
   let text = String(String.UnicodeScalarView(scalars))
   let bytes = Array((text.hasSuffix("\n") ? text : text + "\n").utf8)
-  var offset = 0
-  while offset < bytes.count {
-    let count = unsafe bytes.withUnsafeBytes {
-      unsafe write(descriptor, $0.baseAddress! + offset, bytes.count - offset)
-    }
-    if count < 0, errno == EINTR { continue }
-    // There is nowhere else to report the error.
-    if count <= 0 { return }
-    offset += count
-  }
+  // There is nowhere else to report an error.
+  _ = Descriptor.writeAll(bytes, to: descriptor)
 }
 
 /// The steps from a configuration to a running agent.

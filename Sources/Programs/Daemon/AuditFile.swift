@@ -1,5 +1,6 @@
 import Audit
 import Base
+import Descriptors
 import Glibc
 import Logging
 
@@ -114,17 +115,12 @@ private final class AppendedFile {
 
   /// Writes all of `bytes`, or leaves the file as it was.
   func append(_ bytes: [UInt8]) throws(Failure) {
-    var offset = 0
-    while offset < bytes.count {
-      let count = unsafe bytes[offset...].withUnsafeBytes { unsafe Glibc.write(descriptor, $0.baseAddress, $0.count) }
-      if count < 0, errno == EINTR { continue }
-      guard count > 0 else {
-        let failure = Self.failure("write to", path)
-        // If this fails too, the next batch ends the cut line.
-        if offset > 0 { _ = ftruncate(descriptor, off_t(size)) }
-        throw failure
-      }
-      offset += count
+    let written = Descriptor.writeUntilFailure(bytes, to: descriptor)
+    guard written == bytes.count else {
+      let failure = Self.failure("write to", path)
+      // If this fails too, the next batch ends the cut line.
+      if written > 0 { _ = ftruncate(descriptor, off_t(size)) }
+      throw failure
     }
     size += bytes.count
     hasUnsynchronizedLines = true

@@ -1,4 +1,5 @@
 import Base
+import Descriptors
 import Glibc
 
 /// Where log lines go.
@@ -73,20 +74,9 @@ public struct LogPrinter: ~Copyable {
   /// Writes the buffer out and empties it. What cannot be written is added to `lostBytes`.
   public mutating func flush() {
     guard !buffer.isEmpty else { return }
-    var offset = 0
-    while offset < buffer.count {
-      let written = unsafe buffer.withUnsafeBytes { bytes in
-        let rest = unsafe UnsafeRawBufferPointer(rebasing: bytes[offset...])
-        return unsafe write(descriptor, rest.baseAddress, rest.count)
-      }
-      if written > 0 {
-        offset += written
-        rotation.wrote(written)
-      } else if errno != EINTR {
-        lostBytes += buffer.count - offset
-        break
-      }
-    }
+    let written = Descriptor.writeUntilFailure(buffer, to: descriptor)
+    rotation.wrote(written)
+    lostBytes += buffer.count - written
     buffer.removeAll(keepingCapacity: buffer.capacity <= 2 * Self.bufferBytes)
   }
 

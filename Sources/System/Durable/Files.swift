@@ -1,4 +1,5 @@
 import Base
+import Descriptors
 
 #if canImport(Glibc)
   import Glibc
@@ -114,6 +115,7 @@ enum Files {
 
   /// The same, without waiting for the disk.
   static func write(_ bytes: [UInt8], at offset: Int, of descriptor: Int32, _ path: String) throws(DurableError) {
+    // `pwrite` saves the seek that `Descriptor.writeAll` would need.
     let code = unsafe bytes.withUnsafeBytes { buffer -> Int32 in
       var done = 0
       while done < buffer.count {
@@ -132,19 +134,7 @@ enum Files {
 
   /// Returns 0 or the errno value.
   private static func writeAll(_ bytes: [UInt8], _ descriptor: Int32) -> Int32 {
-    unsafe bytes.withUnsafeBytes { buffer in
-      var offset = 0
-      while offset < buffer.count {
-        let piece = unsafe UnsafeRawBufferPointer(rebasing: buffer[offset...])
-        let count = unsafe systemWrite(descriptor, piece.baseAddress, piece.count)
-        if count < 0 {
-          if errno == EINTR { continue }
-          return errno
-        }
-        offset += count
-      }
-      return 0
-    }
+    Descriptor.writeAll(bytes, to: descriptor) ? 0 : errno
   }
 
   /// Reads the whole file; `nil` if it does not exist.
@@ -293,9 +283,5 @@ enum Files {
   }
 }
 
-// Inside `Files`, the plain names refer to its own members.
-private func systemWrite(_ descriptor: Int32, _ bytes: UnsafeRawPointer?, _ count: Int) -> Int {
-  unsafe write(descriptor, bytes, count)
-}
-
+// Inside `Files`, the plain name refers to its own member.
 private func systemRename(_ from: String, _ to: String) -> Int32 { unsafe rename(from, to) }

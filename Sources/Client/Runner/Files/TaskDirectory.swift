@@ -1,5 +1,6 @@
 import Base
 import Client
+import Descriptors
 import Glibc
 import Reactor
 import Workload
@@ -200,18 +201,7 @@ struct TaskDirectory: Sendable {
 
 enum FileBytes {
   /// Returns false and sets `errno` on failure.
-  static func write(_ bytes: [UInt8], to descriptor: Int32) -> Bool {
-    var offset = 0
-    while offset < bytes.count {
-      let count = unsafe bytes.withUnsafeBytes {
-        unsafe Glibc.write(descriptor, $0.baseAddress.map { unsafe $0 + offset }, bytes.count - offset)
-      }
-      if count < 0, errno == EINTR { continue }
-      guard count > 0 else { return false }
-      offset += count
-    }
-    return true
-  }
+  static func write(_ bytes: [UInt8], to descriptor: Int32) -> Bool { Descriptor.writeAll(bytes, to: descriptor) }
 
   /// Nil if the file cannot be read or exceeds `maximum`. Not for files that a job names: see `FoundFile`.
   static func readAll(_ path: String, maximum: Int = 64 << 20) -> [UInt8]? {

@@ -63,6 +63,7 @@ final class AgentConnection {
     return plain
   }
 
+  /// Unlike `Descriptor.writeAll`, this uses `send`, so that a closed connection raises no SIGPIPE.
   private func write(_ bytes: [UInt8]) throws(TransportError) {
     var offset = 0
     while offset < bytes.count {

@@ -1,5 +1,6 @@
 // All system calls of the command, except those for sockets.
 import Base
+import Descriptors
 import Glibc
 import HTTP
 import MessagePack
@@ -15,22 +16,7 @@ extension StandardStream {
 }
 
 func writeBytes(_ bytes: [UInt8], to stream: StandardStream) {
-  _ = writeAll(bytes, descriptor: stream.rawValue)
-}
-
-private func writeAll(_ bytes: [UInt8], descriptor: Int32) -> Bool {
-  var offset = 0
-  while offset < bytes.count {
-    let count = unsafe bytes.withUnsafeBytes {
-      unsafe write(descriptor, $0.baseAddress?.advanced(by: offset), $0.count - offset)
-    }
-    if count < 0 {
-      if errno == EINTR { continue }
-      return false
-    }
-    offset += count
-  }
-  return true
+  _ = Descriptor.writeAll(bytes, to: stream.rawValue)
 }
 
 /// The value of an environment variable; `nil` when it is not set.
@@ -147,7 +133,7 @@ final class NewFile {
 
   /// `synchronize` reports a failure.
   func append(_ bytes: [UInt8]) {
-    if failure == nil, !writeAll(bytes, descriptor: descriptor) { failure = errno }
+    if failure == nil, !Descriptor.writeAll(bytes, to: descriptor) { failure = errno }
   }
 
   func synchronize() throws(SystemError) {
@@ -206,7 +192,7 @@ func overwriteFile(_ path: String, _ bytes: [UInt8]) throws(SystemError) {
   // Detect a full disk before overwriting the old content.
   let code = bytes.isEmpty ? 0 : posix_fallocate(descriptor, 0, bytes.count)
   if code == ENOSPC || code == EDQUOT { throw SystemError(text: "write \(path): \(systemMessage(code))") }
-  guard writeAll(bytes, descriptor: descriptor), ftruncate(descriptor, bytes.count) == 0 else {
+  guard Descriptor.writeAll(bytes, to: descriptor), ftruncate(descriptor, bytes.count) == 0 else {
     throw SystemError(text: "write \(path): \(systemMessage(errno))")
   }
 }
