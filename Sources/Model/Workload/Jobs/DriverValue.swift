@@ -3,6 +3,8 @@ import JSON
 import Wire
 
 /// A value of a task's `config` block, which only the task's driver understands.
+///
+/// Unlike `JSONValue`, it is read straight from MessagePack, has one kind of integer, and keeps its maps as `NameMap`s.
 public indirect enum DriverValue: Hashable, Sendable {
   case null
   case bool(Bool)
