@@ -89,7 +89,10 @@ import Testing
     var bench = Bench()
     bench.machine.exchange(
       with: Bench.peer, isJoin: true, token: ExchangeToken(number: 1), at: bench.now, effects: &bench.effects)
-    guard case .connect(let id, _, _)? = bench.effects.outbox.directives.first else { return }
+    guard case .connect(let id, _, _)? = bench.effects.outbox.directives.first else {
+      Issue.record("the exchange did not connect")
+      return
+    }
     bench.machine.handleConnected(id, at: bench.now, above: &bench.layer, effects: &bench.effects)
     bench.stream(id, message)
     guard case .refused(let reason)? = bench.layer.outcomes.first else {

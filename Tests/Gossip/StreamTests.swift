@@ -70,7 +70,10 @@ import Testing
     var bench = Bench()
     bench.machine.exchange(
       with: Bench.peer, isJoin: true, token: ExchangeToken(number: 1), at: bench.now, effects: &bench.effects)
-    guard case .connect(let dialled, _, _)? = bench.effects.outbox.directives.first else { return }
+    guard case .connect(let dialled, _, _)? = bench.effects.outbox.directives.first else {
+      Issue.record("the exchange did not connect")
+      return
+    }
     bench.machine.handleConnected(dialled, at: bench.now, above: &bench.layer, effects: &bench.effects)
     bench.stream(dialled, state([("us", 1)]))
     #expect(bench.layer.outcomes == [.reachedOurselves])

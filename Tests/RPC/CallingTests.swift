@@ -184,20 +184,22 @@ import Wire
     #expect(pair.client.connectionCount == 1)
   }
 
-  @Test func `opens server streams with even IDs and a mode byte`() {
+  @Test func `opens server streams with even IDs and a mode byte`() throws {
     var driver = Driver()
     driver.receive([6])
-    guard let session = driver.session() else { return }
+    let started = driver.session()
+    let session = try #require(started)
     _ = driver.machine.call(
       .clientStatsStats, overSession: session, deadline: .start + .seconds(5), at: .start, effects: &driver.effects
     ) { $0.packMapHeader(0) }
     #expect(driver.takeSent().hasPrefix("000100010000000200000000" + "00000000000000020000000101"))
   }
 
-  @Test func `calls on a closed session fail immediately`() {
+  @Test func `calls on a closed session fail immediately`() throws {
     var driver = Driver()
     driver.receive([6])
-    guard let session = driver.session() else { return }
+    let started = driver.session()
+    let session = try #require(started)
     driver.machine.handleDisconnected(driver.id, .finished, at: driver.now, effects: &driver.effects)
     #expect(driver.takeEvents() == [.sessionEnded(session)])
     #expect(driver.machine.peer(of: session) == nil)

@@ -76,7 +76,7 @@ import Wire
     ("X", "rpc: service/method request ill-formed: X"), ("", "rpc: service/method request ill-formed: "),
     (".", "rpc: can't find service ."),
   ])
-  func `rejects unknown methods with the usual message and ends the stream`(name: String, text: String) {
+  func `rejects unknown methods with the usual message and ends the stream`(name: String, text: String) throws {
     var driver = Driver()
     var request: [UInt8] = []
     RPCRequestHeader.encode(method: name, sequence: 9, into: &request)
@@ -84,7 +84,7 @@ import Wire
     driver.receive(hex("06 000100010000000100000000") + frame(1, [1]) + frame(1, request))
     let requests = driver.takeRequests()
     #expect(requests.map(\.method) == [.unrecognized])
-    guard let id = requests.first?.id else { return }
+    let id = try #require(requests.first?.id)
     #expect(driver.machine.methodName(of: id) == name)
     _ = driver.takeSent()
     driver.machine.reject(id, at: driver.now, effects: &driver.effects)
@@ -96,14 +96,14 @@ import Wire
     #expect(!driver.isClosed)
   }
 
-  @Test func `hands out pipelined requests of one stream one at a time`() {
+  @Test func `hands out pipelined requests of one stream one at a time`() throws {
     var driver = Driver()
     driver.receive(hex("03 000100010000000100000000") + frame(1, request(1) + request(2) + request(3)))
     var order: [String] = []
     for _ in 1...3 {
       let requests = driver.takeRequests()
       #expect(requests.count == 1)
-      guard let next = requests.first else { return }
+      let next = try #require(requests.first)
       order.append(next.body)
       driver.respond(next.id, next.body)
     }
@@ -127,10 +127,11 @@ import Wire
     for stream in stride(from: UInt32(1), through: 39, by: 2) { #expect(streams[stream] == answer(UInt8(stream))) }
   }
 
-  @Test func `ignores a second answer and one for a later request of the stream`() {
+  @Test func `ignores a second answer and one for a later request of the stream`() throws {
     var driver = Driver()
     driver.receive(hex("01") + request(1) + request(2))
-    guard let first = driver.takeRequests().first else { return }
+    let received = driver.takeRequests()
+    let first = try #require(received.first)
     driver.respond(first.id, "01")
     driver.respond(first.id, "01")
     #expect(driver.takeSentBytes() == answer(1))
@@ -155,19 +156,20 @@ import Wire
     #expect(!driver.isClosed)
   }
 
-  @Test func `reports abandoned requests`() {
+  @Test func `reports abandoned requests`() throws {
     for ending in ["reset", "disconnect"] {
       var driver = Driver()
       driver.receive(hex("06") + syn(1) + frame(1, [1]) + frame(1, request(5)))
-      guard let request = driver.takeRequests().first else { return }
+      let received = driver.takeRequests()
+      let pending = try #require(received.first)
       if ending == "reset" {
         driver.receive("000100080000000100000000")
       } else {
         driver.machine.handleDisconnected(driver.id, .reset, at: driver.now, effects: &driver.effects)
       }
-      #expect(driver.takeEvents().contains(.requestAbandoned(request.id)))
+      #expect(driver.takeEvents().contains(.requestAbandoned(pending.id)))
       _ = driver.takeSent()
-      driver.respond(request.id)
+      driver.respond(pending.id)
       #expect(driver.takeSent() == "")
     }
   }

@@ -79,7 +79,7 @@ import Testing
     #expect(sent.allSatisfy { $0.0.lastIndex == confirmed.previous && $0.0.state == Self.state })
 
     // One follower accepts it, and then the entry after it: a majority has the new state.
-    guard let (_, id, exchange) = sent.first else { return }
+    let (_, id, exchange) = try #require(sent.first)
     let reply = RaftReply(.installSnapshot(InstallSnapshotResponse(term: node.machine.term, success: true)))
     node.machine.handleReply(reply, from: id, to: exchange, at: node.now, effects: &node.effects)
     node.confirm(2)

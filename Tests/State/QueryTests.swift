@@ -21,7 +21,10 @@ import Workload
     let value = try Value(out)
     #expect(value["Index"] == .number(8))
     let stub = try #require(value["Nodes"]?.items.first)
-    guard case .map(let fields) = stub else { return }
+    guard case .map(let fields) = stub else {
+      Issue.record("the stub is not a map")
+      return
+    }
     #expect(
       fields.keys.sorted() == [
         "Address", "CreateIndex", "Datacenter", "Drain", "Drivers", "HostVolumes", "ID", "LastDrain", "ModifyIndex",
