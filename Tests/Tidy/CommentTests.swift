@@ -8,14 +8,14 @@ import Testing
     #expect(!files.isEmpty && found.isEmpty, "\(found.joined(separator: "\n"))")
   }
 
-  @Test func `only witnesses and initializers that assign need no comment`() {
+  @Test func `only stored properties, witnesses and initializers that assign need no comment`() {
     let text = """
       protocol Named {
         var name: String { get }
       }
       protocol Pet: Named {}
       public struct Cat: Pet {
-        public var name: String
+        public var name: String { "Tom" }
         public init(name: String) { self.name = name }
         public init(name: Int) {
           self.name = String(name)
@@ -23,11 +23,15 @@ import Testing
       }
       /// Not a pet.
       public struct Stone {
-        public var name: String
+        public var name: String { "flint" }
+        public var weight: Int
+        public let age = 0
+        public var polish: () -> Void = {}
+        public static let hardest = 10
       }
       """
     let found = CommentRule([SourceTree.File(path: "a.swift", lines: text.components(separatedBy: "\n"))]).offences
-    #expect(found.map { $0.prefix { $0 != " " } } == ["a.swift:5:", "a.swift:8:", "a.swift:14:"])
+    #expect(found.map { $0.prefix { $0 != " " } } == ["a.swift:5:", "a.swift:8:", "a.swift:14:", "a.swift:18:"])
   }
 }
 
@@ -69,6 +73,7 @@ private struct CommentRule {
           owners.append((indent, kind, name))
         }
         guard words[..<at].contains("public"), !Self.hasComment(file, number) else { continue }
+        if kind == "var" || kind == "let", owner != nil, Self.isStoredInInstance(line) { continue }
         if kind == "init", name.hasSuffix("Literal") || Self.onlyAssigns(file.code[number...]) { continue }
         bare.append(("\(file.path):\(number + 1): \(line.dropFirst(indent))", name, owner?.name ?? ""))
       }
@@ -89,6 +94,12 @@ private struct CommentRule {
     let spaced = text.replacingOccurrences(of: "func < ", with: "func less ")
     let words = spaced.split { !$0.isLetter && !$0.isNumber && !"_.=".contains($0) }
     return words.map { $0 == "less" ? "<" : String($0) }
+  }
+
+  /// A computed property opens a brace before any `=`. Static constants are not exempt, because a limit needs a reason.
+  private static func isStoredInInstance(_ line: String) -> Bool {
+    let head = line.prefix { $0 != "=" }
+    return !head.contains("{") && !words(head).contains("static")
   }
 
   /// Looks above the declaration, past attributes on lines of their own.
