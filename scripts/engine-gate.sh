@@ -16,7 +16,7 @@ replay() {
   if [[ -f $corpus/docker.jsonl ]]; then
     suite conformance tasks "$corpus" "$@"
   else
-    echo "the replay is skipped: there is no corpus in $corpus; set CORPUS"
+    echo "Skipped part: the replay, because there is no corpus in $corpus; set CORPUS"
   fi
 }
 
@@ -30,6 +30,8 @@ if command -v micromamba >/dev/null; then
   prefix=${XDG_CACHE_HOME:-$HOME/.cache}/nomadd/nomad-1.11.3
   [[ -x $prefix/bin/nomad ]] || micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge nomad=1.11.3
   options+=(--nomad "$prefix/bin/nomad")
+else
+  echo "Skipped part: the comparison with Nomad, because there is no micromamba to install it"
 fi
 suite engines "${options[@]}"
 replay

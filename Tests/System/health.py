@@ -549,7 +549,7 @@ def main():
     sandbox.enter()
     names = options.part or list(PARTS)
     if os.geteuid() or not re.match(r"\s*0\s+0\s", pathlib.Path("/proc/self/uid_map").read_text()):
-        print("skipped stopped_engine: Docker needs root")
+        print("Skipped part: stopped_engine, because Docker needs root")
         names = [name for name in names if name != "stopped_engine"]
     server = agent(os.path.abspath(f"{options.bin}/nomadd"), "one", 1, ALONE)
     sandbox.shell(f"mkdir -p {server.data}/alloc && mount -t tmpfs -o size=16g alloc {server.data}/alloc")
