@@ -12,7 +12,7 @@ import time
 from harness import Agent, Failure, eventually, expect, expect_in, sandbox, wait
 from harness.websocket import Closed, WebSocket
 from page import size
-from page.cluster import CRASHES, NODE, SERVER, Cluster, agent, job_file, run
+from page.cluster import CRASHES, NODE, SERVER, PageCluster, agent, job_file, run
 
 ALONE = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, "")
 
@@ -80,14 +80,14 @@ def resident(server):
 
 def verdicts(options):
     """A cluster forms, has each kind of problem, and loses its leader"""
-    cluster = Cluster(options.nomadd)
+    cluster = PageCluster(options.nomadd)
     first, client = cluster.first.start(), cluster.nodes["atlas"]
     viewer = eventually(lambda: Viewer(first) if first.ask("agent/self") else None)
     viewer.says("1 of 3 servers is here")
     for server in cluster.servers[1:]:
         server.start()
     viewer.says("There is no node yet")
-    cluster.start_nodes()
+    cluster.start_clients()
     cluster.fill()
     remote = Viewer(client)
     sentences = [
@@ -206,7 +206,7 @@ def first_link(options):
 
 def restarted(options):
     """While a whole region starts again, no server says that a job does not exist"""
-    servers = [server.start() for server in Cluster(options.nomadd).servers]
+    servers = [server.start() for server in PageCluster(options.nomadd).servers]
     eventually(lambda: servers[0].ask("jobs", size.small("web")))
 
     def first_answer(server):
@@ -226,7 +226,7 @@ def restarted(options):
 
 def large(options):
     """With 20,000 allocations the overview is small, and 50 tabs see a change as soon as one"""
-    server = size.start(Cluster(options.nomadd))
+    server = size.start(PageCluster(options.nomadd))
     for number in range(100):
         size.add_node(server, number)
     server.ask("jobs", size.small("many", 20000))

@@ -2,7 +2,7 @@
 import pathlib
 import time
 
-from harness import Failure, eventually, expect, expect_in
+from harness import Cluster, Failure, eventually, expect, expect_in
 
 from .hosts import client_role
 
@@ -57,13 +57,11 @@ def processes():
     return found
 
 
-class Region:
+class Region(Cluster):
     def __init__(self, site, servers, clients):
-        self.site, self.servers, self.clients = site, servers, clients
+        super().__init__(servers, clients)
+        self.site = site
         self.version, self.words = -1, 0
-
-    def ask(self, *arguments):
-        return self.servers[0].ask(*arguments)
 
     def command(self, *arguments):
         return self.servers[0].command(*arguments)
@@ -87,8 +85,7 @@ class Region:
                 sorted((f"{one.address}:4647", True) for one in self.servers)))
 
     def await_clients(self):
-        eventually(lambda: expect({node["Name"]: node["Status"] for node in self.ask("nodes")},
-                                  {each.name: "ready" for each in self.clients}))
+        eventually(self.check_clients)
 
     def await_processes(self):
         eventually(lambda: expect(sorted(processes().values()), sorted(each["ID"] for each in self.running())))

@@ -16,7 +16,7 @@ from beside.hosts import Site
 from harness import sandbox
 
 from . import differences, drawing
-from .playing import Cluster
+from .playing import ComparedCluster
 
 
 def options():
@@ -39,7 +39,7 @@ def draw(wanted, seed):
 def play(wanted):
     program, seed = wanted.play
     site = Site(program, wanted.nomad, os.path.join(wanted.bin, "nomadd"))
-    record = Cluster(site, program == "nomad").play(draw(wanted, seed))
+    record = ComparedCluster(site, program == "nomad").play(draw(wanted, seed))
     pathlib.Path(sandbox.HOME + ".json").write_text(json.dumps(record))
 
 

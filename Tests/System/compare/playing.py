@@ -5,7 +5,7 @@ import signal
 import time
 
 from beside.hosts import Host, client_role
-from harness import Failure, eventually, expect
+from harness import Cluster, Failure, eventually, expect
 
 from .drawing import CLIENTS, SECOND, SHUTDOWN_DELAY
 
@@ -18,19 +18,19 @@ def number(node_name):
     return int(node_name.rpartition("-")[2])
 
 
-class Cluster:
+class ComparedCluster(Cluster):
     def __init__(self, site, is_nomad):
         self.journal = site.home / "journal"
         self.journal.touch()
         self.server = site.server(1, is_nomad, [1], count=1, more='min_heartbeat_ttl = "3s"\nheartbeat_grace = "9s"')
-        self.ask = self.server.ask
+        super().__init__([self.server])
         eventually(lambda: self.ask("jobs"))
         # On nodes this large, how full they are does not decide a placement.
         size = "cpu_total_compute = 10000000\nmemory_total_mb = 100000000\ngc_max_allocs = 1000"
-        self.clients = {
-            each: Host(site, each, is_nomad, client_role(each, [self.server], f'{size}\nmeta {{ number = "{each}" }}'))
-            for each in CLIENTS}
-        eventually(lambda: expect([node["Status"] for node in self.ask("nodes")], ["ready"] * len(CLIENTS)))
+        self.clients = [
+            Host(site, each, is_nomad, client_role(each, [self.server], f'{size}\nmeta {{ number = "{each}" }}'))
+            for each in CLIENTS]
+        eventually(self.check_clients)
         self.nodes = {number(node["Name"]): node["ID"] for node in self.ask("nodes")}
         self.frozen = None
 
@@ -58,7 +58,8 @@ class Cluster:
             self.ask(f"{path}/eligibility", {"Eligibility": "eligible"})
         else:
             self.frozen = client if verb == "freeze" else None
-            self.clients[client].process.send_signal(signal.SIGSTOP if self.frozen else signal.SIGCONT)
+            host = next(each for each in self.clients if each.number == client)
+            host.process.send_signal(signal.SIGSTOP if self.frozen else signal.SIGCONT)
             eventually(lambda: expect(self.ask(path)["Status"] == "ready", not self.frozen))
 
     def answer(self, job, step):

@@ -16,7 +16,7 @@ CONFIGURATION, DATA = pathlib.Path("/etc/cluster"), pathlib.Path("/usr/local/sta
 DISKS = pathlib.Path("/usr/local/disks")
 
 
-class Cluster:
+class SingleAgent:
     """One agent that is server and client."""
 
     def stop(self):
@@ -62,7 +62,7 @@ def prepare_host():
         install -m 4755 /usr/bin/id /usr/local/privileged-id""")
 
 
-class Secured(Cluster):
+class Secured(SingleAgent):
     def __init__(self, options):
         self.is_podman = start_engine(options.engine).is_podman
         prepare_host()
@@ -224,7 +224,7 @@ plugin "exec" {
 """
 
 
-class Hardened(Cluster):
+class Hardened(SingleAgent):
     def __init__(self, options):
         prepare_host()
         inside = sandbox.add_machine("hardened", "10.0.0.2")

@@ -3,7 +3,7 @@ import subprocess
 
 from harness import Agent, eventually, expect, expect_in, sandbox, shell, wait
 
-from .jobs import Cluster, prepare_host
+from .jobs import SingleAgent, prepare_host
 
 CONFIGURATION = """
 trusted_networks = ["10.0.0.0/24"]
@@ -19,7 +19,7 @@ client {
 ADDRESSES = ("10.0.0.3", "10.0.0.4")
 
 
-class Multihomed(Cluster):
+class Multihomed(SingleAgent):
     def __init__(self, options):
         prepare_host()
         self.inside = sandbox.add_machine("multihomed", ADDRESSES[0])

@@ -4,14 +4,14 @@ import socket
 
 from harness import Agent, eventually, expect, expect_in
 
-from .jobs import Cluster, start_engine
+from .jobs import SingleAgent, start_engine
 
 SETTINGS = "server {\n  enabled = true\n  bootstrap_expect = 1\n}\nclient { enabled = true }\n"
 SIBLING = {"Name": "other", "Driver": "docker", "Resources": {"MemoryMB": 64},
            "Config": {"image": "busybox:1", "command": "true"}}
 
 
-class Unprivileged(Cluster):
+class Unprivileged(SingleAgent):
     def __init__(self, options):
         start_engine(options.engine)
         self.program = f"{options.bin}/nomadd"

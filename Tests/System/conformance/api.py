@@ -11,7 +11,7 @@ import re
 from harness import sandbox
 
 from . import api_events, api_http, api_known
-from .api_cluster import Cluster
+from .api_cluster import ReplayCluster
 
 REPLAYS = {"http": (api_http, api_known.HTTP), "events": (api_events, api_known.EVENTS)}
 
@@ -46,5 +46,5 @@ def main():
         name = options.only + ".jsonl"
         with open(os.path.join(options.corpus, name)) as recording:
             lines = [json.loads(text) for text in recording]
-        return not report(name, replay.run(lines, Cluster(program, sandbox.HOME)), known)
+        return not report(name, replay.run(lines, ReplayCluster(program, sandbox.HOME)), known)
     return any([sandbox.run("--only", name) for name in ([options.only] if options.only else REPLAYS)])

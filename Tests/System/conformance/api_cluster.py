@@ -12,7 +12,7 @@ HOSTS = {"s1": "192.0.2.1", "c1": "192.0.2.2", "c2": "192.0.2.3", "e1": "192.0.2
 CLIENTS = {"c1": ("compute", "r1"), "c2": ("edge", "r2")}
 
 
-class Cluster:
+class ReplayCluster:
     def __init__(self, program, directory):
         self.program, self.directory, self.agents = program, directory, {}
         for host in HOSTS.values():

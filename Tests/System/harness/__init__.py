@@ -2,10 +2,11 @@
 from . import rpc, sandbox
 from .agent import Agent, Refusal, fetch, request
 from .certificates import Authority
+from .cluster import Cluster
 from .expectations import Failure, eventually, expect, expect_in, wait
 from .sandbox import processes, shell
 
 __all__ = [
-    "Agent", "Authority", "Failure", "Refusal", "eventually", "expect", "expect_in", "fetch", "processes", "request",
-    "rpc", "sandbox", "shell", "wait",
+    "Agent", "Authority", "Cluster", "Failure", "Refusal", "eventually", "expect", "expect_in", "fetch", "processes",
+    "request", "rpc", "sandbox", "shell", "wait",
 ]

@@ -176,7 +176,7 @@ class Host:
             raise Failure(f"{self.name}: {path} answered: {text}") from error
 
     def await_state(self):
-        """Waits until this server itself has the variable of `Cluster`."""
+        """Waits until this server itself has the variable of `InstalledCluster`."""
         eventually(lambda: expect(self.api("/v1/var/kept?stale=true")["Items"], {"value": "precious"}))
 
     def voters(self):
@@ -216,7 +216,7 @@ def printed_tokens(text):
     return {token[4]: token for token in re.findall(r"nj1\.[sc]\.[\w-]{82}@\S+", text)}
 
 
-class Cluster:
+class InstalledCluster:
     """Servers and clients. Once their work has begun, there is a variable, and a task on each client."""
     count = 0
 
@@ -228,8 +228,8 @@ class Cluster:
         first = self.servers[0]
         first.await_cluster(self.servers, self.clients)
         first.ask("nomad var put kept value=precious")
-        Cluster.count += 1
-        self.seconds = 100000 + Cluster.count
+        InstalledCluster.count += 1
+        self.seconds = 100000 + InstalledCluster.count
         self.tasks = first.run_job("steady", self.seconds, len(self.clients)) if self.clients else set()
 
     def check(self):
@@ -238,16 +238,17 @@ class Cluster:
         for server in self.servers:
             server.await_state()
         if self.clients:
-            Cluster.count += 1
-            self.servers[0].run_job(f"probe{Cluster.count}", 100000 + Cluster.count, len(self.clients))
+            InstalledCluster.count += 1
+            number = InstalledCluster.count
+            self.servers[0].run_job(f"probe{number}", 100000 + number, len(self.clients))
             eventually(lambda: expect(self.servers[0].running("steady"), len(self.clients)))
         expect(sleepers(self.seconds), self.tasks)
 
 
 def form(servers=3, clients=1, options="", version="new"):
     """Returns a cluster that `init` with these options and `join` have set up, and whose work has begun."""
-    cluster = Cluster([Host(f"server{number + 1}", version) for number in range(servers)],
-                      [Host(f"client{number + 1}", version) for number in range(clients)])
+    cluster = InstalledCluster([Host(f"server{number + 1}", version) for number in range(servers)],
+                               [Host(f"client{number + 1}", version) for number in range(clients)])
     first = cluster.servers[0]
     printed = printed_tokens(first.run(f"nomadd init --bootstrap-expect {servers} {options}"))
     for server in cluster.servers[1:]:

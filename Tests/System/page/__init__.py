@@ -8,7 +8,7 @@ from harness import Failure, sandbox
 
 from . import access, exposure, flows, size, steps
 from .browser import Browser
-from .cluster import Cluster
+from .cluster import PageCluster
 
 PARTS = {"flows": flows.CHECKS, "access": access.CHECKS, "exposure": exposure.CHECKS, "size": size.CHECKS,
          "steps": steps.CHECKS}
@@ -41,7 +41,7 @@ def main():
     os.setsid()
     if options.pictures:
         os.makedirs(options.pictures, exist_ok=True)
-    browser, cluster = Browser(), Cluster(os.path.abspath(f"{options.bin}/nomadd"))
+    browser, cluster = Browser(), PageCluster(os.path.abspath(f"{options.bin}/nomadd"))
     if options.nomad:
         return size.beside_nomad(browser, cluster, options.nomad)
     provoked = r"$^"
@@ -49,5 +49,4 @@ def main():
         for check in PARTS[part]:
             provoked = perform(check, browser, cluster, options.pictures, provoked)
         browser.driver.get("about:blank")
-        for agent in [*cluster.servers, *cluster.nodes.values()]:
-            agent.kill()
+        cluster.kill()

@@ -1,7 +1,7 @@
 """A small cluster as people have them: three servers, three nodes, and a job for each kind of problem."""
 import time
 
-from harness import Agent, wait
+from harness import Agent, Cluster, wait
 
 NODE = """
 client {
@@ -103,27 +103,20 @@ def agent(program, name, number, settings):
     return Agent([program], name, address, settings)
 
 
-class Cluster:
+class PageCluster(Cluster):
     """Nothing runs until it is started, so that a test can watch the cluster form."""
 
     def __init__(self, program):
         self.program = program
         quick = ' heartbeat_grace = "4s"\n min_heartbeat_ttl = "2s"\n failover_heartbeat_ttl = "30s"\n'
-        self.servers = [agent(program, f"server{number}", number, SERVER % (3, quick)) for number in (1, 2, 3)]
-        for server in self.servers:
+        servers = [agent(program, f"server{number}", number, SERVER % (3, quick)) for number in (1, 2, 3)]
+        for server in servers:
             server.is_favoured = True
         sizes = {"atlas": (8000, 8192), "birch": (6000, 4096), "cedar": (4000, 4096), "pi": (1500, 1024)}
         self.nodes = {name: agent(program, name, 11 + index, NODE % size)
                       for index, (name, size) in enumerate(sizes.items())}
-        self.first = self.servers[0]
-
-    def start_nodes(self):
-        for node in self.nodes.values():
-            node.start()
-        wait("the nodes", lambda: [node["Status"] for node in self.first.ask("nodes")] == ["ready"] * len(self.nodes))
-
-    def node_id(self, name):
-        return next(node["ID"] for node in self.first.ask("nodes") if node["Name"] == name)
+        self.first = servers[0]
+        super().__init__(servers, list(self.nodes.values()))
 
     def fill(self):
         """Healthy jobs, and one that crashes, one that does not fit, failing periodic runs and a waiting canary."""

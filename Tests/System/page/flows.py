@@ -25,7 +25,7 @@ def forming(browser, cluster, folder):
     looks.show(browser, "forming", folder)
     cluster.servers[2].start()
     browser.sees("Has a leader", "server3")
-    cluster.start_nodes()
+    cluster.start_clients()
     browser.go("")
     browser.sees("Nothing needs your attention", "No jobs yet", "4 of 4 nodes")
     looks.show(browser, "empty", folder)

@@ -119,7 +119,7 @@ def beside_nomad(browser, cluster, program):
     for server in cluster.servers:
         server.start()
     wait("a leader", lambda: cluster.first.ask("status/leader"))
-    cluster.start_nodes()
+    cluster.start_clients()
     run(cluster.first, job_file("web", count=2))
     proxy.start("127.0.0.1", 8081, lambda path: ((cluster.first if path.startswith("/v1/") else theirs).address, path))
     first = wait("an allocation", lambda: cluster.first.ask("job/web/allocations"))[0]["ID"]

@@ -2,7 +2,7 @@
 import functools
 
 from harness import expect_in
-from harness.host import Cluster, Host, form, printed_tokens
+from harness.host import Host, InstalledCluster, form, printed_tokens
 
 from . import pages
 from .pages import recipe
@@ -15,7 +15,7 @@ pages.mere_output("recover.md", "server {\n  backup {")
 @recipe(report=block("$ nomad operator quorum"), snapshots=block("nomad operator snapshot save"))
 def diagnosis_and_snapshots(report, snapshots):
     """Root asks why there is no leader, and saves and restores a snapshot"""
-    cluster = Cluster([Host(f"s{number}") for number in (1, 2, 3)], [Host("client1")])
+    cluster = InstalledCluster([Host(f"s{number}") for number in (1, 2, 3)], [Host("client1")])
     first, second, third = cluster.servers
     printed = printed_tokens(first.run("nomadd init --bootstrap-expect 3"))
     second.join(printed["s"])

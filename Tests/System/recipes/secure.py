@@ -5,7 +5,7 @@ import re
 import shutil
 
 from harness import eventually, expect, expect_in
-from harness.host import Cluster, Host, form, printed_tokens
+from harness.host import Host, InstalledCluster, form, printed_tokens
 
 from . import pages
 from .pages import recipe
@@ -29,7 +29,7 @@ def is_refused(server, token):
         tokens=block("nomadd join-token client --uses"), ban=block("nomad var put -namespace default nomadd/banned"))
 def five_machines(forming, variables, tokens, ban):
     """A cluster is formed and used from a laptop, and a stolen client is banned and brought back"""
-    cluster = Cluster([Host(f"server{number}") for number in (1, 2, 3)], [Host("client1"), Host("client2")])
+    cluster = InstalledCluster([Host(f"server{number}") for number in (1, 2, 3)], [Host("client1"), Host("client2")])
     first = cluster.servers[0]
     forming.play(by_name(*cluster.servers, *cluster.clients))
     cluster.begin_work()

@@ -98,9 +98,9 @@ def lost_writes(server, acknowledged):
 
 def unrest(cluster):
     """Returns what still changes while the cluster is idle."""
-    before = [(one.statistics("raft"), one.usage()[0], log_size(one)) for one in cluster.hosts]
+    before = [(one.statistics("raft"), one.usage()[0], log_size(one)) for one in cluster.agents]
     time.sleep(QUIET_SECONDS)
-    for host, (raft, seconds, size) in zip(cluster.hosts, before):
+    for host, (raft, seconds, size) in zip(cluster.agents, before):
         now = host.statistics("raft")
         for key in ("last_log_index", "term", "latest_configuration_index"):
             if raft.get(key) != now.get(key):
@@ -135,7 +135,7 @@ def repeated_line(host, start, times, progress=None):
 def excess(cluster):
     """Returns the agent whose log lines, memory or open files exceed what it can need."""
     resident_max = RESIDENT_MAX + RESIDENT_OF_NODE * cluster.nodes
-    for host in cluster.hosts:
+    for host in cluster.agents:
         # With a log of a few entries, a slow follower needs one snapshot after another while the writes last.
         if flood := repeated_line(host, 0, FLOOD, progress=r"installing snapshot: index=\d+"):
             return f"{host.name} said {flood}"

@@ -11,7 +11,7 @@ import subprocess
 import time
 import uuid
 
-from harness import Agent, Authority, Failure, eventually, sandbox
+from harness import Agent, Authority, Cluster, Failure, eventually, sandbox
 
 from .jobs import DATACENTER
 
@@ -186,7 +186,7 @@ class Host(Agent):
         return seconds, resident, len(os.listdir(f"/proc/{number}/fd"))
 
 
-class Cluster:
+class RandomCluster(Cluster):
     """A cluster whose size, settings and clocks are chosen at random."""
 
     def __init__(self, draw, directory, programs, is_secure):
@@ -216,9 +216,9 @@ class Cluster:
             # Certificates must outlast the jumps of the clocks, in both directions.
             past = ["faketime", "-f", "-3100d"] if os.path.exists(FAKETIME) else []
             self.authority = Authority([*past, os.path.join(programs, "nomad")], "authority", days=13_000)
-        self.servers = [Host(self, f"server{n}", n, True) for n in range(1, draw.choice([3, 3, 3, 4, 5]) + 1)]
-        self.clients = [Host(self, f"client{n}", n + 100, False) for n in range(1, draw.choice([1, 2, 3]) + 1)]
-        self.hosts = self.servers + self.clients
+        servers = [Host(self, f"server{n}", n, True) for n in range(1, draw.choice([3, 3, 3, 4, 5]) + 1)]
+        clients = [Host(self, f"client{n}", n + 100, False) for n in range(1, draw.choice([1, 2, 3]) + 1)]
+        super().__init__(servers, clients)
         # The servers that start first form the cluster.
         self.expect = len(self.servers)
         self.writers, self.operator = None, None
@@ -268,7 +268,7 @@ class Cluster:
 
     def watch(self):
         """Checks that no agent has exited unexpectedly, unless its disk was full."""
-        for host in self.hosts:
+        for host in self.agents:
             status = host.process.poll() if host.process else None
             if status is None:
                 continue
@@ -301,7 +301,6 @@ class Cluster:
         return acknowledged
 
     def end(self):
-        for host in self.hosts:
-            host.kill()
+        self.kill()
         if self.writers:
             self.writers.kill()

@@ -61,7 +61,7 @@ def freeze(cluster, draw):
 def cut(cluster, draw):
     """Disconnects some machines from the network."""
     yield draw.uniform(0, 3)
-    victims = draw.sample(cluster.hosts, draw.randint(1, len(cluster.hosts) // 2 + 1))
+    victims = draw.sample(cluster.agents, draw.randint(1, len(cluster.agents) // 2 + 1))
     for host in victims:
         cluster.say(f"cut {host.name}")
         host.plug(False)
@@ -90,11 +90,11 @@ def loss(cluster, draw):
     yield draw.uniform(0, 3)
     percent = draw.choice([2, 10, 30])
     cluster.say(f"all lose {percent} % of their packets")
-    for host in cluster.hosts:
+    for host in cluster.agents:
         host.filter(("input", f"numgen random mod 100 < {percent} drop"))
     yield draw.uniform(2, 8)
     cluster.say("no more loss")
-    for host in cluster.hosts:
+    for host in cluster.agents:
         host.filter()
 
 
@@ -120,7 +120,7 @@ def full_disk(cluster, draw):
 
 def clock(cluster, draw):
     """The wall clock of some machines jumps by minutes or years."""
-    for host in draw.sample(cluster.hosts, draw.randint(1, len(cluster.hosts))):
+    for host in draw.sample(cluster.agents, draw.randint(1, len(cluster.agents))):
         yield draw.uniform(0, 2)
         offset = draw.choice(["-1h", "+10m", "+400d", "-3000d", "+9000d"])
         cluster.say(f"clock of {host.name} jumps to {offset}")
@@ -209,7 +209,7 @@ def restore(cluster, draw):
         absent.kill()
     with operator.lock:
         is_acknowledged = send_backup(cluster, backup, draw.choice([None, None, 0.01, 0.03, 0.1, 0.3]))
-        for host in cluster.hosts:
+        for host in cluster.agents:
             host.start()
         if defect := checks.lasting(ANSWER_LIMIT, lambda: checks.incomplete(cluster)):
             return cluster.find(f"not recovered {ANSWER_LIMIT} s after a restore: {defect}")

@@ -5,7 +5,7 @@ import random
 import time
 
 from . import checks, faults, job_checks
-from .cluster import Cluster, FAKETIME, run
+from .cluster import FAKETIME, RandomCluster, run
 from .jobs import Operator
 
 FORM_LIMIT = 60
@@ -19,7 +19,7 @@ QUIET_LIMIT = 60
 def play(seed, number, directory, programs, wanted, is_secure):
     """Runs round `number` of `seed` and returns the cluster with its history and findings."""
     draw = random.Random(f"{seed}/{number}")
-    cluster = Cluster(draw, directory, programs, is_secure)
+    cluster = RandomCluster(draw, directory, programs, is_secure)
     cluster.operator = Operator(cluster, random.Random(f"{seed}/{number}/jobs"))
     try:
         torture(cluster, draw, wanted)
@@ -50,7 +50,7 @@ def torture(cluster, draw, wanted):
     cluster.say(f"{cluster}: {', '.join(fault.__name__ for fault in chosen)}")
 
     late = cluster.servers[cluster.expect:]
-    for host in draw.sample(cluster.hosts, len(cluster.hosts)):
+    for host in draw.sample(cluster.agents, len(cluster.agents)):
         if host not in late:
             host.start()
             time.sleep(draw.choice([0, 0, 0.1, 1]))
@@ -73,7 +73,7 @@ def torture(cluster, draw, wanted):
     cluster.say("faults start")
     cluster.operator.thread.start()
     run_faults(cluster, [fault(cluster, random.Random(draw.random())) for fault in chosen])
-    for host in cluster.hosts:
+    for host in cluster.agents:
         host.heal()
     # Later changes would repair what the faults have left undone.
     cluster.operator.is_over.set()
@@ -122,13 +122,13 @@ def judge(cluster):
 
 def keep(cluster):
     """Keeps what is needed to understand a finding: each agent's own status and disk, and the state of the jobs."""
-    for host in cluster.hosts:
+    for host in cluster.agents:
         with open(os.path.join(host.directory, "self.json"), "wb") as file:
             file.write(host.get("/v1/agent/self") or b"")
     for table in ("jobs", "evaluations", "allocations", "deployments"):
         with open(os.path.join(cluster.directory, f"{table}.json"), "wb") as file:
             file.write(cluster.leader().get(f"/v1/{table}?stale") or b"")
-    for host in cluster.hosts:
+    for host in cluster.agents:
         host.power_off()
         # The disk is in memory that only this round can see.
         run("cp", "-a", host.disk, os.path.join(host.directory, "kept"))

@@ -1,13 +1,13 @@
 """A server and a client, each of either program, and the tasks that run there."""
 import json
 
-from harness import Agent, Failure, eventually, wait
+from harness import Agent, Cluster, Failure, eventually, wait
 
 # Tasks inherit the agent's environment.
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
 
 
-class Region:
+class Region(Cluster):
     def __init__(self, server, client, vault, is_secure):
         self.vault = vault
         common = f"acl {{ enabled = {json.dumps(is_secure)} }}\n{vault.settings(uses_tls=is_secure)}\n"
@@ -28,8 +28,9 @@ class Region:
             }
             consul { client_auto_join = false  auto_advertise = false }
             plugin "raw_exec" { config { enabled = true } }""")
+        super().__init__([self.server], [self.client])
         if is_secure:
-            self.server.token = eventually(lambda: self.server.ask("acl/bootstrap", {}))["SecretID"]
+            self.server.token = self.bootstrap_acls()
         eventually(lambda: self.server.ask("var/first", {"Items": {"a": "b"}}, "PUT"))
         self.client.start(ENVIRONMENT)
         vault.trust(self.server)

@@ -1,7 +1,7 @@
 """Servers and clients of either program, and what the steps ask of them."""
 import shutil
 
-from harness import Agent, Failure, Refusal, eventually, expect_in, sandbox, wait
+from harness import Agent, Cluster, Failure, Refusal, expect_in, sandbox, wait
 
 VERSION = """[ "$1" = fingerprint ] && { echo '{"version": "0.3.1"}'; exit; }\n"""
 # Plugins get no PATH.
@@ -18,7 +18,7 @@ PLUGINS = {
 }
 
 
-class Region:
+class Region(Cluster):
     def __init__(self, servers, clients, folder, nomad):
         def program(is_nomad):
             return [nomad, "agent"] if is_nomad else [f"{folder}/nomadd"]
@@ -28,7 +28,7 @@ class Region:
 
         self.is_led_by_us, self.program, self.settings = not servers[0], program, settings
         self.command = nomad if any(servers + clients) else f"{folder}/nomad"
-        self.servers, self.clients = [], []
+        super().__init__()
         for number, is_nomad in enumerate(servers, 1):
             role = {"enabled": True, "bootstrap_expect": 1} if number == 1 else {
                 "enabled": True, "server_join": {"retry_join": ["127.0.0.11"], "retry_interval": "1s"}}
@@ -41,7 +41,7 @@ class Region:
             server.is_favoured = True
             self.servers.append(server.start())
             if number == 1:
-                token = eventually(lambda: self.servers[0].ask("acl/bootstrap", {}))["SecretID"]
+                token = self.bootstrap_acls()
         for number, is_nomad in enumerate(clients, 1):
             role = {
                 # Calls to a client have to pass a server that does not lead.
@@ -60,20 +60,18 @@ class Region:
                     (client.data / "host_volume_plugins" / name).write_text(f"#!/bin/sh\n{script}\n")
                     (client.data / "host_volume_plugins" / name).chmod(0o755)
             self.clients.append(client)
-        for agent in self.servers + self.clients:
+        for agent in self.agents:
             agent.token = token
-        # Requests go through a follower.
-        self.agent = self.servers[1]
         wait("the servers", lambda: len(self.ask("operator/raft/configuration")["Servers"]) == 3)
+        self.start_clients()
         for client in self.clients:
-            client.start()
-        wait("the nodes", lambda: [node["Status"] for node in self.ask("nodes")] == ["ready"] * 2)
-        for client in self.clients:
-            client.id = next(node["ID"] for node in self.ask("nodes") if node["Name"] == client.name)
+            client.id = self.node_id(client.name)
             wait("its plugins", lambda: "plugins.host_volume.logged.version" in self.node(client)["Attributes"])
 
-    def ask(self, *arguments, **options):
-        return self.agent.ask(*arguments, **options)
+    @property
+    def agent(self):
+        """Requests go through a follower."""
+        return self.servers[1]
 
     def nomad(self, line, text="", status=0):
         return self.agent.run(self.command, line.split(), text, status)
