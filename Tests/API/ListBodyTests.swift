@@ -10,7 +10,7 @@ import Wire
   private static let row = Shape.fields(["A": .string, "B": .integer, "C": .fields(["X": .bool, "Y": .string])])
 
   private func body(count: Int64, isPretty: Bool = false) throws -> ListBody {
-    let projection = Projection.member("Rows", .rows(Self.row), .all, missing: nil)
+    let projection = Projection.member(.init(name: "Rows"), .rows(Self.row), .all, missing: nil)
     let context = APIContext(projection: projection, isPretty: isPretty, mayShowKeys: false, host: .loopback)
     return try #require(ListBody(count: count, QueryMeta(index: 7, knownLeader: true), for: context))
   }

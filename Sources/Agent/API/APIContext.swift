@@ -36,9 +36,9 @@ enum Projection: Sendable {
   /// The whole RPC reply.
   case whole(Shape, MetaHeaders)
   /// One member of the RPC reply. When it is missing or nil: the zero value of the shape, or 404 with this text.
-  case member(StaticString, Shape, MetaHeaders, missing: String?)
+  case member(ReplyField, Shape, MetaHeaders, missing: String?)
   /// The whole RPC reply, or 404 with this text when the member is missing or empty.
-  case wholeWith(StaticString, Shape, MetaHeaders, missing: String)
+  case wholeWith(ReplyField, Shape, MetaHeaders, missing: String)
   /// The encoded value that a function finds in the RPC reply. Where it finds none: null, or 404 with this text.
   case picked(Shape, MetaHeaders, missing: String?, @Sendable ([UInt8]) throws(WireError) -> [UInt8]?)
   /// A written variable: 409 with the current one after a conflict, 204 after a deletion.

@@ -237,7 +237,7 @@ public struct APIMachine: Sendable {
     let meta = try ReplyMeta(reply, .index).headers
     let isConflict = try reply.field("Result", or: "").hasPrefix("conflict")
     if isDeletion, !isConflict { return HTTPResponse(status: 204, headers: meta) }
-    if let offset = try offset(of: isConflict ? "Conflict" : "Output", in: reply) {
+    if let offset = try offset(of: isConflict ? .conflict : .output, in: reply) {
       try converter.convert(reply, at: offset, as: Shapes.variable)
     } else {
       converter.writeZero(Shapes.variable)
@@ -314,11 +314,11 @@ extension String {
 }
 
 /// Returns the offset of a top-level member's value; `nil` when it is missing or nil.
-private func offset(of name: StaticString, in bytes: RawSpan) throws(WireError) -> Int? {
+private func offset(of field: ReplyField, in bytes: RawSpan) throws(WireError) -> Int? {
   var reader = MessagePackReader(bytes)
   guard try reader.peekKind() == .map else { return nil }
   for _ in 0..<(try reader.readMapHeader()) {
-    if try reader.readRaw().equals(name) { return try reader.peekKind() == .nil ? nil : reader.offset }
+    if try reader.readRaw().equals(field.name) { return try reader.peekKind() == .nil ? nil : reader.offset }
     try reader.skip()
   }
   return nil

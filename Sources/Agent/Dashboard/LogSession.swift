@@ -28,7 +28,7 @@ struct LoggedTask: Hashable, Sendable {
     var meta = QueryMeta()
 
     mutating func declare(_ field: inout Fields) {
-      field("Allocations", &allocations)
+      field(ReplyField.allocations.name, &allocations)
       field.embed(&meta)
     }
   }

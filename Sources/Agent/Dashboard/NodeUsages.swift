@@ -67,7 +67,7 @@ struct NodeUsages {
     var memoryBytes: UInt64 = 0, diskBytes: UInt64 = 0
 
     mutating func declare(_ field: inout Fields) {
-      field.group("HostStats") { field in
+      field.group(ReplyField.hostStats.name) { field in
         field.group("AllocDirStats") { $0("Used", &diskBytes) }
         field("CPUTicksConsumed", &megahertz)
         field.group("Memory") { $0("Used", &memoryBytes) }

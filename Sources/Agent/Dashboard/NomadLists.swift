@@ -50,21 +50,21 @@ struct NomadLists: Sendable {
     return (try? String(decoding: reply.bytes)) ?? ""
   }
 
-  private func list<Element: WireValue>(_ method: RPCMethod, _ name: StaticString) throws(WireError) -> [Element] {
+  private func list<Element: WireValue>(_ method: RPCMethod, _ name: ReplyField) throws(WireError) -> [Element] {
     guard let reply = replies[method] else { return [] }
     return try reply.bytes.field(name, or: [])
   }
 
   func overview(of region: String, hasACLs: Bool, at now: WallTime) throws(WireError) -> Overview {
-    let jobs: [JobOutline] = try list(.jobList, "Jobs")
-    let allocations: [Allocation] = try list(.allocationList, "Allocations")
+    let jobs: [JobOutline] = try list(.jobList, .jobs)
+    let allocations: [Allocation] = try list(.allocationList, .allocations)
     // The servers have already left out what the token may not see.
     let seesNodes = replies[.nodeList] != nil
     var survey = Survey(rights: .management, at: now)
-    for node in try list(.nodeList, "Nodes") as [NodeOutline] { survey.add(node) }
+    for node in try list(.nodeList, .nodes) as [NodeOutline] { survey.add(node) }
     for job in jobs { survey.add(job) }
-    for deployment in try list(.deploymentList, "Deployments") as [Deployment] { survey.add(deployment) }
-    for evaluation in try list(.evalList, "Evaluations") as [Evaluation] { survey.add(evaluation) }
+    for deployment in try list(.deploymentList, .deployments) as [Deployment] { survey.add(deployment) }
+    for evaluation in try list(.evalList, .evaluations) as [Evaluation] { survey.add(evaluation) }
     for allocation in allocations { survey.add(allocation) }
     let byID = Dictionary(allocations.map { ($0.id, $0) }) { first, _ in first }
     var overview = survey.finish(try cluster(of: region), withNodes: seesNodes) { byID[$0] }
@@ -90,7 +90,7 @@ struct NomadLists: Sendable {
   private struct Holder: Record {
     var token: ACLToken?
 
-    mutating func declare(_ field: inout Fields) { field.group("Identity") { $0("ACLToken", &token) } }
+    mutating func declare(_ field: inout Fields) { field.group(ReplyField.identity.name) { $0("ACLToken", &token) } }
   }
 
   /// One of the reply of `Status.Members`.
@@ -108,7 +108,7 @@ struct NomadLists: Sendable {
   private func cluster(of region: String) throws(WireError) -> Overview.Cluster {
     var cluster = Overview.Cluster()
     (cluster.state, cluster.region) = (leader.isEmpty ? .leaderless : .ready, region)
-    for member in try list(.statusMembers, "Members") as [Member] {
+    for member in try list(.statusMembers, .members) as [Member] {
       guard member.tags["region"] == region, member.status != "left" else { continue }
       var server = Overview.Cluster.Server()
       let host = member.tags["rpc_addr"] ?? ""

@@ -103,7 +103,7 @@ struct OverviewSource {
     case (.nomaddOverview, .success(let reply)):
       phase = .decoding
       port.work(for: owner) {
-        .overview(Result { () throws(WireError) in try reply.bytes.field("Overview", or: Overview()) })
+        .overview(Result { () throws(WireError) in try reply.bytes.field(.overview, or: Overview()) })
       }
     case (.nomaddOverview, .failure(let failure)) where failure.httpStatus == 501: turnToLists(&port)
     case (.nomaddOverview, .failure(let failure)) where failure.httpStatus == 429: _ = fail(failure, &port)

@@ -488,7 +488,7 @@ public struct ClientMachine: Sendable {
       }
     }
     let cannotFetch = (poll.failure.isLasting || pull.failure.isLasting) && !core.configuration.has(.forgetsDetours)
-    heartbeats.announce(status: cannotFetch ? "initializing" : "ready", core)
+    heartbeats.announce(status: cannotFetch ? Node.initializing : Node.ready, core)
   }
 
   private mutating func finish(

@@ -204,7 +204,7 @@ struct UsageReply: Record {
   }
 
   mutating func declare(_ field: inout Fields) {
-    field.group("Stats") { stats in
+    field.group(ReplyField.stats.name) { stats in
       stats("ResourceUsage", &total)
       stats("Tasks", &tasks, .neverNil)
       stats("Timestamp", &time)

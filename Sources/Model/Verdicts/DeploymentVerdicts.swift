@@ -68,7 +68,8 @@ struct DeploymentVerdicts {
       return trouble.name(in: &verdict)
     }
     let states = allocation.taskStates()
-    let reason = states.values.flatMap { $0.decodedEvents() }.last { $0.type == "Alloc Unhealthy" }?.message ?? ""
+    let reason =
+      states.values.flatMap { $0.decodedEvents() }.last { $0.type == TaskEventType.allocUnhealthy }?.message ?? ""
     let hasStarted = states.values.contains { !$0.startedAt.isZero }
     let what =
       !hasStarted ? "has not started" : allocation.isTerminal ? "did not become healthy" : "runs, but is not healthy"

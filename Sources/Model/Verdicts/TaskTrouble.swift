@@ -54,8 +54,9 @@ final class TaskTrouble {
   private static let patience = Interval.seconds(45), templatePatience = Interval.seconds(3)
 
   private static let startFailures: [String: Step] = [
-    "Driver Failure": .driver, "Failed Validation": .validation, "Setup Failure": .preparation,
-    "Task hook failed": .preparation, "Failed Artifact Download": .artifact,
+    TaskEventType.driverFailure: .driver, TaskEventType.failedValidation: .validation,
+    TaskEventType.setupFailure: .preparation,
+    TaskEventType.taskHookFailed: .preparation, TaskEventType.failedArtifactDownload: .artifact,
   ]
 
   /// The trouble of each task that has one. Tasks that were only stopped because another failed have none.
@@ -111,7 +112,7 @@ final class TaskTrouble {
     guard let first = failures.first, let last = failures.last else { return nil }
     // A node's clock may have been wrong for some of the events, so only their positions give the order.
     let later = events.dropFirst(last.position + 1)
-    let startsSince = later.count { $0.type == "Started" }
+    let startsSince = later.count { $0.type == TaskEventType.started }
     switch state.state {
     case .dead:
       // Stopped in the middle of its restarts, as when a failed deployment is rolled back.
@@ -131,7 +132,7 @@ final class TaskTrouble {
     case .pending, .unset:
       // After an operator's restart, an old failure says nothing.
       guard startsSince == 0 else { return nil }
-      let restart = later.last { $0.type == "Restarting" }
+      let restart = later.last { $0.type == TaskEventType.restarting }
       phase = .restarting(at: restart.map { $0.time + .nanoseconds(Int64($0.details["start_delay"] ?? "") ?? 0) })
     }
     (self.allocation, self.task, problem, restarts) = (allocation, task, last.problem, state.restarts)
@@ -151,29 +152,30 @@ final class TaskTrouble {
       let ran = startedAt.map { event.time - $0 } ?? .zero
       func add(_ problem: Problem, ran: Interval) { found.append((problem, event.time, ran, position)) }
       switch event.type {
-      case "Started":
+      case TaskEventType.started:
         startedAt = event.time
         isAsked = false
-      case "Restart Signaled":
+      case TaskEventType.restartSignaled:
         isAsked = true
         if event.isRestartByCheck { add(.killed(event.message), ran: ran) }
-      case "Killing":
+      case TaskEventType.killing:
         isAsked = true
         guard event.details["fails_task"] == "true" else { continue }
         add(startedAt == nil ? .cannotStart(event.message, .preparation) : .killed(event.message), ran: ran)
-      case "Terminated" where !isAsked:
+      case TaskEventType.terminated where !isAsked:
         // What followed tells, not the code: a service fails even with 0, and a task may declare others a success.
         let following = events.dropFirst(position + 1).first
         // A restart of all tasks also runs those again that had finished, without the reason that a policy gives.
         let isRerun = following?.details["restart_reason"] == "" && event.details["exit_code"] == "0"
-        let isRepeated = (following?.type == "Restarting" && !isRerun) || following?.type == "Not Restarting"
+        let isRepeated =
+          (following?.type == TaskEventType.restarting && !isRerun) || following?.type == TaskEventType.notRestarting
         if isRepeated || (hasFailed && event.details["exit_code"] ?? "0" != "0") {
           add(.exit(event), ran: ran)
         }
       default:
         guard let step = startFailures[event.type] else { continue }
         // A driver reports progress only while it pulls an image.
-        let wasPulling = step == .driver && position > 0 && events[position - 1].type == "Driver"
+        let wasPulling = step == .driver && position > 0 && events[position - 1].type == TaskEventType.driver
         add(.cannotStart(event.message, wasPulling ? .image : step), ran: .zero)
       }
     }
@@ -193,7 +195,7 @@ final class TaskTrouble {
     var latest: (task: String, event: TaskEvent)?
     for (name, state) in states where state.state == .pending {
       guard let event = state.decodedEvents().last else { continue }
-      if event.type == "Template", let missing = event.message.after("Missing: ") {
+      if event.type == TaskEventType.template, let missing = event.message.after("Missing: ") {
         return TaskTrouble(allocation, name, .template(missing, TemplateNeed(event)), .waiting, at: event.time)
       }
       if event.time >= latest?.event.time ?? event.time { latest = (name, event) }

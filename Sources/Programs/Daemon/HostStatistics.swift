@@ -94,7 +94,7 @@ struct HostStatistics {
   mutating func pack(directory: String?, at now: Moment, into reply: inout [UInt8]) {
     refreshShares(at: now.instant)
     EncodedFields { outer in
-      outer.group("HostStats") { field in
+      outer.group(ReplyField.hostStats.name) { field in
         field.derived("AllocDirStats", directory.flatMap { Self.disk(device: "", mountPoint: $0) })
         field.derived("CPU", shares, .neverNil)
         field.derived("CPUTicksConsumed", megahertz)
@@ -104,7 +104,7 @@ struct HostStatistics {
         field.derived("Timestamp", now.wall)
         field.derived("Uptime", Self.uptime)
       }
-      outer.derived("History", history.samples)
+      outer.derived(ReplyField.history.name, history.samples)
     }.pack(with: QueryMeta(), into: &reply)
   }
 

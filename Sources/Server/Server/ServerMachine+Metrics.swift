@@ -92,7 +92,9 @@ private struct WorkMetrics: Sendable {
         metrics.gauge("nomad.nomad.job_summary.unknown", counts.unknown, labels)
       }
     }
-    for name in ["pending", "running", "dead"] { metrics.gauge("nomad.nomad.job_status." + name, statuses[name] ?? 0) }
+    for name in JobStatus.allCases.map(\.rawValue) {
+      metrics.gauge("nomad.nomad.job_status." + name, statuses[name] ?? 0)
+    }
   }
 
   /// Failed allocations whose replacement is delayed.

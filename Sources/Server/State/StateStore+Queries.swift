@@ -34,7 +34,7 @@ extension StateStore {
     meta.index = index(ofNode: id)
     Fields.write(into: &out) { field in
       field.embed(&meta)
-      field.derived("Node", nodes[id]?.withoutSecret)
+      field.derived(ReplyField.node.name, nodes[id]?.withoutSecret)
     }
   }
 
@@ -56,7 +56,7 @@ extension StateStore {
     let listed = nodes.list([positions])
     Fields.write(into: &out) { field in
       field.embed(&meta)
-      field.derived("Nodes", count: listed.count) { position, out in
+      field.derived(ReplyField.nodes.name, count: listed.count) { position, out in
         listed.read(at: position) { NodeStub.pack($0, fields, into: &out) }
       }
     }

@@ -116,7 +116,7 @@ extension StateStore {
     let tokens = allocations.compactMap { one in migrateToken(one).map { (one.id, $0) } }
     let digest = digestEpoch.map { nodeDigest(of: id, allocations, epoch: $0) }
     Fields.write(into: &out, .neverNil) { field in
-      field.derived("Allocs", Pairs(allocations.map { ($0.id, $0.allocModifyIndex) }))
+      field.derived(ReplyField.allocs.name, Pairs(allocations.map { ($0.id, $0.allocModifyIndex) }))
       if let digest { field.derived("Digest", digest) }
       field.embed(&meta)
       field.derived("MigrateTokens", Pairs(tokens))

@@ -26,9 +26,10 @@ enum Shapes {
   static let index = WriteMeta.shape
   /// A reply that includes the metadata of a query.
   static let withMeta = Shape.fields(["NextToken": .string])
-  static let versions = withMeta.with("Versions", .list(Job.shape))
+  static let versions = withMeta.with("\(ReplyField.versions.name)", .list(Job.shape))
   static let scheduler = QueryMeta.shape.with("SchedulerConfig", SchedulerConfiguration?.shape)
   static let schedulerChange = index.with("Updated", .bool)
-  static let search = QueryMeta.shape.with("Matches", .map(.any)).with("Truncations", .map(.bool))
+  static let search = QueryMeta.shape.with("\(ReplyField.matches.name)", .map(.any))
+    .with("\(ReplyField.truncations.name)", .map(.bool))
   static let file = Shape.record([:]).with("ContentType", .string, .omitEmpty)
 }

@@ -10,8 +10,8 @@ enum WellKnownDocument: Sendable {
 
   /// The document for a reply; nil if the servers have no issuer to discover.
   func content(of reply: RawSpan) throws(WireError) -> JSONValue? {
-    if self == .keySet { return ["keys": .array(try reply.field("PublicKeys", or: [PublicRootKey]()).map(Self.key))] }
-    guard let found = try reply.field("OIDCDiscovery", or: OpenIDProvider?.none) else { return nil }
+    if self == .keySet { return ["keys": .array(try reply.field(.publicKeys, or: [PublicRootKey]()).map(Self.key))] }
+    guard let found = try reply.field(.oidcDiscovery, or: OpenIDProvider?.none) else { return nil }
     func list(_ texts: [String]) -> JSONValue { .array(texts.map { .string($0) }) }
     return [
       "id_token_signing_alg_values_supported": list(found.algorithms), "issuer": .string(found.issuer),

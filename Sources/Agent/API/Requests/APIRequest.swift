@@ -97,7 +97,7 @@ struct APIRequest: Sendable {
 
   /// Plans a read that returns one list of the reply.
   func list(
-    _ member: StaticString, of shape: Shape = .any, _ request: some Record = EncodedFields()
+    _ member: ReplyField, of shape: Shape = .any, _ request: some Record = EncodedFields()
   ) throws(APIFailure) -> RouteAction {
     try read(.member(member, .rows(shape), .all, missing: nil), request)
   }

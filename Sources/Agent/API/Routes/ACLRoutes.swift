@@ -97,15 +97,15 @@ extension APIRequest {
   private func ownToken() throws(APIFailure) -> RouteAction {
     guard settings.hasACLs else {
       var reply: [UInt8] = []
-      EncodedFields("Token", ACLToken.disabled).pack(with: QueryMeta(index: 0, knownLeader: true), into: &reply)
+      EncodedFields(reply: .token, ACLToken.disabled).pack(with: QueryMeta(index: 0, knownLeader: true), into: &reply)
       return RouteAction(
-        action: .answer(.reply(reply)), projection: .member("Token", ACLToken.shape, .all, missing: nil))
+        action: .answer(.reply(reply)), projection: .member(.token, ACLToken.shape, .all, missing: nil))
     }
     return try read(
       .picked(ACLToken.shape, .all, missing: "ACL token not found") { reply throws(WireError) in
         var token: ACLToken?
         var reader = MessagePackReader(reply.bytes)
-        try Fields.read(&reader) { $0.group("Identity") { $0("ACLToken", &token) } }
+        try Fields.read(&reader) { $0.group(ReplyField.identity.name) { $0("ACLToken", &token) } }
         return token?.packed
       })
   }
@@ -141,7 +141,7 @@ extension APIRequest {
 
   private func login() throws(APIFailure) -> RouteAction {
     try requireACLs()
-    return try write(.member("ACLToken", ACLToken.shape, .index, missing: nil), posted(LoginRequest.self))
+    return try write(.member(.aclToken, ACLToken.shape, .index, missing: nil), posted(LoginRequest.self))
   }
 }
 
@@ -151,14 +151,17 @@ private struct ACLEndpoints<Object: ACLObject> {
   let noun: String, keyNoun: String
 
   var list: Route.Handler {
-    handler { request throws(APIFailure) in try request.list(Object.names.many, of: ACLStub<Object>.shape) }
+    handler { request throws(APIFailure) in
+      try request.list(ReplyField(name: Object.names.many), of: ACLStub<Object>.shape)
+    }
   }
 
   var show: Route.Handler {
     handler { request throws(APIFailure) in
       var wanted = ACLQuery<Object>()
       (wanted.key, wanted.roleName) = (request.id, request["name"])
-      return try request.read(.member(Object.names.one, Object.shape, .all, missing: "ACL \(noun) not found"), wanted)
+      return try request.read(
+        .member(ReplyField(name: Object.names.one), Object.shape, .all, missing: "ACL \(noun) not found"), wanted)
     }
   }
 

@@ -58,12 +58,12 @@ extension APIRequest {
     var (request, extras) = (AllocationListRequest(), AllocationStubFields())
     (extras.resources, extras.taskStates) = (resources ?? false, states ?? true)
     if resources != nil || states != nil { request.extras = extras }
-    return try list("Allocations", of: Shapes.allocationStub, request)
+    return try list(.allocations, of: Shapes.allocationStub, request)
   }
 
   private func allocation() throws(APIFailure) -> RouteAction {
     try checkAllocationID()
-    return try read(.member("Alloc", Shapes.allocation, .all, missing: "alloc not found"), AllocationRequest(id))
+    return try read(.member(.alloc, Shapes.allocation, .all, missing: "alloc not found"), AllocationRequest(id))
   }
 
   private func stop() throws(APIFailure) -> RouteAction {
@@ -75,12 +75,12 @@ extension APIRequest {
   }
 
   private func allocationServices() throws(APIFailure) -> RouteAction {
-    try read(.member("Services", .any, .all, missing: "allocation not found"), AllocationRequest(id))
+    try read(.member(.services, .any, .all, missing: "allocation not found"), AllocationRequest(id))
   }
 
   /// Health checks, known only to the client that runs them.
   func checks() throws(APIFailure) -> RouteAction {
-    try read(.member("Results", .any, .none, missing: nil), AllocationRequest(id))
+    try read(.member(.results, .any, .none, missing: nil), AllocationRequest(id))
   }
 
   // MARK: Evaluations
@@ -97,7 +97,7 @@ extension APIRequest {
     if !request.jobID.isEmpty || !request.status.isEmpty, !text("filter").isEmpty {
       throw APIFailure("Filter expression cannot be used with other filter parameters", status: 400)
     }
-    return try list("Evaluations", of: Shapes.evaluation, request)
+    return try list(.evaluations, of: Shapes.evaluation, request)
   }
 
   private func deleteEvaluations() throws(APIFailure) -> RouteAction {
@@ -111,13 +111,13 @@ extension APIRequest {
 
   private func evaluationAllocations() throws(APIFailure) -> RouteAction {
     try checkID("")
-    return try list("Allocations", of: Shapes.allocationStub, EncodedFields(.evaluationID, id))
+    return try list(.allocations, of: Shapes.allocationStub, EncodedFields(.evaluationID, id))
   }
 
   private func evaluation() throws(APIFailure) -> RouteAction {
     try checkID("failed to lookup eval: eval lookup failed: ")
     var request = EvaluationQuery()
     (request.id, request.withRelated) = (id, text("related") == "true")
-    return try read(.member("Eval", Shapes.evaluation, .all, missing: "eval not found"), request)
+    return try read(.member(.eval, Shapes.evaluation, .all, missing: "eval not found"), request)
   }
 }

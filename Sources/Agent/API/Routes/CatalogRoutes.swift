@@ -23,12 +23,12 @@ extension APIRequest {
     [Route(refusing: "/v1/\(noun)", with: .enterprise), Route(refusing: "/v1/\(noun)/*rest", with: .enterprise)]
   }
 
-  private func services() throws(APIFailure) -> RouteAction { try list("Services") }
+  private func services() throws(APIFailure) -> RouteAction { try list(.services) }
 
   private func service() throws(APIFailure) -> RouteAction {
     var request = ServiceQuery()
     (request.name, request.choice) = (self["name"], text("choose"))
-    return try list("Services", request)
+    return try list(.services, request)
   }
 
   private func deleteService() throws(APIFailure) -> RouteAction { try write(.nothing(.index), EncodedFields(.id, id)) }
@@ -36,10 +36,10 @@ extension APIRequest {
   private func scalingPolicies() throws(APIFailure) -> RouteAction {
     var request = ScalingPolicyListRequest()
     (request.jobID, request.type) = (text("job"), text("type"))
-    return try list("Policies", request)
+    return try list(.policies, request)
   }
 
   private func scalingPolicy() throws(APIFailure) -> RouteAction {
-    try read(.member("Policy", .any, .all, missing: "policy not found"), EncodedFields(.id, id))
+    try read(.member(.policy, .any, .all, missing: "policy not found"), EncodedFields(.id, id))
   }
 }

@@ -62,11 +62,11 @@ extension APIRequest {
   private func describeNode() throws(APIFailure) -> RouteAction { try ask(node()) }
 
   private func statistics() throws(APIFailure) -> RouteAction {
-    try ask(node(), .member("HostStats", .any, .none, missing: nil))
+    try ask(node(), .member(.hostStats, .any, .none, missing: nil))
   }
 
   private func usage() throws(APIFailure) -> RouteAction {
-    try ask(node(), .member("History", .rows(.any), .none, missing: nil))
+    try ask(node(), .member(.history, .rows(.any), .none, missing: nil))
   }
 
   private func renewIdentity() throws(APIFailure) -> RouteAction {
@@ -93,7 +93,7 @@ extension APIRequest {
   private func allocationStatistics() throws(APIFailure) -> RouteAction {
     var request = try ofAllocation()
     request.task = text("task")
-    return try read(.member("Stats", .any, .none, missing: nil), request)
+    return try read(.member(.stats, .any, .none, missing: nil), request)
   }
 
   private func clientChecks() throws(APIFailure) -> RouteAction {
@@ -168,12 +168,12 @@ extension APIRequest {
   private func listDirectory() throws(APIFailure) -> RouteAction {
     try requireID()
     let path = text("path")
-    return try look(at: path.isEmpty ? "/" : path, .member("Files", .rows(Shapes.file), .none, missing: nil))
+    return try look(at: path.isEmpty ? "/" : path, .member(.files, .rows(Shapes.file), .none, missing: nil))
   }
 
   private func describeFile() throws(APIFailure) -> RouteAction {
     try requireID()
-    return try look(at: try filePath(), .member("Info", .any, .none, missing: nil))
+    return try look(at: try filePath(), .member(.info, .any, .none, missing: nil))
   }
 
   private func look(at path: String, _ projection: Projection) throws(APIFailure) -> RouteAction {

@@ -21,7 +21,7 @@ extension APIRequest {
 
   private func leader() throws(APIFailure) -> RouteAction { try read(.whole(.string, .none)) }
   private func peers() throws(APIFailure) -> RouteAction { try read(.whole(Shapes.texts, .none)) }
-  private func version() throws(APIFailure) -> RouteAction { try read(.member("Build", .string, .none, missing: nil)) }
+  private func version() throws(APIFailure) -> RouteAction { try read(.member(.build, .string, .none, missing: nil)) }
   private func maintain() throws(APIFailure) -> RouteAction { try read(.nothing(.none)) }
 
   private func regions() throws(APIFailure) -> RouteAction {

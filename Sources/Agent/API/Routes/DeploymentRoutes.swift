@@ -22,19 +22,19 @@ extension APIRequest {
 
   private func deployments() throws(APIFailure) -> RouteAction {
     try checkIDPrefix("")
-    return try list("Deployments", of: Shapes.deployment)
+    return try list(.deployments, of: Shapes.deployment)
   }
 
   private func deployment() throws(APIFailure) -> RouteAction {
     if id.isEmpty { throw APIFailure("missing deployment ID") }
     try checkID("deployment lookup failed: ")
-    let projection = Projection.member("Deployment", Shapes.deployment, .all, missing: "deployment not found")
+    let projection = Projection.member(.deployment, Shapes.deployment, .all, missing: "deployment not found")
     return try read(projection, EncodedFields(.deploymentID, id))
   }
 
   private func deploymentAllocations() throws(APIFailure) -> RouteAction {
     try checkID("")
-    return try list("Allocations", of: Shapes.allocationStub, EncodedFields(.deploymentID, id))
+    return try list(.allocations, of: Shapes.allocationStub, EncodedFields(.deploymentID, id))
   }
 
   private func change() throws(APIFailure) -> RouteAction {

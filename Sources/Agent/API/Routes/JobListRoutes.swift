@@ -19,7 +19,7 @@ extension APIRequest {
   func jobs() throws(APIFailure) -> RouteAction {
     var request = JobListRequest()
     (request.pool, request.withMeta) = (self["name"], try flag("meta"))
-    return try list("Jobs", of: Shapes.jobStub, request)
+    return try list(.jobs, of: Shapes.jobStub, request)
   }
 
   private func registerPosted() throws(APIFailure) -> RouteAction { try register(at: nil) }
@@ -103,6 +103,6 @@ extension APIRequest {
     } else {
       request.includesChildren = try flag("include_children", status: 400)
     }
-    return try list("Jobs", request)
+    return try list(.jobs, request)
   }
 }

@@ -51,38 +51,38 @@ extension APIRequest {
     return request
   }
 
-  private func one(_ member: StaticString, of shape: Shape = .any) throws(APIFailure) -> RouteAction {
+  private func one(_ member: ReplyField, of shape: Shape = .any) throws(APIFailure) -> RouteAction {
     try read(.member(member, shape, .all, missing: "job not found"), ofJob)
   }
 
-  private func job() throws(APIFailure) -> RouteAction { try one("Job", of: Shapes.job) }
-  private func summary() throws(APIFailure) -> RouteAction { try one("JobSummary") }
-  private func jobServices() throws(APIFailure) -> RouteAction { try one("Services") }
-  private func scaleStatus() throws(APIFailure) -> RouteAction { try one("JobScaleStatus") }
-  private func planRestart() throws(APIFailure) -> RouteAction { try one("Plan") }
-  private func actions() throws(APIFailure) -> RouteAction { try list("Actions", ofJob) }
+  private func job() throws(APIFailure) -> RouteAction { try one(.job, of: Shapes.job) }
+  private func summary() throws(APIFailure) -> RouteAction { try one(.jobSummary) }
+  private func jobServices() throws(APIFailure) -> RouteAction { try one(.services) }
+  private func scaleStatus() throws(APIFailure) -> RouteAction { try one(.jobScaleStatus) }
+  private func planRestart() throws(APIFailure) -> RouteAction { try one(.plan) }
+  private func actions() throws(APIFailure) -> RouteAction { try list(.actions, ofJob) }
 
   private func jobAllocations() throws(APIFailure) -> RouteAction {
-    try list("Allocations", of: Shapes.allocationStub, ofJob)
+    try list(.allocations, of: Shapes.allocationStub, ofJob)
   }
 
   private func jobEvaluations() throws(APIFailure) -> RouteAction {
-    try list("Evaluations", of: Shapes.evaluation, ofJob)
+    try list(.evaluations, of: Shapes.evaluation, ofJob)
   }
 
   private func jobDeployments() throws(APIFailure) -> RouteAction {
-    try list("Deployments", of: Shapes.deployment, ofJob)
+    try list(.deployments, of: Shapes.deployment, ofJob)
   }
 
   private func latestDeployment() throws(APIFailure) -> RouteAction {
-    try read(.member("Deployment", Shapes.deployment, .all, missing: nil), ofJob)
+    try read(.member(.deployment, Shapes.deployment, .all, missing: nil), ofJob)
   }
 
   private func versions() throws(APIFailure) -> RouteAction {
     var request = JobVersionsRequest()
     (request.jobID, request.wantsDiffs) = (id, try flag("diffs"))
     (request.baseVersion, request.baseTag) = (try value("diff_version"), text("diff_tag"))
-    return try read(.wholeWith("Versions", Shapes.versions, .all, missing: "job versions not found"), request)
+    return try read(.wholeWith(.versions, Shapes.versions, .all, missing: "job versions not found"), request)
   }
 
   private func submission() throws(APIFailure) -> RouteAction {
@@ -91,7 +91,7 @@ extension APIRequest {
     }
     var request = JobQuery(id)
     request.version = version
-    return try read(.member("Submission", .any, .all, missing: "job source not found"), request)
+    return try read(.member(.submission, .any, .all, missing: "job source not found"), request)
   }
 
   /// The client looks the command up in the job.

@@ -16,7 +16,7 @@ extension APIRequest {
       "Describes the issuer of identities."),
   ]
 
-  private func rootKeys() throws(APIFailure) -> RouteAction { try list("Keys") }
+  private func rootKeys() throws(APIFailure) -> RouteAction { try list(.keys) }
   private func keySet() throws(APIFailure) -> RouteAction { try read(.wellKnown(.keySet)) }
   private func discovery() throws(APIFailure) -> RouteAction { try read(.wellKnown(.discovery)) }
 

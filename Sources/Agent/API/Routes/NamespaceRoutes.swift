@@ -27,10 +27,10 @@ extension APIRequest {
 
   private var name: String { self["name"] }
 
-  private func namespaces() throws(APIFailure) -> RouteAction { try list("Namespaces", of: Shapes.namespace) }
+  private func namespaces() throws(APIFailure) -> RouteAction { try list(.namespaces, of: Shapes.namespace) }
 
   private func showNamespace() throws(APIFailure) -> RouteAction {
-    try read(.member("Namespace", Shapes.namespace, .all, missing: "Namespace not found"), EncodedFields(.name, name))
+    try read(.member(.namespace, Shapes.namespace, .all, missing: "Namespace not found"), EncodedFields(.name, name))
   }
 
   private func deleteNamespace() throws(APIFailure) -> RouteAction {
@@ -48,10 +48,10 @@ extension APIRequest {
 
   // MARK: Node pools
 
-  private func nodePools() throws(APIFailure) -> RouteAction { try list("NodePools", of: Shapes.nodePool) }
+  private func nodePools() throws(APIFailure) -> RouteAction { try list(.nodePools, of: Shapes.nodePool) }
 
   private func nodePool() throws(APIFailure) -> RouteAction {
-    try read(.member("NodePool", Shapes.nodePool, .all, missing: "node pool not found"), EncodedFields(.name, name))
+    try read(.member(.nodePool, Shapes.nodePool, .all, missing: "node pool not found"), EncodedFields(.name, name))
   }
 
   private func deleteNodePool() throws(APIFailure) -> RouteAction {

@@ -25,16 +25,16 @@ extension APIRequest {
     }
     var request = NodeListRequest()
     (request.pool, request.fields) = (self["name"], fields == NodeStubFields() ? nil : fields)
-    return try list("Nodes", of: Shapes.nodeStub, request)
+    return try list(.nodes, of: Shapes.nodeStub, request)
   }
 
   private func showNode() throws(APIFailure) -> RouteAction {
     if id.isEmpty { throw APIFailure("missing node ID") }
-    return try read(.member("Node", Shapes.node, .all, missing: "node not found"), NodeRequest(id))
+    return try read(.member(.node, Shapes.node, .all, missing: "node not found"), NodeRequest(id))
   }
 
   private func nodeAllocations() throws(APIFailure) -> RouteAction {
-    try list("Allocs", of: Shapes.embeddedAllocation, NodeRequest(id))
+    try list(.allocs, of: Shapes.embeddedAllocation, NodeRequest(id))
   }
 
   private func changeNode() throws(APIFailure) -> RouteAction {

@@ -18,10 +18,10 @@ extension APIRequest {
 
   private var path: String { self["path"] }
 
-  private func variables() throws(APIFailure) -> RouteAction { try list("Data", of: Shapes.variable) }
+  private func variables() throws(APIFailure) -> RouteAction { try list(.data, of: Shapes.variable) }
 
   private func variable() throws(APIFailure) -> RouteAction {
-    try read(.member("Data", Shapes.variable, .all, missing: "variable not found"), EncodedFields(.path, path))
+    try read(.member(.data, Shapes.variable, .all, missing: "variable not found"), EncodedFields(.path, path))
   }
 
   private func deleteVariable() throws(APIFailure) -> RouteAction {
@@ -47,7 +47,7 @@ extension APIRequest {
     }
     var request = LockRenewal()
     (request.path, request.lockID) = (path, body.lock?.id ?? "")
-    return try write(.member("VarMeta", Shapes.variable, .none, missing: nil), request)
+    return try write(.member(.varMeta, Shapes.variable, .none, missing: nil), request)
   }
 
   private func apply(

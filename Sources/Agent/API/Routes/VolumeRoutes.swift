@@ -35,15 +35,15 @@ extension APIRequest {
   }
 
   private func hostVolumes() throws(APIFailure) -> RouteAction {
-    try list("Volumes", of: HostVolumeStub.shape, volumeSelection)
+    try list(.volumes, of: HostVolumeStub.shape, volumeSelection)
   }
 
   private func hostVolume() throws(APIFailure) -> RouteAction {
-    try read(.member("Volume", Self.volumeShape, .all, missing: "volume not found"), EncodedFields(.id, id))
+    try read(.member(.volume, Self.volumeShape, .all, missing: "volume not found"), EncodedFields(.id, id))
   }
 
   private func setVolume() throws(APIFailure) -> RouteAction {
-    let reply = Shapes.index.with("Volume", Self.volumeShape).with("Warnings", .string)
+    let reply = Shapes.index.with("\(ReplyField.volume.name)", Self.volumeShape).with("Warnings", .string)
     let request: VolumeUpsert = try posted()
     return try write(.whole(reply, .index), request)
   }
@@ -55,7 +55,7 @@ extension APIRequest {
   }
 
   private func volumeClaims() throws(APIFailure) -> RouteAction {
-    try list("Claims", of: VolumeClaim.shape, volumeSelection)
+    try list(.claims, of: VolumeClaim.shape, volumeSelection)
   }
 
   private func deleteClaim() throws(APIFailure) -> RouteAction {
@@ -64,8 +64,8 @@ extension APIRequest {
     return try write(.nothing(.index), request)
   }
 
-  private func plugins() throws(APIFailure) -> RouteAction { try list("Plugins") }
-  private func storageVolumes() throws(APIFailure) -> RouteAction { try list("Volumes") }
+  private func plugins() throws(APIFailure) -> RouteAction { try list(.plugins) }
+  private func storageVolumes() throws(APIFailure) -> RouteAction { try list(.volumes) }
 
   private func otherPlugins() throws(APIFailure) -> RouteAction {
     query.first("type") == nil ? .json([]) : .response(HTTPResponse(status: 200))
@@ -73,7 +73,7 @@ extension APIRequest {
 
   /// Nomad sends no query metadata for this one.
   private func volumesWithoutType() throws(APIFailure) -> RouteAction {
-    try read(.member("Volumes", .rows(.any), .none, missing: nil))
+    try read(.member(.volumes, .rows(.any), .none, missing: nil))
   }
 }
 

@@ -14,7 +14,9 @@ struct AllocationList: Record, Sendable {
   var migrateTokens: NameMap<String> = [:]
 
   mutating func declare(_ field: inout Fields) {
-    field.converted("Allocs", allocations.map { Pairs($0.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }) }) {
+    field.converted(
+      ReplyField.allocs.name, allocations.map { Pairs($0.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }) }
+    ) {
       allocations = Dictionary($0?.list ?? []) { _, last in last }
     }
     field("Digest", &digest)

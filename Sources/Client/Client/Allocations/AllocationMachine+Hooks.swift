@@ -68,7 +68,7 @@ extension AllocationMachine {
 
   private mutating func noteDisk(_ text: String, at now: Moment) {
     isChanged = true
-    for index in tasks.indices { tasks[index].note("Task Setup", text, ["message": text], at: now) }
+    for index in tasks.indices { tasks[index].note(TaskEventType.taskSetup, text, ["message": text], at: now) }
   }
 
   /// One at a time, so that a later artifact reliably overwrites an earlier one. False until all are downloaded.
@@ -87,7 +87,7 @@ extension AllocationMachine {
       return false
     }
     if tasks[index].artifacts.startIndex == 0 || tasks[index].phase != .rendering {
-      tasks[index].note("Downloading Artifacts", "Client is downloading artifacts", at: now)
+      tasks[index].note(TaskEventType.downloadingArtifacts, "Client is downloading artifacts", at: now)
       isChanged = true
     }
     tasks[index].isDownloading = true
@@ -147,7 +147,7 @@ extension AllocationMachine {
       let source = block.source.withoutURLSecrets
       let reason = tasks[index].redacted(failure).replacing(block.source, with: source).withoutSecretsOfURLs
       let text = "failed to download artifact \(source.quoted): \(reason)"
-      tasks[index].note("Failed Artifact Download", text, ["download_error": text], at: now)
+      tasks[index].note(TaskEventType.failedArtifactDownload, text, ["download_error": text], at: now)
       isChanged = true
       finishRun(index, .failure, at: now, &effects)
     case .diskFetched(let failure):
@@ -180,7 +180,8 @@ extension AllocationMachine {
       }
     isChanged = true
     tasks[index].note(
-      result == .success(0) ? "Task hook message" : "Task hook failed", text, ["message": text], at: now)
+      result == .success(0) ? TaskEventType.taskHookMessage : TaskEventType.taskHookFailed, text, ["message": text],
+      at: now)
     if result != .success(0), script.failsTask, tasks[index].takesChanges {
       tasks[index].fail("Template script failed, task is being killed", at: now)
     }

@@ -147,7 +147,7 @@ extension AllocationMachine {
       network.strandedTasks = members.map { tasks[$0].task.name }
     } else if former.address != ready.address {
       let text = "The address of the group has changed from \(former.address) to \(ready.address)"
-      for index in members { tasks[index].note("Network Changed", text, ["message": text], at: now) }
+      for index in members { tasks[index].note(TaskEventType.networkChanged, text, ["message": text], at: now) }
     }
   }
 
@@ -156,7 +156,7 @@ extension AllocationMachine {
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), tasks[index].phase == .running else { return }
     guard !tasks[index].repeats(in: job.type) else { return network.unreachableTasks[name] = reason }
     let text = "\(reason). Restart the task" + (remedy.map { ", or run \($0.quoted) on its node" } ?? "")
-    tasks[index].note("Network Changed", text, ["message": text], at: now)
+    tasks[index].note(TaskEventType.networkChanged, text, ["message": text], at: now)
   }
 
   /// A process cannot be moved into another namespace, and the one that was replaced has no device any more. Such a

@@ -17,7 +17,7 @@ extension AllocationMachine {
   mutating func noteUnseenStart(of index: Int, before report: TaskReport, at now: Moment) {
     guard case .exited = report, tasks[index].phase == .recovering, tasks[index].state.startedAt.isZero else { return }
     tasks[index].state.startedAt = GoTime(now.wall)
-    tasks[index].note("Started", "Task started by client", at: now)
+    tasks[index].note(TaskEventType.started, "Task started by client", at: now)
   }
 
   /// Continues from the states that the servers have, because the record is gone. Any task that they do not know to be
@@ -58,7 +58,7 @@ extension AllocationMachine {
     tasks[index].state.state = .pending
     resumesAt = resumesAt ?? now.instant + Self.resumeDelay
     let plan = needsServers ? "will not run until server is contacted" : "will restart unless a server stops it"
-    tasks[index].note("Failed Restoring Task", "failed to restore task; " + plan, at: now)
+    tasks[index].note(TaskEventType.failedRestoringTask, "failed to restore task; " + plan, at: now)
   }
 
   /// Work that runs to completion may have completed unrecorded, or have been given to another node by now.

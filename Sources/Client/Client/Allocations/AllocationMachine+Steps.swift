@@ -82,14 +82,14 @@ extension AllocationMachine {
       let name = tasks[failed].task.name
       for index in live {
         tasks[index].note(
-          "Sibling Task Failed", "Task's sibling \"\(name)\" failed", ["failed_sibling": name], at: now)
+          TaskEventType.siblingTaskFailed, "Task's sibling \"\(name)\" failed", ["failed_sibling": name], at: now)
       }
       end(.siblingFailed, at: now)
     } else if others.contains(where: { tasks[$0].task.isLeader && tasks[$0].isDead }) {
-      for index in live { tasks[index].note("Leader Task Dead", "Leader Task in Group dead", at: now) }
+      for index in live { tasks[index].note(TaskEventType.leaderTaskDead, "Leader Task in Group dead", at: now) }
       end(.leaderDead, at: now)
     } else if live.allSatisfy({ tasks[$0].isSidecar }) {
-      for index in live { tasks[index].note("Main Tasks Dead", "Main tasks in the group died", at: now) }
+      for index in live { tasks[index].note(TaskEventType.mainTasksDead, "Main tasks in the group died", at: now) }
       end(.mainTasksDead, at: now)
     }
   }
@@ -125,21 +125,22 @@ extension AllocationMachine {
     let timeout = GoDuration.text(killTimeout(of: task))
     if ending.cause == .expired {
       let reason = Allocation.expiredDescription
-      tasks[index].note("Killing", reason, ["kill_reason": reason, "kill_timeout": timeout], at: now)
+      tasks[index].note(TaskEventType.killing, reason, ["kill_reason": reason, "kill_timeout": timeout], at: now)
     } else {
       tasks[index].note(
-        "Killing", "Sent interrupt. Waiting \(timeout) before force killing", ["kill_timeout": timeout], at: now)
+        TaskEventType.killing, "Sent interrupt. Waiting \(timeout) before force killing", ["kill_timeout": timeout],
+        at: now)
     }
     guard tasks[index].isHeld else { return tasks[index].end(at: now) }
     guard task.shutdownDelay > .zero else { return stopForGood(index, at: now, into: &out) }
     let delay = "shutdown_delay of \(GoDuration.text(task.shutdownDelay)) before killing the task."
     guard !skipsDelays else {
-      tasks[index].note("Skipping shutdown delay", "Skipping \(delay)", at: now)
+      tasks[index].note(TaskEventType.skippingShutdownDelay, "Skipping \(delay)", at: now)
       return stopForGood(index, at: now, into: &out)
     }
     tasks[index].stop = .delayed(until: now.instant + task.shutdownDelay)
     tasks[index].state.state = .pending
-    tasks[index].note("Waiting for shutdown delay", "Waiting for \(delay)", at: now)
+    tasks[index].note(TaskEventType.waitingForShutdownDelay, "Waiting for \(delay)", at: now)
   }
 
   /// A restarted agent repeats the signal, because the last one may have died before sending it, and waits for what is
@@ -181,7 +182,8 @@ extension AllocationMachine {
           tasks[index].end(at: now)
           continue
         }
-        tasks[index].note("Task Setup", "Building Task Directory", ["message": "Building Task Directory"], at: now)
+        tasks[index].note(
+          TaskEventType.taskSetup, "Building Task Directory", ["message": "Building Task Directory"], at: now)
         tasks[index].phase = .rendering
         isChanged = true
         continue
@@ -303,7 +305,7 @@ extension AllocationMachine {
     if case .unhealthy(let words) = decision {
       let reason = redactedForAllTasks(words)
       for index in tasks.indices {
-        tasks[index].note("Alloc Unhealthy", reason, ["message": reason], at: now)
+        tasks[index].note(TaskEventType.allocUnhealthy, reason, ["message": reason], at: now)
       }
     }
     var known = allocation.health ?? AllocationHealth()

@@ -137,7 +137,7 @@ struct AllocationMachine: Sendable {
       return
     }
     for index in tasks.indices { tasks[index].artifacts = tasks[index].task.artifacts[...] }
-    for index in tasks.indices { tasks[index].note("Received", "Task received by client", at: now) }
+    for index in tasks.indices { tasks[index].note(TaskEventType.received, "Task received by client", at: now) }
     if HealthWatch.isNeeded(job.type, allocation) { health = HealthWatch(allocation, group, at: now.instant) }
     health?.mustGetTraffic = !job.type.runsEverywhere
     setExpiry(at: now)
@@ -214,7 +214,7 @@ struct AllocationMachine: Sendable {
     let knownHealth = allocation.health
     // Not by the status, which this node's own report may have replaced by now.
     if !hasEnded, let disconnect = fresh.lastDisconnect, disconnect != allocation.lastDisconnect {
-      for index in tasks.indices { tasks[index].note("Reconnected", "Client reconnected", at: now) }
+      for index in tasks.indices { tasks[index].note(TaskEventType.reconnected, "Client reconnected", at: now) }
     }
     allocation = fresh
     // The servers take no end back, so tasks that went on would run without their knowledge.
@@ -269,12 +269,13 @@ struct AllocationMachine: Sendable {
     noteUnseenStart(of: index, before: report, at: now)
     switch wasKilledByReboot(report, tasks[index]) ? .lost : report {
     case .hook: break
-    case .message(let text, let details): tasks[index].note("Driver", text, details, at: now)
+    case .message(let text, let details): tasks[index].note(TaskEventType.driver, text, details, at: now)
     case .checked, .judged, .network: break
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
     case .paused(let isPaused):
       if isPaused { pausedTasks.insert(name) } else { pausedTasks.remove(name) }
-      tasks[index].note("Driver", isPaused ? "The container was paused" : "The container was unpaused", at: now)
+      tasks[index].note(
+        TaskEventType.driver, isPaused ? "The container was paused" : "The container was unpaused", at: now)
     case .started:
       pausedTasks.remove(name)
       renewGrace(at: now.instant)
@@ -286,22 +287,22 @@ struct AllocationMachine: Sendable {
       tasks[index].phase = .running
       tasks[index].state.state = .running
       tasks[index].state.startedAt = GoTime(now.wall)
-      tasks[index].note("Started", "Task started by client", at: now)
+      tasks[index].note(TaskEventType.started, "Task started by client", at: now)
     case .recovered:
       tasks[index].phase = .running
       // The agent exited after starting the task but before recording that.
       if tasks[index].state.state != .running {
         tasks[index].state.state = .running
         tasks[index].state.startedAt = GoTime(now.wall)
-        tasks[index].note("Started", "Task started by client", at: now)
+        tasks[index].note(TaskEventType.started, "Task started by client", at: now)
       }
     case .lost:
       if tasks[index].stop != nil || tasks[index].state.hasFailed { return tasks[index].end(at: now) }
       noteLoss(of: index, at: now)
     case .exited(let exit):
-      tasks[index].note("Terminated", exit.text, exit.details, at: now)
+      tasks[index].note(TaskEventType.terminated, exit.text, exit.details, at: now)
       if tasks[index].stop != nil, !tasks[index].isRestartWanted {
-        tasks[index].note("Killed", "Task successfully killed", at: now)
+        tasks[index].note(TaskEventType.killed, "Task successfully killed", at: now)
         return tasks[index].end(at: now)
       }
       finishRun(index, tasks[index].succeeds(with: exit) ? .success : .failure, at: now, &effects)
@@ -315,10 +316,10 @@ struct AllocationMachine: Sendable {
   private mutating func note(_ failure: TaskFailure, of index: Int, at now: Moment) {
     let (type, detail) =
       switch failure.step {
-      case .validation: ("Failed Validation", "validation_error")
-      case .hook: ("Task hook failed", "message")
-      case .setup: ("Setup Failure", "setup_error")
-      case .driver: ("Driver Failure", "driver_error")
+      case .validation: (TaskEventType.failedValidation, "validation_error")
+      case .hook: (TaskEventType.taskHookFailed, "message")
+      case .setup: (TaskEventType.setupFailure, "setup_error")
+      case .driver: (TaskEventType.driverFailure, "driver_error")
       }
     tasks[index].note(type, failure.text, [detail: failure.text], at: now)
   }
@@ -344,7 +345,7 @@ struct AllocationMachine: Sendable {
     case .restart(let delay, let reason): tasks[index].restart(after: delay, reason: reason, at: now)
     case .done: tasks[index].end(at: now)
     case .fail(let reason):
-      tasks[index].note("Not Restarting", reason, ["fails_task": "true", "restart_reason": reason], at: now)
+      tasks[index].note(TaskEventType.notRestarting, reason, ["fails_task": "true", "restart_reason": reason], at: now)
       tasks[index].end(failed: true, at: now)
     }
   }
@@ -359,7 +360,7 @@ struct AllocationMachine: Sendable {
     else { return false }
     isChanged = true
     tasks[index].isRestartWanted = true
-    tasks[index].note("Restart Signaled", reason, ["restart_reason": reason], at: now)
+    tasks[index].note(TaskEventType.restartSignaled, reason, ["restart_reason": reason], at: now)
     let hasServices = services.defined.contains { $0.owner.task == name || $0.owner.task.isEmpty }
     let delay =
       (hasServices ? tasks[index].task.shutdownDelay : .zero) + (isRestartingAll ? group.shutdownDelay ?? .zero : .zero)
@@ -375,7 +376,8 @@ struct AllocationMachine: Sendable {
       return false
     }
     isChanged = true
-    tasks[index].note("Signaling", reason, ["signal": signal, "task_signal": Self.description(of: signal)], at: now)
+    tasks[index].note(
+      TaskEventType.signaling, reason, ["signal": signal, "task_signal": Self.description(of: signal)], at: now)
     out.append(.signal(TaskID(allocation: id, task: name), signal))
     return true
   }

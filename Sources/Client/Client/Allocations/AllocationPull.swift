@@ -68,7 +68,7 @@ struct AllocationPull: Sendable {
   {
     var isIntact = true
     // One that cannot be decoded must not keep the others from running.
-    for one in try reply.field("Allocs", or: [Encoded<Allocation>]()) {
+    for one in try reply.field(.allocs, or: [Encoded<Allocation>]()) {
       do throws(WireError) {
         core.allocations.take(try Allocation(decoding: one.bytes.bytes), at: core.clock, &effects)
       } catch {

@@ -118,10 +118,10 @@ private struct PeerQueryReply: Record {
   var attributes: NameMap<String> = [:]
 
   mutating func declare(_ field: inout Fields) {
-    field.converted("Alloc", allocations.first) { if let one = $0 { allocations = [one] } }
-    field("Allocations", &allocations)
+    field.converted(ReplyField.alloc.name, allocations.first) { if let one = $0 { allocations = [one] } }
+    field(ReplyField.allocations.name, &allocations)
     field.embed(&meta)
-    field.group("Node") { field in
+    field.group(ReplyField.node.name) { field in
       field("Attributes", &attributes)
       field("HTTPAddr", &httpAddress)
       field("TLSEnabled", &servesHTTPS)

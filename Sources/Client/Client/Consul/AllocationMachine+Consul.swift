@@ -155,7 +155,7 @@ extension AllocationMachine {
     let keys = Set(blocks.filter { $0.provider != "nomad" }.flatMap(\.consulOnlyKeys)).sorted()
     guard !keys.isEmpty else { return }
     let text = "This node has no Consul, so these keys of its services have no effect: \(keys.joined(separator: ", "))"
-    tasks[index].note("Consul", text, ["message": text], at: now)
+    tasks[index].note(TaskEventType.consul, text, ["message": text], at: now)
   }
 
   /// Consul's errors quote what they refuse, which may have been made of a secret.
@@ -170,7 +170,7 @@ extension AllocationMachine {
       // A restarted agent finds the same trouble again.
       tasks[index].state.decodedEvents().last?.message != text
     else { return }
-    tasks[index].note("Consul", text, ["message": text], at: now)
+    tasks[index].note(TaskEventType.consul, text, ["message": text], at: now)
   }
 }
 

@@ -20,7 +20,7 @@ public struct ClientMetrics {
       ("datacenter", node.datacenter), ("node_class", node.nodeClass.isEmpty ? "none" : node.nodeClass),
       ("node_id", core.persisted.nodeID), ("node_pool", node.nodePool.isEmpty ? "default" : node.nodePool),
       ("node_scheduling_eligibility", eligibility),
-      ("node_status", core.status.isRegistered ? "ready" : "initializing"),
+      ("node_status", core.status.isRegistered ? Node.ready : Node.initializing),
     ]
   }
 
@@ -129,7 +129,7 @@ struct TaskCounts: Hashable, Sendable {
   private(set) var outOfMemory: UInt64 = 0
 
   mutating func note(_ type: String, _ details: NameMap<String>) {
-    if type == "Started" { starts += 1 }
+    if type == TaskEventType.started { starts += 1 }
     if details["oom_killed"] == "true" { outOfMemory += 1 }
   }
 }

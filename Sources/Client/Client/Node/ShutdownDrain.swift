@@ -123,7 +123,7 @@ struct DrainProgress: Sendable {
       switch (answer, stage) {
       case (.reply, .requesting): (stage, endsAt) = (.draining, core.now + settings.timeMax(core.configuration.rules))
       case (.reply(let bytes), _):
-        let node = try bytes.bytes.field("Node", or: DrainedNode?.none)
+        let node = try bytes.bytes.field(.node, or: DrainedNode?.none)
         guard node?.strategy == nil else { break }
         guard let node, node.lastStatus != "canceled" else {
           return .over(failure: "the drain was canceled; tasks may still be running")

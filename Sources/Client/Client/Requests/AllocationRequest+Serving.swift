@@ -18,7 +18,8 @@ extension AllocationRequest {
     case .fileSystemList: core.emit(.files(.ask(query, .list(machine.id, path: path))))
     case .fileSystemStat: core.emit(.files(.ask(query, .stat(machine.id, path: path))))
     case .allocationsStats: core.emit(.files(.ask(query, .usage(machine.id, tasks: tasks(of: machine)))))
-    case .allocationsChecks: return .fields { $0.derived("Results", machine.checkResults(at: core.clock.wall)) }
+    case .allocationsChecks:
+      return .fields { $0.derived(ReplyField.results.name, machine.checkResults(at: core.clock.wall)) }
     case .allocationsRestart: directives = try restarts.begin(machine, self, for: id, &core)
     case .allocationsSignal:
       try sendSignal(to: machine, &core, into: &directives)

@@ -216,7 +216,7 @@ private struct IdentityReply: Record {
   var task = TaskScope(namespace: "", job: "", group: "", task: "")
 
   mutating func declare(_ field: inout Fields) {
-    field.group("Identity") { identity in
+    field.group(ReplyField.identity.name) { identity in
       identity("ACLToken", &token)
       identity.group("Claims") { claim in
         claim("AllocationID", &allocation)

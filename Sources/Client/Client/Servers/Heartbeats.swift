@@ -48,9 +48,9 @@ struct Heartbeats: Sendable {
   var registeredRevision = 0
   /// The revision of a registration that a slow server may still apply, overwriting a later one.
   var strayRevision: Int?
-  private(set) var nodeStatus = "ready"
+  private(set) var nodeStatus = Node.ready
   /// The status that the servers have.
-  var announcedStatus = "ready"
+  var announcedStatus = Node.ready
   /// As last reported by the servers.
   var eligibility = "eligible"
   /// An operator has asked for a new identity, and none has arrived since.

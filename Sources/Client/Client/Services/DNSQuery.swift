@@ -100,7 +100,7 @@ public struct DNSQuery: Sendable {
   /// decoded it is `failure`.
   public func answer(from reply: [UInt8], using random: inout RandomSource) -> [UInt8] {
     guard case .service(_, let tag, _) = subject,
-      let list = try? reply.bytes.field("Services", or: [ServiceRegistration]())
+      let list = try? reply.bytes.field(.services, or: [ServiceRegistration]())
     else { return answer(.failure) }
     let instances = list.filter { tag == nil || $0.tags.contains { $0.lowercased() == tag } }
     guard !instances.isEmpty else { return answer(.noSuchName) }

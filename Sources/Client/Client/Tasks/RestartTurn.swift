@@ -26,7 +26,7 @@ enum RestartTurn: Hashable, Sendable {
       self = .none
       for event in state.decodedEvents() {
         if let mark = event.details[Self.detail] { self = mark == "waiting" ? .waiting : .none }
-        if self == .waiting, event.type == "Restart Signaled" { self = .taken }
+        if self == .waiting, event.type == TaskEventType.restartSignaled { self = .taken }
       }
     }
   }
@@ -161,13 +161,14 @@ extension AllocationMachine {
 
   private mutating func announce(_ task: Int, at now: Moment) {
     tasks[task].note(
-      "Template", "Changed; waiting for its turn to restart", [RestartTurn.Marker.detail: "waiting"], at: now)
+      TaskEventType.template, "Changed; waiting for its turn to restart", [RestartTurn.Marker.detail: "waiting"],
+      at: now)
     isChanged = true
   }
 
   private mutating func endTurn(of task: Int, _ text: String, at now: Moment) {
     turn = .none
-    tasks[task].note("Template", text, [RestartTurn.Marker.detail: "done"], at: now)
+    tasks[task].note(TaskEventType.template, text, [RestartTurn.Marker.detail: "done"], at: now)
     isChanged = true
   }
 }

@@ -10,8 +10,9 @@ extension TaskRun {
 
   /// These events quote nothing. A gap in a sentence that everybody knows would give the secret away.
   private static let eventsWithFixedText: Set<String> = [
-    "Received", "Started", "Killed", "Restarting", "Not Restarting", "Reconnected", "Leader Task Dead",
-    "Main Tasks Dead", "Sibling Task Failed", "Downloading Artifacts",
+    TaskEventType.received, TaskEventType.started, TaskEventType.killed, TaskEventType.restarting,
+    TaskEventType.notRestarting, TaskEventType.reconnected, TaskEventType.leaderTaskDead,
+    TaskEventType.mainTasksDead, TaskEventType.siblingTaskFailed, TaskEventType.downloadingArtifacts,
   ]
   /// Programs read these details, which must survive a secret such as `true`.
   private static let detailsWithFixedValues: Set<String> = [

@@ -129,7 +129,7 @@ struct TaskRun: Hashable, Sendable {
 
   /// Fails the task regardless of the restart policy. If it is running, `advance` stops it.
   mutating func fail(_ reason: String, at now: Moment) {
-    note("Killing", reason, ["fails_task": "true", "kill_reason": reason], at: now)
+    note(TaskEventType.killing, reason, ["fails_task": "true", "kill_reason": reason], at: now)
     state.hasFailed = true
     if !isHeld { end(at: now) }
   }
@@ -141,7 +141,7 @@ struct TaskRun: Hashable, Sendable {
     state.lastRestart = GoTime(now.wall)
     let text = "Task restarting in \(GoDuration.text(delay))"
     note(
-      "Restarting", reason == RestartTracker.withinPolicy || reason.isEmpty ? text : "\(reason) - \(text)",
+      TaskEventType.restarting, reason == RestartTracker.withinPolicy || reason.isEmpty ? text : "\(reason) - \(text)",
       ["restart_reason": reason, "start_delay": "\(delay.nanoseconds)"], at: now)
   }
 }

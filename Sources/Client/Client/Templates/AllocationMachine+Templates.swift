@@ -149,7 +149,7 @@ extension AllocationMachine {
       let need = state.need.flatMap { need in
         [need.path, need.namespace].allSatisfy { tasks[index].redacted($0) == $0 } ? need : nil
       }
-      tasks[index].note("Template", "Missing: \(text)", need?.details ?? [:], at: now)
+      tasks[index].note(TaskEventType.template, "Missing: \(text)", need?.details ?? [:], at: now)
       isChanged = true
     }
     state.notice = text

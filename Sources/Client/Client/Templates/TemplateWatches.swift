@@ -228,7 +228,7 @@ struct TemplateWatches: Sendable {
         result = .success(.string(token))
         watch.query.answered(index: 0, nextAt: NamedIdentity.timeToRenewal(of: token).map { core.now + $0 })
       } else {
-        result = .success((reply.members["Data"] ?? reply["Services"]).json)
+        result = .success((reply.members["\(ReplyField.data.name)"] ?? reply["\(ReplyField.services.name)"]).json)
         watch.query.answered(index: UInt64(clamping: reply["Index"].int64 ?? 0), nextAt: core.now + watch.pause)
       }
       watch.failures = 0

@@ -77,7 +77,7 @@ extension AllocationMachine {
       if news.failure != nil, tasks[index].phase == .rendering {
         tasks[index].fail(text, at: now)
       } else if tasks[index].state.decodedEvents().last?.message != text {
-        tasks[index].note("Vault", text, ["message": text], at: now)
+        tasks[index].note(TaskEventType.vault, text, ["message": text], at: now)
       }
     }
     if news.isChanged || !tasks[index].unlogged.isEmpty { isChanged = true }

@@ -34,7 +34,7 @@ struct FileListing: Record {
       }
     }
     var reply: [UInt8] = []
-    Fields.write(into: &reply) { $0.derived("Files", files, .neverNil) }
+    Fields.write(into: &reply) { $0.derived(ReplyField.files.name, files, .neverNil) }
     return reply
   }
 
@@ -45,7 +45,7 @@ struct FileListing: Record {
     }
     var file = FileListing(AllocationPath.root.appending(path)?.parts.last ?? "/", status)
     file.contentType = contentType(path, status, in: tree)
-    return EncodedFields("Info", file).packed
+    return EncodedFields(reply: .info, file).packed
   }
 
   init() {}

@@ -48,7 +48,7 @@ public struct MemberList: Record, Sendable {
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
-    field("Members", &members, .neverNil)
+    field(ReplyField.members.name, &members, .neverNil)
     field("ServerDC", &datacenter)
     field("ServerName", &name)
     field("ServerRegion", &region)

@@ -3,7 +3,7 @@ import Wire
 
 /// Something that happened to a task, as `nomad alloc status` lists it. Nomad's `TaskEvent`, in a `TaskState`.
 public struct TaskEvent: Record, Hashable, Sendable {
-  /// `Started`, `Terminated` and so on; tools match on these strings.
+  /// Usually a `TaskEventType`; tools match on these strings.
   public var type = ""
   /// When it happened, by the wall clock.
   public var time = WallTime(unixNanoseconds: 0)
@@ -32,7 +32,7 @@ public struct TaskEvent: Record, Hashable, Sendable {
     field.unread("DiskLimit", Int64.self)
     field.derived("DownloadError", text("download_error"))
     field.derived("DriverError", text("driver_error"))
-    field.derived("DriverMessage", type == "Driver" ? message : "")
+    field.derived("DriverMessage", type == TaskEventType.driver ? message : "")
     field.derived("ExitCode", number("exit_code"))
     field.derived("FailedSibling", text("failed_sibling"))
     field.derived("FailsTask", text("fails_task") == "true")
@@ -65,7 +65,9 @@ extension TaskEvent {
 
   /// Whether a check has asked for this restart, and not an operator, a template or a new token. The event of a Nomad
   /// 1.11.3 client has no field for that, so the wording of its reason is part of the protocol, and is read only here.
-  public var isRestartByCheck: Bool { type == "Restart Signaled" && message.hasPrefix(Self.checkRestartPrefix) }
+  public var isRestartByCheck: Bool {
+    type == TaskEventType.restartSignaled && message.hasPrefix(Self.checkRestartPrefix)
+  }
 }
 
 extension TaskState {

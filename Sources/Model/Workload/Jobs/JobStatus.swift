@@ -1,6 +1,6 @@
 /// A job's status as shown by the CLI. Every server computes it whenever the job, its evaluations or its allocations
 /// are written.
-public enum JobStatus: String, Sendable {
+public enum JobStatus: String, CaseIterable, Sendable {
   case pending, running, dead
 
   /// Derives the status from the job's own records. System and parent jobs run unless they are stopped. Others run

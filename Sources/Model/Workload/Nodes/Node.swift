@@ -170,13 +170,13 @@ public struct Node: Record, Hashable, Sendable {
 
 extension Node {
   /// The status of a node that sends heartbeats and can run work.
-  public static let ready = "ready"
+  public static let ready = NodeProfile.Status.ready.rawValue
   /// The status of a node that has missed its heartbeat.
-  public static let down = "down"
+  public static let down = NodeProfile.Status.down.rawValue
   /// The status of a node that has registered but is not ready yet.
-  public static let initializing = "initializing"
+  public static let initializing = NodeProfile.Status.initializing.rawValue
   /// The status of a node that has missed its heartbeat while its allocations may outlast that.
-  public static let disconnected = "disconnected"
+  public static let disconnected = NodeProfile.Status.disconnected.rawValue
   /// The eligibility of a node that may get new allocations.
   public static let eligible = "eligible"
   /// The eligibility of a node that gets no new allocations.

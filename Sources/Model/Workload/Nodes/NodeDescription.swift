@@ -52,7 +52,7 @@ public struct NodeDescription: Hashable, Sendable {
   /// The task drivers that the client reports, healthy or not.
   public var drivers: [NodeDriver] = []
   /// `initializing` or `ready`
-  public var status = "initializing"
+  public var status = Node.initializing
 
   public init(id: String, secretID: String, name: String, datacenter: String, httpAddress: String) {
     self.id = id

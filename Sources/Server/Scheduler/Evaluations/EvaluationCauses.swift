@@ -49,7 +49,7 @@ public enum EvaluationCauses {
     // The client killed it unprompted: no server was reachable, or a snapshot restore undid its stop.
     if new.clientStatus == .complete, !old.clientStatus.hasEnded, new.desiredStatus == .run,
       new.job?.type.ends == false, new.group?.exitsOnItsOwn == false,
-      new.taskStates().values.contains(where: { $0.decodedEvents().contains { $0.type == "Killing" } })
+      new.taskStates().values.contains(where: { $0.decodedEvents().contains { $0.type == TaskEventType.killing } })
     {
       return Trigger.nodeUpdate
     }

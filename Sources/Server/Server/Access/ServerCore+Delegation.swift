@@ -70,7 +70,7 @@ extension ServerCore {
     switch request.method {
     case .aclWhoAmI:
       Fields.write(into: &reply) { field in
-        field.group("Identity") { $0.derived("ACLToken", token.aclToken(secret: text)) }
+        field.group(ReplyField.identity.name) { $0.derived("ACLToken", token.aclToken(secret: text)) }
         field.embed(&meta)
       }
     case .aclResolveToken:

@@ -7,7 +7,7 @@ import Wire
 /// A reply that is one list, whose elements are made only when they are sent.
 struct Rows: Sendable {
   /// The reply's field.
-  let name: StaticString
+  let field: ReplyField
   let count: Int
   /// The token of the next page; empty on the last.
   var next = ""
@@ -20,7 +20,7 @@ struct Rows: Sendable {
     meta.nextToken = next
     let others = EncodedFields(of: meta)
     reply.packMapHeader(others.count + 1)
-    reply.pack(name)
+    reply.pack(field.name)
     reply.packArrayHeader(count)
     reply.reserveCapacity(min(count, 256) * 400 + 128)
     guard pack(from: 0, into: &reply, until: limit) == count else { return nil }
@@ -41,9 +41,9 @@ struct Rows: Sendable {
 
 extension Rows {
   init<Record: Sendable, Item: WireValue & SendableMetatype>(
-    _ name: StaticString, each records: [Record], _ item: @escaping @Sendable (Record) -> Item
+    _ field: ReplyField, each records: [Record], _ item: @escaping @Sendable (Record) -> Item
   ) {
-    self.init(name: name, count: records.count) { item(records[$0]).pack(into: &$1) }
+    self.init(field: field, count: records.count) { item(records[$0]).pack(into: &$1) }
   }
 }
 

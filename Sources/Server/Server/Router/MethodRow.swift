@@ -175,8 +175,8 @@ extension MethodRow {
   }
 
   /// Data that nomadd does not model: an empty list is right as long as the region has none.
-  static func empty(_ field: StaticString, index: UInt64) -> MethodRow {
-    read(of: .other) { _ in Reading(nil, index: index) { EncodedFields(field, Untyped()) } }
+  static func empty(_ field: ReplyField, index: UInt64) -> MethodRow {
+    read(of: .other) { _ in Reading(nil, index: index) { EncodedFields(reply: field, Untyped()) } }
   }
 
   static func write(_ prepare: @escaping (StateQuery) throws -> Writing) -> MethodRow {

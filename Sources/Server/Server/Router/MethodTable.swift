@@ -222,8 +222,8 @@ extension RPCMethod {
     case .volumeClaimDelete: .write(VolumeService.deleteClaim)
 
     // MARK: Not served
-    case .csiVolumeList: .empty("Volumes", index: 0)
-    case .csiPluginList: .empty("Plugins", index: 0)
+    case .csiVolumeList: .empty(.volumes, index: 0)
+    case .csiPluginList: .empty(.plugins, index: 0)
     case .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit, .deploymentReap,
       .jobBatchDeregister, .allocationUpdateDesiredTransition, .keyringUpdate, .agentProfile,
       .unrecognized:

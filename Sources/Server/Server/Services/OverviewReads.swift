@@ -29,7 +29,7 @@ enum OverviewReads {
       if lacksState, query.caller.identity != .unchecked { overview.grants.identity = "unknown" }
       if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.activity.first?.at ?? 0 }
       overview.add(backups)
-      return EncodedFields("Overview", overview)
+      return EncodedFields(reply: .overview, overview)
     }
     reading.leaderMayKnowMore = !core.replica.hasCaughtUp && !core.region.raft.hasCaughtUp
     return reading

@@ -92,8 +92,8 @@ enum ACLAnswer: Hashable, Sendable {
       switch self {
       case .stored(.policies, _): break
       case .stored(let table, let keys): declare(table.objects, keys, &field)
-      case .login(let accessor): field.derived("ACLToken", access.tokens[accessor].map(access.shown))
-      case .exchange(let accessor): field.derived("Token", access.tokens[accessor].map(access.shown))
+      case .login(let accessor): field.derived(ReplyField.aclToken.name, access.tokens[accessor].map(access.shown))
+      case .exchange(let accessor): field.derived(ReplyField.token.name, access.tokens[accessor].map(access.shown))
       case .oneTime(let secret): field.derived("OneTimeToken", access.oneTimeToken(secret: secret))
       }
     }

@@ -15,7 +15,7 @@ enum AllocationReads {
       let resources = request.extras?.resources ?? false
       let states = request.extras?.taskStates ?? true
       return try Listing.allocations.rows(
-        "Allocations", pageOf: query.state.allocationsByAge(idPrefix: prefix), query.options,
+        .allocations, pageOf: query.state.allocationsByAge(idPrefix: prefix), query.options,
         where: { shows($0.jobKey.namespace) },
         pack: { AllocationStub.pack($0, withResources: resources, withTaskStates: states, into: &$1) })
     }
@@ -46,7 +46,7 @@ enum AllocationReads {
         record?.failingChecks = []
         record?.clientDescription = ""
       }
-      return EncodedFields("Alloc", record?.forReaders)
+      return EncodedFields(reply: .alloc, record?.forReaders)
     }
   }
 
@@ -101,7 +101,7 @@ enum AllocationReads {
       index: max(1, node.map { query.state.index(ofAllocationsOf: $0) } ?? 0),
       isLong: all.reduce(0) { $0 + ($1.job?.byteCount ?? 0) } > LongList.jobBytes
     ) {
-      Rows("Allocs", each: try Listing.allocations.filter(all, query.options)) { $0.forReaders }
+      Rows(.allocs, each: try Listing.allocations.filter(all, query.options)) { $0.forReaders }
     }
   }
 
@@ -141,7 +141,7 @@ enum AllocationReads {
       let all = query.state.allocationsByAge(of: job ?? JobKey())
       let readsJob = job.map { query.caller.rights.allows(.readJob, in: $0.namespace) } ?? true
       let listing = readsJob ? Listing.allocations : Listing.allocationStubs
-      return try listing.rows("Allocations", pageOf: all, query.options.withoutPaging, where: isWanted) {
+      return try listing.rows(.allocations, pageOf: all, query.options.withoutPaging, where: isWanted) {
         AllocationStub.pack($0, withResources: false, withTaskStates: true, into: &$1)
       }
     }

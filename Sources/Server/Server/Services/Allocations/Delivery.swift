@@ -28,7 +28,7 @@ struct Delivery: Sendable {
     var (meta, reply) = (meta, [UInt8]())
     reply.reserveCapacity(allocations.reduce(64) { $0 + $1.byteCount + ($1.job?.byteCount ?? 0) + 768 })
     Fields.write(into: &reply) { field in
-      field.derived("Allocs", count: allocations.count) { position, out in
+      field.derived(ReplyField.allocs.name, count: allocations.count) { position, out in
         allocations[allocations.startIndex + position].pack(forClientIn: state, into: &out)
       }
       field.embed(&meta)

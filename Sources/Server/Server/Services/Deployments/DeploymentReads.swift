@@ -13,7 +13,7 @@ enum DeploymentReads {
     return .list(.deployments, index: max(1, state.deploymentsIndex), isLong: isLong) {
       var shows = NamespaceCheck(query)
       return try Listing.deployments.rows(
-        "Deployments", pageOf: query.state.deploymentsByAge(idPrefix: query.options.prefix), query.options,
+        .deployments, pageOf: query.state.deploymentsByAge(idPrefix: query.options.prefix), query.options,
         where: { shows($0.jobKey.namespace) }, pack: { $0.pack(into: &$1) })
     }
   }
@@ -25,7 +25,7 @@ enum DeploymentReads {
     let found = id.flatMap(query.state.deployment)
     let topic = id.map(WatchTopic.deployment) ?? .deployments
     var reading = Reading(topic, index: max(1, found?.modifyIndex ?? query.state.deploymentsIndex)) {
-      EncodedFields("Deployment", found)
+      EncodedFields(reply: .deployment, found)
     }
     reading.leaderMayKnowMore = id != nil && found == nil
     return reading
@@ -36,7 +36,7 @@ enum DeploymentReads {
     let key = request.key(query)
     return Reading(.job(key), index: index(of: key, query.state)) {
       let all = try Listing.deployments.filter(query.state.deployments(of: key), query.options)
-      return EncodedFields("Deployments", all, .neverNil)
+      return EncodedFields(reply: .deployments, all, .neverNil)
     }
   }
 
@@ -44,7 +44,7 @@ enum DeploymentReads {
   static func latest(_ request: JobQuery, _ query: StateQuery) -> Reading {
     let key = request.key(query)
     return Reading(.job(key), index: index(of: key, query.state)) {
-      EncodedFields("Deployment", query.state.latestDeployment(of: key))
+      EncodedFields(reply: .deployment, query.state.latestDeployment(of: key))
     }
   }
 

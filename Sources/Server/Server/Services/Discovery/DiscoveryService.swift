@@ -23,7 +23,7 @@ struct DiscoveryService {
     for one in try Listing.services.filter(visible, query.options) {
       tags[one.key.namespace, default: [:]][one.service.name, default: []].formUnion(one.tags)
     }
-    return EncodedFields("Services", each: tags.sorted { $0.key < $1.key }) { namespace, services in
+    return EncodedFields(reply: .services, each: tags.sorted { $0.key < $1.key }) { namespace, services in
       EncodedFields { field in
         field.derived("Namespace", namespace)
         field.derived("Services", each: services.sorted { $0.key < $1.key }) { name, tags in
@@ -48,7 +48,7 @@ struct DiscoveryService {
     if request.isPassingOnly { all = all.filter { !isFailing($0) } }
     all = preferringReachable(all, isForDNS: request.isPassingOnly)
     let page = try Listing.services.page(all, query.options)
-    var reply = EncodedFields("Services", try choose(request.choice, from: page.records), .neverNil)
+    var reply = EncodedFields(reply: .services, try choose(request.choice, from: page.records), .neverNil)
     reply.append("NextToken", page.next, .sparse)
     return reply
   }
@@ -116,7 +116,7 @@ struct DiscoveryService {
   /// Nil tells the caller that the job or allocation does not exist.
   private func reply(_ allocations: [Allocation]?) throws -> EncodedFields {
     let all = allocations?.flatMap { query.state.services(of: $0.id) }
-    return EncodedFields("Services", try all.map { try Listing.services.filter($0, query.options) })
+    return EncodedFields(reply: .services, try all.map { try Listing.services.filter($0, query.options) })
   }
 
   // MARK: Writes

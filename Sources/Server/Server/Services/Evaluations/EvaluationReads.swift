@@ -36,7 +36,7 @@ enum EvaluationReads {
         && shows(evaluation.jobKey.namespace)
     }
     let all = query.state.evaluationsByAge(idPrefix: options.prefix)
-    return try Listing.evaluations.rows("Evaluations", pageOf: all, options, where: isShown) { $0.pack(into: &$1) }
+    return try Listing.evaluations.rows(.evaluations, pageOf: all, options, where: isShown) { $0.pack(into: &$1) }
   }
 
   /// `Eval.GetEval`.
@@ -45,7 +45,7 @@ enum EvaluationReads {
     let found = id.flatMap(state.evaluation)
     let topic = id.map(WatchTopic.evaluation) ?? .evaluations
     return Reading(topic, index: max(1, found?.modifyIndex ?? state.evaluationsIndex)) {
-      EncodedFields("Eval", request.withRelated ? found.map(state.addingRelated) : found)
+      EncodedFields(reply: .eval, request.withRelated ? found.map(state.addingRelated) : found)
     }
   }
 
@@ -55,7 +55,7 @@ enum EvaluationReads {
     let all = query.state.evaluations(of: key)
     let index = max(1, all.map(\.modifyIndex).max() ?? query.state.evaluationsIndex)
     return .list(.job(key), index: index, isLong: all.count > LongList.length) {
-      Rows("Evaluations", each: try Listing.evaluations.filter(all, query.options)) { $0 }
+      Rows(.evaluations, each: try Listing.evaluations.filter(all, query.options)) { $0 }
     }
   }
 }

@@ -36,7 +36,7 @@ struct EvaluationService: Service {
 
   private static func packNothing(into out: inout [UInt8]) {
     EncodedFields { field in
-      field.derived("Eval", Untyped())
+      field.derived(ReplyField.eval.name, Untyped())
       field.derived("Token", "")
       field.derived("WaitIndex", 0)
     }.pack(with: QueryMeta(), into: &out)

@@ -28,7 +28,7 @@ enum JobReads {
   {
     var shows = NamespaceCheck(query, for: .listJobs)
     return try Listing.jobs(for: query.caller.rights).rows(
-      "Jobs", pageOf: jobs, query.options, where: { isWanted($0) && shows($0.key.namespace) },
+      .jobs, pageOf: jobs, query.options, where: { isWanted($0) && shows($0.key.namespace) },
       pack: { JobStub($0, summary: query.state.summary(of: $0.key), withMeta: request.withMeta).pack(into: &$1) })
   }
 
@@ -36,7 +36,7 @@ enum JobReads {
   static func job(_ request: JobQuery, _ query: StateQuery) -> Reading {
     let key = request.key(query)
     return Reading(.job(key), index: max(1, query.state.index(ofJob: key))) {
-      EncodedFields("Job", query.state.job(key))
+      EncodedFields(reply: .job, query.state.job(key))
     }
   }
 
@@ -47,7 +47,7 @@ enum JobReads {
     let versions = query.state.versions(of: key)
     let isLong = versions.reduce(0) { $0 + $1.byteCount } > LongList.jobBytes / 8
     return Reading(.job(key), index: max(1, query.state.index(ofJob: key)), isLong: isLong) {
-      var reply = EncodedFields("Versions", versions, .neverNil)
+      var reply = EncodedFields(reply: .versions, versions, .neverNil)
       reply.append("Diffs", try JobService.differences(query))
       return reply
     }
@@ -58,7 +58,7 @@ enum JobReads {
     let key = request.key(query)
     let summary = query.state.summary(of: key)
     return Reading(.job(key), index: max(1, summary?.modifyIndex ?? query.state.jobsIndex)) {
-      EncodedFields("JobSummary", summary)
+      EncodedFields(reply: .jobSummary, summary)
     }
   }
 }

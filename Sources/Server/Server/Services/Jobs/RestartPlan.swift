@@ -23,7 +23,7 @@ struct RestartPlan: Record, Sendable {
     let state = query.state
     let isLong = query.isLong(listing: state.workCounts.allocations)
     return Reading(.job(key), index: max(1, state.index(ofJob: key)), isLong: isLong) {
-      EncodedFields("Plan", state.job(key).map { plan(for: $0, in: state) })
+      EncodedFields(reply: .plan, state.job(key).map { plan(for: $0, in: state) })
     }
   }
 

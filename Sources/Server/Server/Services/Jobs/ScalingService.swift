@@ -26,7 +26,7 @@ struct ScalingService {
 
   private func counts() throws -> EncodedFields {
     let key = try query.jobKey()
-    guard let job = query.state.job(key) else { return EncodedFields("JobScaleStatus", Untyped()) }
+    guard let job = query.state.job(key) else { return EncodedFields(reply: .jobScaleStatus, Untyped()) }
     let live = query.state.allocations(of: key).filter { !$0.isTerminal && $0.health?.isCanary != true }
     let events = query.state.scalingEvents(of: key)
     let groups = job.groups.map { group in
@@ -49,7 +49,7 @@ struct ScalingService {
       field.derived("Namespace", key.namespace)
       field.derived("TaskGroups", NameMap(groups), .neverNil)
     }
-    return EncodedFields("JobScaleStatus", status)
+    return EncodedFields(reply: .jobScaleStatus, status)
   }
 
   func list() throws -> EncodedFields {
@@ -58,7 +58,7 @@ struct ScalingService {
     let stubs = try policies { isListed($0) && (job.isEmpty || $0.id == job) }
       .map { try ScalingPolicyStub(json: $0.tree) }
       .filter { $0.type.hasPrefix(type) && $0.id.hasPrefix(query.options.prefix) }
-    return EncodedFields("Policies", try Listing.scalingPolicies.filter(stubs, query.options), .neverNil)
+    return EncodedFields(reply: .policies, try Listing.scalingPolicies.filter(stubs, query.options), .neverNil)
   }
 
   func policy() throws -> EncodedFields {
@@ -66,7 +66,7 @@ struct ScalingService {
     let readable = policies {
       query.caller.may(RPCMethod.scalingGetPolicy.permission, on: .init(namespace: $0.namespace))
     }
-    return EncodedFields("Policy", readable.first { $0.id == id }.map { JSONValue.object($0.tree.sorted) })
+    return EncodedFields(reply: .policy, readable.first { $0.id == id }.map { JSONValue.object($0.tree.sorted) })
   }
 
   /// Whether a list includes the policies of this job.

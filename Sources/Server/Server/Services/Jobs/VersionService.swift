@@ -11,7 +11,7 @@ enum VersionService {
 
   static func submission(_ request: JobQuery, _ query: StateQuery) -> Reading {
     Reading(.jobs, index: query.state.jobsIndex) {
-      EncodedFields("Submission", query.state.submission(of: request.key(query), version: request.version))
+      EncodedFields(reply: .submission, query.state.submission(of: request.key(query), version: request.version))
     }
   }
 

@@ -20,7 +20,7 @@ enum IdentityService {
     case .node, .workload, .introduction: reply.claims = WebToken(query.options.authToken)?.claims
     }
     return Reading(nil, index: max(1, query.state.lastIndex)) { [reply] in
-      EncodedFields("Identity", reply)
+      EncodedFields(reply: .identity, reply)
     }
   }
 

@@ -79,7 +79,7 @@ extension KeyringDuties {
   /// Failed calls can be ignored: the next step asks another server.
   mutating func legacyKeyFetched(_ reply: RawSpan, _ core: inout ServerCore, _ effects: inout Effects) {
     do {
-      let key = try RootKey(reply.field("Key", or: RootKey.Exported()))
+      let key = try RootKey(reply.field(.key, or: RootKey.Exported()))
       guard copies.keys[key.id] == nil, incompleteKeys(core).contains(where: { $0.key == key.id }) else { return }
       copies.keys[key.id] = key
       publish(&core)

@@ -163,7 +163,7 @@ struct KeyringDuties: Service {
   {
     let data = try core.entry(.rootKeyUpsert, message)
     if let caller {
-      core.propose(data, .fields(EncodedFields("Key", message.key.metadata)), caller, &effects)
+      core.propose(data, .fields(EncodedFields(reply: .key, message.key.metadata)), caller, &effects)
     } else if awaitsFirstKey || message.key.state == "prepublished" && core.region.isEstablished {
       core.proposeOwn(data, &effects)
     }

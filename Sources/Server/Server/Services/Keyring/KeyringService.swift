@@ -8,12 +8,12 @@ import Workload
 struct KeyringService {
   let query: StateQuery
 
-  func list() -> EncodedFields { EncodedFields("Keys", each: query.state.rootKeys, \.metadata) }
+  func list() -> EncodedFields { EncodedFields(reply: .keys, each: query.state.rootKeys, \.metadata) }
 
   /// `Keyring.Get`, which Nomad servers use to fetch the secret of a legacy key.
   func export() throws -> EncodedFields {
     let stored = query.state.rootKey(try query.field(.keyID))
-    return EncodedFields("Key", try stored.map { try RootKey($0).exported(with: $0.metadata) })
+    return EncodedFields(reply: .key, try stored.map { try RootKey($0).exported(with: $0.metadata) })
   }
 
   func publicKeys() throws -> EncodedFields {
@@ -25,7 +25,7 @@ struct KeyringService {
       shown.createTime = stored.metadata.createTime
       return shown
     }
-    return EncodedFields("PublicKeys", keys, .neverNil)
+    return EncodedFields(reply: .publicKeys, keys, .neverNil)
   }
 
   func discovery() -> EncodedFields {
@@ -33,7 +33,7 @@ struct KeyringService {
     var discovery = OpenIDProvider()
     discovery.issuer = issuer
     discovery.keySetURL = (issuer.hasSuffix("/") ? issuer : issuer + "/") + ".well-known/jwks.json"
-    return EncodedFields("OIDCDiscovery", issuer.isEmpty ? nil : discovery)
+    return EncodedFields(reply: .oidcDiscovery, issuer.isEmpty ? nil : discovery)
   }
 
   // MARK: Writes

@@ -76,10 +76,10 @@ struct Listing<Record>: Sendable {
 
   /// A reply with the wanted page in the field `name`, for a list that is never long.
   func reply<Item: WireValue>(
-    _ name: StaticString, pageOf records: [Record], _ options: QueryOptions, _ item: (Record) -> Item
+    _ name: ReplyField, pageOf records: [Record], _ options: QueryOptions, _ item: (Record) -> Item
   ) throws(RequestError) -> EncodedFields {
     let page = try page(records, options)
-    var reply = EncodedFields(name, each: page.records, item)
+    var reply = EncodedFields(reply: name, each: page.records, item)
     reply.append("NextToken", page.next, .sparse)
     return reply
   }
@@ -111,13 +111,13 @@ extension Listing where Record: Records.Record & Sendable {
 extension Listing where Record: Hashable & Sendable {
   /// The wanted page of a list that is in the order of its tokens. `isShown` says what the caller may see and asks for.
   func rows(
-    _ name: StaticString, pageOf list: RecordList<Record>, _ options: QueryOptions, where isShown: (Record) -> Bool,
+    _ name: ReplyField, pageOf list: RecordList<Record>, _ options: QueryOptions, where isShown: (Record) -> Bool,
     pack: @escaping @Sendable (Record, inout [UInt8]) -> Void
   ) throws(RequestError) -> Rows {
     let (page, next) = try page(
       count: list.count, token: { list.read(at: $0, token) }, isShown: { list.read(at: $0, isShown) },
       pack: { position, pack, out in list.read(at: position) { pack($0, &out) } }, options)
-    return Rows(name: name, count: page.count, next: next) { row, out in list.read(at: page[row]) { pack($0, &out) } }
+    return Rows(field: name, count: page.count, next: next) { row, out in list.read(at: page[row]) { pack($0, &out) } }
   }
 }
 

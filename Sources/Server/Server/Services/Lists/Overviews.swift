@@ -40,7 +40,7 @@ struct Overviews {
     let (pool, fields) = (request.pool, request.fields ?? NodeStubFields())
     let prefix = try NodeIDPrefix(query.options.prefix)
     return try Listing.nodes.rows(
-      "Nodes", pageOf: query.state.nodes(matching: prefix), query.options,
+      .nodes, pageOf: query.state.nodes(matching: prefix), query.options,
       where: { Self.pool(pool, includes: $0.nodePool) }, pack: { NodeStub.pack($0, fields, into: &$1) })
   }
 
@@ -74,7 +74,7 @@ struct Overviews {
         }
       }
     }
-    return EncodedFields("Actions", entries, .neverNil)
+    return EncodedFields(reply: .actions, entries, .neverNil)
   }
 
   // MARK: The web UI's job list
@@ -93,7 +93,7 @@ struct Overviews {
     if options.reverse, let index = UInt64(options.nextToken), index < .max { options.nextToken = String(index + 1) }
     // A token without an index counts as index 0.
     if options.nextToken.first?.isNumber == false { options.nextToken = "0" }
-    return try Listing.jobsByChange.rows("Jobs", pageOf: query.state.jobsByChange, options, where: isShown) {
+    return try Listing.jobsByChange.rows(.jobs, pageOf: query.state.jobsByChange, options, where: isShown) {
       packStatus(of: $0, into: &$1)
     }
   }

@@ -14,19 +14,19 @@ struct NamespaceService {
     let all = query.state.namespaces.filter {
       $0.name.hasPrefix(query.options.prefix) && query.caller.rights.allowsSeeing(namespace: $0.name)
     }
-    return EncodedFields("Namespaces", try Listing.namespaces.filter(all, query.options), .neverNil)
+    return EncodedFields(reply: .namespaces, try Listing.namespaces.filter(all, query.options), .neverNil)
   }
 
   static func namespace(_ query: StateQuery) throws -> Reading {
     let record = query.state.namespace(try query.field(.name))
-    return query.reading(record?.indexes, in: .namespaces) { EncodedFields("Namespace", record) }
+    return query.reading(record?.indexes, in: .namespaces) { EncodedFields(reply: .namespace, record) }
   }
 
   /// A map by name. With it, Nomad's leaders of other regions copy the namespaces of the authoritative one.
   static func several(_ query: StateQuery) throws -> Reading {
     let found = Set(try query.field(.namespaceNames)).compactMap(query.state.namespace)
     return query.reading(nil, in: .namespaces) {
-      EncodedFields("Namespaces", NameMap(found.map { ($0.name, $0) }), .neverNil)
+      EncodedFields(reply: .namespaces, NameMap(found.map { ($0.name, $0) }), .neverNil)
     }
   }
 

@@ -12,12 +12,12 @@ struct NodePoolService {
     let pools = query.state.nodePools.filter {
       $0.name.hasPrefix(query.options.prefix) && query.caller.rights.allows(.read, nodePool: $0.name)
     }
-    return try Listing.nodePools.reply("NodePools", pageOf: pools, query.options) { $0 }
+    return try Listing.nodePools.reply(.nodePools, pageOf: pools, query.options) { $0 }
   }
 
   static func pool(_ query: StateQuery) throws -> Reading {
     let record = query.state.nodePool(try query.field(.name))
-    return query.reading(record?.indexes, in: .nodePools) { EncodedFields("NodePool", record) }
+    return query.reading(record?.indexes, in: .nodePools) { EncodedFields(reply: .nodePool, record) }
   }
 
   static func upsert(_ query: StateQuery) throws -> Writing {

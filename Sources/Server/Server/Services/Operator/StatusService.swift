@@ -41,7 +41,7 @@ struct StatusService {
 
   static func version(_ core: borrowing ServerCore) -> EncodedFields {
     var reply = EncodedFields(of: core.queryMeta)
-    reply.append("Build", core.region.build)
+    reply.append(ReplyField.build.name, core.region.build)
     reply.append("Versions", ["api.major": 1, "api.minor": 1, "protocol": 1])
     return reply
   }

@@ -151,8 +151,8 @@ struct SearchService {
   }
 
   private func reply(_ matches: NameMap<some WireValue>, _ truncations: NameMap<Bool>) -> EncodedFields {
-    var reply = EncodedFields("Matches", matches, .neverNil)
-    reply.append("Truncations", truncations, .neverNil)
+    var reply = EncodedFields(reply: .matches, matches, .neverNil)
+    reply.append(ReplyField.truncations.name, truncations, .neverNil)
     return reply
   }
 

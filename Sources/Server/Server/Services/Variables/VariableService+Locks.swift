@@ -66,7 +66,7 @@ struct VariableLocks: Service {
     guard let lock = variable.heldLock, timers[key] != nil else { throw refusal(409, "variable doesn't hold a lock") }
     guard renewal.lockID == lock.id else { throw refusal(409, "attempting to modify locked variable") }
     restart(key, core)
-    var reply = EncodedFields("VarMeta", variable.metadata)
+    var reply = EncodedFields(reply: .varMeta, variable.metadata)
     reply.append("Index", variable.indexes.modify)
     core.respond(request.caller, &effects) { reply.pack(into: &$0) }
   }

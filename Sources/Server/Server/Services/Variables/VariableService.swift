@@ -18,12 +18,12 @@ struct VariableService {
     let index = query.state.index(ofCatalog: .variables)
     // A stranger may ask, and must not cost a pass over the table.
     guard query.caller.rights.allowsSearchingVariables(in: "*") else {
-      return Reading(.catalog(.variables), index: index) { EncodedFields("Data", Untyped()) }
+      return Reading(.catalog(.variables), index: index) { EncodedFields(reply: .data, Untyped()) }
     }
     let all = query.state.variables(in: query.namespace, narrowedTo: prefix)
     return .list(.catalog(.variables), index: index, isLong: query.isLong(reading: .variables)) {
       try Listing.variables(seenAs: { service.withoutLock($0) }).rows(
-        "Data", pageOf: all, query.options,
+        .data, pageOf: all, query.options,
         where: { (prefix.isEmpty || $0.key.name.hasPrefix(prefix)) && query.caller.may(.list, onVariable: $0.key) },
         pack: { $0.packMetadata(withLock: service.showsLocks, into: &$1) })
     }
@@ -34,7 +34,7 @@ struct VariableService {
     try query.caller.require(.read, onVariable: key)
     if key == AlertService.variable { try query.caller.require(.management) }
     return query.reading(query.state.variable(key)?.indexes, in: .variables) {
-      EncodedFields("Data", try query.state.decrypted(key).map(Self(query: query).withoutLock))
+      EncodedFields(reply: .data, try query.state.decrypted(key).map(Self(query: query).withoutLock))
     }
   }
 
@@ -157,10 +157,10 @@ struct VariableAnswer: Hashable, Sendable {
       return core.fail(caller, RequestError(error).text, &effects)
     }
     let reply = EncodedFields { field in
-      field.derived("Conflict", isApplied ? nil : current ?? VariableRecord(key))
+      field.derived(ReplyField.conflict.name, isApplied ? nil : current ?? VariableRecord(key))
       field.derived("Index", index)
       field.derived("Op", operation.rawValue)
-      field.derived("Output", isApplied ? current : nil)
+      field.derived(ReplyField.output.name, isApplied ? current : nil)
       field.derived("Result", isApplied ? "ok" : mayRead ? "conflict" : "conflict-redacted")
     }
     core.respond(caller, &effects) { reply.pack(into: &$0) }

@@ -20,7 +20,7 @@ enum VolumeReads {
         let isNamed = one.site.id.hasPrefix(prefix) || one.site.name.hasPrefix(prefix)
         return isAsked && isNamed && query.shows(one.site.namespace, to: .hostVolumeRead)
       }
-      return try volumeListing.reply("Volumes", pageOf: all, query.options) { HostVolumeStub($0) }
+      return try volumeListing.reply(.volumes, pageOf: all, query.options) { HostVolumeStub($0) }
     }
   }
 
@@ -31,7 +31,7 @@ enum VolumeReads {
       var volume = found
       let users = found.map(query.state.users) ?? []
       if !users.isEmpty { volume?.allocations = Encoded(users.map { AllocationStub($0) }) }
-      return EncodedFields("Volume", volume)
+      return EncodedFields(reply: .volume, volume)
     }
   }
 
@@ -43,7 +43,7 @@ enum VolumeReads {
         let isNamed = one.id.hasPrefix(query.options.prefix) && ["", one.volumeName].contains(wanted.name)
         return isOfGroup && isNamed && query.shows(one.job.namespace, to: .hostVolumeRead)
       }
-      return try claimListing.reply("Claims", pageOf: all, query.options) { $0 }
+      return try claimListing.reply(.claims, pageOf: all, query.options) { $0 }
     }
   }
 }
