@@ -16,4 +16,15 @@ import Wire
     #expect(RPCErrorCode(parsing: "No cluster leader: leadership lost while committing log") == .noLeader)
     #expect(RPCErrorCode(parsing: "node not found: Permission denied") == .permissionDenied)
   }
+
+  @Test func `only the end of a text makes it a denial`() {
+    #expect(RPCErrorCode(parsingDenial: "rpc error: ACL token not found") == .tokenNotFound)
+    #expect(RPCErrorCode(parsingDenial: "Permission denied is not a valid name") == nil)
+  }
+
+  @Test func `only the start of a text gives it a status`() {
+    #expect(CodedError(404, "a,b").text == "RPC Error:: 404,a,b")
+    #expect(CodedError(parsing: "RPC Error:: 404,a,b") == CodedError(404, "a,b"))
+    #expect(CodedError(parsing: "invalid name RPC Error:: 404,a") == nil)
+  }
 }

@@ -133,8 +133,8 @@ public struct APIMachine: Sendable {
     case .failure(let failure):
       guard case .variable = context.projection else { throw normalized(failure) }
       // Nomad leaves the code in the text when it refuses a variable.
-      let code = failure.status == 400 ? "RPC Error:: 400," : ""
-      var response = HTTPResponse(status: failure.httpStatus, text: code + failure.text)
+      let text = failure.status == 400 ? CodedError(400, failure.text).text : failure.text
+      var response = HTTPResponse(status: failure.httpStatus, text: text)
       response.headers.append(HTTPHeader("X-Nomad-Index", "0"))
       return response
     case .reply(let bytes):
@@ -174,8 +174,8 @@ public struct APIMachine: Sendable {
 
   /// Keeps the status of a failure whose text contains one (`RPC Error:: 400,text`).
   private func normalized(_ failure: APIFailure) -> APIFailure {
-    guard failure.status == nil, failure.text == "RPC Error:: 400,ACL support disabled" else { return failure }
-    return APIFailure("ACL support disabled", status: 400)
+    guard failure.status == nil, failure.code == .aclDisabled else { return failure }
+    return APIFailure(rpcError: failure.text)
   }
 
   private func projectReply(_ bytes: [UInt8], _ context: APIContext) throws(WireError) -> HTTPResponse {

@@ -276,7 +276,7 @@ extension AgentMachine {
     switch pending.kind {
     case .reply, .list:
       if case .list(let rpc) = pending.kind, case .failure(let error) = result,
-        error.text.hasSuffix(ListInPieces.invitation)
+        RPCErrorCode(parsing: error.text) == .listNeedsStream
       {
         return open(APIStream(list: rpc), pending.request, pending.context)
       }

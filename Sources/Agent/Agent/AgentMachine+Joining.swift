@@ -112,7 +112,8 @@ extension AgentMachine {
   /// The leader's answer about the use of a token.
   mutating func useRecorded(for id: ConnectionID, _ result: Result<[UInt8], RPCErrorMessage>) {
     switch result {
-    case .failure(let error): recorded(id, error.code == .joinTokenUsedUp ? .usedUp : .failed(error.text))
+    case .failure(let error):
+      recorded(id, RPCErrorCode(parsing: error.text) == .joinTokenUsedUp ? .usedUp : .failed(error.text))
     case .success(let reply):
       recorded(id, JoinService.isRecorded(reply) ? .recorded : .failed("another machine used it at the same moment"))
     }

@@ -1,4 +1,5 @@
 import Base
+import Wire
 
 /// Why a caller is refused, in words that tell it what to ask for.
 ///
@@ -23,7 +24,9 @@ public struct Denial: Hashable, Sendable {
   public var text: String { reason.isEmpty ? Permission.denied : "\(reason): \(Permission.denied)" }
 
   /// Whether an error that has come from another agent, or from another machine of this one, is a denial.
-  public static func isDenial(_ errorText: String) -> Bool { errorText.hasSuffix(Permission.denied) }
+  public static func isDenial(_ errorText: String) -> Bool {
+    RPCErrorCode(parsingDenial: errorText) == .permissionDenied
+  }
 
   /// `name` in quotes, for a reason. Peers search errors for phrases such as "No cluster leader", so a name is only
   /// repeated if it is one short word.

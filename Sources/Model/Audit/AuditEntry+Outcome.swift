@@ -33,7 +33,7 @@ extension AuditEntry {
       return settle(.unknown, because: "the session was allowed, and was interrupted before any output")
     }
     if Denial.isDenial(text) { return settle(.refused, because: printable(bare)) }
-    if text.hasPrefix("RPC Error:: 403,") { return settle(.refused) }
+    if CodedError(parsing: text)?.status == 403 { return settle(.refused) }
     // A server puts the method's name before the error of its call to the node of a volume.
     let cause = Self.withoutPrefixes(String(bare.trimmingPrefix("\(action) error: ")))
     guard Self.lostAnswers.contains(where: { cause.hasPrefix($0) }) else { return settle(.failed) }

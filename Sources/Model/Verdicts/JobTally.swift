@@ -427,7 +427,7 @@ extension Allocation {
   var checkTrouble: String? { description(after: Self.checkTroublePrefix) }
 
   /// The task whose container is paused, if that is the `serviceTrouble`.
-  var pausedTask: String? { description(after: Self.serviceTroublePrefix + "a container is paused: ") }
+  var pausedTask: String? { description(after: Self.pausedContainerPrefix) }
 
   /// What a template names in vain, if nothing worse is wrong.
   var templateTrouble: String? { description(after: Self.templateTroublePrefix) }

@@ -140,9 +140,9 @@ public struct RPCEventBatch: Sendable {
 public enum RPCErrorText {
   /// The text with which an agent relays an error: `rpc error: ` is added once, and errors with a code stay unchanged.
   public static func relayed(_ text: String) -> String {
-    text.hasPrefix("RPC Error:: ") || text.hasPrefix("rpc error: ") ? text : "rpc error: " + text
+    CodedError(parsing: text) != nil || text.hasPrefix("rpc error: ") ? text : "rpc error: " + text
   }
 
   /// Builds `RPC Error:: 404,job not found`, which the HTTP layer of any hop turns into a status code.
-  public static func coded(_ code: Int, _ message: String) -> String { "RPC Error:: \(code),\(message)" }
+  public static func coded(_ code: Int, _ message: String) -> String { CodedError(code, message).text }
 }

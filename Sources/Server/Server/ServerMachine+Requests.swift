@@ -149,8 +149,8 @@ extension ServerMachine {
     guard leads(request, &effects) else { return }
     try core.authorize(&request)
     guard case .local = request.caller else { return core.reject(request.caller, request.name, &effects) }
-    throw RequestError.refused(
-      RPCErrorText.coded(501, "\(request.name) is not supported by nomadd, which leads this region"))
+    throw RequestError.coded(
+      501, "\(request.name) is not supported by nomadd, which leads this region")
   }
 
   /// `Agent.Host`, for a node, a server or `leader`.

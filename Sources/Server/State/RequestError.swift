@@ -25,6 +25,8 @@ public enum RequestError: Error, Hashable, Sendable {
   case unsupported
   /// The caller may not do this.
   case forbidden(Denial)
+  /// A reason with the HTTP status that the caller's agent is to answer with.
+  case coded(Int, String)
   /// Any other reason, as a message for the caller.
   case refused(String)
 
@@ -35,12 +37,23 @@ public enum RequestError: Error, Hashable, Sendable {
     case allocationsID, allocationsSecretID, id
   }
 
+  /// The HTTP status that the error asks for; 500 if it names none.
+  public var status: Int {
+    switch self {
+    case .coded(let status, _): status
+    case .forbidden: 403
+    case .unsupported: 501
+    default: 500
+    }
+  }
+
   /// The error as the caller receives it.
   public var text: String {
     switch self {
     case .undecodable(let error): "msgpack decode error: \(error)"
     case .missing(let what): what.text
     case .refused(let text): text
+    case .coded(let status, let message): CodedError(status, message).text
     case .forbidden(let denial): denial.text
     case .invalidStatus: "invalid status for node"
     case .invalidEligibility(let value): "invalid scheduling eligibility \"\(value)\""
@@ -56,15 +69,18 @@ public enum RequestError: Error, Hashable, Sendable {
     case .noAllocations: "must update at least one allocation"
     // Uses Nomad's coded error format, so that any forwarding agent returns 501. Clients keep their tasks and retry.
     case .unsupported:
-      "RPC Error:: 501,this region holds data that nomadd does not support, and its leader is a nomadd server; "
-        + "let a Nomad server lead"
+      CodedError(
+        status,
+        "this region holds data that nomadd does not support, and its leader is a nomadd server; "
+          + "let a Nomad server lead"
+      ).text
     }
   }
 
   /// Refuses a part of a record that is so large that a few of its kind would fill a reply.
   public static func checkSize(_ bytes: Int, of what: String, limit: Int = 64 << 10) throws(RequestError) {
     guard bytes > limit else { return }
-    throw .refused("RPC Error:: 400,\(what) has \(bytes) bytes, the limit is \(limit): make it shorter")
+    throw .coded(400, "\(what) has \(bytes) bytes, the limit is \(limit): make it shorter")
   }
 
   static func decoding<T>(_ body: () throws(WireError) -> T) throws(RequestError) -> T {

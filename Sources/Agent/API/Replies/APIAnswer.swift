@@ -37,9 +37,8 @@ public struct APIFailure: Error, Hashable, Sendable {
   /// From the error of an RPC. Coded errors carry their status: `RPC Error:: 404,job not found`. An unreachable client
   /// is recognized by the text.
   public init(rpcError text: String) {
-    let prefix = "RPC Error:: "
-    if text.hasPrefix(prefix), let comma = text.firstIndex(of: ",") {
-      self.init(String(text[text.index(after: comma)...]), status: Int(text[..<comma].dropFirst(prefix.count)))
+    if let coded = CodedError(parsing: text) {
+      self.init(coded.message, status: coded.status)
     } else {
       switch RPCErrorCode(parsing: text) {
       case .unknownNode, .unknownAllocation, .noPathToNode: self.init(text, status: 404)
@@ -54,8 +53,7 @@ public struct APIFailure: Error, Hashable, Sendable {
 
   /// The status that is sent.
   public var httpStatus: Int {
-    // Nomad maps these two messages to 403 regardless of what precedes them.
-    if text.hasSuffix("Permission denied") || text.hasSuffix("ACL token not found") { return 403 }
+    if RPCErrorCode(parsingDenial: text) != nil { return 403 }
     // The status may come from another server's text, so only an error status is accepted.
     guard let status, (400...599).contains(status) else { return 500 }
     return status

@@ -74,7 +74,7 @@ extension APIRequest {
   private static let aclRules = ACLEndpoints<BindingRule>(noun: "binding rule", keyNoun: "ID")
 
   fileprivate func requireACLs() throws(APIFailure) {
-    guard settings.hasACLs else { throw APIFailure("ACL support disabled", status: 400) }
+    guard settings.hasACLs else { throw APIFailure(RPCErrorCode.aclDisabled.rawValue, status: 400) }
   }
 
   private static func missing(_ text: String, status: Int = 400) -> Route.Handler {
@@ -102,7 +102,7 @@ extension APIRequest {
         action: .answer(.reply(reply)), projection: .member(.token, ACLToken.shape, .all, missing: nil))
     }
     return try read(
-      .picked(ACLToken.shape, .all, missing: "ACL token not found") { reply throws(WireError) in
+      .picked(ACLToken.shape, .all, missing: RPCErrorCode.tokenNotFound.rawValue) { reply throws(WireError) in
         var token: ACLToken?
         var reader = MessagePackReader(reply.bytes)
         try Fields.read(&reader) { $0.group(ReplyField.identity.name) { $0("ACLToken", &token) } }

@@ -109,7 +109,7 @@ extension AllocationMachine {
   /// The description of a running allocation. Unlike `failingChecks`, Nomad's servers keep it and its command shows it.
   var runningDescription: String {
     if let paused = tasks.first(where: { $0.state.state == .running && pausedTasks.contains($0.task.name) }) {
-      return Allocation.serviceTroublePrefix + "a container is paused: " + paused.task.name
+      return Allocation.pausedContainerPrefix + paused.task.name
     }
     if let trouble = services.consul.trouble { return Allocation.serviceTroublePrefix + trouble }
     let gap = templateGap

@@ -11,6 +11,8 @@ public struct TaskFailure: Error, Hashable, Sendable {
   public var text: String
   /// Retrying cannot help.
   public var isFinal: Bool
+  /// The exit code of the tool that has failed, such as curl; nil for other causes.
+  public var exitCode: Int32?
 
   public init(_ step: Step, _ text: String, isFinal: Bool = true) {
     self.step = step

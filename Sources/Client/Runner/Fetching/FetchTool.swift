@@ -34,7 +34,9 @@ struct FetchTool {
     }
     guard code != 0 else { return }
     let text = FileBytes.read(Self.errors) ?? ""
-    throw TaskFailure(.setup, text.isEmpty ? "\(words[0]) failed" : text)
+    var failure = TaskFailure(.setup, text.isEmpty ? "\(words[0]) failed" : text)
+    failure.exitCode = code
+    throw failure
   }
 
   private func spawn() throws(TaskFailure) -> Subprocess {

@@ -58,8 +58,9 @@ extension Fetcher {
     if request.artifact.isInsecure { words.append("--insecure") }
     if !request.diskTasks.isEmpty { words += ["--noproxy", "*"] }
     do throws(TaskFailure) { try FetchTool(words, output: file).run(watching: file, bytesMax: bytesMax) } catch {
-      throw TaskFailure(
-        .setup, error.text.replacing("curl: (22) The requested URL returned error", with: "bad response code"))
+      var failure = error
+      failure.text = error.text.replacing("curl: (22) The requested URL returned error", with: "bad response code")
+      throw failure
     }
   }
 
@@ -74,7 +75,7 @@ extension Fetcher {
     for (position, name) in credentials.names.enumerated() {
       let (url, options) = credentials.request(source.url, as: name)
       do throws(TaskFailure) { return try get(url, to: file, bytesMax: limit, options: options + pin) } catch {
-        guard error.text.contains("curl: (60)"), position + 1 < credentials.names.count else { throw error }
+        guard error.exitCode == Self.certificateFailure, position + 1 < credentials.names.count else { throw error }
       }
     }
   }

@@ -34,7 +34,9 @@ struct Fetcher {
   static let tree = "tree"
   private static let diskRetrySeconds: [UInt32] = [1, 2, 4, 8, 15]
   /// The exit codes of `curl` for a connection that was refused, cut short, closed without an answer, or reset.
-  private static let connectionFailures = [7, 18, 52, 55, 56]
+  private static let connectionFailures: [Int32] = [7, 18, 52, 55, 56]
+  /// curl's exit code for a certificate that it cannot verify.
+  static let certificateFailure: Int32 = 60
 
   init(_ request: FetchRequest) throws(TaskFailure) {
     self.request = request
@@ -147,7 +149,7 @@ struct Fetcher {
   private func getDiskWithRetries() throws(TaskFailure) {
     for seconds in Self.diskRetrySeconds {
       do throws(TaskFailure) { return try getDisk(to: Self.download) } catch {
-        guard Self.connectionFailures.contains(where: { error.text.contains("curl: (\($0))") }) else { throw error }
+        guard let code = error.exitCode, Self.connectionFailures.contains(code) else { throw error }
       }
       unsafe unlink(Self.download)
       sleep(seconds)

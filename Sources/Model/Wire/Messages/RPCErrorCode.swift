@@ -5,6 +5,8 @@ import Base
 public enum RPCErrorCode: String, CaseIterable, Hashable, Sendable {
   case permissionDenied = "Permission denied"
   case tokenExpired = "ACL token expired"
+  case tokenNotFound = "ACL token not found"
+  case aclDisabled = "ACL support disabled"
   case tooManyRequests = "RPC Error:: 429,"
   case unknownMethod = "rpc: can't find"
 
@@ -28,6 +30,8 @@ public enum RPCErrorCode: String, CaseIterable, Hashable, Sendable {
   case nodeIDTaken = "another client has the node id"
   case nodeSecretEnded = "the secret of this node has ended with the ban of its key"
   case joinTokenUsedUp = "the join token is used up"
+  /// The caller is to repeat its request as a streaming RPC.
+  case listNeedsStream = "the list is long: ask for it as a stream"
 
   /// Reads the code from the text of an error; nil if it has none.
   ///
@@ -35,8 +39,8 @@ public enum RPCErrorCode: String, CaseIterable, Hashable, Sendable {
   /// phrase outside quotes counts. A denial is the exception: its reason comes first, and its phrase last.
   public init?(parsing text: String) {
     guard !text.isEmpty else { return nil }
-    if text.hasSuffix(Self.permissionDenied.rawValue) {
-      self = .permissionDenied
+    if let code = Self(parsingDenial: text) {
+      self = code
       return
     }
     var rest = text.utf8.prefix(Self.searchedBytesMax)
@@ -52,10 +56,17 @@ public enum RPCErrorCode: String, CaseIterable, Hashable, Sendable {
     return nil
   }
 
+  /// Reads only the two codes for which Nomad's agents answer 403, and as they do: from the end of the text.
+  public init?(parsingDenial text: String) {
+    guard let code = Self.denials.first(where: { text.hasSuffix($0.rawValue) }) else { return nil }
+    self = code
+  }
+
   /// Whether the error says only that the region has no working leader at the moment.
   public var isLeaderless: Bool { [.noLeader, .leaderNotReady, .leadershipLost, .notLeader].contains(self) }
 
   /// Bounds the work for a long list of validation errors, which has no code.
   private static let searchedBytesMax = 2048
+  private static let denials: [Self] = [.permissionDenied, .tokenNotFound]
   private static let codesByFirstByte = Dictionary(grouping: allCases, by: \.rawValue.utf8.first)
 }

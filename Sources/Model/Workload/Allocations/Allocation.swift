@@ -61,6 +61,8 @@ public struct Allocation: Record, Hashable, Sendable {
   /// A nomadd client begins the description with this, and goes on with the reason, while the tasks run but Consul
   /// sends them no traffic.
   public static let serviceTroublePrefix = "Tasks are running, but "
+  /// Precedes the name of a task whose container is paused. A report has no field for that, so the wording is protocol.
+  public static let pausedContainerPrefix = serviceTroublePrefix + "a container is paused: "
   /// How a nomadd client begins the description while a check that it runs itself keeps failing.
   public static let checkTroublePrefix = serviceTroublePrefix + "a check fails: "
   /// Begins the description of a running allocation that is well, except that a template names something absent.

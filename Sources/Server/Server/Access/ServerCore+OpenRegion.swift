@@ -26,7 +26,7 @@ extension ServerCore {
       if isMember(origin.host, calling: method) { return }
     }
     let remedy = "run this on one of the servers, or set trusted_networks there"
-    throw .refused(RPCErrorText.coded(403, "\(method.name) is not allowed from \(origin.host): \(remedy)"))
+    throw .coded(403, "\(method.name) is not allowed from \(origin.host): \(remedy)")
   }
 
   func isTrusted(_ host: IPAddress) -> Bool {

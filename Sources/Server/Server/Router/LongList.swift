@@ -48,7 +48,7 @@ extension Rows {
 }
 
 /// How nomadd's agents get a list that is too long for one message. They say in the request that they can take it in
-/// pieces. The server's own agent then gets `ServerEvent.answeredInPieces`. Another gets the error `invitation`, and
+/// pieces. The server's own agent then gets `ServerEvent.answeredInPieces`. Another gets `listNeedsStream`, and
 /// sends the same request as a streaming RPC. The first `StreamPiece` is this record, and the others have whole
 /// elements.
 public struct ListInPieces: Record, Sendable {
@@ -57,8 +57,6 @@ public struct ListInPieces: Record, Sendable {
   /// The index and leader contact of the whole list.
   public var meta = QueryMeta()
 
-  /// The end of the error's text.
-  public static let invitation = "the list is long: ask for it as a stream"
   static let flag: StaticString = "NomaddTakesPieces"
 
   public init() {}
@@ -172,7 +170,7 @@ struct LongLists {
 }
 
 extension RequestError {
-  static let tooManyLists = RequestError.refused(RPCErrorText.coded(429, "too many large list requests; try again"))
+  static let tooManyLists = RequestError.coded(429, "too many large list requests; try again")
 }
 
 extension StreamService {
@@ -216,7 +214,7 @@ extension ServerMachine {
       switch (try result.get(), list.asker) {
       case (.whole(let bytes), .call(let caller, _)): core.respond(caller, &effects) { $0 += bytes }
       case (.whole, .stream): throw RequestError.refused("this method has no list to stream")
-      case (.pieces, .call(.remote, _)): throw RequestError.refused(ListInPieces.invitation)
+      case (.pieces, .call(.remote, _)): throw RequestError.refused(RPCErrorCode.listNeedsStream.rawValue)
       case (.pieces, _) where !streams.hasRoomForList(from: list.host, core): core.longLists.postpone(list)
       case (.pieces(let rows), .call(.local(let call), _)):
         let local = LocalStreamID(number: call.number, host: call.host)

@@ -114,14 +114,14 @@ extension RequestError {
     case let error as NodeIDError: self = .nodeID(error)
     case let error as JobShapeError: self = .invalid(error.text)
     case let error as JobRejection:
-      self = .refused(error.status == 500 ? error.text : RPCErrorText.coded(error.status, error.text))
+      self = error.status == 500 ? .refused(error.text) : .coded(error.status, error.text)
     default: self = .refused("\(error)")
     }
   }
 
-  static func invalid(_ text: String) -> RequestError { .refused(RPCErrorText.coded(400, text)) }
+  static func invalid(_ text: String) -> RequestError { .coded(400, text) }
   static func unsupported(_ what: String) -> RequestError {
-    .refused(RPCErrorText.coded(501, "nomadd does not support \(what)"))
+    .coded(501, "nomadd does not support \(what)")
   }
 
   /// Several reasons, in the layout that Nomad uses.

@@ -17,7 +17,7 @@ enum ACLAuthority {
   static func redirects(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws -> Bool
   {
     guard request.method.needsACLs else { return false }
-    guard core.configuration.acl.isEnabled else { throw RequestError.invalid("ACL support disabled") }
+    guard core.configuration.acl.isEnabled else { throw RequestError.invalid(RPCErrorCode.aclDisabled.rawValue) }
     guard !isHere(core), try isGlobalWrite(request, core.replica.state.access) else { return false }
     let home = core.configuration.acl.authoritativeRegion
     let earlier = try Redirection(decoding: request.body).by

@@ -27,7 +27,7 @@ extension ACLService {
       throw RequestError.invalid("auth-method \(login.method.quoted) not found")
     }
     guard method.type == "JWT", let settings = method.settings else {
-      throw RequestError.refused(RPCErrorText.coded(501, LoginRequest.withoutOIDC))
+      throw RequestError.coded(501, LoginRequest.withoutOIDC)
     }
     let jwt = try ForeignToken(login.token, settings)
     var isSigned = jwt.isSigned(byOneOf: settings.publicKeys.map(WebKey.pem))
@@ -39,8 +39,8 @@ extension ACLService {
     try jwt.check(at: core.now.wall)
     var token = try Self.token(for: jwt.mappedClaims(), by: method, access)
     guard access.tokens.count < Self.tokensMax else {
-      throw RequestError.refused(
-        RPCErrorText.coded(429, "this region has \(Self.tokensMax) tokens; delete some, or run 'nomad system gc'"))
+      throw RequestError.coded(
+        429, "this region has \(Self.tokensMax) tokens; delete some, or run 'nomad system gc'")
     }
     let now = core.now.wall
     (token.accessorID, token.secretID) = (effects.random.uuid(), try ACLDrafter.newSecret())

@@ -17,7 +17,7 @@ struct ForeignToken {
 
   /// Nomad's words for a JWT that proves nothing.
   static func refusal(_ reason: String) -> RequestError {
-    .refused(RPCErrorText.coded(401, "unable to validate provided token: \(reason)"))
+    .coded(401, "unable to validate provided token: \(reason)")
   }
 
   init(_ text: String, _ settings: AuthMethod.Settings) throws(RequestError) {

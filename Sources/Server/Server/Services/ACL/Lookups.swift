@@ -40,7 +40,7 @@ struct Lookups {
       if position < Self.runningMax { core.events.append(.lookUp(lookup)) }
     }
     guard lines[position].requests.count < Self.waitingMax, request.body.byteCount <= 128 << 10 else {
-      throw .refused(RPCErrorText.coded(429, "too much is waiting for the same answer from outside; try again"))
+      throw .coded(429, "too much is waiting for the same answer from outside; try again")
     }
     lines[position].requests.append(core.keep(request, until: core.now.instant))
     return nil

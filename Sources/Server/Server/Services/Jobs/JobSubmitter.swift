@@ -64,7 +64,7 @@ extension Caller {
   /// Operators can close a region that is in trouble to everybody but themselves.
   func requireOpenScheduler(_ state: borrowing StateStore) throws(RequestError) {
     guard !rights.isManagement, state.scheduler?.rejectsRegistrations == true else { return }
-    throw .refused(
-      RPCErrorText.coded(403, "Job registration, dispatch, and scale are disabled by the scheduler configuration"))
+    throw .coded(
+      403, "Job registration, dispatch, and scale are disabled by the scheduler configuration")
   }
 }

@@ -159,7 +159,7 @@ extension StateStore {
   /// The node that runs an allocation.
   func node(ofAllocation text: String) throws(RequestError) -> NodeID {
     guard let node = AllocationID(text).flatMap(allocation)?.nodeID else {
-      throw .refused(RPCErrorText.coded(404, "Unknown allocation \"\(text)\""))
+      throw .coded(404, "Unknown allocation \"\(text)\"")
     }
     return NodeID(node)
   }

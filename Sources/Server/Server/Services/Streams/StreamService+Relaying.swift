@@ -234,8 +234,7 @@ extension StreamService {
   mutating func failStream(
     _ id: StreamTaskID, _ error: RequestError, _ core: inout ServerCore, _ effects: inout Effects
   ) {
-    let isRefusal = error.isDenial || error.text.hasPrefix(RPCErrorText.coded(403, ""))
-    failStream(id, isRefusal ? 403 : 500, error.text, &core, &effects)
+    failStream(id, error.status == 403 ? 403 : 500, error.text, &core, &effects)
   }
 
   private static let reviewInterval = Interval.seconds(1)

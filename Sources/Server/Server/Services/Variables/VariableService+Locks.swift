@@ -54,17 +54,18 @@ struct VariableLocks: Service {
 
   /// `Variables.RenewLock`.
   mutating func renew(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
-    func refusal(_ status: Int, _ text: String) -> RequestError { .refused(RPCErrorText.coded(status, text)) }
     let query = StateQuery(request, core)
     let renewal: LockRenewal = try request.decoded()
     let key = ScopedName(renewal.path, in: query.namespace)
     try query.caller.require(.write, onVariable: key)
     try query.require(.secrets)
     if renewal.lockID.isEmpty { throw RequestError.refused(RequestError.list(["missing lock ID"])) }
-    guard let variable = query.state.variable(key) else { throw refusal(404, "variable doesn't exist") }
+    guard let variable = query.state.variable(key) else { throw RequestError.coded(404, "variable doesn't exist") }
     // Without a timer the lock has expired, and its release is pending.
-    guard let lock = variable.heldLock, timers[key] != nil else { throw refusal(409, "variable doesn't hold a lock") }
-    guard renewal.lockID == lock.id else { throw refusal(409, "attempting to modify locked variable") }
+    guard let lock = variable.heldLock, timers[key] != nil else {
+      throw RequestError.coded(409, "variable doesn't hold a lock")
+    }
+    guard renewal.lockID == lock.id else { throw RequestError.coded(409, "attempting to modify locked variable") }
     restart(key, core)
     var reply = EncodedFields(reply: .varMeta, variable.metadata)
     reply.append("Index", variable.indexes.modify)
