@@ -140,7 +140,7 @@ extension RPCMethod {
     case .keyringGet: .servers
     case .operatorRaftGetConfiguration: .anyone
     // They answer that ACLs are off.
-    default: permission == .management && name.hasPrefix("ACL.") ? .anyone : permission.audience
+    default: permission == .management && service == .acl ? .anyone : permission.audience
     }
   }
 }

@@ -21,8 +21,7 @@ extension RPCMethod {
 
   /// Whether a method that nomadd does not know, and passes on to a Nomad leader, may be a user's write.
   public static func isAudited(unrecognized name: String) -> Bool {
-    ["ACL.", "CSIPlugin.", "CSIVolume.", "ClientAllocations.", "Operator."].contains { name.hasPrefix($0) }
-      && !name.contains(".Get") && !name.contains(".List")
+    RPCService(ofMethod: name).hasUserWrites && !name.contains(".Get") && !name.contains(".List")
   }
 
   /// The members of an entry's object, and where a request has them. These are the fields that the handler reads, so

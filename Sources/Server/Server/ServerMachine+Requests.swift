@@ -33,7 +33,8 @@ extension ServerMachine {
   private mutating func route(_ request: inout Request, _ effects: inout Effects) throws {
     let row = request.method.row
     if case .everyServer(let handler) = row, request.method.permission == .anyone {
-      return try handler(&self, request, &effects)
+      let authorized = try core.authorize(request)
+      return try handler(&self, authorized, &effects)
     }
     var reader = MessagePackReader(request.body)
     request.options = try QueryOptions(&reader)
@@ -63,22 +64,22 @@ extension ServerMachine {
     if try ACLAuthority.redirects(request, &core, &effects) { return }
     switch row {
     case .everyServer(let handler), .agent(let handler):
-      try core.authorize(&request)
-      try handler(&self, request, &effects)
+      let authorized = try core.authorize(request)
+      try handler(&self, authorized, &effects)
     case .anyReplica(let read): try self.read(read, &request, &effects)
     case .leader(let needsRootKey, let handler):
       guard leads(request, &effects) else { return }
-      try core.authorize(&request)
-      if needsRootKey, core.replica.state.lacksRootKey { return try keyring.hold(request, &core, &effects) }
+      let authorized = try core.authorize(request)
+      if needsRootKey, core.replica.state.lacksRootKey { return try keyring.hold(authorized, &core, &effects) }
       try checkWrite(request)
-      try handler(&self, request, &effects)
+      try handler(&self, authorized, &effects)
     case .client(let method):
-      try core.authorize(&request)
-      try callClient(method, of: request.body.text(at: .nodeID), request, &effects)
+      let authorized = try core.authorize(request)
+      try callClient(method, of: request.body.text(at: .nodeID), authorized, &effects)
     case .clientOfAllocation(let method):
-      try core.authorize(&request)
+      let authorized = try core.authorize(request)
       let node = try core.replica.state.node(ofAllocation: request.body.text(at: .allocationID))
-      try callClient(method, of: "\(node)", request, &effects)
+      try callClient(method, of: "\(node)", authorized, &effects)
     case .nomad, .stream, .nobody: try refuseUnlessLed(&request, &effects)
     }
   }
@@ -90,14 +91,14 @@ extension ServerMachine {
     }
     if row.traits.contains(.needsRootKey), core.replica.state.lacksRootKey {
       guard leads(request, &effects) else { return }
-      try core.authorize(&request)
-      return try keyring.hold(request, &core, &effects)
+      let authorized = try core.authorize(request)
+      return try keyring.hold(authorized, &core, &effects)
     }
     if request.options.allowStale, core.mayAnswerStale(row, request) {
       if row.traits.contains(.explainsOutage), core.lacksState { request.options.authToken = "" }
       let isFollower = if case .leader = core.route { true } else { false }
       do {
-        let reading = try core.prepare(row, &request)
+        let reading = try core.prepare(row, request)
         if !(isFollower && reading.leaderMayKnowMore) { return try core.answer(reading, request, &effects) }
       } catch let error as RequestError where error.isDenial && isFollower {
         // The token may be newer than our state, or be the secret of a Nomad leader, which only that one knows.
@@ -105,7 +106,7 @@ extension ServerMachine {
     }
     switch core.route {
     case .here where core.isConfirmedLeader(since: request.until):
-      let reading = try core.prepare(row, &request)
+      let reading = try core.prepare(row, request)
       try core.answer(reading, request, &effects)
     case .leader(let address): core.forward(request, to: address, &effects)
     case .here, .nobody, .notReady: core.hold(request, &effects)
@@ -133,7 +134,7 @@ extension ServerMachine {
   }
 
   /// `System.GarbageCollect`.
-  mutating func collectGarbage(_ request: borrowing Request, _ effects: inout Effects) {
+  mutating func collectGarbage(_ request: borrowing AuthorizedRequest, _ effects: inout Effects) {
     planning.forceCollection(&core, &effects)
     acl.collect(olderThan: .zero, &core, &effects)
     nodes.collect(downFor: .zero, atOnce: true, &core, &effects)
@@ -143,27 +144,27 @@ extension ServerMachine {
   /// A method that nomadd does not serve. The leader may be a Nomad server, which does.
   private mutating func refuseUnlessLed(_ request: inout Request, _ effects: inout Effects) throws {
     // What is meant for one agent is forwarded once at most: the leader may believe that we can reach the agent.
-    if request.options.forwarded, ["Agent.", "Client", "FileSystem.", "Node"].contains(where: request.name.hasPrefix) {
+    if request.options.forwarded, RPCService(ofMethod: request.name).addressesOneAgent {
       return core.reject(request.caller, request.name, &effects)
     }
     guard leads(request, &effects) else { return }
-    try core.authorize(&request)
+    _ = try core.authorize(request)
     guard case .local = request.caller else { return core.reject(request.caller, request.name, &effects) }
     throw RequestError.coded(
       501, "\(request.name) is not supported by nomadd, which leads this region")
   }
 
   /// `Agent.Host`, for a node, a server or `leader`.
-  mutating func describeHost(_ request: borrowing Request, _ effects: inout Effects) throws {
+  mutating func describeHost(_ request: borrowing AuthorizedRequest, _ effects: inout Effects) throws {
     let wanted: AgentRequest = try request.decoded()
     let (node, name) = (wanted.nodeID, wanted.serverID)
     if !node.isEmpty { return try callClient(.agentHost, of: node, request, &effects) }
     let own = core.configuration.region.gossipName
     if name == "leader" {
-      guard leads(request, &effects) else { return }
+      guard leads(request.received, &effects) else { return }
     } else if !name.isEmpty {
       guard let server = core.server(named: name) else { throw RequestError.refused("unknown Nomad server \(name)") }
-      if server.gossipName != own { return core.forward(request, to: server.address, &effects) }
+      if server.gossipName != own { return core.forward(request.received, to: server.address, &effects) }
     }
     guard let reply = core.configuration.hostReport?.reply(agentID: own) else {
       throw RequestError.refused(HostReport.refusal)
@@ -180,7 +181,7 @@ extension ServerMachine {
   /// state: one that has just registered may be unknown here for a moment, which costs less than asking the leader for
   /// every request.
   private mutating func callClient(
-    _ method: RPCMethod, of text: String, _ request: borrowing Request, _ effects: inout Effects
+    _ method: RPCMethod, of text: String, _ request: borrowing AuthorizedRequest, _ effects: inout Effects
   ) throws {
     let caller = request.caller
     guard !text.isEmpty else { throw RequestError.refused("Must provide the NodeID") }
@@ -202,7 +203,7 @@ extension ServerMachine {
       core.calls[call] = .relay(Relay(for: caller))
       return
     }
-    let kept = core.keep(request, until: core.now.instant + Self.clientCallTimeout)
+    let kept = core.keep(request.received, until: core.now.instant + Self.clientCallTimeout)
     let isAsking = core.survey(id, for: .newest, &effects) { server, found, effects in
       guard let address = found?.server else { return server.core.fail(caller, ServerCore.noPathToNode, &effects) }
       server.core.forward(Request(caller, kept.method, kept.name, kept.body.bytes), to: address, &effects)

@@ -69,12 +69,8 @@ extension ServerCore {
   mutating func admit(unknown name: String, from origin: Origin) throws(RequestError) {
     try requireUnbanned(origin)
     if origin.session == nil || origin.certificate == .server || origin.certificate == .unchecked { return }
-    guard Self.servicesWithTokens.contains(where: name.hasPrefix) else { throw .denied }
+    guard RPCService(ofMethod: name).checksTokens else { throw .denied }
   }
-
-  private static let servicesWithTokens = [
-    "ACL.", "Agent.", "CSIPlugin.", "CSIVolume.", "ClientAllocations.", "Operator.",
-  ]
 
   // MARK: The token
 
@@ -88,12 +84,6 @@ extension ServerCore {
     (caller.identity, caller.rights) = try authenticator.identify(token, in: replica.state, at: now.wall)
     if case .token = caller.identity, suspension(ofToken: token) != nil { throw .suspended }
     return caller
-  }
-
-  /// Refuses a request whose caller lacks the method's permission, and otherwise sets `from`.
-  mutating func authorize(_ request: inout Request) throws(RequestError) {
-    let caller = try authorize(request.method, request.options, request.body, from: origin(of: request.caller))
-    request.from = caller
   }
 
   /// The caller of a request, if it has the method's permission.
@@ -246,7 +236,7 @@ extension RPCMethod {
     switch permission {
     case .anyone, .filtered, .variables, .registration: true
     // A heartbeat may be that of a node which is gone, and an ACL write may belong to another region.
-    default: self == .nodeUpdateStatus || name.hasPrefix("ACL.")
+    default: self == .nodeUpdateStatus || service == .acl
     }
   }
 }

@@ -108,7 +108,7 @@ extension RPCMethod {
     case .statusLeader, .statusPeers: nil
     case .jobSummary: "job_summary.get_job_summary"
     case .namespaceListNamespaces: "namespace.list_namespace"
-    default: name.hasPrefix("Node.") ? "client" + snakeCaseName.dropFirst("node".count) : snakeCaseName
+    default: service == .node ? "client" + snakeCaseName.dropFirst("node".count) : snakeCaseName
     }
   }
 

@@ -107,10 +107,10 @@ struct PendingWrites {
 extension ServerCore {
   /// True if the request cannot be decided yet. It is then served again later, or has been refused.
   mutating func defers(
-    _ request: borrowing Request, until subjects: [PendingWrites.Subject], _ effects: inout Effects
+    _ request: borrowing AuthorizedRequest, until subjects: [PendingWrites.Subject], _ effects: inout Effects
   ) -> Bool {
     guard let subject = pending.first(of: subjects), !hasFlaw(.writesDoNotWait) else { return false }
-    let kept = keep(request, until: now.instant)
+    let kept = keep(request.received, until: now.instant)
     if !pending.wait(for: subject, kept) {
       let text = "too many changes are waiting for an earlier change to the same object; try again"
       fail(request.caller, RPCErrorText.coded(429, text), &effects)

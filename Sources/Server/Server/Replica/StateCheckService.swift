@@ -155,7 +155,8 @@ struct StateCheckService: Service {
   }
 
   /// `Nomadd.CheckState`. The answer is empty; the result is in the log.
-  mutating func serve(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func serve(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
     guard case .remote(_, let session) = request.caller, let peer = core.rpc.peer(of: session),
       core.region.raft.admits(peer.host)
     else { throw RequestError.refused("only servers of the region may ask this") }

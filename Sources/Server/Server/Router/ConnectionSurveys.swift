@@ -147,7 +147,7 @@ extension ServerCore {
   // MARK: The other side
 
   /// `Status.HasNodeConn`: whether this server can call a client over the client's own connection.
-  mutating func answerNodeConnection(_ request: borrowing Request, _ effects: inout Effects) throws {
+  mutating func answerNodeConnection(_ request: borrowing AuthorizedRequest, _ effects: inout Effects) throws {
     let query: ConnectionQuery = try request.decoded()
     guard let node = try? NodeID(query.node) else { throw RequestError.refused("Must provide the NodeID") }
     guard query.wantsPing else {

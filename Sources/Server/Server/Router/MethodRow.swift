@@ -7,7 +7,7 @@ import Workload
 /// One row of the method table: who answers an RPC, and the function that does. The router has checked the method's
 /// permission before any of these functions runs, and turns what they throw into the reply.
 enum MethodRow {
-  typealias Handler = (inout ServerMachine, borrowing Request, inout Effects) throws -> Void
+  typealias Handler = (inout ServerMachine, borrowing AuthorizedRequest, inout Effects) throws -> Void
   typealias StreamHandler = (inout StreamService, StreamRequest, inout ServerCore, inout Effects) -> Void
 
   /// Every server answers for itself, whatever region the request names.
@@ -37,7 +37,7 @@ struct ReadRow {
   /// The tables that must be empty for this server to know the answer.
   var foreignTables = ForeignTables.none
   var traits: Traits = []
-  let prepare: (borrowing Request, borrowing ServerCore) throws -> Reading
+  let prepare: (borrowing AuthorizedRequest, borrowing ServerCore) throws -> Reading
 
   struct Traits: OptionSet {
     let rawValue: UInt8
@@ -141,7 +141,8 @@ extension MethodRow {
 
   /// The leader answers with a function that needs no service's state.
   static func leader(
-    needsRootKey: Bool = false, _ handle: @escaping (borrowing Request, inout ServerCore, inout Effects) throws -> Void
+    needsRootKey: Bool = false,
+    _ handle: @escaping (borrowing AuthorizedRequest, inout ServerCore, inout Effects) throws -> Void
   ) -> MethodRow {
     .leader(needsRootKey: needsRootKey) { (server: inout ServerMachine, request, effects) in
       try handle(request, &server.core, &effects)

@@ -1,4 +1,3 @@
-import ACL
 import Base
 import RPC
 import Region
@@ -24,8 +23,6 @@ struct Request: ~Escapable {
   /// A blocking query that was woken keeps its deadline.
   var wasBlocked = false
   var options = QueryOptions()
-  /// Who asks. Has no rights until the request has passed `ServerCore.authorize`.
-  var from = Caller.nobody
 
   @_lifetime(copy body)
   init(_ caller: CallerID, _ method: RPCMethod, _ name: String, _ body: RawSpan, until: Instant? = nil) {

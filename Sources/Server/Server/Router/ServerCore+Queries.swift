@@ -7,10 +7,10 @@ import Wire
 /// Reads of the replicated state, with Nomad's blocking queries.
 extension ServerCore {
   /// Checks a read against our own state, and prepares its answer.
-  mutating func prepare(_ row: ReadRow, _ request: inout Request) throws -> Reading {
-    try authorize(&request)
+  mutating func prepare(_ row: ReadRow, _ request: Request) throws -> Reading {
+    let authorized = try authorize(request)
     guard replica.state.foreignTables.isDisjoint(with: row.foreignTables) else { throw RequestError.unsupported }
-    return try row.prepare(request, self)
+    return try row.prepare(authorized, self)
   }
 
   /// Answers, or waits until what was asked for has changed.
@@ -65,7 +65,7 @@ extension ServerCore {
       if !request.options.allowStale, region.raft.role == .leader, !isConfirmedLeader(since: nil) {
         return fail(kept.caller, noLeaderText, &effects)
       }
-      let reading = try prepare(row, &request)
+      let reading = try prepare(row, request)
       try send(reading, for: request, &effects)
     } catch {
       fail(kept.caller, RequestError(error).text, &effects)

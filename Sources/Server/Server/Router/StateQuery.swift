@@ -16,10 +16,20 @@ final class StateQuery: Sendable {
   let options: QueryOptions
   private let body: [UInt8]
 
-  init(_ request: borrowing Request, _ core: borrowing ServerCore) {
+  init(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) {
     (state, configuration, now) = (core.replica.state, core.configuration, core.now.wall)
     (caller, options) = (request.from, request.options)
     body = request.body.copy()
+  }
+
+  /// A write that the server has composed itself, and makes with management rights.
+  init(ownWrite body: [UInt8], _ core: borrowing ServerCore) {
+    state = core.replica.state
+    configuration = core.configuration
+    now = core.now.wall
+    caller = Caller(address: .any4, certificate: .other, identity: .anonymous, rights: .management)
+    options = QueryOptions()
+    self.body = body
   }
 
   /// The request as a record.

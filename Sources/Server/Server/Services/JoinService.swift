@@ -21,7 +21,8 @@ public enum JoinService {
   public static func isRecorded(_ reply: [UInt8]) -> Bool { reply.bytes.text(at: "Result") == "ok" }
 
   /// `Nomadd.UseJoinToken`: creates the variable of a use that is still free, on the condition that it does not exist.
-  static func record(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func record(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
     let use = try request.decoded(as: UseJoinTokenRequest.self).use
     guard (1...255).contains(use.uses) else { throw RequestError.invalid("a join token has 1 to 255 uses") }
     if let region = use.newRegion {
@@ -50,9 +51,8 @@ public enum JoinService {
         field.derived("Path", free.name)
       }
     }
-    var write = Request(request.caller, .variablesApply, "", body.bytes)
-    write.from.rights = .management
-    try VariableService(query: StateQuery(write, core)).apply(for: request.caller, &core, &effects)
+    let write = StateQuery(ownWrite: body, core)
+    try VariableService(query: write).apply(for: request.caller, &core, &effects)
   }
 
   /// Proposes a token for a further region alone, so that replacing the first management token does not end its

@@ -14,7 +14,8 @@ extension ACLService {
   private static let refetchPause = Interval.seconds(10)
 
   /// `ACL.Login`.
-  mutating func login(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func login(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
     let login = try LoginRequest(decoding: request.body)
     let missing = [(login.method, "missing auth method name"), (login.token, "missing login token")].filter(\.0.isEmpty)
     guard missing.isEmpty else {
@@ -80,7 +81,7 @@ extension ACLService {
 
   /// Nil while it is being fetched.
   private mutating func keySet(
-    of method: String, _ settings: AuthMethod.Settings, within age: Interval, _ request: borrowing Request,
+    of method: String, _ settings: AuthMethod.Settings, within age: Interval, _ request: borrowing AuthorizedRequest,
     _ core: inout ServerCore, _ effects: inout Effects
   ) throws(RequestError) -> JSONValue? {
     // Anybody may try to log in, and is not told about our network. The log leaves the address out, which can have a

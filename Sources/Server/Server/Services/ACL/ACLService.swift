@@ -155,7 +155,9 @@ struct ACLService: Service {
   }
 
   /// `ACL.Bootstrap`. Whoever can write the index of the last one into a file on the leader may repeat it.
-  mutating func bootstrap(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func bootstrap(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     if core.defers(request, until: [.accessRules], &effects) { return }
     let last = core.replica.state.bootstrapIndex
     // A further region whose first one is gone for good becomes authoritative in the same way.
@@ -184,8 +186,9 @@ struct ACLService: Service {
   // MARK: One-time tokens
 
   /// `ACL.UpsertOneTimeToken`. It replaces the token's last one, so there are never more of them than tokens.
-  static func makeOneTimeToken(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws
-  {
+  static func makeOneTimeToken(
+    _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws {
     guard case .token(let accessor) = request.from.identity, core.replica.state.access.tokens[accessor] != nil else {
       throw RequestError.forbidden(request.from.identity == .anonymous ? .missingToken : .unexplained)
     }
@@ -199,7 +202,9 @@ struct ACLService: Service {
   }
 
   /// `ACL.ExchangeOneTimeToken`. Of two requests at the same moment, the second waits and then finds nothing.
-  static func exchange(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func exchange(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     // The link of `nomadd init` may have waited for this leader, which has only just proposed it.
     if core.defers(request, until: [.accessRules], &effects) { return }
     let (access, now) = (core.replica.state.access, core.now.wall)
@@ -216,7 +221,9 @@ struct ACLService: Service {
   }
 
   /// `ACL.ExpireOneTimeTokens`.
-  static func expireOneTimeTokens(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
+  static func expireOneTimeTokens(
+    _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
     var message = OneTimeToken.Expiry()
     message.time = GoTime(core.now.wall)
     core.propose(MessageType.oneTimeTokenExpiry.entry(message), .writeMeta, request.caller, &effects)

@@ -30,7 +30,7 @@ enum ACLWrites<Object: StoredACLObject> {
   }
 
   static func store(
-    _ objects: [Object], answering answer: ACLAnswer, _ request: borrowing Request, _ core: inout ServerCore,
+    _ objects: [Object], answering answer: ACLAnswer, _ request: borrowing AuthorizedRequest, _ core: inout ServerCore,
     _ effects: inout Effects
   ) throws(RequestError) {
     var objects = objects

@@ -28,7 +28,7 @@ struct Lookups {
 
   /// An answer that is at most `age` old. If there is none, the request is kept and served again when it has come.
   mutating func answer(
-    to lookup: Lookup, within age: Interval, for request: borrowing Request, _ core: inout ServerCore
+    to lookup: Lookup, within age: Interval, for request: borrowing AuthorizedRequest, _ core: inout ServerCore
   ) throws(RequestError) -> Lookup.Answer? {
     if let known = answers[lookup] {
       let life = if case .success = known.answer { age } else { min(age, Self.failureLife) }
@@ -42,7 +42,7 @@ struct Lookups {
     guard lines[position].requests.count < Self.waitingMax, request.body.byteCount <= 128 << 10 else {
       throw .coded(429, "too much is waiting for the same answer from outside; try again")
     }
-    lines[position].requests.append(core.keep(request, until: core.now.instant))
+    lines[position].requests.append(core.keep(request.received, until: core.now.instant))
     return nil
   }
 

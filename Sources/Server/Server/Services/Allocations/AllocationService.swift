@@ -10,7 +10,8 @@ import Workload
 /// Allocation updates from clients, and user operations on single allocations.
 enum AllocationService {
   /// `Node.UpdateAlloc`. Unknown allocations are skipped: clients repeat their report until it is accepted.
-  static func report(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func report(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
     let (caller, message) = (request.caller, try ClientReport(decoding: request.body))
     guard !message.allocations.isEmpty else { throw RequestError.refused("must update at least one allocation") }
     // A tiny report makes the leader decode the stored one, so repeating it would multiply the work.
@@ -73,14 +74,14 @@ enum AllocationService {
 
   /// Clients before 1.10 ask for Vault and Consul tokens. They would retry a failed call forever; this reply fails the
   /// task instead.
-  static func refuseToken(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
+  static func refuseToken(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) {
     var error = EncodedFields("Err", "nomadd servers cannot derive Vault or Consul tokens")
     error.append("Recoverable", false)
     core.respond(request.caller, &effects) { EncodedFields("Error", error).pack(into: &$0) }
   }
 
   /// `Alloc.Stop`: stops the allocation and reschedules it.
-  static func stop(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func stop(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let (caller, wanted) = (request.caller, try request.decoded(as: AllocationStopRequest.self))
     guard let id = AllocationID(wanted.id), let allocation = core.replica.state.allocation(id) else {
       return core.fail(caller, RPCErrorText.coded(404, "allocation not found"), &effects)

@@ -67,7 +67,7 @@ extension BackupService {
   }
 
   /// `Nomadd.BackupStatus`
-  func exchange(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  func exchange(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws {
     // Without TLS anybody can call, and could hide a failure or put words into the overview.
     guard case .remote(_, let session) = request.caller, let peer = core.rpc.peer(of: session),
       core.region.raft.admits(peer.host)

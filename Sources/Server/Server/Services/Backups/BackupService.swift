@@ -89,7 +89,7 @@ struct BackupService: Service {
   }
 
   /// `Nomadd.Backup`: answers when a backup that began after the request is on the disk, and has been copied.
-  mutating func takeNow(_ request: borrowing Request, _ core: inout ServerCore) throws(RequestError) {
+  mutating func takeNow(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore) throws(RequestError) {
     guard core.configuration.backupStore != nil else {
       throw .refused("this server keeps no backups; see the block server.backup of its configuration")
     }

@@ -10,7 +10,8 @@ import Workload
 
 /// User operations on deployments.
 enum DeploymentService {
-  static func promote(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func promote(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
     try change(request, "promote", .deploymentPromotion, &core, &effects) { order, deployment, change, state in
       let names = order.promotesAll ? nil : order.groups
       if let text = deployment.promotionError(for: names) { throw JobRejection(text) }
@@ -23,13 +24,14 @@ enum DeploymentService {
     }
   }
 
-  static func unblock(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func unblock(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
     try change(request, "unblock", .deploymentStatus, &core, &effects) { _, _, _, _ in
       throw JobRejection("only multiregion deployments are blocked, and nomadd has none")
     }
   }
 
-  static func pause(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func pause(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let pauses = try request.decoded(as: DeploymentRequest.self).pauses
     try change(request, pauses ? "pause" : "resume", .deploymentStatus, &core, &effects) { _, deployment, change, _ in
       change.update = DeploymentUpdate(
@@ -38,7 +40,7 @@ enum DeploymentService {
     }
   }
 
-  static func fail(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func fail(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let now = core.now.wall
     try change(request, "fail", .deploymentStatus, &core, &effects) { _, deployment, change, state in
       let versions = state.revertibleVersions(of: deployment)
@@ -50,7 +52,9 @@ enum DeploymentService {
     }
   }
 
-  static func setHealth(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func setHealth(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     let verb = "set health of allocations for a"
     try change(request, verb, .deploymentHealth, &core, &effects) { order, deployment, change, state in
       change.healthy = order.healthy.compactMap { AllocationID($0) }
@@ -69,7 +73,7 @@ enum DeploymentService {
 
   /// Writes what `decide` makes of an active deployment, with an evaluation of its job.
   private static func change(
-    _ request: borrowing Request, _ verb: String, _ type: MessageType, _ core: inout ServerCore,
+    _ request: borrowing AuthorizedRequest, _ verb: String, _ type: MessageType, _ core: inout ServerCore,
     _ effects: inout Effects,
     _ decide: (DeploymentRequest, Deployment, inout DeploymentChange, StateStore) throws -> Void
   ) throws {

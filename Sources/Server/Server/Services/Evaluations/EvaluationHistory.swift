@@ -34,7 +34,8 @@ extension StateStore {
 extension EvaluationService {
   private static let deletionsPerEntry = 4096
 
-  static func delete(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func delete(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
     let ids = try deletable(StateQuery(request, core))
     let answer = EvaluationDeletionReply(count: ids.count)
     var rest = ids[...]

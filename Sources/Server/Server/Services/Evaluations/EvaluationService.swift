@@ -17,7 +17,9 @@ struct EvaluationService: Service {
     mutating func declare(_ field: inout Fields) { field("Timeout", &timeout) }
   }
 
-  mutating func dequeue(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func dequeue(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     let timeout = try request.decoded(as: DequeueRequest.self).timeout
     waiting.append((request.caller, core.now.instant + min(max(timeout, .milliseconds(100)), .seconds(60))))
   }

@@ -31,13 +31,14 @@ struct DraftQueue {
   ///
   /// Nothing is locked while a large job is drafted. If what the draft has read changes meanwhile, it is made again.
   mutating func draft<Body>(
-    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects, _ step: @escaping Step<Body>
+    _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects,
+    _ step: @escaping Step<Body>
   ) throws -> JobDrafter.Result? {
     let state = core.replica.state
     if let outcome = finished.take()?.value {
       if core.defers(request, until: outcome.subjects, &effects) { return nil }
       if outcome.drafter.agrees(with: state, about: outcome.subjects) { return try outcome.result.get() }
-      return try wait(core.keep(request, until: core.now.instant))
+      return try wait(core.keep(request.received, until: core.now.instant))
     }
     var drafter = JobDrafter(core, &effects)
     drafter.submitter = JobSubmitter(
@@ -48,7 +49,7 @@ struct DraftQueue {
       if core.defers(request, until: subjects, &effects) { return nil }
       if !Self.hasLargeJob(subjects, in: state) { return try step(&drafter, body) }
     }
-    let kept = core.keep(request, until: core.now.instant)
+    let kept = core.keep(request.received, until: core.now.instant)
     if isBusy { return try wait(kept) }
     isBusy = true
     core.offLoop("draft", { [drafter] in Self.carryOut(step, kept.body, drafter) }) { server, outcome, effects in

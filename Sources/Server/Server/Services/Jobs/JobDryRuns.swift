@@ -22,7 +22,8 @@ struct JobDryRuns {
   var callers: [CallerID] { dryRuns.sorted { $0.key < $1.key }.map(\.value.caller) }
 
   mutating func begin(
-    _ request: borrowing Request, _ snapshot: PlannerSnapshot, _ drafts: inout DraftQueue, _ core: inout ServerCore,
+    _ request: borrowing AuthorizedRequest, _ snapshot: PlannerSnapshot, _ drafts: inout DraftQueue,
+    _ core: inout ServerCore,
     _ effects: inout Effects
   ) throws {
     guard count < Self.countMax else {

@@ -9,7 +9,9 @@ import Workload
 
 /// Stability marks, forced launches, scaling events and version diffs.
 extension JobService {
-  static func markStable(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func markStable(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     let caller = request.caller
     guard let request = try settled(request, as: JobVersionRequest.self, &core, &effects) else { return }
     let (key, version) = (request.key, request.body.version)

@@ -18,17 +18,23 @@ struct JobService {
 
   var drafts = DraftQueue()
 
-  mutating func register(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func register(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     try request.from.requireOpenScheduler(core.replica.state)
     try store(request, &core, &effects) { try $0.register($1.body) }
   }
 
-  mutating func revert(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func revert(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     try request.from.requireOpenScheduler(core.replica.state)
     try store(request, &core, &effects) { try $0.revert($1) }
   }
 
-  static func deregister(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func deregister(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     guard let wanted = try settled(request, as: JobDeregisterRequest.self, &core, &effects) else { return }
     if wanted.body.purges {
       try request.from.require(.namespace([.submitJob, .purgeJob]), on: .init(namespace: wanted.key.namespace))
@@ -40,7 +46,7 @@ struct JobService {
 
   /// A request about a stored job; nil while a change to that job is on its way.
   static func settled<Body>(
-    _ request: borrowing Request, as _: Body.Type, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: borrowing AuthorizedRequest, as _: Body.Type, _ core: inout ServerCore, _ effects: inout Effects
   ) throws -> JobRequest<Body>? {
     let wanted = try JobRequest<Body>(request.body)
     return core.defers(request, until: wanted.subjects(in: core.replica.state), &effects) ? nil : wanted
@@ -49,7 +55,7 @@ struct JobService {
   // MARK: Registration
 
   private mutating func store<Body>(
-    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects,
+    _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects,
     _ step: @escaping DraftQueue.Step<Body>
   ) throws {
     guard case .draft(let draft) = try drafts.draft(request, &core, &effects, step) else { return }
@@ -57,7 +63,9 @@ struct JobService {
     Self.store(draft, Trigger.jobRegister, for: request.caller, &core, &effects)
   }
 
-  mutating func forceLaunch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func forceLaunch(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     guard case .draft(var draft) = try drafts.draft(request, &core, &effects, { try $0.force($1) }) else { return }
     // Another launch of the same second came between.
     if draft.job.version == 0, core.replica.state.job(draft.job.key) != nil { draft.isUnchanged = true }
@@ -104,7 +112,7 @@ struct JobService {
   }
 
   mutating func validate(
-    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
     let result = try drafts.draft(request, &core, &effects) { try $0.validate($1.body) }
     guard case .verdict(let errors, let warnings) = result else { return }
@@ -115,7 +123,9 @@ struct JobService {
 
   // MARK: Other changes
 
-  static func evaluate(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func evaluate(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     let caller = request.caller
     guard let request = try settled(request, as: JobEvaluateRequest.self, &core, &effects) else { return }
     guard let job = core.replica.state.job(request.key) else { throw JobRejection("job not found") }
@@ -129,7 +139,8 @@ struct JobService {
     marks.write(last: [created], answer: .reply(answer), for: caller, &core, &effects)
   }
 
-  mutating func scale(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func scale(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
     try request.from.requireOpenScheduler(core.replica.state)
     guard let asked = try Self.settled(request, as: ScalingRequest.self, &core, &effects) else { return }
     guard let job = core.replica.state.job(asked.key) else {
@@ -158,7 +169,9 @@ struct JobService {
   }
 
   /// A rolling restart is a new version, whose deployment is watched like any other, by whichever server leads.
-  mutating func restart(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func restart(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     try request.from.requireOpenScheduler(core.replica.state)
     guard case .draft(let draft) = try drafts.draft(request, &core, &effects, { try $0.restart($1) }) else { return }
     if let refusal = RestartPlan.refusal(of: draft.job.key, in: core.replica.state) {
@@ -167,7 +180,9 @@ struct JobService {
     Self.store(draft, Trigger.jobRegister, for: request.caller, &core, &effects)
   }
 
-  mutating func dispatch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func dispatch(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     try request.from.requireOpenScheduler(core.replica.state)
     guard let asked = try Self.settled(request, as: DispatchRequest.self, &core, &effects) else { return }
     let token = asked.body.idempotencyToken

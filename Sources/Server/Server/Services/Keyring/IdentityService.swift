@@ -25,7 +25,9 @@ enum IdentityService {
   }
 
   /// `ACL.CreateClientIntroductionToken`.
-  static func introduce(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func introduce(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     var wanted: NodeIntroduction = try request.decoded()
     let settings = core.configuration.introduction
     guard wanted.lifetime >= .zero else {

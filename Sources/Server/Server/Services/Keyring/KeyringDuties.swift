@@ -60,12 +60,13 @@ struct KeyringDuties: Service {
   private static let firstKeyHold = Interval.seconds(30)
 
   /// Holds a request until the first key is in the state.
-  mutating func hold(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func hold(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
     guard held.count < KeyOrders.maximumWaiting / 16, request.body.byteCount <= Self.maximumHeldBytes else {
       throw RequestError.refused("keyring has not been initialized yet")
     }
     try requestFirstKey(&core)
-    held.append(core.keep(request, until: core.now.instant + Self.firstKeyHold))
+    held.append(core.keep(request.received, until: core.now.instant + Self.firstKeyHold))
   }
 
   private mutating func requestFirstKey(_ core: inout ServerCore) throws(RequestError) {

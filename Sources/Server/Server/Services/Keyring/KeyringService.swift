@@ -39,7 +39,9 @@ struct KeyringService {
   // MARK: Writes
 
   /// `Alloc.SignIdentities`.
-  static func signIdentities(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func signIdentities(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     guard request.body.byteCount <= IdentitySigner.maximumRequestBytes else {
       throw RequestError.invalid("too many identities requested at once")
     }
@@ -48,7 +50,8 @@ struct KeyringService {
   }
 
   /// `Keyring.Rotate`.
-  static func rotate(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func rotate(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
     let query = StateQuery(request, core)
     try query.require(.secrets)
     let rotation: KeyRotation = try query.decoded()

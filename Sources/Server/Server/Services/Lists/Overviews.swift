@@ -9,7 +9,7 @@ struct Overviews {
   let query: StateQuery
 
   /// `NodePool.ListNodes`, and a filtered or long `Node.List`, which names no pool.
-  static func nodes(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
+  static func nodes(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> Reading {
     let query = StateQuery(request, core)
     return .list(.nodes, index: max(1, query.state.nodesIndex), isLong: query.state.nodeCount > LongList.length) {
       try Overviews(query: query).nodes()

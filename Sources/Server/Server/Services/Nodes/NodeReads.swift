@@ -6,7 +6,7 @@ import Workload
 /// Queries about nodes.
 enum NodeReads {
   /// `Node.List`.
-  static func list(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
+  static func list(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> Reading {
     let (state, options) = (core.replica.state, request.options)
     guard state.nodeCount <= LongList.length, options.filter.isEmpty, options.perPage >= 0,
       [0, 36].contains(options.nextToken.count)
@@ -24,7 +24,7 @@ enum NodeReads {
   }
 
   /// `Node.GetNode`.
-  static func node(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
+  static func node(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> Reading {
     let state = core.replica.state
     let id = try state.checkNodeQuery(request.body)
     return Reading(topic: .node(id), index: state.index(ofNode: id)) { meta in
@@ -35,7 +35,8 @@ enum NodeReads {
   }
 
   /// `Node.GetClientAllocs`, for which every client waits. It stops each allocation that is not listed.
-  static func allocationIndexes(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
+  static func allocationIndexes(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> Reading
+  {
     let state = core.replica.state
     let id = try state.checkAllocationQuery(request.body)
     let address = state.node(id)?.httpAddress ?? ""

@@ -54,7 +54,7 @@ struct CloneChecks: Sendable {
 /// another one (different name, HTTP address or boot) is accepted if the other is gone, and refused while it is alive.
 extension NodeService {
   mutating func checkForClone(
-    _ change: PreparedChange, _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
+    _ change: PreparedChange, _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     guard let id = change.nodeID, let registrant = change.registrant else { return }
     let caller = request.caller
@@ -62,9 +62,9 @@ extension NodeService {
       return refuse(caller, id, other, registrant, connectedFrom: "", &core, &effects)
     }
     guard let rival = change.rival else {
-      return accept(request, change, &core, &effects)
+      return accept(request.received, change, &core, &effects)
     }
-    let kept = core.keep(request, until: core.now.instant + ServerCore.leaderHold)
+    let kept = core.keep(request.received, until: core.now.instant + ServerCore.leaderHold)
     if let check = clones.checks[id] {
       guard check.registrant == registrant else {
         return refuse(caller, id, check.registrant, registrant, connectedFrom: "", &core, &effects)
@@ -78,7 +78,7 @@ extension NodeService {
       $0.nodes.cloneSurveyed(id, aliveAt: $1?.peer, &$0.core, &$2)
     }
     guard !clones.isFull, core.survey(id, for: .answering, except: own, &effects, then: finish) else {
-      return accept(request, change, &core, &effects)
+      return accept(request.received, change, &core, &effects)
     }
     clones.checks[id] = CloneChecks.Check(waiting: [kept], registrant: registrant, rival: rival)
   }

@@ -7,7 +7,9 @@ import Workload
 
 extension NodeService {
   /// `Node.Evaluate`: has the scheduler look at every job that runs on the node, or should.
-  mutating func evaluate(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func evaluate(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     let state = core.replica.state
     let (caller, id) = (request.caller, try state.prepareEvaluate(request.body))
     var evaluations: [Evaluation] = []

@@ -99,7 +99,7 @@ extension NodeService {
     return .secret(secret)
   }
 
-  mutating func credential(forHeartbeat request: borrowing Request, of id: NodeID?, _ core: inout ServerCore)
+  mutating func credential(forHeartbeat request: borrowing AuthorizedRequest, of id: NodeID?, _ core: inout ServerCore)
     -> NodeCredential
   {
     let token = request.options.authToken

@@ -25,10 +25,12 @@ struct NodeService: Service {
   func deadline(_ core: borrowing ServerCore) -> Instant? { core.region.isEstablished ? watch.deadline : nil }
 
   /// `Node.Register`.
-  mutating func register(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func register(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     try Self.requireOwnCluster(request.body, core)
-    core.rememberClient(request)
-    let change = try prepareRegistration(request, core)
+    core.rememberClient(request.received)
+    let change = try prepareRegistration(request.received, core)
     let signedPool = core.authenticator.claims(of: request.options.authToken, in: core.replica.state)?.nodePool
     try Self.requireIntroduction(of: change, by: request.from, signedPool: signedPool, core, &effects)
     if let refusal = refusal(of: change, bytes: request.body.byteCount, core) { throw RequestError.refused(refusal) }
@@ -36,7 +38,7 @@ struct NodeService: Service {
     if change.rival != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
       return checkForClone(change, request, &core, &effects)
     }
-    accept(request, change, &core, &effects)
+    accept(request.received, change, &core, &effects)
   }
 
   /// Checks the secret and the key of a registration, and builds its log entry. One that has waited needs this again.
@@ -59,9 +61,11 @@ struct NodeService: Service {
   }
 
   /// `Node.UpdateStatus`, the heartbeat.
-  mutating func updateStatus(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func updateStatus(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     try Self.requireOwnCluster(request.body, core)
-    core.rememberClient(request)
+    core.rememberClient(request.received)
     let change: PreparedChange
     do throws(RequestError) {
       change = try core.replica.state.prepareUpdateStatus(request.body, at: core.now.wall) { id in
@@ -74,7 +78,9 @@ struct NodeService: Service {
     propose(change, .update(change.nodeID, status: change.status, credential), request.caller, &core, &effects)
   }
 
-  mutating func updateDrain(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func updateDrain(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     let change = try core.replica.state.prepareDrain(request.body, at: core.now.wall)
     // A node may drain itself, but must not undo the operator's decision to give it no work.
     let drain = try NodeDrainUpdate(request: request.body).drain
@@ -82,21 +88,26 @@ struct NodeService: Service {
     propose(change, .change(change.nodeID, fillsModifyIndex: true), request.caller, &core, &effects)
   }
 
-  mutating func updateEligibility(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects)
+  mutating func updateEligibility(
+    _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
+  )
     throws
   {
     let change = try core.replica.state.prepareEligibility(request.body, at: core.now.wall)
     propose(change, .change(change.nodeID, fillsModifyIndex: false), request.caller, &core, &effects)
   }
 
-  mutating func deregister(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func deregister(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     let change = try core.replica.state.prepareDeregister(request.body)
     if let id = change.nodeID { watch.forget(id) }
     propose(change, .update(nil, status: ""), request.caller, &core, &effects)
   }
 
-  mutating func deregisterBatch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws
-  {
+  mutating func deregisterBatch(
+    _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws {
     let (change, ids) = try core.replica.state.prepareBatchDeregister(request.body)
     for id in ids { watch.forget(id) }
     propose(change, .update(nil, status: ""), request.caller, &core, &effects)

@@ -15,17 +15,21 @@ struct OperatorService: Service {
 
   func deadline(_ core: borrowing ServerCore) -> Instant? { transferDue }
 
-  static func autopilot(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
+  static func autopilot(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> Reading {
     Reading(of: core.replica.state.autopilot ?? core.configuration.region.autopilot)
   }
 
   /// The reply is a bare bool: whether the check-and-set succeeded.
-  static func setAutopilot(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func setAutopilot(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     let entry = try core.replica.state.prepareAutopilot(request.body)
     core.propose(entry, .made { entry, _ in entry.isChecked }, request.caller, &effects)
   }
 
-  static func setScheduler(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func setScheduler(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     let answer = ProposalAnswer.made { entry, _ in
       EncodedFields { field in
         field.derived("Index", entry.index)
@@ -43,7 +47,7 @@ struct OperatorService: Service {
     }
   }
 
-  static func raftConfiguration(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
+  static func raftConfiguration(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> Reading {
     var reply = RaftConfigurationReply()
     for server in core.region.raft.configuration.servers {
       let entry = core.region.directory.local.first { "\($0.address)" == server.address }
@@ -77,7 +81,9 @@ struct OperatorService: Service {
   }
 
   /// `Operator.RaftRemovePeerByID` and `RaftRemovePeerByAddress`.
-  static func removePeer(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func removePeer(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
     let (caller, peer) = (request.caller, try request.decoded(as: RaftPeer.self))
     let isByID = request.method == .operatorRaftRemovePeerByID
     let known = core.region.raft.configuration.servers.first { isByID ? $0.id == peer.id : $0.address == peer.address }
@@ -98,7 +104,7 @@ struct OperatorService: Service {
   // MARK: Leadership transfer
 
   mutating func transferLeadership(
-    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
     let (caller, peer) = (request.caller, try request.decoded(as: RaftPeer.self))
     let (id, address) = (peer.id, peer.address)
@@ -178,7 +184,7 @@ struct OperatorService: Service {
 
   // MARK: Health
 
-  static func health(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
+  static func health(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) {
     let (summary, term, now) = (core.region.autopilotSummary, core.region.raft.lastLogTerm, core.now)
     var reply = ClusterHealthReply()
     (reply.isHealthy, reply.failureTolerance) = (summary.isHealthy, summary.failureTolerance)

@@ -14,11 +14,11 @@ struct StatusService {
 
   var waitingCount: Int { bootstrapCallers.count }
 
-  static func leader(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
+  static func leader(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> Reading {
     Reading(of: core.region.raft.leader?.address ?? "")
   }
 
-  static func peers(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
+  static func peers(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> Reading {
     Reading(of: core.region.statusPeers)
   }
 
@@ -49,7 +49,7 @@ struct StatusService {
   // MARK: The first quorum
 
   mutating func passBootstrap(
-    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     let token = BootstrapRequestToken(number: nextToken)
     nextToken += 1

@@ -51,7 +51,8 @@ struct PlanningService: Service {
 
   /// `Job.Plan`: what a registration would do.
   mutating func dryRun(
-    _ request: borrowing Request, _ drafts: inout DraftQueue, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: borrowing AuthorizedRequest, _ drafts: inout DraftQueue, _ core: inout ServerCore,
+    _ effects: inout Effects
   ) throws {
     let snapshot = PlannerSnapshot(core.replica.state, nodes.fleet, staleNodes: nodes.staleNodes)
     try dryRuns.begin(request, snapshot, &drafts, &core, &effects)

@@ -205,14 +205,13 @@ extension StreamService {
       {
         return relay(id, to: address, &core, &effects)
       }
-      let caller = try core.authorize(task.method, options, task.request.bytes, from: task.origin)
+      let request = try core.authorize(stream: id, task, options, until: until)
       if core.configuration.acl.isEnabled {
         let asked = Caller.Target(namespace: options.namespace)
         let target = core.target(task.method.permission.object, of: task.request.bytes, asked) ?? asked
         tasks[id]?.grant = (options.authToken, target)
         reviewAt = reviewAt ?? core.now.instant + Self.reviewInterval
       }
-      let request = StreamRequest(id: id, body: task.request, options: options, from: caller, until: until)
       handler(&self, request, &core, &effects)
     } catch {
       failStream(id, RequestError(error), &core, &effects)

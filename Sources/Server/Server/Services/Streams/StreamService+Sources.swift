@@ -69,16 +69,13 @@ extension StreamService {
   /// A read that another agent was invited to repeat as a stream. It has done its waiting, so this does not block.
   mutating func list(_ stream: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = tasks[stream.id], case .anyReplica(let row) = task.method.row else { return }
-    let body = stream.body
-    var request = Request(.local(LocalCallID(number: 0, host: task.host)), task.method, "", body.bytes)
-    (request.options, request.from) = (stream.options, stream.from)
     do {
-      if !stream.options.allowStale || !core.mayAnswerStale(row, request) {
+      if !stream.options.allowStale || !stream.asRead({ core.mayAnswerStale(row, $0.received) }) {
         guard leads(stream, &core, &effects) else { return }
         guard core.isConfirmedLeader(since: nil) else { throw RequestError.refused(core.noLeaderText) }
       }
       guard core.replica.state.foreignTables.isDisjoint(with: row.foreignTables) else { throw RequestError.unsupported }
-      let reading = try row.prepare(request, core)
+      let reading = try stream.asRead { try row.prepare($0, core) }
       var meta = core.queryMeta
       meta.index = reading.index
       let list = LongList(asker: .stream(stream.id), host: task.host, meta: meta, content: reading.content)

@@ -72,17 +72,6 @@ enum StreamReplies {
   case snapshot
 }
 
-/// The request of a stream, after it has passed the check.
-struct StreamRequest {
-  let id: StreamTaskID
-  /// One encoded map.
-  let body: [UInt8]
-  let options: QueryOptions
-  let from: Caller
-  /// Deadline for waiting for a leader, if it has waited before.
-  let until: Instant?
-}
-
 /// One streaming RPC that this server serves or forwards.
 struct StreamTask: Sendable {
   enum Opener: Hashable, Sendable {

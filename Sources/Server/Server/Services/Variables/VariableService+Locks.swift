@@ -53,7 +53,8 @@ struct VariableLocks: Service {
   func deadline(_ core: borrowing ServerCore) -> Instant? { core.region.isEstablished ? timers.next : nil }
 
   /// `Variables.RenewLock`.
-  mutating func renew(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func renew(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
     let query = StateQuery(request, core)
     let renewal: LockRenewal = try request.decoded()
     let key = ScopedName(renewal.path, in: query.namespace)

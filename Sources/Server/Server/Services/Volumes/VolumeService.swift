@@ -40,7 +40,8 @@ struct VolumeService: Service {
 
   /// `HostVolume.Create` and `HostVolume.Register`.
   mutating func store(
-    _ request: borrowing Request, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: borrowing AuthorizedRequest, _ planning: inout PlanningService, _ core: inout ServerCore,
+    _ effects: inout Effects
   ) throws {
     let query = StateQuery(request, core)
     var volume = try VolumeDrafter(query: query, method: request.method).draft(using: &effects.random)
@@ -59,7 +60,8 @@ struct VolumeService: Service {
 
   /// `HostVolume.Delete`.
   mutating func delete(
-    _ request: borrowing Request, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: borrowing AuthorizedRequest, _ planning: inout PlanningService, _ core: inout ServerCore,
+    _ effects: inout Effects
   ) throws {
     let (query, wanted) = (StateQuery(request, core), try request.decoded(as: VolumeDeletion.self))
     guard let volume = query.state.hostVolume(ScopedName(wanted.volumeID, in: query.namespace)) ?? stray(wanted, query)
