@@ -44,7 +44,7 @@ build: deps ## Build everything for development
 release: deps ## Build the programs for installation, in .build/dist
 	$(SWIFT) build $(RELEASE) --target Distribution
 	@mkdir -p $(DIST)
-	@for program in nomadd nomad nomad-bench; do \
+	@for program in nomadd nomadd-entrypoint nomad nomad-bench; do \
 	  strip -o $(DIST)/$$program.new $(OPTIMISED)/release/$$program && mv -f $(DIST)/$$program.new $(DIST)/$$program; \
 	done
 	@ls -lh $(DIST) | awk 'NR > 1 { print "  " $$5 "  $(DIST)/" $$NF }'
@@ -101,7 +101,7 @@ install: ## Install programs, manual pages, systemd units, system user, examples
 	install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)$(PREFIX)/lib/systemd/system $(DESTDIR)$(PREFIX)/lib/sysusers.d \
 	  $(DESTDIR)$(PREFIX)/lib/tmpfiles.d $(DESTDIR)$(PREFIX)/share/doc/nomadd $(DESTDIR)$(PREFIX)/share/man/man1 \
 	  $(DESTDIR)$(PREFIX)/share/bash-completion/completions $(DESTDIR)$(PREFIX)/share/zsh/site-functions
-	install -m 755 $(DIST)/nomadd $(DIST)/nomad $(DIST)/nomad-bench $(DESTDIR)$(PREFIX)/bin
+	install -m 755 $(DIST)/nomadd $(DIST)/nomadd-entrypoint $(DIST)/nomad $(DIST)/nomad-bench $(DESTDIR)$(PREFIX)/bin
 	for unit in nomadd.service nomadd-client.service; do \
 	  sed 's|/usr/bin/nomadd|$(PREFIX)/bin/nomadd|g' deploy/$$unit > $(DESTDIR)$(PREFIX)/lib/systemd/system/$$unit && \
 	  chmod 644 $(DESTDIR)$(PREFIX)/lib/systemd/system/$$unit || exit 1; \

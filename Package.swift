@@ -126,8 +126,12 @@ let package = Package(
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
     executable("Programs/nomadd", ["Daemon"]),
     executable("Programs/nomad", ["Archive", "Descriptors", "Flags", "HTTP", "JobRules", "Templates"]),
+    // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
+    .executableTarget(
+      name: "nomadd-entrypoint", path: "Sources/Programs/nomadd-entrypoint",
+      linkerSettings: [.unsafeFlags(["-static-executable", "-nostartfiles"])]),
 
-    module("Product", ["nomad", "nomadd"], in: "Tools"),
+    module("Product", ["nomad", "nomadd", "nomadd-entrypoint"], in: "Tools"),
     // The baseline of the gossip bench.
     .target(name: "CBench", path: "Tools/CBench", linkerSettings: [.linkedLibrary("uv")]),
     // Counts what a program allocates.

@@ -11,7 +11,8 @@ date=$("$sources/scripts/release.sh" date)
 install -m 644 "$sources/deploy/ARCHIVE.md" "$tree/README.md"
 install -m 644 "$sources/LICENSE" "$tree"
 mkdir "$tree/licenses"
-for library in libuv1 liblmdb libssl libhttp-parser zlib1g libmpfr libgmp libre2 libyaml libcrypt libstdc++-12; do
+for library in libuv1 liblmdb libssl libhttp-parser zlib1g libmpfr libgmp libre2 libyaml libcrypt libstdc++-12 \
+  libc6; do
   cp -L "/usr/share/doc/$library-dev/copyright" "$tree/licenses/$library"
 done
 tar --create --sort=name --owner=0 --group=0 --numeric-owner --mtime="$date UTC" --transform="s|^\.|$name|" \

@@ -25,6 +25,8 @@ unsigned arc4random(void) {
 END
 
 mkdir -p "$target"
+# This one is always linked statically.
+strip -o "$target/nomadd-entrypoint" "$scratch/release/nomadd-entrypoint"
 for program in nomadd nomad nomad-bench; do
   # The link command of the Swift package manager, from the build plan it leaves behind.
   mapfile -t command < <(

@@ -140,7 +140,7 @@ static void take_request(struct task *task) {
     close(files[0]);
   }
   if (!error && *task->launch.program == 0) {
-    error = supervisor_copies_add(task->agent, task->logs[0], task->logs[1], task->launch.arguments);
+    error = supervisor_copies_add(task->agent, task->logs[0], task->logs[1], input, task->launch.arguments);
     if (!error) task->agent = -1;
   } else if (!error) {
     error = start(task, input);

@@ -93,15 +93,17 @@ extension Loop {
     }
   }
 
-  /// Has the supervisor copy the named pipe at `path` to a log in `directory`, also after this process has ended. Both
+  /// Has the supervisor of the record `path` copy a named pipe to a log in `directory`, also without this process. All
   /// descriptors stay the caller's. Returns a connection: a byte sent on it says that the task has ended, `done` comes
   /// back when the log is complete, and it closes without that if the supervisor is killed.
+  /// The output also goes to the pipe that a container sends to `mailbox`.
   public func copy(
-    pipe: Int32, at path: String, to directory: Int32, _ log: TaskLog.Layout, supervisor: [String]
+    pipe: Int32, at path: String, to directory: Int32, _ log: TaskLog.Layout, mailbox: Int32?, supervisor: [String]
   ) throws(LoopError) -> Int32 {
     let arguments = [log.name, "\(log.filesMax)", "\(log.bytesMax)"]
-    return try send(
-      ProcessRequest(record: path, program: "", arguments: arguments, output: pipe, errors: directory), to: supervisor)
+    var request = ProcessRequest(record: path, program: "", arguments: arguments, output: pipe, errors: directory)
+    request.input = mailbox
+    return try send(request, to: supervisor)
   }
 
   /// After an upgrade or a change of the unit, new tasks must not inherit from the old supervisor. Finding out takes
@@ -190,6 +192,12 @@ extension HostSystem {
     var ends: [Int32] = [-1, -1]
     guard unsafe uv_pipe(&ends, 0, 0) == 0 else { return nil }
     return (ends[0], ends[1])
+  }
+
+  /// Makes the socket to which a container sends the pipe to its engine, open to all users. Nil sets `errno`.
+  public static func makeMailbox(_ name: String, in directory: Int32) -> Int32? {
+    let mailbox = unsafe supervisor_mailbox(directory, name)
+    return mailbox >= 0 ? mailbox : nil
   }
 
   /// Sends a signal to a process if it is still the one that was started then.

@@ -1,7 +1,7 @@
 """Containers on one real engine, Docker or Podman: output, surroundings, logins, leftovers and every key.
 
-The same checks run on every engine. Needs root, and Debian's packages docker.io, containernetworking-plugins and
-busybox-static. `workloads`, `confinement` and `conformance tasks` take `--engine` too.
+The same checks run on every engine, apart from `direct_output`. Needs root, and Debian's packages docker.io,
+containernetworking-plugins and busybox-static. `workloads`, `confinement` and `conformance tasks` take `--engine` too.
 """
 import argparse
 import concurrent.futures
@@ -11,15 +11,15 @@ import time
 
 from harness import Failure, sandbox
 
-from . import accidents, bridges, confined, keys, leftovers, logins, output, surroundings
+from . import accidents, bridges, confined, direct_output, keys, leftovers, logins, output, surroundings
 from .site import Site
 
 # These keep to their own jobs. The others kill programs or count what the engine has.
-SIDE_BY_SIDE = output.SIDE_BY_SIDE + surroundings.ALL + confined.ALL + accidents.ALL
-ALONE = surroundings.ALONE + leftovers.ALL + output.ALONE + accidents.ALONE + bridges.ALONE
+SIDE_BY_SIDE = output.SIDE_BY_SIDE + direct_output.SIDE_BY_SIDE + surroundings.ALL + confined.ALL + accidents.ALL
+ALONE = surroundings.ALONE + leftovers.ALL + output.ALONE + direct_output.ALONE + accidents.ALONE + bridges.ALONE
 LONG_ALONE = accidents.LONG_ALONE + bridges.LONG_ALONE
 # These run side by side too, and start more containers than all the others together.
-LONG = keys.ALL + logins.ALL
+LONG = keys.ALL + logins.ALL + direct_output.LONG
 
 
 def main():
@@ -48,6 +48,8 @@ def main():
         return True
 
     def chosen(checks):
+        if site.engine.is_podman:
+            checks = [check for check in checks if check.__module__ != direct_output.__name__]
         return [check for check in checks if re.search(options.only, check.__name__)]
 
     optional = [output.an_upgrade_keeps_the_output] * bool(options.former) + [output.rates] * bool(options.nomad)

@@ -240,7 +240,8 @@ def what_the_operator_allows_is_given_and_nothing_else(site):
     expect_in(description["Config"]["Labels"]["com.hashicorp.nomad.job_name"], "job")
     if not site.engine.is_podman:
         expect(description["HostConfig"]["LogConfig"]["Config"]["max-size"], "3m")
-        expect({each["Mode"].split(",")[-1] for each in description["Mounts"]}, {"z"})
+        mounts = [each for each in description["Mounts"] if not each["Destination"].startswith("/dev/.nomadd")]
+        expect({each["Mode"].split(",")[-1] for each in mounts}, {"z"})
     for job, key in [(site.start("true", **config), *config) for config, _, _ in probes]:
         expect_in(job.end("failed").events(), f"in {key}, ", "in the client's plugin")
 

@@ -60,8 +60,8 @@ def output_arrives_byte_for_byte(site):
     script = r"""seq 1 2000; yes same | head -n 500; printf '\n\n"\\<\t\001\r\né€😀\n'; seq 1 300 >&2
         head -c 40000 /dev/zero | tr '\0' x; echo; printf half; sleep 0.2; printf 'way\nno end'; printf nor >&2"""
     numbers = "".join(f"{number}\n" for number in range(1, 2001))
-    for logging in (None, [{"type": "json-file"}]):
-        job = site.start(script, logging=logging).finish()
+    for agent, logging in (("plain", None), ("indirect", None), ("indirect", [{"type": "json-file"}])):
+        job = site.start(script, agent, logging=logging).finish()
         expect(job.output(), numbers + "same\n" * 500 + '\n\n"\\<\t\001\r\né€😀\n' + "x" * 40000 + "\nhalfway\nno end")
         expect(job.output("stderr"), numbers[:numbers.index("301\n")] + "nor")
         expect(WARNING in job.events(), False)
@@ -71,7 +71,7 @@ def output_need_not_be_text(site):
     # Docker splits lines at 16,384 bytes: here just before a line break, and inside a character.
     every_byte = "".join(f"\\{byte:03o}" for byte in range(256))
     job = site.start(rf"""head -c 16384 /dev/zero; echo; yes € | head -n 12000 | tr -d '\n'; echo
-        printf '{every_byte}'; printf 'caf\351\n' >&2""").finish()
+        printf '{every_byte}'; printf 'caf\351\n' >&2""", "indirect").finish()
     expect(job.bytes("stderr"), b"caf\xe9\n")
     expect(job.bytes(), bytes(16384) + f"\n{'€' * 12000}\n".encode() + bytes(range(256)))
 
@@ -79,7 +79,8 @@ def output_need_not_be_text(site):
 def a_log_that_may_drop_lines_is_named_in_an_event(site):
     # The mode is Docker's.
     if not site.engine.is_podman:
-        job = site.start("true", logging=[{"type": "json-file", "config": [{"mode": "non-blocking"}]}]).end()
+        logging = [{"type": "json-file", "config": [{"mode": "non-blocking"}]}]
+        job = site.start("true", "indirect", logging=logging).end()
         expect_in(job.events(), WARNING, "non-blocking")
 
 
@@ -103,7 +104,7 @@ def a_small_log_of_the_engine_rotates_without_loss(site):
 @shows("logging", "logging.type", "logging.config")
 def options_of_a_log_that_would_lose_output_are_overruled(site):
     options = {"max-size": "1m", "max-file": "10", "compress": "true"}
-    job = site.start(f"seq 1 60000; {HOLD}", logging=[{"type": "json-file", "config": [options]}]).reach()
+    job = site.start(f"seq 1 60000; {HOLD}", "indirect", logging=[{"type": "json-file", "config": [options]}]).reach()
     if not site.engine.is_podman:
         expect(job.inspect()["HostConfig"]["LogConfig"]["Config"], options | {"compress": "false"})
     expect_numbers(job.finish().bytes(), 60_000)
@@ -156,7 +157,7 @@ def numbered_lines_survive_the_death_of_agent_and_engine(site):
         agent = site.start_agent("numbered", PLUGINS["small"].replace("100k", f"{count * 25 // 1000}k"))
         logging = None
     else:
-        agent = site.agent()
+        agent = site.agent("indirect")
         options = {"max-size": f"{count * 11 // 1000}k", "max-file": "2", "compress": "false"}
         logging = [{"type": "local", "config": [options]}]
     script = "; ".join(["touch /alloc/data/held", *steps, ending(site)])
@@ -228,7 +229,7 @@ def output_that_the_engine_has_dropped_is_marked(site):
 
 def an_outage_of_dockerd_is_named_in_an_event(site):
     for stops_agent, stops_engine in ((True, False), (False, True), (True, True)):
-        job = site.start(f"echo first; {HOLD}; echo last").reach().await_start()
+        job = site.start(f"echo first; {HOLD}; echo last", "indirect").reach().await_start()
         eventually(lambda: expect(job.output(), "first\n"))
         if stops_agent:
             job.agent.kill()

@@ -17,11 +17,13 @@ HOLD = "touch /alloc/data/held; until [ -e /alloc/data/go ]; do sleep 0.1; done"
 # The `plugin` blocks of the agents, with HOME for the sandbox.
 PLUGINS = {
     "plain": 'plugin "docker" { config { gc { image_delay = "2s" } } }',
+    "indirect": 'plugin "docker" { config { direct_output = false } }',
     "open": """
         plugin "docker" {
           config {
             volumes { enabled = true }
             allow_privileged = true
+            direct_output = false
             allow_caps = ["all"]
             allow_runtimes = ["runc", "absent"]
             auth { config = "HOME/logins.json" }
@@ -61,6 +63,7 @@ PLUGINS = {
     "small": """
         plugin "docker" {
           config {
+            direct_output = false
             logging {
               type = "json-file"
               config { max-size = "100k" }

@@ -44,6 +44,7 @@ extension DockerSettings {
       case "cleanup.image.delay": if imageDelay != nil { imageDelay = try duration() }
       case "gc.dangling_containers.enabled": if !isOn { removesDanglingContainers = false }
       case "gc.dangling_containers.dry_run": if isOn { removesDanglingContainers = false }
+      case "direct_output": wantsDirectOutput = isOn
       case "logging.type": logType = text
       case let name where name.hasPrefix("logging."): logOptions?[String(name.trimmingPrefix("logging."))] = text
       case let name where name.hasPrefix("allowed_modes."):
@@ -57,6 +58,8 @@ extension DockerSettings {
   public mutating func findEngine(endpoint: String?, environment: NameMap<String>) throws(TaskFailure) {
     hasSwappiness = unsafe access("/sys/fs/cgroup/memory/memory.swappiness", F_OK) == 0
     hasSELinux = unsafe access("/sys/fs/selinux/enforce", F_OK) == 0
+    let program = FoundFile(onHost: "/proc/self/exe")?.place
+    entrypointProgram = program.map { "\($0)/../\(DirectOutput.programName)".canonicalPath }
     if let endpoint, !endpoint.hasPrefix("unix://") {
       throw TaskFailure(.setup, "the Docker endpoint is \(endpoint.quoted), but nomadd needs a socket: \"unix://PATH\"")
     }

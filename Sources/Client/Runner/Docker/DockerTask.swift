@@ -21,6 +21,7 @@ final class DockerTask: DriverTask {
   private let engine: DockerEngine
   private let images: ImageStore
   private let standby: StandbyLogger
+  private let direct: DirectOutput
   private let ports: EngineFirewallWatch
   private let report: (TaskReport) -> Void
   /// Called whenever the engine does not answer.
@@ -29,8 +30,8 @@ final class DockerTask: DriverTask {
   private var machine: ContainerMachine
   private var outages: DockerOutages
   private var isPerforming = false
-  /// What `prepare` has found, and the image's ID.
-  private var prepared: (request: ContainerRequest, image: String)?
+  /// What `prepare` has found, and the image.
+  private var prepared: (request: ContainerRequest, image: ImageStore.Found)?
   private var wait: EngineRequest?
   /// Known once the engine has answered.
   private var isPodman = false
@@ -50,6 +51,7 @@ final class DockerTask: DriverTask {
     outages = DockerOutages(socket: settings.docker.socket, record: records.engineStamp)
     recordDirectory = settings.records
     store = DockerStore(settings)
+    direct = DirectOutput(specification, settings, on: loop)
     self.images = images
     self.standby = standby
     self.ports = ports
@@ -75,6 +77,7 @@ final class DockerTask: DriverTask {
     if let config = try? DockerConfig(of: specification) { directory.noteMounts(of: config.hostSources) }
     if let process = record.process { watch(process) }
     if record.container != nil { standby.watch(specification.id) }
+    direct.resume()
     step { $0.recover(exit: record.exit, id: record.container, standbyExit: record.standbyExit) }
   }
 
@@ -98,11 +101,13 @@ final class DockerTask: DriverTask {
   func kill() {
     pins.release()
     standby.remove(specification.id)
+    direct.remove()
     ask(.remove)
   }
 
   func leave() {
     machine.leave()
+    direct.close()
     wait?.cancel()
     ports.remove(machine.container)
     ports.bridges.remove(machine.container)
@@ -148,6 +153,7 @@ final class DockerTask: DriverTask {
       if isPodman { watchMonitor(of: process) }
     case .watchFirewall(let need): watchFirewall(for: need)
     case .noteVolumes(let names): images.sweeper.adopt(volumes: names.filter(isAnonymous(volume:)))
+    case .drainLogs where direct.isActive: direct.drain { [self] in step { $0.handleLogsDrained() } }
     case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
     case .store(let exit): machine.handleExitStored(record.store(exit))
     case .report(let news): report(news)
@@ -156,6 +162,8 @@ final class DockerTask: DriverTask {
       images.sweeper.heldImages[specification.id] = nil
       standby.remove(specification.id)
       pins.release()
+      // `docker cp` needs the mounts of a container that is kept.
+      if case .exited = outcome, !settings.removesExitedContainers { direct.close() } else { direct.remove() }
       report(outcome)
     }
   }
@@ -252,7 +260,7 @@ final class DockerTask: DriverTask {
       if !isPodman { outages.begin() }
       standby.watch(specification.id)
       judgeAdditions(failed: finish) { [self] in
-        requireFreePorts { [self] in engine.ask("POST", path + "/start", completion: finish) }
+        requireFreePorts { [self] in startContainer(then: finish) }
       }
     case .inspect, .reinspect: engine.ask("GET", path + "/json", completion: finish)
     case .wait: wait = engine.ask("POST", path + "/wait?condition=not-running", within: nil, completion: finish)
@@ -264,6 +272,18 @@ final class DockerTask: DriverTask {
     case .unpause: engine.ask("POST", path + "/unpause", completion: finish)
     case .interrupt(let name), .signal(let name):
       engine.ask("POST", path + "/kill?signal=\(name.percentEncoded())", completion: finish)
+    }
+  }
+
+  /// With `DirectOutput`, the engine does not notice that the container's program is missing.
+  private func startContainer(then finish: @escaping (Result<HTTPResponse, EngineFailure>) -> Void) {
+    engine.ask("POST", "/containers/\(machine.container)/start") { [self] result in
+      guard result.failure == nil else { return finish(result) }
+      direct.awaitProgram { [self] reason in
+        guard let reason, machine.isStarting else { return finish(result) }
+        let text = "Failed to start container \(machine.container): unable to start container process: \(reason)"
+        step { $0.handleStartRefused(TaskFailure(.driver, text, isFinal: true)) }
+      }
     }
   }
 
@@ -355,7 +375,7 @@ final class DockerTask: DriverTask {
           isMissing: { FoundFile(onHost: $0) == nil && errno == ENOENT }, podmanVersion: images.podmanVersion,
           reachesStore: store.directory != nil, imageUser: image.user,
           needsPingSysctl: images.podmanVersion != nil && PingSysctl.suitsPodman(at: settings.socket))
-        prepared = (request, image.id)
+        prepared = (request, image)
         if machine.isPreparing { images.sweeper.heldImages[specification.id] = image.id }
         if machine.isPreparing, let warning = request.warning { report(.message(warning, details: [:])) }
         if machine.isPreparing, let warning = request.resolverWarning { report(.message(warning, details: [:])) }
@@ -376,17 +396,29 @@ final class DockerTask: DriverTask {
       let pinned = try pins.pinSources(
         in: body, allowsVolumes: settings.allowsVolumes, hostVolumes: specification.mounts.map(\.source))
       try request.requirePlainMounts(in: pinned)
-      return try pins.provide(request.tmpfsMounts, in: pinned)
+      return addDirectOutput(to: try pins.provide(request.tmpfsMounts, in: pinned), of: request, image: image)
     } catch {
       guard error.step == .driver else { throw error }
-      let subject = "image \"\(request.config.image)\" (\"\(image)\")"
+      let subject = "image \"\(request.config.image)\" (\"\(image.id)\")"
       throw TaskFailure(
         .driver, "Failed to create container configuration for \(subject): \(error.text)", isFinal: error.isFinal)
     }
   }
 
+  private func addDirectOutput(to body: JSONValue, of request: ContainerRequest, image: ImageStore.Found) -> JSONValue {
+    direct.remove()
+    guard request.suitsDirectOutput, store.usesDirectOutput(setting: settings.wantsDirectOutput),
+      let program = settings.entrypointProgram
+    else { return body }
+    do throws(TaskFailure) { return try direct.begin(body, image: image, program: program) } catch {
+      direct.remove()
+      ports.warn("the output of \(machine.container) is read from Docker's log, which can lose lines: \(error.text)")
+      return body
+    }
+  }
+
   private func followLogs(at path: String) {
-    guard settings.collectsLogs(of: specification) else { return }
+    guard !direct.isActive, settings.collectsLogs(of: specification) else { return }
     let hasTerminal = (try? specification.config["tty"]?.flag("tty")) == true
     standby.follow(
       specification, LogSource(container: machine.container, path: path, isPodman: isPodman, hasTerminal: hasTerminal))
@@ -394,7 +426,7 @@ final class DockerTask: DriverTask {
 
   /// No mark in the task's logs can show what is lost in these ways, so an event says beforehand that it may happen.
   private func checkLogs(driver: String, dropsWhenFull: Bool) {
-    guard settings.collectsLogs(of: specification), driver != "none" else { return }
+    guard !direct.isActive, settings.collectsLogs(of: specification), driver != "none" else { return }
     let viaAPI = "through the engine's API, which skips what the log has dropped"
     let reason: String
     if standby.followsThroughAPI(specification.id), !ContainerMachine.fileLogDrivers.contains(driver) {
@@ -412,7 +444,7 @@ final class DockerTask: DriverTask {
   /// The place of a loss is unknown, so the task gets an event, and its logs get no mark. Podman's service has no part
   /// in the output.
   private func reportOutage(after call: ContainerMachine.Call, failure: EngineFailure?) {
-    guard !isPodman, settings.collectsLogs(of: specification) else { return }
+    guard !isPodman, !direct.isActive, settings.collectsLogs(of: specification) else { return }
     let time = now
     if let failure {
       guard call == .wait, machine.isRunning, failure.status != 404, outages.handleFailedWait(at: time) else { return }

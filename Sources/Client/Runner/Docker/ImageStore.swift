@@ -12,6 +12,8 @@ final class ImageStore {
     let id: String
     /// Its `USER`; empty if it has none.
     let user: String
+    let entrypoint: [JSONValue]
+    let command: [JSONValue]
   }
 
   typealias Completion = (Result<Found, TaskFailure>) -> Void
@@ -130,7 +132,13 @@ final class ImageStore {
         sweeper.noteUse(of: id)
         podmanVersion = result.podmanVersion
       }
-      next(id.map { Found(id: $0, user: result.json?["Config"]?["User"]?.string ?? "") }, result.failure)
+      let config = result.json?["Config"]
+      let found = id.map {
+        Found(
+          id: $0, user: config?["User"]?.string ?? "", entrypoint: config?["Entrypoint"]?.array ?? [],
+          command: config?["Cmd"]?.array ?? [])
+      }
+      next(found, result.failure)
     }
   }
 

@@ -9,6 +9,11 @@ import Reactor
 /// error, and the agent hands the pipe to the next one. The kernel buffers 64 KiB meanwhile; then the writer blocks.
 final class LogPipe {
   private let path: String
+  private let stream: String
+  private let record: String
+  private let containerDirectory: String?
+  /// The socket to which a container sends the pipe to its engine, until a supervisor has it.
+  private var mailbox: Int32?
   private let directory: TaskDirectory
   private let layout: TaskLog.Layout
   private let supervisor: [String]
@@ -21,9 +26,16 @@ final class LogPipe {
   private var limit: DelayedCall?
   private var finished: (() -> Void)?
 
-  /// `stream` is `stdout` or `stderr`.
-  init(_ stream: String, of task: TaskSpecification, _ settings: RunnerSettings, on loop: Loop) {
-    path = "\(TaskRecords(settings, task.id).prefix).\(stream)"
+  /// `stream` is `stdout` or `stderr`. A container opens its pipe in `containerDirectory`, which the caller removes.
+  init(
+    _ stream: String, of task: TaskSpecification, _ settings: RunnerSettings, containerDirectory: String? = nil,
+    on loop: Loop
+  ) {
+    self.stream = stream
+    self.containerDirectory = containerDirectory
+    let record = "\(TaskRecords(settings, task.id).prefix).\(stream)"
+    self.record = record
+    path = containerDirectory.map { "\($0)/\(stream)" } ?? record
     directory = TaskDirectory(settings.allocations, task.id)
     layout = task.logLayout(stream)
     supervisor = settings.supervisor
@@ -35,6 +47,12 @@ final class LogPipe {
     // A process that an earlier run has left behind keeps the old pipe.
     unsafe unlink(path)
     guard unsafe mkfifo(path, 0o600) == 0 else { throw TaskDirectory.failure("create \(path)") }
+    if let containerDirectory {
+      let found = FoundFile(onHost: containerDirectory)
+      defer { withExtendedLifetime(found) {} }
+      mailbox = found.flatMap { HostSystem.makeMailbox("\(stream).sock", in: $0.descriptor) }
+      guard mailbox != nil, unsafe chmod(path, 0o666) == 0 else { throw TaskDirectory.failure("share \(path)") }
+    }
     let writer = unsafe Glibc.open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC)
     guard writer >= 0 else { throw TaskDirectory.failure("open \(path)") }
     resume()
@@ -63,6 +81,7 @@ final class LogPipe {
     retry?.cancel()
     limit?.cancel()
     if reader >= 0 { Glibc.close(reader) }
+    if let mailbox = mailbox.take() { Glibc.close(mailbox) }
     (reader, connection, finished) = (-1, nil, nil)
   }
 
@@ -72,10 +91,12 @@ final class LogPipe {
     defer { withExtendedLifetime(logs) {} }
     let socket: Int32
     do throws(LoopError) {
-      socket = try loop.copy(pipe: reader, at: path, to: logs?.descriptor ?? reader, layout, supervisor: supervisor)
+      socket = try loop.copy(
+        pipe: reader, at: record, to: logs?.descriptor ?? reader, layout, mailbox: mailbox, supervisor: supervisor)
     } catch {
       return handOverLater()
     }
+    if let mailbox = mailbox.take() { Glibc.close(mailbox) }
     var answer: [UInt8] = []
     connection = PipeEndpoint(on: loop) {
       answer += $0
@@ -96,7 +117,7 @@ final class LogPipe {
   private func end() {
     let next = finished
     close()
-    unsafe unlink(path)
+    if containerDirectory == nil { unsafe unlink(path) }
     next?()
   }
 }

@@ -16,6 +16,7 @@
 /// A request without a program passes a named pipe and a directory as the last two, and has the arguments of
 /// `csystem_log_open`. The pipe is copied to that log until its writers have gone, or until the agent sends a byte and
 /// the pipe is empty. Then the answer is `done`. Asking again for the same pipe only replaces the connection.
+/// If its stdin is a `supervisor_mailbox`, the output also goes to the pipe that arrives there.
 ///
 /// The record file contains `running PID START PARENT START` before the task runs, and `exited CODE SIGNAL` before it
 /// is reaped. START is the start time from /proc/PID/stat, which guards against PID reuse.
@@ -27,6 +28,9 @@ int supervisor_send(const char *directory, const char *name, const int *files, i
 
 /// Receives the four descriptors. Returns 0 or a negative errno.
 int supervisor_receive(int connection, int *files);
+
+/// Makes the socket to which a container sends the pipe to its engine. Returns -1 and sets `errno` on failure.
+int supervisor_mailbox(int directory, const char *name);
 
 /// Whether the peer of a Unix socket runs as the same user as this process.
 int supervisor_is_own_user(int socket);

@@ -65,6 +65,8 @@ class Node(Host):
               config {{
                 endpoint = "unix://{self.engine.path}"
                 gc {{ image = false }}
+                # The recordings have the entrypoint and the mounts that Nomad asks for.
+                direct_output = false
                 {docker}
               }}
             }}

@@ -9,6 +9,11 @@ import HTTP
 /// It is kept in a file, because an agent that restarts takes up its tasks before the engine has answered.
 struct DockerStore {
   private let record: String
+  /// Exists if `DirectOutput` can work with the engine, and says whether that has live-restore.
+  private var outputRecord: String { record + "-output" }
+
+  /// The runtimes whose containers run on the host's kernel, and so can share a pipe with it.
+  static let nativeRuntimes = ["runc", "crun", "nvidia", "io.containerd.runc.v2"]
 
   init(_ settings: RunnerSettings) { record = "\(settings.records)/docker-store" }
 
@@ -17,11 +22,33 @@ struct DockerStore {
 
   /// Takes the answer to `GET /info`.
   func note(_ info: JSONValue) {
+    noteOutput(info)
     guard let found = info["DockerRootDir"]?.string.map({ $0 + "/containers" }), unsafe access(found, W_OK) == 0 else {
       unsafe unlink(record)
       return
     }
     if found != directory { FileBytes.replace(record, with: Array(found.utf8)) }
+  }
+
+  /// Whether containers get `DirectOutput`, given the operator's `setting`.
+  func usesDirectOutput(setting: Bool?) -> Bool {
+    FileBytes.read(outputRecord).map { setting ?? ($0 == "true") } ?? false
+  }
+
+  /// An engine whose directory is not here runs on another machine, such as a virtual one. SELinux and remapped users
+  /// keep a container from the pipes.
+  private func noteOutput(_ info: JSONValue) {
+    let options = (info["SecurityOptions"]?.array ?? []).compactMap(\.string)
+    guard FileTree.isDirectory((info["DockerRootDir"]?.string).map { $0 + "/" } ?? ""),
+      Self.nativeRuntimes.contains(info["DefaultRuntime"]?.string ?? ""),
+      info["OperatingSystem"]?.string != "Docker Desktop",
+      !options.contains(where: { $0.hasPrefix("name=selinux") || $0.hasPrefix("name=userns") })
+    else {
+      unsafe unlink(outputRecord)
+      return
+    }
+    let text = "\(info["LiveRestoreEnabled"]?.bool == true)"
+    if text != FileBytes.read(outputRecord) { FileBytes.replace(outputRecord, with: Array(text.utf8)) }
   }
 
   func localLog(of container: String) -> String? { directory.map { "\($0)/\(container)\(LocalLogRecord.pathSuffix)" } }

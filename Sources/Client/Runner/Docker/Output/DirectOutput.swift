@@ -1,0 +1,152 @@
+import Base
+import Client
+import Glibc
+import HTTP
+import Reactor
+import Workload
+
+/// Takes a container's output before it reaches dockerd, which in 20.10.24 drops lines whenever it stops.
+///
+/// The container starts with `nomadd-entrypoint`, which makes two `LogPipe`s its stdout and stderr, sends the engine's
+/// pipes to the supervisor, and executes the real program. The supervisor writes the logs, and passes everything on.
+final class DirectOutput {
+  static let programName = "nomadd-entrypoint"
+
+  /// Keeps local users away from the pipes, which are open to every user of the container.
+  private let parent: String
+  private let directory: String
+  private let pipes: [LogPipe]
+  private let loop: Loop
+  /// These keep the pipes from ending before the container has opened them.
+  private var writers: [Int32] = []
+  /// Reads the pipe in which `nomadd-entrypoint` says why it has failed.
+  private var status: Int32?
+  private var statusEndpoint: PipeEndpoint?
+  private var limit: DelayedCall?
+  /// Whether the output of this run is taken in this way.
+  private(set) var isActive = false
+
+  /// Where the container has `directory`. A mount point in `/dev` leaves no trace in its file system.
+  private static let target = "/dev/.nomadd"
+  private static let streams = ["stdout", "stderr"]
+
+  init(_ task: TaskSpecification, _ settings: RunnerSettings, on loop: Loop) {
+    parent = "\(settings.allocations)/\(task.id.allocation).\(task.id.task).output"
+    let directory = parent + "/pipes"
+    self.directory = directory
+    self.loop = loop
+    pipes = Self.streams.map { LogPipe($0, of: task, settings, containerDirectory: directory, on: loop) }
+  }
+
+  /// Takes and returns the body of `POST /containers/create`, which stays as it is if it has no command.
+  func begin(_ body: JSONValue, image: ImageStore.Found, program: String) throws(TaskFailure) -> JSONValue {
+    let (entrypoint, command) = Self.words(of: body, image: image)
+    guard !(entrypoint + command).isEmpty, var result = body.object, var host = body["HostConfig"]?.object else {
+      return body
+    }
+    try makeFiles(program: program)
+    // The pipes have writable mounts of their own, because some images change the owner of /dev/stdout.
+    let mounts = ([""] + Self.streams.map { "/" + $0 }).map { name -> JSONValue in
+      [
+        "ReadOnly": .bool(name.isEmpty), "Source": .string(directory + name), "Target": .string(Self.target + name),
+        "Type": "bind",
+      ]
+    }
+    host["Mounts"] = .array((host["Mounts"]?.array ?? []) + mounts)
+    result["HostConfig"] = .object(host)
+    result["Entrypoint"] = .array([.string(Self.target + "/entrypoint")] + entrypoint)
+    result["Cmd"] = .array(command)
+    isActive = true
+    return .object(result)
+  }
+
+  /// Takes up the container of an earlier agent, if that has given it pipes.
+  func resume() {
+    isActive = FileTree.isDirectory(directory)
+    for pipe in pipes where isActive { pipe.resume() }
+  }
+
+  /// The engine has started the container. Calls back, possibly at once, with nil or with why its program cannot run.
+  func awaitProgram(then next: @escaping (String?) -> Void) {
+    guard let descriptor = status.take() else { return next(nil) }
+    let finish = { [weak self] (reason: String?) in
+      guard let self, statusEndpoint != nil else { return }
+      endStart()
+      next(reason)
+    }
+    statusEndpoint = PipeEndpoint(on: loop) {
+      finish(String(decoding: $0.prefix(512), as: UTF8.self))
+    } ended: { _ in
+      finish(nil)
+    }
+    // A container that is killed at once never opens the pipe.
+    limit = DelayedCall(on: loop, after: .seconds(5)) { finish(nil) }
+    if statusEndpoint?.adopt(descriptor) != true { finish(nil) }
+  }
+
+  /// The container has exited. Calls back, possibly at once, when its output is in the logs.
+  func drain(then next: @escaping () -> Void) {
+    pipes[0].finish { [self] in pipes[1].finish(then: next) }
+  }
+
+  /// The copying goes on without the agent.
+  func close() {
+    endStart()
+    for pipe in pipes { pipe.close() }
+  }
+
+  /// The supervisor stops waiting for a container whose pipes are deleted.
+  func remove() {
+    close()
+    isActive = false
+    HostSystem.removeTree(parent)
+  }
+
+  private func endStart() {
+    limit?.cancel()
+    statusEndpoint.take()?.close()
+    if let descriptor = status.take() { Glibc.close(descriptor) }
+    for writer in writers { Glibc.close(writer) }
+    writers = []
+  }
+
+  /// The program is copied, because the engine need not see the directory in which the agent is installed.
+  private func makeFiles(program: String) throws(TaskFailure) {
+    guard let code = FileBytes.readAll(program) else { throw TaskDirectory.failure("read \(program)") }
+    let copy = directory + "/entrypoint"
+    let statusPath = directory + "/status"
+    guard unsafe mkdir(parent, 0o700) == 0, unsafe mkdir(directory, 0o700) == 0, unsafe chmod(directory, 0o755) == 0,
+      FileBytes.overwrite(copy, with: code), unsafe chmod(copy, 0o555) == 0,
+      unsafe mkfifo(statusPath, 0o600) == 0, unsafe chmod(statusPath, 0o666) == 0
+    else { throw TaskDirectory.failure("create \(directory)") }
+    // This fails on a file system that is mounted `noexec`.
+    guard unsafe access(copy, X_OK) == 0 else { throw TaskDirectory.failure("execute \(copy)") }
+    let reader = unsafe open(statusPath, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
+    guard reader >= 0 else { throw TaskDirectory.failure("open \(statusPath)") }
+    status = reader
+    for pipe in pipes { writers.append(try pipe.open()) }
+  }
+
+  /// What Docker 20.10.24 would run. An entrypoint of the job's also drops the image's command, an empty list drops
+  /// only the image's entrypoint, and one empty word drops both.
+  private static func words(of body: JSONValue, image: ImageStore.Found) -> ([JSONValue], command: [JSONValue]) {
+    let own = body["Entrypoint"]?.array
+    let command = body["Cmd"]?.array ?? []
+    let entrypoint = own ?? image.entrypoint
+    let isCleared = entrypoint.count == 1 && entrypoint[0].string == ""
+    return (isCleared ? [] : entrypoint, command.isEmpty && (own ?? []).isEmpty ? image.command : command)
+  }
+}
+
+extension ContainerRequest {
+  /// Whether `DirectOutput` would get all of the container's output, and change nothing else. With `init`, what is
+  /// written to /proc/1/fd/1 would reach only the engine, and a security profile may forbid the pipes.
+  var suitsDirectOutput: Bool {
+    let runtime = config.texts["runtime"] ?? ""
+    return !isPodman && settings.collectsLogs(of: specification) && !config.flags.contains("tty")
+      && !config.flags.contains("init") && !hasOwnMount(at: "/dev")
+      && (runtime.isEmpty || DockerStore.nativeRuntimes.contains(runtime))
+      && config.securityOptions.allSatisfy { $0.hasPrefix("no-new-privileges") || $0.hasSuffix("unconfined") }
+      && (config.logType ?? settings.logType) != "none"
+  }
+}

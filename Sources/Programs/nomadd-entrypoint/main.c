@@ -1,0 +1,93 @@
+// Runs in a container in front of its program, and gives that program the named pipes of `DirectOutput` as its stdout
+// and stderr. It is linked statically, because an image may have any C library, or none.
+#define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#define DIRECTORY "/dev/.nomadd/"
+
+/// Sends the engine's descriptor to the supervisor. If no supervisor listens, only the engine's log lacks the output.
+static void offer(int stream, const char *pipe_path) {
+  struct sockaddr_un address = {.sun_family = AF_UNIX};
+  snprintf(address.sun_path, sizeof address.sun_path, "%s.sock", pipe_path);
+  _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof stream)] = {0};
+  struct msghdr message = {
+      .msg_name = &address,
+      .msg_namelen = sizeof address,
+      .msg_iov = &(struct iovec){"", 1},
+      .msg_iovlen = 1,
+      .msg_control = control,
+      .msg_controllen = sizeof control};
+  struct cmsghdr *head = CMSG_FIRSTHDR(&message);
+  *head = (struct cmsghdr){.cmsg_len = CMSG_LEN(sizeof stream), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
+  memcpy(CMSG_DATA(head), &stream, sizeof stream);
+  int sender = socket(AF_UNIX, SOCK_DGRAM, 0);
+  if (sender < 0 || sendmsg(sender, &message, MSG_DONTWAIT | MSG_NOSIGNAL) < 0) {
+    dprintf(stream, "[nomadd: this run's output is only in the task's logs: %s]\n", strerror(errno));
+  }
+  if (sender >= 0) close(sender);
+}
+
+/// Returns 0 or an errno. The pipe is opened for reading too, so that writes do not fail while it has no supervisor.
+static int redirect(int stream, const char *pipe_path) {
+  int pipe = open(pipe_path, O_RDWR | O_CLOEXEC);
+  if (pipe < 0) return errno;
+  offer(stream, pipe_path);
+  return dup2(pipe, stream) < 0 ? errno : 0;
+}
+
+/// Returns why the file is not a program, in the words of runc 1.1.5, or NULL if it is one.
+static const char *obstacle(const char *path) {
+  struct stat facts;
+  if (stat(path, &facts) != 0) return errno == ENOENT ? "no such file or directory" : strerror(errno);
+  return S_ISDIR(facts.st_mode) || (facts.st_mode & 0111) == 0 ? "permission denied" : NULL;
+}
+
+/// Fills `path`, or returns why there is no program. Unlike runc, `execvp` would give an unknown format to a shell.
+static const char *find(const char *name, char path[PATH_MAX]) {
+  if (strchr(name, '/') != NULL) {
+    snprintf(path, PATH_MAX, "%s", name);
+    return obstacle(name);
+  }
+  for (const char *rest = getenv("PATH"); rest != NULL && *rest != 0;) {
+    int length = (int)strcspn(rest, ":");
+    int total = snprintf(path, PATH_MAX, "%.*s%s%s", length, rest, length > 0 ? "/" : "", name);
+    if (total < PATH_MAX && obstacle(path) == NULL) return NULL;
+    rest += length + (rest[length] == ':');
+  }
+  return "executable file not found in $PATH";
+}
+
+int main(int count, char **words) {
+  // The agent takes text in this pipe for a failure to start, and its closing for success.
+  int status = count < 2 ? -1 : open(DIRECTORY "status", O_RDWR | O_NONBLOCK | O_CLOEXEC);
+  if (status < 0) {
+    fputs("nomadd-entrypoint works only in a container that nomadd has started\n", stderr);
+    return 2;
+  }
+  int error = redirect(STDOUT_FILENO, DIRECTORY "stdout");
+  if (!error) error = redirect(STDERR_FILENO, DIRECTORY "stderr");
+  if (error) {
+    dprintf(status, "cannot open its output: %s; set direct_output = false in plugin \"docker\"", strerror(error));
+    return 126;
+  }
+  char path[PATH_MAX];
+  const char *reason = find(words[1], path);
+  if (reason != NULL) {
+    dprintf(status, "exec: \"%.256s\": %s", words[1], reason);
+    fprintf(stderr, "exec: \"%s\": %s\n", words[1], reason);
+    return 127;
+  }
+  execv(path, words + 1);
+  // With runc too, a program that is found and cannot be loaded has started, and exits with 1.
+  fprintf(stderr, "exec %s: %s\n", path, strerror(errno));
+  return 1;
+}

@@ -1,0 +1,130 @@
+"""On Docker with live-restore, a container's output is taken before it reaches the engine."""
+import errno
+import os
+import pathlib
+import signal
+import socket
+import subprocess
+
+from harness import eventually, expect, expect_in, processes, wait
+
+from .output import LARGE_LOGS, after, expect_numbers, kill_standby
+from .site import HOLD, shows
+
+HELPER = "/dev/.nomadd/entrypoint"
+
+
+def supervisors(agent):
+    return [number for number, line in processes().items() if " task-supervisor " in line and f"{agent.data}/" in line]
+
+
+def expect_nothing_left(job):
+    def held():
+        files = [file for number in supervisors(job.agent) for file in pathlib.Path(f"/proc/{number}/fd").glob("*")]
+        links = subprocess.run(["readlink", "/", *files], capture_output=True, text=True).stdout
+        return [link for link in links.splitlines() if job.id in link]
+    expect(list(job.directory.parent.glob(f"{job.id}.*")), [])
+    eventually(lambda: expect(held(), []))
+
+
+def has_ended(process):
+    try:
+        return pathlib.Path(f"/proc/{process}/cmdline").read_bytes() == b""
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+
+
+@shows("docker.direct_output")
+def the_program_and_the_engine_notice_no_difference(site):
+    script = f"echo $$ $0; ls /proc/self/fd; echo out >/proc/1/fd/1; echo err >/dev/stderr; seq 1 30000; {HOLD}"
+    wanted = b"1 sh\n0\n1\n2\n3\nout\n" + b"".join(b"%d\n" % number for number in range(1, 30001))
+    for agent, path in (("plain", HELPER), ("indirect", "sh")):
+        job = site.start(script, agent, task={"User": "1234"}, command="sh", readonly_rootfs=True).reach()
+        expect(job.inspect()["Path"], path)
+
+        def engine_has_it():
+            logs = subprocess.run(["docker", "logs", job.container], capture_output=True)
+            return (logs.stdout, logs.stderr) == (wanted, b"err\n")
+        wait("the engine's log", engine_has_it, 120, 0.5)
+        expect([job.finish().bytes() == wanted, job.output("stderr")], [True, "err\n"])
+        expect_nothing_left(job)
+
+
+def a_running_container_cannot_reach_the_supervisor(site):
+    job = site.start(f"echo out; echo err >&2; touch /dev/.nomadd/new 2>&- || echo refused; {HOLD}").reach()
+    eventually(lambda: expect([job.output(), job.output("stderr")], ["out\nrefused\n", "err\n"]))
+    expect(pathlib.Path(f"{job.directory}.t.output").stat().st_mode & 0o777, 0o700)
+    inside = f"/proc/{job.inspect()['State']['Pid']}/root/dev/.nomadd"
+    for stream in ("stdout", "stderr"):
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+            eventually(lambda: expect(sender.connect_ex(f"{inside}/{stream}.sock"), errno.ECONNREFUSED))
+    job.finish()
+
+
+def a_program_that_is_missing_fails_the_start(site):
+    cases = [({"command": "absent"}, "executable file not found in $PATH"), ({"command": "/etc"}, "permission denied"),
+             ({"task": {"User": "absent"}}, "unable to find user")]
+    for more, reason in cases:
+        job = site.start("true", **more).end("failed")
+        expect_in(job.events(), "Failed to start container", reason)
+        expect_nothing_left(job)
+
+
+def the_command_is_put_together_as_by_docker(site):
+    site.engine.add_image("words:1", 'ENTRYPOINT ["echo", "e"]', 'CMD ["echo", "c"]')
+    cases = [(None, None, "e echo c"), (None, ["a"], "e a"), (["echo", "o"], None, "o"), ([], None, "c"),
+             ([""], ["echo", "a"], "a")]
+    for entrypoint, words, wanted in cases:
+        for agent in ("plain", "indirect"):
+            expect(site.run("", agent, image="words:1", entrypoint=entrypoint, command=None, args=words), wanted)
+
+
+def a_fast_writer_loses_nothing_when_dockerd_stops(site):
+    part = site.options.lines // 2
+    steps = [f"{after(f'go{n}')}; seq {n * part + 1} {(n + 1) * part}" for n in range(2)]
+    script = "; ".join([*steps, after("last"), f"seq {2 * part + 1} {2 * part + 1000}", "echo end >&2"])
+    job = site.start(script, task=LARGE_LOGS).await_start()
+    process = job.inspect()["State"]["Pid"]
+    log = job.directory / "alloc/logs/t.stdout.0"
+    wait("the log", log.exists)
+
+    def stop_both(number):
+        site.engine.process.send_signal(number)
+        job.agent.kill()
+        kill_standby(job.agent)
+        site.engine.process.wait()
+
+    def start_both():
+        site.engine.start()
+        job.agent.start()
+        for each in site.agents.values():
+            site.await_driver(each)
+
+    for index, number in enumerate((signal.SIGKILL, signal.SIGTERM)):
+        size = log.stat().st_size
+        job.signal(f"go{index}")
+        wait("further lines", lambda: log.stat().st_size > size, pause=0.001)
+        stop_both(number)
+        start_both()
+        wait(f"part {index}", lambda: job.bytes().endswith(b"\n%d\n" % ((index + 1) * part)), 300)
+    stop_both(signal.SIGKILL)
+    job.signal("last")
+    wait("the exit", lambda: has_ended(process), 120)
+    start_both()
+    expect_numbers(job.end().bytes(), 2 * part + 1000)
+    expect([job.output("stderr"), "may be missing" in job.events()], ["end\n", False])
+    expect_nothing_left(job)
+
+
+def the_output_outlives_its_supervisor(site):
+    job = site.start(f"echo 1; {HOLD}; seq 2 50000").await_start()
+    eventually(lambda: expect(job.output(), "1\n"))
+    for number in wait("the supervisor", lambda: supervisors(job.agent)):
+        os.kill(number, signal.SIGKILL)
+    expect_numbers(job.finish().bytes(), 50_000)
+
+
+SIDE_BY_SIDE = [the_program_and_the_engine_notice_no_difference, a_program_that_is_missing_fails_the_start,
+                a_running_container_cannot_reach_the_supervisor]
+LONG = [the_command_is_put_together_as_by_docker]
+ALONE = [a_fast_writer_loses_nothing_when_dockerd_stops, the_output_outlives_its_supervisor]
