@@ -396,7 +396,8 @@ package final class VirtualCluster {
     guard let term = servers[number].node?.term else { return }
     var newest: LogEntry?
     for entry in entries {
-      let (applied, base) = (servers[number].appliedIndex, servers[number].base)
+      let applied = servers[number].appliedIndex
+      let base = servers[number].base
       if checker.committed(entry, in: term, after: applied, from: base, by: number) { newest = entry }
       servers[number].appliedIndex = entry.index
       let found = servers[number].state.apply(entry)

@@ -133,7 +133,10 @@ public struct AgentPlan: Sendable {
       NodeAttribute("kernel.name", "linux"), NodeAttribute("nomad.version", "1.6.0"), ServersChanged.attribute,
     ]
     node.attributes.append(NodeAttribute("nomad.service_discovery", "true"))
-    (node.cpuShares, node.cores, node.memoryMB, node.diskMB) = (4000, 4, 4096, 100_000)
+    node.cpuShares = 4000
+    node.cores = 4
+    node.memoryMB = 4096
+    node.diskMB = 100_000
     var result = ClientConfiguration(node: node)
     result.rules.secretsKey = .init(key: [UInt8](repeating: 1, count: 32))
     result.region = region

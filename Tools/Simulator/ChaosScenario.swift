@@ -34,7 +34,8 @@ public final class ChaosScenario: Scenario {
         simulation.add(
           AgentPlan(name: "client-\(number)", host: AgentPlan.host(20 + number), client: .init(servers: [given]))))
     }
-    (self.servers, self.clients) = (servers, clients)
+    self.servers = servers
+    self.clients = clients
     configuration = """
       chaos: \(count) servers, \(clients.count) clients
         network \(simulation.conditions)

@@ -31,7 +31,8 @@ public final class ClientScenario: Scenario {
   public init(seed: UInt64) {
     simulation = Simulation(seed: seed)
     if simulation.random.chance(0.4) {
-      (simulation.conditions.latencyMin, simulation.conditions.latencyMax) = (.milliseconds(1), .milliseconds(10))
+      simulation.conditions.latencyMin = .milliseconds(1)
+      simulation.conditions.latencyMax = .milliseconds(10)
     }
     let first = (0..<3).map { SocketAddress(AgentPlan.host($0), port: AgentPlan.gossipPort) }
     for number in 0..<Self.serverCount {
@@ -108,7 +109,8 @@ public final class ClientScenario: Scenario {
       let isCutOff = { (client: VirtualAgent) in
         death == .power && !others.contains { $0.hasSession(ofNode: client.nodeID) }
       }
-      let (cutOff, connected) = (clients.filter(isCutOff), clients.filter { !isCutOff($0) })
+      let cutOff = clients.filter(isCutOff)
+      let connected = clients.filter { !isCutOff($0) }
       simulation.crash(victim, death)
       demandKnowledge(within: Self.detectionTime, of: connected)
       simulation.demand("clients of the dead server know it", within: Self.clientTime) {

@@ -15,7 +15,8 @@ public final class FormationScenario: Scenario {
     let count = simulation.random.chance(0.7) ? 3 : 5
     let spread = [Interval.zero, .milliseconds(20), .milliseconds(500), .seconds(3)][simulation.random.below(4)]
     if simulation.random.chance(0.3) {
-      (simulation.conditions.latencyMin, simulation.conditions.latencyMax) = (.milliseconds(1), .milliseconds(8))
+      simulation.conditions.latencyMin = .milliseconds(1)
+      simulation.conditions.latencyMax = .milliseconds(8)
     }
     let known = AgentPlan.host(0)
     for number in 0..<count {

@@ -18,7 +18,8 @@ final class JobCallers {
   private static let contested = JobKey(id: "contested")
 
   init(_ ledger: TaskLedger, in simulation: Simulation) {
-    (self.ledger, self.simulation) = (ledger, simulation)
+    self.ledger = ledger
+    self.simulation = simulation
     shapes = (0..<(2 + simulation.random.below(3))).map { JobShape(number: $0, &simulation.random) }
   }
 

@@ -72,7 +72,8 @@ final class JobLoad {
         simulation.checker.violation(String(decoding: response.body, as: UTF8.self))
       }
       guard response.status == 200 else { return }
-      (records[number].revision, records[number].isUncertain) = (wanted, false)
+      records[number].revision = wanted
+      records[number].isUncertain = false
       simulation.statistics.jobChanges += 1
     }
   }

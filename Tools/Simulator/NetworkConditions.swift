@@ -26,9 +26,15 @@ public struct NetworkConditions: Hashable, Sendable {
     var result = NetworkConditions()
     switch random.below(4) {
     case 0: break
-    case 1: (result.latencyMin, result.latencyMax) = (.milliseconds(1), .milliseconds(10))
-    case 2: (result.latencyMin, result.latencyMax) = (.milliseconds(20), .milliseconds(80))
-    default: (result.latencyMin, result.latencyMax) = (.microseconds(100), .milliseconds(60))
+    case 1:
+      result.latencyMin = .milliseconds(1)
+      result.latencyMax = .milliseconds(10)
+    case 2:
+      result.latencyMin = .milliseconds(20)
+      result.latencyMax = .milliseconds(80)
+    default:
+      result.latencyMin = .microseconds(100)
+      result.latencyMax = .milliseconds(60)
     }
     if random.chance(0.6) { result.loss = random.fraction() * 0.3 }
     if random.chance(0.3) { result.duplication = random.fraction() * 0.2 }
@@ -39,7 +45,9 @@ public struct NetworkConditions: Hashable, Sendable {
   /// The same latency, without loss.
   public var calmed: NetworkConditions {
     var result = self
-    (result.loss, result.duplication, result.resets) = (0, 0, 0)
+    result.loss = 0
+    result.duplication = 0
+    result.resets = 0
     return result
   }
 }

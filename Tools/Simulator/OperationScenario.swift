@@ -49,7 +49,8 @@ public final class OperationScenario: Scenario {
     simulation = Simulation(seed: seed)
     let count = [1, 3, 3, 3, 5][simulation.random.below(5)]
     if simulation.random.chance(0.5) {
-      (simulation.conditions.latencyMin, simulation.conditions.latencyMax) = (.milliseconds(1), .milliseconds(20))
+      simulation.conditions.latencyMin = .milliseconds(1)
+      simulation.conditions.latencyMax = .milliseconds(20)
     }
     if simulation.random.chance(0.3) { simulation.conditions.loss = simulation.random.fraction() * 0.05 }
     let addresses = (0..<count).map { SocketAddress(AgentPlan.host($0), port: AgentPlan.gossipPort) }

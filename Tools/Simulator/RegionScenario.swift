@@ -12,7 +12,8 @@ public final class RegionScenario: Scenario {
   public init(seed: UInt64) {
     simulation = Simulation(seed: seed)
     if simulation.random.chance(0.5) {
-      (simulation.conditions.latencyMin, simulation.conditions.latencyMax) = (.milliseconds(5), .milliseconds(40))
+      simulation.conditions.latencyMin = .milliseconds(5)
+      simulation.conditions.latencyMax = .milliseconds(40)
     }
     var number = 0
     var counts: [Int] = []

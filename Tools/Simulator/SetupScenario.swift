@@ -111,7 +111,8 @@ public final class SetupScenario: Scenario {
       write(round, through: round % 5 == 0 ? servers[0] : newcomer)
     }
     guard isOutage, let cluster = newcomer.server?.region.cluster, cluster != servers[0].server?.region.cluster else {
-      return _ = demandHealth("the newcomer as a member")
+      _ = demandHealth("the newcomer as a member")
+      return
     }
     simulation.demand("the newcomer outside", within: .seconds(60), step: .milliseconds(100)) {
       overlap(servers, [newcomer]) ?? overlap([newcomer], servers)

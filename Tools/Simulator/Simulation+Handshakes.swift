@@ -20,7 +20,8 @@ typealias HandshakeOutcome = (byDialer: Result<TLSPeer, TLSFailure>, byAcceptor:
 extension Simulation {
   /// Sets the `tls` block of an agent, from its next start on.
   public func certify(_ agent: VirtualAgent, with certificate: VirtualCertificate?, isUpgrading: Bool = false) {
-    (agent.plan.certificate, agent.plan.isUpgradingToTLS) = (certificate, isUpgrading)
+    agent.plan.certificate = certificate
+    agent.plan.isUpgradingToTLS = isUpgrading
   }
 
   func secure(_ agent: VirtualAgent, _ id: ConnectionID, _ handshake: TLSHandshake, within limit: Interval) {

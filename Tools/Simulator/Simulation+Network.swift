@@ -50,7 +50,10 @@ extension Simulation {
   private func sendDatagram(_ bytes: [UInt8], _ agent: VirtualAgent, to address: SocketAddress) {
     statistics.datagrams += 1
     guard let target = agentsByHost[address.host], !isCut(from: agent.number, to: target.number) else { return }
-    if conditions.dropsDatagrams || random.chance(conditions.loss) { return statistics.datagramsLost += 1 }
+    if conditions.dropsDatagrams || random.chance(conditions.loss) {
+      statistics.datagramsLost += 1
+      return
+    }
     let from = agent.plan.gossipAddress
     queue.push(.datagram(to: address, from: from, bytes), at: now + latency)
     guard conditions.duplication > 0, random.chance(conditions.duplication) else { return }
@@ -66,7 +69,8 @@ extension Simulation {
   // MARK: Sending
 
   func send(_ item: VirtualStream.Item, from handle: VirtualStream.Handle) {
-    let (stream, side) = (handle.stream, handle.side)
+    let stream = handle.stream
+    let side = handle.side
     if side == .dialer, stream.isDialing { return stream.early.append(item) }
     guard stream.acceptor != nil else { return }
     guard case .bytes(let bytes) = item else { return enqueue(item, stream, to: side.other) }
@@ -138,7 +142,10 @@ extension Simulation {
     if let retryAt = stream[side].retryAt, retryAt > now { return queue.push(.arrival(stream, side), at: retryAt) }
     stream[side].retryAt = nil
     stream[side].retries = 0
-    if stream[side].isPaused { return stream[side].held += 1 }
+    if stream[side].isPaused {
+      stream[side].held += 1
+      return
+    }
     stream[side].removeNext()
     let isAlive = agent.isRunning && agent.life == stream[side].life
     switch stream[side].state {

@@ -9,19 +9,30 @@ extension Simulation {
     switch directive {
     case .start(let task):
       if !agent.tasks.insert(task.id).inserted { checker.violation("\(agent.plan.name) starts \(task.id) twice") }
-      (id, report) = (task.id, .started)
-    case .hook(let task, .render(let work)): (id, report) = (task, .hook(.rendered(work.carryOut())))
-    case .hook(let task, .synchronise): (id, report) = (task, .hook(.synchronised))
+      id = task.id
+      report = .started
+    case .hook(let task, .render(let work)):
+      id = task
+      report = .hook(.rendered(work.carryOut()))
+    case .hook(let task, .synchronise):
+      id = task
+      report = .hook(.synchronised)
     case .hook: return
-    case .recover(let task): (id, report) = (task.id, agent.tasks.contains(task.id) ? .recovered : .lost)
+    case .recover(let task):
+      id = task.id
+      report = agent.tasks.contains(task.id) ? .recovered : .lost
     case .stop(let task, _, _):
       agent.tasks.remove(task)
-      (id, report) = (task, .exited(TaskExit(code: 143, signal: 15)))
+      id = task
+      report = .exited(TaskExit(code: 143, signal: 15))
     case .connect(let request):
       let network = GroupNetwork(path: "", address: "172.26.64.2", container: "", hostname: "")
-      (id, report) = (TaskID(allocation: request.allocation, task: ""), .network(.ready(network)))
+      id = TaskID(allocation: request.allocation, task: "")
+      report = .network(.ready(network))
     case .disconnect, .announce: return
-    case .check(let task, let number, _): (id, report) = (task, .checked(number: number, .connected))
+    case .check(let task, let number, _):
+      id = task
+      report = .checked(number: number, .connected)
     case .signal, .write, .moveData, .removeDirectory: return
     }
     // A fixed delay keeps the reports of a task in order.

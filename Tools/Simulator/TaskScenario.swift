@@ -35,7 +35,8 @@ public final class TaskScenario: Scenario {
       var plan = AgentPlan.ServerPlan(
         bootstrapExpect: servers.count, join: [SocketAddress(servers[0], port: AgentPlan.gossipPort)])
       // Servers restart from snapshots that hold jobs.
-      (plan.limits.snapshotThreshold, plan.limits.trailingEntries) = (64, 16)
+      plan.limits.snapshotThreshold = 64
+      plan.limits.trailingEntries = 16
       plan.adjust = { $0.region.deviations.flaw = flaw }
       simulation.add(AgentPlan(name: "server-\(number)", host: host, server: plan))
     }

@@ -60,7 +60,10 @@ final class VirtualRunner {
     /// The life of the agent that waits for its exit.
     var watcher: Int?
 
-    init(_ task: TaskSpecification) { (id, run) = (task.id, task.run) }
+    init(_ task: TaskSpecification) {
+      id = task.id
+      run = task.run
+    }
   }
 
   var faults = TaskFaults()
@@ -93,7 +96,9 @@ final class VirtualRunner {
   var traces: Set<AllocationID> { Set(processes.keys.map(\.allocation)).union(agent.disk.allocations.keys) }
 
   init(_ agent: VirtualAgent, _ ledger: TaskLedger, in simulation: Simulation) {
-    (self.agent, self.ledger, self.simulation) = (agent, ledger, simulation)
+    self.agent = agent
+    self.ledger = ledger
+    self.simulation = simulation
   }
 
   /// False for a directive that no fault touches.
@@ -125,7 +130,10 @@ final class VirtualRunner {
     if unsynchronised.isEmpty { simulation.after(.seconds(1)) { [self] in unsynchronised = [:] } }
     if record != nil, unsynchronised[id] == nil { unsynchronised[id] = .some(agent.disk.allocations[id]) }
     unwritten[id] = isDiskFull ? record : nil
-    guard unwritten[id] != nil else { return agent.disk.allocations[id] = record }
+    guard unwritten[id] != nil else {
+      agent.disk.allocations[id] = record
+      return
+    }
     guard agent.disk.allocations[id] != nil else { return }
     agent.disk.allocations[id] = []
     damaged.insert(id)
@@ -156,7 +164,8 @@ final class VirtualRunner {
 
   /// The faults are over, and what hung finishes.
   func heal() {
-    (faults, isDiskFull) = (TaskFaults(), false)
+    faults = TaskFaults()
+    isDiskFull = false
     for (id, process) in processes.sorted(by: { $0.key < $1.key }) where process.isSpawned {
       if TaskRole(rawValue: id.task)?.finishes == true { end(process, TaskExit(code: 0), after: .seconds(1)) }
     }
@@ -237,7 +246,8 @@ final class VirtualRunner {
   private func end(_ process: Process, _ exit: TaskExit, after delay: Interval) {
     simulation.after(delay) { [self] in
       guard processes[process.id] === process, process.exit == nil else { return }
-      (process.exit, process.endedAt) = (exit, simulation.now)
+      process.exit = exit
+      process.endedAt = simulation.now
       agent.tasks.remove(process.id)
       simulation.note("\(process.id) exits with \(exit.code)")
       if exit.code == 0, !process.isStopping { ledger.succeeded(process.id) }

@@ -59,7 +59,8 @@ private final class Crowd: LoopDelegate {
   private(set) var redials = 0
 
   init(_ target: SocketAddress, _ access: BenchAccess) throws(LoopError) {
-    (self.target, self.access) = (target, access)
+    self.target = target
+    self.access = access
     loop = try Loop()
     network = try NetworkShell(loop: loop)
     network.maximumStreams = HostSystem.raiseDescriptorLimit()
@@ -117,7 +118,9 @@ private final class Crowd: LoopDelegate {
           waits.add(now - sentAt)
           loop.setDeadline(now + Self.pause)
         case .success: served += 1
-        case .failure(_, let text), .ended(let text): return failure = .refused(text)
+        case .failure(_, let text), .ended(let text):
+          failure = .refused(text)
+          return
         case .pushed: break
         }
       }
@@ -127,7 +130,10 @@ private final class Crowd: LoopDelegate {
   func disconnected(_ id: ConnectionID, _ end: StreamEnd) {
     guard let line = lines.removeValue(forKey: id) else { return }
     let wasServed = line.isOpen && !line.streams[0].isBusy
-    guard id != watcher, !wasServed, end != .refused, end != .local else { return failure = .connection(target, end) }
+    guard id != watcher, !wasServed, end != .refused, end != .local else {
+      failure = .connection(target, end)
+      return
+    }
     redials += 1
     dial(from: line.firstNumber)
   }

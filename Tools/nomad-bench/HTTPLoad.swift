@@ -12,7 +12,9 @@ final class HTTPLoad {
     var body: [UInt8] = []
 
     init(_ path: String, method: String = "GET", body: [UInt8] = []) {
-      (self.method, self.path, self.body) = (method, path, body)
+      self.method = method
+      self.path = path
+      self.body = body
     }
 
     init(_ path: String, posting body: String) { self.init(path, method: "POST", body: Array(body.utf8)) }
@@ -38,7 +40,8 @@ final class HTTPLoad {
   /// Returns the responses in order of arrival. Throws if one is an error.
   @discardableResult
   func ask(_ requests: [Request]) throws -> [JSON] {
-    var (unsent, bodies) = (requests[...], [[UInt8]]())
+    var unsent = requests[...]
+    var bodies = [[UInt8]]()
     func sendNext(on caller: HTTPCaller) {
       if let next = unsent.popFirst() { caller.send(next.method, next.path, headers: next.headers, body: next.body) }
     }

@@ -51,7 +51,9 @@ struct LoadRequests {
 
   /// A request of a node about itself, which any server may answer, with these fields besides.
   func query(of number: Int, _ fields: EncodedFields = EncodedFields()) -> [UInt8] {
-    var (query, fields, bytes) = (QueryOptions(region: region, allowStale: true), fields, [UInt8]())
+    var query = QueryOptions(region: region, allowStale: true)
+    var fields = fields
+    var bytes = [UInt8]()
     query.authToken = id(number)
     fields.append("NodeID", id(number))
     fields.append("SecretID", id(number))
@@ -85,7 +87,10 @@ struct LoadRequests {
     ]
     if takesPushes { node.attributes.append(ServersChanged.attribute) }
     if isSchedulable {
-      (node.cpuShares, node.cores, node.memoryMB, node.diskMB) = (32_000, 8, 65_536, 1_000_000)
+      node.cpuShares = 32_000
+      node.cores = 8
+      node.memoryMB = 65_536
+      node.diskMB = 1_000_000
       node.network = NodeNetwork(device: "lo")
       node.network?.addresses = [.loopback]
       node.drivers = [NodeDriver("raw_exec")]

@@ -49,7 +49,8 @@ final class LoneServer {
     let process = try ChildProcess(
       command + ["agent", "scale"].map { "-config=\(directory.path)/\($0).hcl" }, output: log)
     self.process = process
-    let (caller, end) = (HTTPCaller(to: settings.httpAddress), MonotonicClock.now() + .minutes(5))
+    let caller = HTTPCaller(to: settings.httpAddress)
+    let end = MonotonicClock.now() + .minutes(5)
     while MonotonicClock.now() < end {
       if let result = process.result { throw HarnessError.agentEnded(program, "\(result)", output: FileText.tail(log)) }
       if caller.awaitedEvents == 0 { caller.send("GET", "/v1/jobs") }

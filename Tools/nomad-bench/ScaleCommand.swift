@@ -72,7 +72,8 @@ struct ScaleCommand {
       _ = try measure(commands, size)
       return
     }
-    var (curve, allocations) = (ScaleCurve(), 1000)
+    var curve = ScaleCurve()
+    var allocations = 1000
     while allocations <= flags.integer("up-to") {
       let size = ScaleSize(nodes: max(100, allocations / 100), jobs: allocations / 500, count: 500)
       if allocations > flags.integer("beside-up-to") { commands = [commands[0]] }

@@ -12,7 +12,8 @@ struct ScaleCurve {
 
   var svg: String {
     let figures = Self.figures.filter { figure in results.contains { $0[figure] ?? 0 > 0 } }
-    let (panel, legend) = (Self.panel, 30)
+    let panel = Self.panel
+    let legend = 30
     let width = panel.width * panel.columns
     let height = legend + panel.height * ((figures.count + panel.columns - 1) / panel.columns)
     var lines = [
@@ -26,7 +27,8 @@ struct ScaleCurve {
       lines.append(#"<text x="\#(60 + 160 * column)" y="20" font-size="13" fill="\#(colour)">● \#(name)</text>"#)
     }
     for (number, figure) in figures.enumerated() {
-      let (x, y) = (number % panel.columns * panel.width, legend + number / panel.columns * panel.height)
+      let x = number % panel.columns * panel.width
+      let y = legend + number / panel.columns * panel.height
       lines.append(#"<g transform="translate(\#(x) \#(y))">"#)
       lines += draw(figure)
       lines.append("</g>")
@@ -38,7 +40,9 @@ struct ScaleCurve {
     let points = results.compactMap { result in
       result[figure].flatMap { $0 > 0 ? (column: result.column, x: Double(result.size.allocations), y: $0) : nil }
     }
-    let (across, up, plot) = (Self.decades(points.map(\.x)), Self.decades(points.map(\.y)), Self.plot)
+    let across = Self.decades(points.map(\.x))
+    let up = Self.decades(points.map(\.y))
+    let plot = Self.plot
     func share(_ value: Double, _ decades: ClosedRange<Int>) -> Double {
       (log10(value) - Double(decades.lowerBound)) / Double(decades.count - 1)
     }

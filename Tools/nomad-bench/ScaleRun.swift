@@ -27,7 +27,10 @@ final class ScaleRun {
 
   /// Starts a server by `command`; without one, `-address` names it.
   init(_ command: String?, _ size: ScaleSize, _ steps: Set<ScaleStep>, _ flags: Flags) throws {
-    (self.size, self.steps, self.flags, name) = (size, steps, flags, flags.string("name"))
+    self.size = size
+    self.steps = steps
+    self.flags = flags
+    name = flags.string("name")
     server = try command.map { try LoneServer($0, snapshotsSoon: steps.contains(.snapshot)) }
     guard let target = server?.settings.rpcAddress ?? SocketAddress(flags.string("address")) else {
       throw FlagError.misuse("-address must be an IP address with a port")
@@ -64,7 +67,8 @@ final class ScaleRun {
     note(.placed, Double(size.allocations) / placing)
     if steps.contains(.deliver) { note(.delivered, 1 / (placing / Double(size.allocations) + (try deliver()))) }
     try api.wait(.seconds(1))
-    let (atRest, row) = (server?.memory, figures.count)
+    let atRest = server?.memory
+    let row = figures.count
     for step in ScaleStep.allCases where steps.contains(step) { try take(step) }
     if let atRest {
       func each(_ bytes: Int) -> Double { Double(bytes - before) / 1000 / Double(size.allocations) }
@@ -209,7 +213,8 @@ final class ScaleRun {
     }
     let all = (size.nodes + 249) / 250 * min(size.nodes, 250)
     let lists = try call(.nodeGetClientAllocations, (0..<all).map { requests.query(of: $0) })
-    var (wanted, bodies) = (0, [[UInt8]]())
+    var wanted = 0
+    var bodies = [[UInt8]]()
     for (number, list) in lists.enumerated() where wanted < Self.maximumDelivered {
       let ids = try list.bytes.field("Allocs", or: NameMap<UInt64>()).map(\.name)
       if !ids.isEmpty { bodies.append(requests.query(of: number, EncodedFields("AllocIDs", ids))) }
@@ -269,7 +274,8 @@ final class ScaleRun {
   }
 
   private func followEvents() throws {
-    let (readers, jobs) = (try crowd(flags.integer("readers")), 100)
+    let readers = try crowd(flags.integer("readers"))
+    let jobs = 100
     let seen = readers.map { _ in Occurrences(of: "\"Key\":\"event-\(name)+") }
     for (reader, events) in zip(readers, seen) {
       reader.sink = events.add
@@ -296,7 +302,8 @@ final class ScaleRun {
     for caller in callers { caller.send("GET", "/v1/job/\(id)?index=\(index)&wait=5m") }
     try api.wait(.seconds(3), for: callers)
     guard callers.allSatisfy({ $0.awaitedEvents != 0 }) else { throw LoadFailure.refused("a query did not block") }
-    let (writer, change) = (try api.makeCaller(), job(id, count: 0, priority: 60))
+    let writer = try api.makeCaller()
+    let change = job(id, count: 0, priority: 60)
     var answers = 0
     let elapsed = try watch("blocking queries") {
       writer.send(change.method, change.path, body: change.body)
@@ -327,7 +334,8 @@ final class ScaleRun {
 
   private func restart() throws {
     guard let server else { return }
-    let (start, wanted) = (MonotonicClock.now(), Set(jobIDs))
+    let start = MonotonicClock.now()
+    let wanted = Set(jobIDs)
     server.kill()
     var answeredAt = start
     try server.start { body in
@@ -341,7 +349,8 @@ final class ScaleRun {
   }
 
   private func remove() throws {
-    let (ids, pause) = (jobIDs, Interval.seconds(2))
+    let ids = jobIDs
+    let pause = Interval.seconds(2)
     let node = try api.ask([.init("/v1/allocations?per_page=1")])[0].elements.first?["NodeID"].text ?? ""
     try watch("drain", lingering: pause) {
       try api.ask([.init("/v1/node/\(node)/drain", posting: #"{"DrainSpec": {}}"#)])

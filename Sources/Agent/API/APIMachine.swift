@@ -199,7 +199,8 @@ public struct APIMachine: Sendable {
       let others = end - offset > 1024 ? span.copy(0..<offset) + Untyped().packed + bytes[end...] : bytes
       return jsonResponse(converter.finish(), try ReplyMeta(others.bytes, headers).headers)
     case .picked(let shape, let headers, let missing, let pick):
-      let (meta, value) = (try ReplyMeta(span, headers).headers, try pick(span.copy()))
+      let meta = try ReplyMeta(span, headers).headers
+      let value = try pick(span.copy())
       if value == nil, let missing { return notFound(missing, meta) }
       let bytes = value ?? Untyped().packed
       try converter.convert(bytes.bytes, at: 0, as: shape)

@@ -53,7 +53,8 @@ extension AgentMachine {
     sender.isServer =
       readServer { $0.region.directory.hasServer(at: host) } ?? client?.status.servers.contains { $0.host == host }
       ?? false
-    (sender.isTask, sender.ownNode) = (request.remote.isTaskSocket, client?.persisted.nodeID)
+    sender.isTask = request.remote.isTaskSocket
+    sender.ownNode = client?.persisted.nodeID
     sender.findsNoLeader = readServer { $0.region.raft.leader == nil } ?? false
     return sender
   }

@@ -19,7 +19,8 @@ struct DashboardLinks {
   private(set) var streamCounts: [IPAddress: Int] = [:]
 
   mutating func add(_ link: Link, for ticket: DashboardTicket) {
-    (tickets[link], links[ticket]) = (ticket, link)
+    tickets[link] = ticket
+    links[ticket] = link
     if case .stream = link { streamCounts[ticket.host, default: 0] += 1 }
   }
 

@@ -87,7 +87,8 @@ struct AddressResolution {
     guard isServer else { return }
     for later in 1..<ports.count {
       for earlier in 0..<later where ports[earlier] == ports[later] && Self.overlap(binds[earlier], binds[later]) {
-        let (a, b) = ("ports.\(Self.services[earlier])", "ports.\(Self.services[later])")
+        let a = "ports.\(Self.services[earlier])"
+        let b = "ports.\(Self.services[later])"
         throw ConfigurationError(
           "\(a) and \(b) are both \(ports[later]); give each service its own port",
           at: settings.place(b) ?? settings.place(a))

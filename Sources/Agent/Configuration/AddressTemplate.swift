@@ -251,7 +251,8 @@ struct AddressTemplate {
       }
       // `sort(by:)` is stable in practice but not guaranteed to be, so the position breaks ties.
       result = result.enumerated().sorted { a, b in
-        let (x, y) = (rank(a.element), rank(b.element))
+        let x = rank(a.element)
+        let y = rank(b.element)
         if x == y { return a.offset < b.offset }
         return x.lexicographicallyPrecedes(y) != descending
       }.map(\.element)

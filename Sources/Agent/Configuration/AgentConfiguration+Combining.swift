@@ -117,8 +117,10 @@ extension AgentConfiguration {
     // Two bodies of the largest size fit, because a client cannot tell strangers from others.
     if acl.isEnabled { agent.http.strangerBytes = 2 * max(16 << 20, min(agent.http.bodies.ordinaryBytes, 1 << 40)) }
     if acl.authoritativeRegion.isEmpty { acl.authoritativeRegion = region }
-    (server.acl, server.introduction) = (acl, introduction)
-    (client.acl, agent.api.hasACLs) = (acl, acl.isEnabled)
+    server.acl = acl
+    server.introduction = introduction
+    client.acl = acl
+    agent.api.hasACLs = acl.isEnabled
     client.isBesideServer = isServer
   }
 
@@ -149,7 +151,8 @@ extension AgentConfiguration {
     settings.warnAboutPorts(of: serverJoin.endpoints.filter { $0.port != bind.serf.port }, wanted: .gossip)
     server.region.join.hasEntries = !serverJoin.retry.isEmpty || !serverJoin.start.isEmpty
     server.region.join.firstRoundIsFatal = !serverJoin.start.isEmpty
-    (server.region.join.retryInterval, server.region.join.retryMax) = (serverJoin.retryInterval, serverJoin.retryMax)
+    server.region.join.retryInterval = serverJoin.retryInterval
+    server.region.join.retryMax = serverJoin.retryMax
 
     (server.region.name, server.region.serverName, server.region.datacenter) = (region, name, datacenter)
     server.region.bootstrapExpectPlace = loadedFiles.isEmpty ? "--bootstrap-expect" : "server.bootstrap_expect"

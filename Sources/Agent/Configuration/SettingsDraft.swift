@@ -90,7 +90,9 @@ public struct DraftedFiles<Files: ConfigurationFiles>: ConfigurationFiles {
 
   /// `drafts` are contents by name.
   public init(_ drafts: [String: String], in directory: String, over base: Files) {
-    (self.drafts, self.directory, self.base) = (drafts, directory, base)
+    self.drafts = drafts
+    self.directory = directory
+    self.base = base
   }
 
   /// As on the base, except that drafts are files and their directory always exists.

@@ -27,7 +27,8 @@ public struct DashboardMachine {
 
   /// Starts without viewers; `settings` describe the agent that serves them.
   public init(_ settings: APISettings) {
-    (greeting, port) = (Greeting(settings), DashboardPort(settings))
+    greeting = Greeting(settings)
+    port = DashboardPort(settings)
   }
 
   /// When to call `handleTimeout`.
@@ -58,7 +59,8 @@ public struct DashboardMachine {
     switch watch.subject {
     case .overview(let isLive):
       guard let feed = feeds[key] ?? admit(id, context).map({ OverviewFeed($0, key) }) else { return }
-      (feeds[key], session) = (feed, feed)
+      feeds[key] = feed
+      session = feed
       if isLive {
         var greeting = greeting
         greeting.isOperator = context.isOperator

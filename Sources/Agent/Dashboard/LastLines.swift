@@ -33,7 +33,10 @@ struct LastLines {
   /// A task whose checks fail keeps running, and may say why only later. Its lines are read again after this long.
   private static let refreshPause = Interval.seconds(3)
 
-  init(_ owner: SessionOwner, _ options: QueryOptions) { (self.owner, self.options) = (owner, options) }
+  init(_ owner: SessionOwner, _ options: QueryOptions) {
+    self.owner = owner
+    self.options = options
+  }
 
   var isWaiting: Bool { fetches.values.contains { $0.stream != nil } }
 
@@ -54,7 +57,8 @@ struct LastLines {
       }
       if fetch.stream != nil || fetch.triesLeft > 0, port.isDue(fetch.until) {
         port.cancel(fetch.stream?.ticket)
-        (fetch.stream, fetch.request) = (nil, request)
+        fetch.stream = nil
+        fetch.request = request
         if fetch.triesLeft > 0 {
           fetch.triesLeft -= 1
           open(&fetch, &port)
@@ -65,7 +69,8 @@ struct LastLines {
   }
 
   private func open(_ fetch: inout Fetch, _ port: inout DashboardPort) {
-    (fetch.stream, fetch.lines) = (LogStream(fetch.request, options, for: owner, &port), [])
+    fetch.stream = LogStream(fetch.request, options, for: owner, &port)
+    fetch.lines = []
     fetch.until = port.now.instant + Self.patience
     _ = port.isDue(fetch.until)
   }
@@ -83,9 +88,11 @@ struct LastLines {
     }
     guard fetch.stream?.ending != nil else { return false }
     port.cancel(ticket)
-    (fetch.stream, fetch.until) = (nil, port.now.instant + Self.rest)
+    fetch.stream = nil
+    fetch.until = port.now.instant + Self.rest
     guard fetch.lines.isEmpty else {
-      (byVerdict[key], fetch.triesLeft) = (fetch.lines, 0)
+      byVerdict[key] = fetch.lines
+      fetch.triesLeft = 0
       return true
     }
     if fetch.request.stream == "stderr" {

@@ -40,7 +40,9 @@ struct LoggedTask: Hashable, Sendable {
       (request.group.isEmpty || $0.groupName == request.group)
         && (request.allocation.isEmpty || "\($0.id)".hasPrefix(request.allocation))
     }.sorted { $0.createIndex > $1.createIndex }
-    var (failing, running, ended) = ([LoggedTask](), [LoggedTask](), [LoggedTask]())
+    var failing = [LoggedTask]()
+    var running = [LoggedTask]()
+    var ended = [LoggedTask]()
     for one in all {
       let isPresent =
         !one.clientStatus.hasEnded
@@ -111,8 +113,12 @@ final class LogSession: DashboardSession {
   init(
     _ owner: SessionOwner, _ viewer: HTTPRequestID, _ request: APIWatch.Logs, _ options: QueryOptions, at now: Instant
   ) {
-    (self.owner, self.viewer, self.request, self.options) = (owner, viewer, request, options)
-    (askAt, sentAt) = (now, now)
+    self.owner = owner
+    self.viewer = viewer
+    self.request = request
+    self.options = options
+    askAt = now
+    sentAt = now
   }
 
   func advance(_ port: inout DashboardPort) {
@@ -126,7 +132,8 @@ final class LogSession: DashboardSession {
     }
     if let message = unannounced, !isPaused {
       port.send(message, to: viewer)
-      (announced, unannounced) = (message, nil)
+      announced = message
+      unannounced = nil
     }
     for position in sources.indices {
       if let time = sources[position].openAt, !isPaused, port.isDue(time) { open(&sources[position], &port) }
@@ -151,7 +158,8 @@ final class LogSession: DashboardSession {
       tail: request.tail, follows: request.follows && !source.task.hasEnded, wantsTimes: true)
     var plain = options
     plain.minimumQueryIndex = 0
-    (source.stream, source.openAt) = (LogStream(wanted, plain, for: owner, &port), nil)
+    source.stream = LogStream(wanted, plain, for: owner, &port)
+    source.openAt = nil
     let position = source.position
     source.stream?.position = position
   }
@@ -159,7 +167,9 @@ final class LogSession: DashboardSession {
   func remove(_ viewer: HTTPRequestID, _ port: inout DashboardPort) {
     port.cancel(query)
     for source in sources { port.cancel(source.stream?.ticket) }
-    (query, sources, isOver) = (nil, [], true)
+    query = nil
+    sources = []
+    isOver = true
   }
 
   func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardPort) {
@@ -193,7 +203,8 @@ final class LogSession: DashboardSession {
   private func fail(_ failure: APIFailure, _ port: inout DashboardPort) {
     if failure.isDenial { return end(failure.asDenial, &port) }
     guard request.follows else { return end(failure, &port) }
-    (askAt, options.minimumQueryIndex) = (port.now.instant + Self.retry, 0)
+    askAt = port.now.instant + Self.retry
+    options.minimumQueryIndex = 0
     if failure.text != problem { port.send(ProblemMessage(source: 0, text: failure.text), to: viewer) }
     problem = failure.text
   }
@@ -203,7 +214,9 @@ final class LogSession: DashboardSession {
     switch result {
     case .failure(let error): fail(APIFailure("cannot read the job's allocations: \(error)"), &port)
     case .success(let listing):
-      (askAt, options.minimumQueryIndex, problem) = (port.now.instant + rest, listing.index, "")
+      askAt = port.now.instant + rest
+      options.minimumQueryIndex = listing.index
+      problem = ""
       if !request.follows { askAt = nil }
       follow(listing, &port)
     }
@@ -281,7 +294,9 @@ extension LogSession {
 
       init() {}
       init(number: UInt64, _ task: LoggedTask, stream: String) {
-        (self.number, self.task, self.stream) = (number, task, stream)
+        self.number = number
+        self.task = task
+        self.stream = stream
       }
 
       mutating func declare(_ field: inout Fields) {

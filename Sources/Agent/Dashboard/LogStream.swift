@@ -130,7 +130,10 @@ struct LogStream {
     if let (tail, text) = beginning.take() {
       rest = (text + payload)[...]
       // After a full piece there may be more.
-      if rest.count < tail, payload.count >= Self.pieceBytes { return beginning = (tail, Array(rest)) }
+      if rest.count < tail, payload.count >= Self.pieceBytes {
+        beginning = (tail, Array(rest))
+        return
+      }
       if rest.count >= tail { dropCutLine(of: &rest) }
     }
     append(rest, times: [], to: &lines)

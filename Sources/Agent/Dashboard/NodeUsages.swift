@@ -19,7 +19,10 @@ struct NodeUsages {
   private static let period = Interval.seconds(5)
   private static let nodesPerRound = 50
 
-  init(_ owner: SessionOwner, _ options: QueryOptions) { (self.owner, self.options) = (owner, options) }
+  init(_ owner: SessionOwner, _ options: QueryOptions) {
+    self.owner = owner
+    self.options = options
+  }
 
   var isWaiting: Bool { !asking.isEmpty }
 
@@ -29,7 +32,8 @@ struct NodeUsages {
     let isEarly = overview.totals.readyNodes != readyCount && overview.totals.nodes <= Self.nodesPerRound
     guard isEarly || port.isDue(roundAt) else { return false }
     stop(&port)
-    (roundAt, readyCount) = (port.now.instant + Self.period, overview.totals.readyNodes)
+    roundAt = port.now.instant + Self.period
+    readyCount = overview.totals.readyNodes
     _ = port.isDue(roundAt)
     let ready = overview.nodes.filter { $0.status == Node.ready }.map { (id: $0.id, askedAt: askedAt[$0.id] ?? .start) }
     askedAt = Dictionary(ready.map { ($0.id, $0.askedAt) }) { first, _ in first }

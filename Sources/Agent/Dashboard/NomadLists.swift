@@ -75,10 +75,14 @@ struct NomadLists: Sendable {
     // What else the token allows is not known here, so the page offers all, and the servers refuse what they must.
     let caller = Caller(address: .any4, identity: hasACLs ? .token(accessorID: "") : .unchecked, rights: .management)
     overview.grants = Overview.Grants(of: caller, in: ["default"] + jobs.map(\.key.namespace))
-    if !seesNodes { (overview.grants.node, overview.grants.agent) = ("", "") }
+    if !seesNodes {
+      overview.grants.node = ""
+      overview.grants.agent = ""
+    }
     if hasACLs {
       let token = try replies[.aclWhoAmI].map { reply throws(WireError) in try Holder(decoding: reply.bytes) }?.token
-      (overview.grants.name, overview.grants.isManagement) = (token?.name ?? "", token?.isManagement ?? false)
+      overview.grants.name = token?.name ?? ""
+      overview.grants.isManagement = token?.isManagement ?? false
       if token == nil || token?.accessorID == ACLToken.anonymous.accessorID { overview.grants.identity = "anonymous" }
       if refusal != nil { overview.grants = Overview.Grants() }
     }
@@ -107,13 +111,15 @@ struct NomadLists: Sendable {
 
   private func cluster(of region: String) throws(WireError) -> Overview.Cluster {
     var cluster = Overview.Cluster()
-    (cluster.state, cluster.region) = (leader.isEmpty ? .leaderless : .ready, region)
+    cluster.state = leader.isEmpty ? .leaderless : .ready
+    cluster.region = region
     for member in try list(.statusMembers, .members) as [Member] {
       guard member.tags["region"] == region, member.status != "left" else { continue }
       var server = Overview.Cluster.Server()
       let host = member.tags["rpc_addr"] ?? ""
       server.address = (host.contains(":") ? "[\(host)]" : host) + ":" + (member.tags["port"] ?? "")
-      (server.name, server.status) = (Overview.Cluster.name(member.name, in: region), member.status)
+      server.name = Overview.Cluster.name(member.name, in: region)
+      server.status = member.status
       (server.isVoter, server.isLeader) = (member.tags["nonvoter"] == nil, server.address == leader)
       server.isReachable = member.status == "alive"
       cluster.servers.append(server)

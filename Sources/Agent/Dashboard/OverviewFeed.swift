@@ -53,11 +53,13 @@ final class OverviewFeed: DashboardSession {
   private static let detailPatience = Interval.milliseconds(500)
 
   init(_ owner: SessionOwner, _ key: Key) {
-    (self.owner, self.key) = (owner, key)
+    self.owner = owner
+    self.key = key
     var options = QueryOptions(region: key.region, allowStale: true)
     options.authToken = key.token
     source = OverviewSource(owner, options)
-    (lines, usage) = (LastLines(owner, options), NodeUsages(owner, options))
+    lines = LastLines(owner, options)
+    usage = NodeUsages(owner, options)
   }
 
   // MARK: Viewers
@@ -138,11 +140,16 @@ final class OverviewFeed: DashboardSession {
     if failure.code == .noPathToRegion { return end(failure, &port) }
     var overview = latest ?? Overview()
     var cluster = overview.cluster
-    (cluster.state, cluster.region, cluster.leader) = (.unreachable, key.region, "")
+    cluster.state = .unreachable
+    cluster.region = key.region
+    cluster.leader = ""
     // It names addresses, which are not for whoever has shown no token that allows them.
     cluster.cause = overview.grants.showsServers || !port.settings.hasACLs ? failure.text : ""
     // A server has answered, but not with what it knows of the others.
-    if failure.code == .noLeader { (cluster.state, cluster.voters) = (.leaderless, 0) }
+    if failure.code == .noLeader {
+      cluster.state = .leaderless
+      cluster.voters = 0
+    }
     overview.set(cluster)
     if overview.asOf == 0 { overview.asOf = currentAt ?? 0 }
     adopt(overview, &port)
@@ -150,7 +157,8 @@ final class OverviewFeed: DashboardSession {
 
   private func adopt(_ overview: Overview, _ port: inout DashboardPort) {
     if !isFresh { detailsDue = port.now.instant + Self.detailPatience }
-    (latest, isFresh) = (overview, true)
+    latest = overview
+    isFresh = true
     changed(by: port.now.instant)
   }
 
@@ -199,8 +207,13 @@ final class OverviewFeed: DashboardSession {
     let hasDetails = hasDetails(&port)
     let withWhole = viewers.contains { $0.isLive ? $0.needsWhole && !$0.isPaused : hasDetails }
     guard withWhole || (viewers.contains(where: \.isLive) && renderAt.map { port.isDue($0) } == true) else { return }
-    (isRendering, renderAt, isComplete) = (true, nil, hasDetails)
-    let (before, now, lines, used) = (shown?.overview, port.now.wall.unixMilliseconds, lines.byVerdict, usage.byNode)
+    isRendering = true
+    renderAt = nil
+    isComplete = hasDetails
+    let before = shown?.overview
+    let now = port.now.wall.unixMilliseconds
+    let lines = lines.byVerdict
+    let used = usage.byNode
     let withPretty = withWhole && viewers.contains(where: \.isPretty)
     port.work(for: owner) {
       var overview = latest
@@ -217,7 +230,8 @@ final class OverviewFeed: DashboardSession {
   }
 
   private func publish(_ rendering: OverviewRendering, _ port: inout DashboardPort) {
-    (isRendering, shown) = (false, rendering)
+    isRendering = false
+    shown = rendering
     guard isFresh else { return }
     let replacement = viewers.contains { $0.isLive && $0.needsWhole } ? rendering.replacement : nil
     for position in viewers.indices where viewers[position].isLive {

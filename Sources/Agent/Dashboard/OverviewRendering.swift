@@ -20,7 +20,8 @@ struct OverviewRendering: Sendable {
       change = nil
       return
     }
-    (before.now, before.effort) = (overview.now, overview.effort)
+    before.now = overview.now
+    before.effort = overview.effort
     guard before != overview else {
       change = nil
       return

@@ -35,7 +35,10 @@ struct OverviewSource {
   private static let retry = Interval.milliseconds(500)
   private static let patience = Interval.seconds(6)
 
-  init(_ owner: SessionOwner, _ options: QueryOptions) { (self.owner, self.options) = (owner, options) }
+  init(_ owner: SessionOwner, _ options: QueryOptions) {
+    self.owner = owner
+    self.options = options
+  }
 
   /// Returns a failure if the servers have been silent for too long.
   mutating func advance(_ port: inout DashboardPort) -> APIFailure? {
@@ -63,7 +66,8 @@ struct OverviewSource {
     } else {
       var blocking = options
       wait = index > 0 ? max(Self.refresh, rest * 5) : .zero
-      (blocking.minimumQueryIndex, blocking.maximumQueryTime) = (index, wait)
+      blocking.minimumQueryIndex = index
+      blocking.maximumQueryTime = wait
       calls[port.call(.nomaddOverview, blocking.packed, for: owner)] = .nomaddOverview
     }
     // This agent's own server cannot be cut off from it. It can only be busy.
@@ -112,7 +116,10 @@ struct OverviewSource {
       if let failure = lists.add(result, of: method) { return fail(failure, &port) }
       guard calls.isEmpty else { return nil }
       phase = .decoding
-      let (replies, region, now, hasACLs) = (lists, options.region, port.now.wall, port.settings.hasACLs)
+      let replies = lists
+      let region = options.region
+      let now = port.now.wall
+      let hasACLs = port.settings.hasACLs
       lists = NomadLists()
       port.work(for: owner) {
         .overview(Result { () throws(WireError) in try replies.overview(of: region, hasACLs: hasACLs, at: now) })
@@ -122,7 +129,8 @@ struct OverviewSource {
   }
 
   private mutating func turnToLists(_ port: inout DashboardPort) {
-    (foreignUntil, phase) = (port.now.instant + .minutes(1), .resting(until: port.now.instant))
+    foreignUntil = port.now.instant + .minutes(1)
+    phase = .resting(until: port.now.instant)
   }
 
   /// Returns what is to be shown; nil if there is nothing yet.
@@ -141,9 +149,8 @@ struct OverviewSource {
       if overview.cluster.state != .ready { rest = max(rest, .milliseconds(200)) }
       // Lists are sent whole, and there is no one thing to wait for.
       let isForeign = answeredAt < foreignUntil
-      (index, phase) = (
-        max(1, overview.index), .resting(until: answeredAt + (isForeign ? max(.seconds(1), rest * 10) : rest))
-      )
+      index = max(1, overview.index)
+      phase = .resting(until: answeredAt + (isForeign ? max(.seconds(1), rest * 10) : rest))
       return .success(overview)
     }
   }

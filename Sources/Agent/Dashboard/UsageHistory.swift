@@ -32,7 +32,8 @@ public struct UsageHistory: Sendable {
   /// Adds a measurement, and drops the oldest.
   public mutating func add(_ used: Overview.Amounts, at now: Moment) {
     var sample = Sample()
-    (sample.at, sample.used) = (now.wall.unixMilliseconds, used)
+    sample.at = now.wall.unixMilliseconds
+    sample.used = used
     samples = samples.suffix(Self.length - 1) + [sample]
     deadline = now.instant + Self.period
   }

@@ -170,7 +170,8 @@ struct ClientCore: Sendable {
 
   /// Whether the configuration shares no server with the one under which the client joined, or the disk is a copy.
   var isReconfigured: Bool {
-    let (now, before) = (configuredEntries, persisted.joinedThrough)
+    let now = configuredEntries
+    let before = persisted.joinedThrough
     return isCopy || (!now.isEmpty && !before.isEmpty && Set(now).isDisjoint(with: before))
   }
 

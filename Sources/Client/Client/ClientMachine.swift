@@ -339,7 +339,8 @@ public struct ClientMachine: Sendable {
   public mutating func openStream(
     _ method: RPCMethod, request: [UInt8], input: [UInt8] = [], at now: Instant, effects: inout Effects
   ) -> ForwardID {
-    let (id, isOwn) = (core.makeForwardID(), serves(method, request: request))
+    let id = core.makeForwardID()
+    let isOwn = serves(method, request: request)
     if !enter(at: now) || (core.servers.isEmpty && !isOwn) {
       core.emit(.streamEnded(id, "no servers"))
     } else if let streamRefusal {

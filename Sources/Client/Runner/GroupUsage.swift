@@ -20,7 +20,8 @@ enum GroupUsage {
     func value(_ name: Substring, _ words: [Substring]) -> Double? {
       words.drop { $0 != name }.dropFirst().first.flatMap { Double($0) }
     }
-    let (memory, cpu) = (file("memory", "stat"), file("cpu", "stat"))
+    let memory = file("memory", "stat")
+    let cpu = file("cpu", "stat")
     let throttled: Double? = value("throttled_usec", cpu).map { $0 * 1000 }
     let ticks = file("cpuacct", "stat")
     let figures: [(String, Double?)] = [

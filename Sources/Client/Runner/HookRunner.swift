@@ -43,7 +43,8 @@ final class HookRunner {
     case .fetchDisk(let url, let token, let nodeKey, let tasks):
       var request = FetchRequest(id, Artifact(source: url, destination: ""), settings)
       if !token.isEmpty { request.artifact.headers["X-Nomad-Token"] = token }
-      (request.diskTasks, request.credentials) = (tasks, nodeCredentials)
+      request.diskTasks = tasks
+      request.credentials = nodeCredentials
       request.nodeKey = nodeKey
       queue.append(request)
     case .cancelFetch:
@@ -70,9 +71,8 @@ final class HookRunner {
     case .measureDisk:
       var facts = statvfs()
       guard unsafe statvfs(settings.allocations, &facts) == 0 else { return }
-      let (blocks, inodes) = (
-        Double(facts.f_blocks) - Double(facts.f_bfree), Double(facts.f_files) - Double(facts.f_ffree)
-      )
+      let blocks = Double(facts.f_blocks) - Double(facts.f_bfree)
+      let inodes = Double(facts.f_files) - Double(facts.f_ffree)
       report(
         id,
         .diskMeasured(
@@ -85,7 +85,9 @@ final class HookRunner {
   func close() {
     renderer.close()
     for run in Array(fetches.values) + scripts.values { run.cancel() }
-    (fetches, scripts, queue) = ([:], [:], [])
+    fetches = [:]
+    scripts = [:]
+    queue = []
   }
 
   private func makeRecord(_ id: TaskID) -> String {

@@ -31,7 +31,8 @@ final class SharedCores {
   }
 
   private var shared: [UInt16] {
-    let (usable, taken) = (all.filter { !settings.reservedCores.contains($0) }, Set(reserved.values.joined()))
+    let usable = all.filter { !settings.reservedCores.contains($0) }
+    let taken = Set(reserved.values.joined())
     return [usable.filter { !taken.contains($0) }, usable].first { !$0.isEmpty } ?? all
   }
 
@@ -65,7 +66,8 @@ final class SharedCores {
 
   func close() {
     timer?.cancel()
-    (placed, reserved) = ([:], [:])
+    placed = [:]
+    reserved = [:]
   }
 
   private func move() {

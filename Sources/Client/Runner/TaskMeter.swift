@@ -39,8 +39,10 @@ public final class TaskMeter {
   }
 
   private func finish(_ ids: [TaskID], _ usages: [(TaskUsage, [(name: String, value: Double)])]) {
-    let (before, callers) = (last, waiting)
-    (last, waiting) = ([:], [])
+    let before = last
+    let callers = waiting
+    last = [:]
+    waiting = []
     var readings: [TaskID: Reading] = [:]
     for (id, (usage, figures)) in zip(ids, usages) {
       let share = usage.share(of: nil, since: before[id])

@@ -159,7 +159,10 @@ public final class TaskRunner {
 
   /// `warn` receives failures that do not belong to a task.
   public func watchFailures(_ warn: @escaping (String) -> Void) {
-    (networks.warn, records.warn, removal.warn, cores.warn) = (warn, warn, warn, warn)
+    networks.warn = warn
+    records.warn = warn
+    removal.warn = warn
+    cores.warn = warn
     ports.warn = warn
     if settings.confinesTasks, settings.runsProcesses || settings.runtime != nil, !ControlGroup.enable("memory") {
       warn("plain processes have no memory limits: the agent cannot use the memory controller in /sys/fs/cgroup")

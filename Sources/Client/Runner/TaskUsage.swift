@@ -185,7 +185,9 @@ struct UsageReply: Record {
   init() {}
 
   init(_ usages: [TaskUsage], since last: [String: TaskUsage], megahertz: Int64, at now: WallTime) {
-    (time, total.megahertz, total.isMeasured) = (now, Double(megahertz), usages.contains { !$0.processes.isEmpty })
+    time = now
+    total.megahertz = Double(megahertz)
+    total.isMeasured = usages.contains { !$0.processes.isEmpty }
     for usage in usages {
       func amount(of process: TaskUsage.Process?) -> Amount {
         let share = usage.share(of: process, since: last[usage.task])

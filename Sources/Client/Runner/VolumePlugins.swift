@@ -24,7 +24,10 @@ public final class VolumePlugins {
 
   /// `volumes` and `plugins` are directories, which need not exist.
   public init(volumes: String, plugins: String, _ settings: RunnerSettings, on loop: Loop) {
-    (self.volumes, self.plugins, self.settings, self.loop) = (volumes, plugins, settings, loop)
+    self.volumes = volumes
+    self.plugins = plugins
+    self.settings = settings
+    self.loop = loop
     // A plugin that outlived the last agent would run beside the restoration of its volume.
     for name in FileTree.names(in: settings.records, startingWith: "volume.") {
       ProgramRun.kill("\(settings.records)/\(name)")
@@ -59,7 +62,8 @@ public final class VolumePlugins {
 
   /// Calls `completion` once, never before it returns.
   public func perform(_ directive: VolumeDirective, completion: @escaping (VolumeOutcome) -> Void) {
-    let (volume, path) = (directive.volume, "\(volumes)/\(directive.volume.id)")
+    let volume = directive.volume
+    let path = "\(volumes)/\(directive.volume.id)"
     switch (directive.action, volume.plugin) {
     case (.check, _): verify(volume, completion)
     case (.delete, ""): loop.submitWork({ VolumeOutcome.done(volume) }, completion: completion)
@@ -91,7 +95,8 @@ public final class VolumePlugins {
   private func verify(_ volume: VolumeSite, _ completion: @escaping (VolumeOutcome) -> Void) {
     loop.submitWork(
       { () -> VolumeOutcome in
-        let (path, start) = (volume.path, "could not verify host path for \(volume.name.quoted)")
+        let path = volume.path
+        let start = "could not verify host path for \(volume.name.quoted)"
         guard path.isAbsolutePath, !path.utf8.contains(0) else {
           return .failure("\(start): \(path.quoted) is not an absolute path")
         }
@@ -117,7 +122,8 @@ public final class VolumePlugins {
       numbers[name] = number
     }
     var made = volume
-    (made.path, made.bytes) = ("\(parent)/\(volume.id)", 0)
+    made.path = "\(parent)/\(volume.id)"
+    made.bytes = 0
     if FileTree.isDirectory(made.path) { return .done(made) }
     makeDirectories(parent)
     guard unsafe mkdir(made.path, 0o700) == 0,
@@ -178,7 +184,8 @@ public final class VolumePlugins {
         guard let path = answer?["path"]?.string else {
           return completion(.failure(start + #": it must print JSON like {"path": "/srv/data", "bytes": 0}"#))
         }
-        (volume.path, volume.bytes) = (path, max(0, answer?["bytes"]?.integer ?? 0))
+        volume.path = path
+        volume.bytes = max(0, answer?["bytes"]?.integer ?? 0)
         verify(volume, completion)
       }
     }

@@ -4,7 +4,10 @@ extension GoFormat {
     _ format: String, _ given: ArraySlice<TemplateValue>, _ run: inout TemplateRun
   ) throws(TemplateError) -> String {
     try run.charge(8, times: format.utf8.count)
-    var (output, rest, values, isReordered) = ("", format[...], given, false)
+    var output = ""
+    var rest = format[...]
+    var values = given
+    var isReordered = false
     func take(_ set: String) -> Substring {
       let taken = rest.prefix { set.contains($0) }
       rest = rest[taken.endIndex...]
@@ -98,10 +101,18 @@ private struct Verb {
     case "c": return character
     case "q": return GoFormat.quoted(character, by: "'")
     case "U": return "U+" + GoFormat.padded(String(number, radix: 16, uppercase: true), to: 4)
-    case "d", "v": (radix, prefix) = (10, "")
-    case "x", "X": (radix, prefix) = (16, "0x")
-    case "o": (radix, prefix) = (8, "0")
-    case "b": (radix, prefix) = (2, "0b")
+    case "d", "v":
+      radix = 10
+      prefix = ""
+    case "x", "X":
+      radix = 16
+      prefix = "0x"
+    case "o":
+      radix = 8
+      prefix = "0"
+    case "b":
+      radix = 2
+      prefix = "0b"
     default: return nil
     }
     let digits = GoFormat.padded(String(number.magnitude, radix: radix), to: precision ?? 0)

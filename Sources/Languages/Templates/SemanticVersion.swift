@@ -30,7 +30,8 @@ struct SemanticVersion {
 
   func satisfies(_ constraint: String) throws(TemplateError) -> Bool {
     for alternative in constraint.split(separator: "|") {
-      var (words, holds) = (alternative.split { $0 == " " || $0 == "," }[...], true)
+      var words = alternative.split { $0 == " " || $0 == "," }[...]
+      var holds = true
       while let word = words.popFirst() {
         let sign = word.prefix { "<>=!~^-".contains($0) }
         let bound = try SemanticVersion(sign == word ? words.popFirst() ?? "" : word[sign.endIndex...])

@@ -5,7 +5,8 @@ enum TOMLText {
   {
     guard let members = value.members?.ordered else { return inline(value) }
     let margin = String(repeating: "  ", count: path.count)
-    var (plain, tables) = ("", "")
+    var plain = ""
+    var tables = ""
     for (name, inner) in members where inner != .null {
       let path = path + [key(name)]
       let title = path.joined(separator: ".")

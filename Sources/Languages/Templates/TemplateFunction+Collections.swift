@@ -38,7 +38,8 @@ extension TemplateFunction {
     },
     "sprig_split": strings(2) { given, run throws(TemplateError) in numbered(try split(given[1], at: given[0], &run)) },
     "sprig_splitn": Self(3) { given, run throws(TemplateError) in
-      let (separator, count) = (try given[0].string(), Int(clamping: try given[1].integer()))
+      let separator = try given[0].string()
+      let count = Int(clamping: try given[1].integer())
       let parts = try split(given[2].string(), at: separator, &run)
       guard count > 0, count < parts.count else { return numbered(count == 0 ? [] : parts) }
       let last: String = parts[(count - 1)...].joined(separator: separator)
@@ -52,7 +53,8 @@ extension TemplateFunction {
       .list(try given.map { value throws(TemplateError) in try value.list() }.flatMap(\.self))
     },
     "sprig_chunk": Self(2) { given, _ throws(TemplateError) in
-      let (size, list) = (Int(clamping: try given[0].integer()), try given[1].list())
+      let size = Int(clamping: try given[0].integer())
+      let list = try given[1].list()
       guard size > 0 else { throw TemplateError("the size is not positive") }
       return .list(stride(from: 0, to: list.count, by: size).map { .list(Array(list[$0...].prefix(size))) })
     },
@@ -126,7 +128,8 @@ extension TemplateFunction {
 
   private static func setInMap(overwrites: Bool) -> Self {
     Self(4) { given, run throws(TemplateError) in
-      let (name, key) = (try given[1].string(), try given[2].string())
+      let name = try given[1].string()
+      let key = try given[2].string()
       var map = try run.scratch.removeValue(forKey: name)?.map() ?? [:]
       if overwrites || map[key] == nil { map[key] = given[3] }
       run.scratch[name] = .map(map)

@@ -12,7 +12,8 @@ extension TemplateFunction {
       try hex(Digest.sha256.hmac(of: Array(given[0].utf8), key: Array(given[1].utf8)))
     },
     "sprig_adler32sum": text { text in
-      var (low, high) = (1, 0)
+      var low = 1
+      var high = 0
       for byte in text.utf8 {
         low = (low + Int(byte)) % 65521
         high = (high + low) % 65521
@@ -73,9 +74,12 @@ extension TemplateFunction {
 
   /// The same bits in groups of another size; the last is zero-padded.
   private static func regrouped(_ values: [Int], from: Int, to: Int) -> [Int] {
-    var (result, bits, count) = ([Int](), 0, 0)
+    var result = [Int]()
+    var bits = 0
+    var count = 0
     for value in values {
-      (bits, count) = (bits << from | value, count + from)
+      bits = bits << from | value
+      count = count + from
       while count >= to {
         count -= to
         result.append(bits >> count)

@@ -23,14 +23,16 @@ extension TemplateFunction {
       .list(try steps(from: given[0].integer(), to: given[1].integer(), by: given[2].integer(), &run))
     },
     "sprig_seq": Self(1, to: 3) { given, run throws(TemplateError) in
-      let (start, end) = (given.count > 1 ? try given[0].integer() : 1, try given[given.count - 1].integer())
+      let start = given.count > 1 ? try given[0].integer() : 1
+      let end = try given[given.count - 1].integer()
       let direction: Int64 = end < start ? -1 : 1
       let list = try steps(
         from: start, to: end &+ direction, by: given.count > 2 ? given[1].integer() : direction, &run)
       return .string(list.map(\.text).joined(separator: " "))
     },
     "sprig_randInt": Self(2) { given, run throws(TemplateError) in
-      let (low, high) = (try given[0].integer(), try given[1].integer())
+      let low = try given[0].integer()
+      let high = try given[1].integer()
       guard low < high else { throw TemplateError("the range is empty") }
       return .integer(.random(in: low..<high, using: &run.random))
     },
@@ -39,7 +41,9 @@ extension TemplateFunction {
   private static func steps(from start: Int64, to end: Int64, by step: Int64, _ run: inout TemplateRun)
     throws(TemplateError) -> [TemplateValue]
   {
-    var (list, next, isOver) = ([TemplateValue](), start, step == 0)
+    var list = [TemplateValue]()
+    var next = start
+    var isOver = step == 0
     while !isOver, step > 0 ? next < end : next > end {
       try run.charge(TemplateRun.stepCost)
       list.append(.integer(next))

@@ -18,14 +18,17 @@ extension TemplateFunction {
     "sprig_shuffle": strings(1) { given, run in .string(String(given[0].shuffled(using: &run.random))) },
     "sprig_plural": Self(3) { given, _ throws(TemplateError) in try given[2].integer() == 1 ? given[0] : given[1] },
     "sprig_substr": Self(3) { given, _ throws(TemplateError) in
-      let (start, end) = (try given[0].count(), try given[1].count())
+      let start = try given[0].count()
+      let end = try given[1].count()
       return .string(String(bytes: try given[2].string().utf8.prefix(end < 0 ? .max : end).dropFirst(max(0, start))))
     },
     "sprig_abbrev": Self(2) { given, _ throws(TemplateError) in
       .string(try abbreviated(given[1].string(), to: given[0].count()))
     },
     "sprig_abbrevboth": Self(3) { given, _ throws(TemplateError) in
-      let (offset, width, text) = (try given[0].count(), try given[1].count(), try given[2].string())
+      let offset = try given[0].count()
+      let width = try given[1].count()
+      let text = try given[2].string()
       guard width >= (offset > 0 ? 7 : 4), text.count > width else { return given[2] }
       let start = min(offset, text.count - (width - 3))
       if start <= 4 { return .string(abbreviated(text, to: width)) }
@@ -35,9 +38,8 @@ extension TemplateFunction {
       .string(try wrapped(given[1].string(), at: given[0].count(), cutsWords: false).joined(separator: "\n"))
     },
     "sprig_wrapWith": Self(3) { given, run throws(TemplateError) in
-      let (lines, separator) = (
-        try wrapped(given[2].string(), at: given[0].count(), cutsWords: true), try given[1].string()
-      )
+      let lines = try wrapped(given[2].string(), at: given[0].count(), cutsWords: true)
+      let separator = try given[1].string()
       try run.charge(separator.utf8.count, times: lines.count)
       return .string(lines.joined(separator: separator))
     },
@@ -62,8 +64,10 @@ extension TemplateFunction {
         try matches(given[0].string(), in: bytes, most: given[2].count(), &run).map { String(bytes: bytes[$0]) })
     },
     "sprig_regexSplit": Self(3) { given, run throws(TemplateError) in
-      let (bytes, most) = (Array(try given[1].string().utf8), try given[2].count())
-      var (parts, start) = ([String](), 0)
+      let bytes = Array(try given[1].string().utf8)
+      let most = try given[2].count()
+      var parts = [String]()
+      var start = 0
       for range in try matches(given[0].string(), in: bytes, most: -1, &run)
       where parts.count + 1 != most && range.upperBound > 0 && range.lowerBound < bytes.count {
         parts.append(String(bytes: bytes[start..<range.lowerBound]))
@@ -79,7 +83,8 @@ extension TemplateFunction {
     throws(TemplateError) -> [Range<Int>]
   {
     let pattern = try pattern(source, for: String(bytes: bytes), &run)
-    var (found, offset) = ([Range<Int>](), 0)
+    var found = [Range<Int>]()
+    var offset = 0
     while found.count != most, let range = pattern.firstMatch(in: bytes, from: offset)?[0] {
       try run.charge(searchCost(pattern, bytes: bytes.count - offset))
       if range.upperBound != found.last?.upperBound { found.append(range) }

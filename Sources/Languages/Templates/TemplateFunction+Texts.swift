@@ -47,7 +47,8 @@ extension TemplateFunction {
       .string(try repeated(given[1].string(), given[0], &run))
     },
     "sprig_trunc": Self(2) { given, _ throws(TemplateError) in
-      let (count, bytes) = (try given[0].integer(), try given[1].string().utf8)
+      let count = try given[0].integer()
+      let bytes = try given[1].string().utf8
       let size = Int(clamping: count.magnitude)
       return .string(String(bytes: count < 0 ? bytes.suffix(size) : bytes.prefix(size)))
     },
@@ -108,7 +109,8 @@ extension TemplateFunction {
   }
 
   private static let join = Self(2) { given, run throws(TemplateError) in
-    let (separator, parts) = (try given[0].string(), try given[1].list())
+    let separator = try given[0].string()
+    let parts = try given[1].list()
     try run.charge(separator.utf8.count, times: parts.count)
     return .string(parts.map(\.text).joined(separator: separator))
   }
@@ -133,7 +135,8 @@ extension TemplateFunction {
 
   /// Compares bytes, as Go does: Swift treats CR LF as one character.
   static func split(_ text: String, at separator: String, _ run: inout TemplateRun) throws(TemplateError) -> [String] {
-    let (bytes, mark) = (Array(text.utf8), Array(separator.utf8))
+    let bytes = Array(text.utf8)
+    let mark = Array(separator.utf8)
     guard !mark.isEmpty else {
       try run.charge(TemplateRun.stepCost, times: bytes.count)
       return text.unicodeScalars.map { String($0) }
@@ -205,8 +208,11 @@ extension TemplateFunction {
   static func substitute(
     _ source: String, _ replacement: String, in text: String, _ run: inout TemplateRun
   ) throws(TemplateError) -> TemplateValue {
-    let (pattern, bytes) = (try pattern(source, for: text, &run), Array(text.utf8))
-    var (output, copied, offset) = ("", 0, 0)
+    let pattern = try pattern(source, for: text, &run)
+    let bytes = Array(text.utf8)
+    var output = ""
+    var copied = 0
+    var offset = 0
     while offset <= bytes.count, let groups = pattern.firstMatch(in: bytes, from: offset), let whole = groups[0] {
       try run.charge(8 * replacement.utf8.count + searchCost(pattern, bytes: bytes.count - offset))
       output += String(bytes: bytes[copied..<whole.lowerBound])

@@ -105,7 +105,8 @@ extension TemplateFunction {
 
   private static func sets(_ body: @escaping @Sendable (Set<String>, Set<String>) -> Bool) -> Self {
     Self(2) { given, _ throws(TemplateError) in
-      let (part, whole) = (try given[0].list(), try given[1].list())
+      let part = try given[0].list()
+      let whole = try given[1].list()
       return .bool(body(Set(part.map(\.text)), Set(whole.map(\.text))))
     }
   }

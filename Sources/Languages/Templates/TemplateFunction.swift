@@ -135,7 +135,8 @@ struct TemplateFunction: Sendable {
   ]
 
   private static func isEqual(_ a: TemplateValue, _ b: TemplateValue) throws(TemplateError) -> Bool {
-    let (a, b) = (a.underlying, b.underlying)
+    let a = a.underlying
+    let b = b.underlying
     guard a == .null || b == .null || (a.kind == b.kind && a.kind != "slice" && a.kind != "map") else {
       throw TemplateError("incompatible types for comparison: \(a.kind) and \(b.kind)")
     }

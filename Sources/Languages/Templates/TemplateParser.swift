@@ -84,7 +84,8 @@ struct TemplateParser {
     try endAction()
     if keyword != "template" {
       let outer = (variables, loops)
-      (variables, loops) = (["$"], 0)
+      variables = ["$"]
+      loops = 0
       let nodes = try body(depth: depth + 1)
       try endBlock()
       (variables, loops) = outer

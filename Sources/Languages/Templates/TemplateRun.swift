@@ -216,7 +216,8 @@ struct TemplateRun {
       case .function(let name, let function):
         last = try call(name, function, command.dropFirst() + (last.map { [.literal($0)] } ?? []), dot)
       case .fields(let base, let names) where command.count > 1 || last != nil:
-        let (name, receiver) = (names.last ?? "", try value(of: .fields(base, names.dropLast()), dot))
+        let name = names.last ?? ""
+        let receiver = try value(of: .fields(base, names.dropLast()), dot)
         let operands: [Template.Operand] = [.literal(receiver)] + command.dropFirst()
         last = try call(name, .method(name, of: receiver), operands + (last.map { [.literal($0)] } ?? []), dot)
       case .literal(.null): throw TemplateError("nil is not a command")

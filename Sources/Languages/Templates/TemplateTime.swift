@@ -57,7 +57,8 @@ struct TemplateTime {
   }
 
   private static func pieces(of layout: String) -> [String] {
-    var (pieces, rest) = ([String](), layout[...])
+    var pieces = [String]()
+    var rest = layout[...]
     while let first = rest.first {
       let piece = rest.hasPrefix("_2006") ? "_" : marks.first { rest.hasPrefix($0) } ?? String(first)
       pieces.append(piece)

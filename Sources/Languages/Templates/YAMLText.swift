@@ -54,7 +54,8 @@ enum YAMLText {
       && !" ,[]{}&*!|>'\"%@`".contains(text.first ?? " ") && !text.hasPrefix("---") && !text.hasPrefix("...")
     let scalar = isPlain ? text : "'\(text.replacing("'", with: "''"))'"
     guard let margin, !words.contains("") else { return scalar }
-    var (result, column) = ("", column - 1)
+    var result = ""
+    var column = column - 1
     for word in scalar.split(separator: " ") {
       let folds = column > width && !result.isEmpty
       result += folds ? newline(margin) : result.isEmpty ? "" : " "

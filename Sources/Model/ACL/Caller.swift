@@ -29,7 +29,9 @@ public struct Caller: Sendable {
     public var node: NodeID?
 
     public init(namespace: String = "default", name: String = "", node: NodeID? = nil) {
-      (self.namespace, self.name, self.node) = (namespace, name, node)
+      self.namespace = namespace
+      self.name = name
+      self.node = node
     }
   }
 
@@ -43,7 +45,10 @@ public struct Caller: Sendable {
   public var rights: Rights
 
   public init(address: IPAddress, certificate: PeerStanding = .unchecked, identity: Identity, rights: Rights) {
-    (self.address, self.certificate, self.identity, self.rights) = (address, certificate, identity, rights)
+    self.address = address
+    self.certificate = certificate
+    self.identity = identity
+    self.rights = rights
   }
 
   /// The beginning of the tokens that a server sends to a node in place of a caller's own.

@@ -66,13 +66,15 @@ struct RuleTable<Granted: Capability>: Hashable, Sendable {
     /// The closest pattern leaves the least text to its stars, which does not depend on the name that both match.
     /// Among equals Nomad takes the last in byte order.
     func isCloser(than other: Self) -> Bool {
-      let (mine, theirs) = (pattern.count { $0 != Self.star }, other.pattern.count { $0 != Self.star })
+      let mine = pattern.count { $0 != Self.star }
+      let theirs = other.pattern.count { $0 != Self.star }
       return mine != theirs ? mine > theirs : other.pattern.lexicographicallyPrecedes(pattern)
     }
 
     /// Only the latest star is ever retried, so this takes at most the product of both lengths.
     func matches(_ text: [UInt8]) -> Bool {
-      var (here, there) = (0, 0)
+      var here = 0
+      var there = 0
       var retry: (here: Int, there: Int)?
       while there < text.count {
         if here < pattern.count, pattern[here] == Self.star {
@@ -82,7 +84,8 @@ struct RuleTable<Granted: Capability>: Hashable, Sendable {
           here += 1
           there += 1
         } else if let last = retry {
-          (here, there) = (last.here, last.there + 1)
+          here = last.here
+          there = last.there + 1
           retry = (here, there)
         } else {
           return false

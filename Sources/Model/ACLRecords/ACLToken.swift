@@ -62,7 +62,10 @@ public struct ACLToken: ACLObject {
   public static let disabled = ACLToken(named: "ACLs disabled token", accessorID: "acls-disabled", policies: [])
 
   private init(named name: String, accessorID: String, policies: [String]) {
-    (self.name, self.accessorID, self.policies, type) = (name, accessorID, policies, Self.client)
+    self.name = name
+    self.accessorID = accessorID
+    self.policies = policies
+    type = Self.client
   }
 
   public mutating func declare(_ field: inout Fields) {

@@ -18,8 +18,11 @@ func contentHash(bytes: [UInt8]) -> [UInt8] {
     for round in 0..<12 {
       for step in 0..<8 {
         // Four columns, then four diagonals.
-        let (a, shift) = (step % 4, step / 4)
-        let (b, c, d) = (4 + (a + shift) % 4, 8 + (a + 2 * shift) % 4, 12 + (a + 3 * shift) % 4)
+        let a = step % 4
+        let shift = step / 4
+        let b = 4 + (a + shift) % 4
+        let c = 8 + (a + 2 * shift) % 4
+        let d = 12 + (a + 3 * shift) % 4
         for (half, first, second) in [(0, 32, 24), (1, 16, 63)] {
           v[a] &+= v[b] &+ words[Int(schedule[round % 10] >> (60 - 8 * step - 4 * half) & 15)]
           v[d] = (v[d] ^ v[a]) >> first | (v[d] ^ v[a]) << (64 - first)

@@ -36,7 +36,10 @@ extension Admission {
         var expose = proxy.expose ?? JobBlock()
         for check in exposed {
           let path = JobBlock<ExposedPathFields> {
-            ($0.listenerPort, $0.localPort, $0.path, $0.scheme) = (check.port, local, check.path, check.scheme)
+            $0.listenerPort = check.port
+            $0.localPort = local
+            $0.path = check.path
+            $0.scheme = check.scheme
           }
           if !expose.paths.contains(path) { expose.paths.append(path) }
         }
@@ -66,7 +69,9 @@ extension Admission {
 
   private static func proxyTask(named name: String, service: String) -> JobTask {
     JobTask { task in
-      (task.name, task.driver, task.kind) = (name, "docker", "connect-proxy:" + service)
+      task.name = name
+      task.driver = "docker"
+      task.kind = "connect-proxy:" + service
       task.config = [
         "args": [
           "-c", "${NOMAD_SECRETS_DIR}/envoy_bootstrap.json", "-l", "${meta.connect.log_level}", "--concurrency",
@@ -78,9 +83,18 @@ extension Admission {
         Constraint(left: "${attr.consul.version}", operand: "semver", right: ">= 1.8.0"),
         Constraint(left: "${attr.consul.grpc}", operand: ">", right: "0"),
       ]
-      task.lifecycle = JobBlock { ($0.hook, $0.isSidecar) = (.prestart, true) }
-      task.logs = JobBlock { ($0.fileMB, $0.files) = (2, 2) }
-      task.resources = RequestedResources { ($0.cpu, $0.memoryMB) = (250, 128) }
+      task.lifecycle = JobBlock {
+        $0.hook = .prestart
+        $0.isSidecar = true
+      }
+      task.logs = JobBlock {
+        $0.fileMB = 2
+        $0.files = 2
+      }
+      task.resources = RequestedResources {
+        $0.cpu = 250
+        $0.memoryMB = 128
+      }
       task.shutdownDelay = .seconds(5)
     }
   }

@@ -42,8 +42,12 @@ extension Admission {
           !task.identities.contains(where: { $0.name == name })
         else { return }
         let added = IdentityBlock {
-          ($0.name, $0.audience, $0.lifetime) = (name, identity.audience, identity.lifetime)
-          ($0.isInEnvironment, $0.isInFile, $0.path) = (identity.isInEnvironment, identity.isInFile, identity.path)
+          $0.name = name
+          $0.audience = identity.audience
+          $0.lifetime = identity.lifetime
+          $0.isInEnvironment = identity.isInEnvironment
+          $0.isInFile = identity.isInFile
+          $0.path = identity.path
         }
         task.identities.append(added.stored())
       }

@@ -22,7 +22,9 @@ extension Admission {
     // An unknown type is rejected later; until then it is treated like a service.
     let type = JobDefaults(rawValue: job.typeName) ?? .service
 
-    let (update, migrate, reschedule) = (Self.ownUpdate(of: job), job.migrate, job.reschedule)
+    let update = Self.ownUpdate(of: job)
+    let migrate = job.migrate
+    let reschedule = job.reschedule
     job[json: \.update] = .null
     if let merged = Self.merge(update, nil, JobDefaults.update, isImplied: type.isLongRunning) { job.update = merged }
     job.migrate = migrate?.stored()
@@ -78,7 +80,8 @@ extension Admission {
 
   private static func mergeService(_ service: inout ServiceBlock, name: String) {
     if service.name.isEmpty { service.name = name }
-    let (restart, onUpdate) = (service.checkRestart, service.onUpdate)
+    let restart = service.checkRestart
+    let onUpdate = service.onUpdate
     service.changeEach(\.checks) { check in
       if check.onUpdate.isEmpty { check.onUpdate = onUpdate }
       check.checkRestart = merge(check.checkRestart, restart, nil, isImplied: false)

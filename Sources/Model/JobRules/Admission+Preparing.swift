@@ -43,7 +43,8 @@ extension Admission {
   }
 
   private static func prepareService(_ service: inout ServiceBlock, names: NameParts, namespace: String) {
-    let (name, task) = (names.filled(into: service.name), service.task)
+    let name = names.filled(into: service.name)
+    let task = service.task
     service.name = name
     service.namespace = service.provider == "nomad" ? namespace : "default"
     service.changeEach(\.checks) { check in

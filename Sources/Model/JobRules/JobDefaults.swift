@@ -13,7 +13,9 @@ enum JobDefaults: String, Sendable {
   var restart: RestartPolicy {
     RestartPolicy {
       ($0.attempts, $0.interval) = isLongRunning ? (2, .minutes(30)) : (3, .hours(24))
-      ($0.delay, $0.mode, $0.rendersTemplates) = (.seconds(15), "fail", false)
+      $0.delay = .seconds(15)
+      $0.mode = "fail"
+      $0.rendersTemplates = false
     }
   }
 
@@ -21,13 +23,21 @@ enum JobDefaults: String, Sendable {
     switch self {
     case .service:
       ReschedulePolicy {
-        ($0.attempts, $0.interval, $0.isUnlimited) = (0, .zero, true)
-        ($0.delay, $0.delayFunction, $0.maxDelay) = (.seconds(30), .exponential, .hours(1))
+        $0.attempts = 0
+        $0.interval = .zero
+        $0.isUnlimited = true
+        $0.delay = .seconds(30)
+        $0.delayFunction = .exponential
+        $0.maxDelay = .hours(1)
       }
     case .batch:
       ReschedulePolicy {
-        ($0.attempts, $0.interval, $0.isUnlimited) = (1, .hours(24), false)
-        ($0.delay, $0.delayFunction, $0.maxDelay) = (.seconds(5), .constant, .zero)
+        $0.attempts = 1
+        $0.interval = .hours(24)
+        $0.isUnlimited = false
+        $0.delay = .seconds(5)
+        $0.delayFunction = .constant
+        $0.maxDelay = .zero
       }
     case .system, .sysbatch: nil
     }
@@ -35,9 +45,14 @@ enum JobDefaults: String, Sendable {
 
   /// Not with the fields, because the job's own block is stored with zeros in their place.
   static let update = UpdateStrategy {
-    ($0.maxParallel, $0.stagger, $0.canary) = (1, .seconds(30), 0)
-    ($0.healthCheck, $0.minHealthyTime) = ("checks", .seconds(10))
-    ($0.healthyDeadline, $0.progressDeadline) = (.minutes(5), .minutes(10))
-    ($0.autoPromote, $0.autoRevert) = (false, false)
+    $0.maxParallel = 1
+    $0.stagger = .seconds(30)
+    $0.canary = 0
+    $0.healthCheck = "checks"
+    $0.minHealthyTime = .seconds(10)
+    $0.healthyDeadline = .minutes(5)
+    $0.progressDeadline = .minutes(10)
+    $0.autoPromote = false
+    $0.autoRevert = false
   }
 }

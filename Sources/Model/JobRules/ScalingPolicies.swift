@@ -13,7 +13,8 @@ public enum ScalingPolicies {
     func identify(_ policy: inout ScalingBlock) {
       let same = known[subject(policy)]
       policy.id = same?.id ?? random.uuid()
-      (policy.createIndex, policy.modifyIndex) = (same?.createIndex ?? 0, same?.modifyIndex ?? 0)
+      policy.createIndex = same?.createIndex ?? 0
+      policy.modifyIndex = same?.modifyIndex ?? 0
     }
     job.changeEach(\.groups) { group in
       group.change(\.scaling, identify)

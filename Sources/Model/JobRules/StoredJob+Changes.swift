@@ -32,7 +32,8 @@ extension StoredJob {
       throw refusal("jobs of type \(type.quoted) can only be scaled between 0 and 1")
     }
     if let policy = group.scaling {
-      let (least, most) = (policy.least, policy.most)
+      let least = policy.least
+      let most = policy.most
       if count < least { throw refusal("group count was less than scaling policy minimum: \(count) < \(least)") }
       if count > most { throw refusal("group count was greater than scaling policy maximum: \(count) > \(most)") }
     }

@@ -110,8 +110,15 @@ extension StoredJob {
   /// A copy with the per-registration fields reset.
   var fresh: JobDefinition {
     var copy = job
-    (copy.createIndex, copy.jobModifyIndex, copy.modifyIndex, copy.submitTime, copy.version) = (0, 0, 0, 0, 0)
-    (copy.status, copy.statusDescription, copy.isStable, copy.tag) = ("", "", false, nil)
+    copy.createIndex = 0
+    copy.jobModifyIndex = 0
+    copy.modifyIndex = 0
+    copy.submitTime = 0
+    copy.version = 0
+    copy.status = ""
+    copy.statusDescription = ""
+    copy.isStable = false
+    copy.tag = nil
     return copy
   }
 }

@@ -37,7 +37,8 @@ public struct StoredJob: Sendable {
   /// Replaces what a caller has posted in the fields that only servers set, and that `Admission.canonicalize` cannot
   /// know. A tag may come back unchanged, so that posting a job as it was read changes nothing.
   public static func setServerFields(of job: inout JobDefinition, like stored: JobDefinition?) {
-    (job.idempotencyToken, job.parentID) = (stored?.idempotencyToken ?? "", stored?.parentID ?? "")
+    job.idempotencyToken = stored?.idempotencyToken ?? ""
+    job.parentID = stored?.parentID ?? ""
     if job.tag != stored?.tag { job.tag = nil }
   }
 

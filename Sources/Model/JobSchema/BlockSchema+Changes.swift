@@ -35,7 +35,8 @@ extension FieldDeclaration {
         guard let label else { return blocks }
         return blocks.sorted { $0.field(label).string ?? "" < $1.field(label).string ?? "" }
       }
-      let (before, after) = (blocks(old), blocks(new))
+      let before = blocks(old)
+      let after = blocks(new)
       return before.count != after.count || zip(before, after).contains { schema.replaces($0, by: $1) }
     case .map, .tree: return !old.isEquivalent(to: new, isFreeForm: true)
     default: return !old.isEquivalent(to: new, isFreeForm: false)

@@ -50,7 +50,8 @@ struct DeploymentVerdicts {
   private func explained(_ failed: Deployment, _ severity: Verdict.Severity, _ summary: String) -> Verdict {
     var verdict = about(failed, .deploymentFailed, severity, summary)
     if failed.wasFailedByHand {
-      (verdict.cause, verdict.severity) = ("Somebody marked it as failed.", .warning)
+      verdict.cause = "Somebody marked it as failed."
+      verdict.severity = .warning
     } else if let culprit = tally.culprit {
       blame(culprit, in: &verdict)
     } else if failed.statusDescription.hasPrefix("Failed due to progress deadline") {
@@ -90,12 +91,15 @@ struct DeploymentVerdicts {
   /// another verdict explains it.
   func wait(isExplained: Bool) -> Verdict? {
     guard let deployment = tally.deployment, !deployment.status.isFinal else { return nil }
-    let (version, groups) = (deployment.jobVersion, deployment.groups.values)
-    let (healthy, total) = (groups.reduce(0) { $0 &+ $1.healthy }, groups.reduce(0) { $0 &+ $1.desiredTotal })
+    let version = deployment.jobVersion
+    let groups = deployment.groups.values
+    let healthy = groups.reduce(0) { $0 &+ $1.healthy }
+    let total = groups.reduce(0) { $0 &+ $1.desiredTotal }
     let progress = total > 1 ? "\(healthy) of \(total) instances \(healthy == 1 ? "is" : "are") healthy." : ""
     if deployment.status == .paused {
       var verdict = about(deployment, .deploymentPaused, .notice, "The deployment of version \(version) is paused.")
-      (verdict.cause, verdict.remedy) = (progress, "Resume it to go on, or fail it to give it up.")
+      verdict.cause = progress
+      verdict.remedy = "Resume it to go on, or fail it to give it up."
       verdict.actions = [verdict.change(.resume, "Resume"), verdict.change(.fail, "Fail")]
       return verdict
     }
@@ -109,7 +113,8 @@ struct DeploymentVerdicts {
     var verdict = about(deployment, .deploymentStuck, .warning, "\(subject) is stuck.")
     blame(culprit, in: &verdict)
     if isLate { verdict.cause = "Its instances work now, but not all did in time, so auto_revert will undo it." }
-    (verdict.cause, verdict.since) = (sentences(verdict.cause, progress), culprit.createTime.unixMilliseconds)
+    verdict.cause = sentences(verdict.cause, progress)
+    verdict.since = culprit.createTime.unixMilliseconds
     verdict.remedy = "Look at that instance. Correct the job and run it again, or fail the deployment."
     verdict.expect(
       "Fails", at: groups.map(\.requireProgressBy).filter { !$0.isZero }.map(\.wall).filter { $0 > now.wall }.min())
@@ -129,7 +134,8 @@ struct DeploymentVerdicts {
     guard !waiting.allSatisfy(\.autoPromote), waiting.allSatisfy({ $0.healthy >= $0.desiredCanaries }) else {
       return nil
     }
-    let (count, version) = (waiting.reduce(0) { $0 &+ $1.desiredCanaries }, deployment.jobVersion)
+    let count = waiting.reduce(0) { $0 &+ $1.desiredCanaries }
+    let version = deployment.jobVersion
     let summary =
       count == 1
       ? "The canary of version \(version) is healthy, and waits for promotion."
@@ -145,7 +151,8 @@ struct DeploymentVerdicts {
     _ deployment: Deployment, _ kind: Verdict.Kind, _ severity: Verdict.Severity, _ summary: String
   ) -> Verdict {
     var verdict = tally.verdict(kind, severity, summary)
-    (verdict.deploymentID, verdict.since) = ("\(deployment.id)", deployment.modifyTime.unixMilliseconds)
+    verdict.deploymentID = "\(deployment.id)"
+    verdict.since = deployment.modifyTime.unixMilliseconds
     return verdict
   }
 }

@@ -197,7 +197,8 @@ final class JobTally {
   /// Precondition: all deployments have been added.
   func add(_ allocation: Allocation, isInDoubt: Bool) {
     index = max(index, allocation.modifyIndex)
-    let (status, isLive) = (allocation.clientStatus, !allocation.isTerminal)
+    let status = allocation.clientStatus
+    let isLive = !allocation.isTerminal
     if isLive { held.add(allocation.claim) }
     // Of an earlier job with the same ID.
     guard allocation.createIndex >= job.createIndex else { return }
@@ -305,9 +306,17 @@ final class JobTally {
   /// Precondition: everything has been added.
   private(set) lazy var row: Overview.JobRow = {
     var row = Overview.JobRow()
-    (row.id, row.namespace, row.name, row.type) = (job.key.id, job.key.namespace, job.name, job.type)
-    (row.version, row.isPeriodic, row.isParameterized) = (version, job.isPeriodic, job.isParameterized)
-    (row.cpu, row.memoryMB, row.index, row.services) = (held.cpu, held.memoryMB, index, services)
+    row.id = job.key.id
+    row.namespace = job.key.namespace
+    row.name = job.name
+    row.type = job.type
+    row.version = version
+    row.isPeriodic = job.isPeriodic
+    row.isParameterized = job.isParameterized
+    row.cpu = held.cpu
+    row.memoryMB = held.memoryMB
+    row.index = index
+    row.services = services
     row.services.sort { $0.name < $1.name }
     row.nextAt = job.details?.nextLaunch?.unixMilliseconds ?? 0
     for group in groups {
@@ -402,7 +411,9 @@ final class JobTally {
     row.wanted = row.running + row.starting + row.unplaced
     row.runs = runs.prefix(10).map { child in
       var run = Overview.JobRow.Run()
-      (run.jobID, run.at, run.state) = (child.job.key.id, child.job.submitTime.unixMilliseconds, child.row.state)
+      run.jobID = child.job.key.id
+      run.at = child.job.submitTime.unixMilliseconds
+      run.state = child.row.state
       return run
     }
     guard !job.isStopped else { return }

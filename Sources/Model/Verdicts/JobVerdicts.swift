@@ -39,7 +39,8 @@ struct JobVerdicts {
       let wanted = max(missing, group?.count ?? (group?.live ?? 0) + missing)
       let summary = summary(missing, of: wanted, in: name, areAdded: group?.live ?? 0 >= wanted)
       var verdict = tally.verdict(.unplaced, group?.running ?? 0 > 0 ? .warning : .error, summary)
-      (verdict.group, verdict.since) = (name, evaluation.createTime.unixMilliseconds)
+      verdict.group = name
+      verdict.since = evaluation.createTime.unixMilliseconds
       // The scheduler's sentence begins with the counts.
       verdict.cause = (metric.reason.after(" placed; ") ?? Self.cause(from: metric)).asSentence
       verdict.remedy = remedy(forOversized: name, metric) ?? Self.remedy(for: metric)
@@ -145,7 +146,8 @@ struct JobVerdicts {
     var verdict = tally.verdict(trouble.isWaiting ? .stalled : .crashing, isMild ? .warning : .error, trouble.summary)
     trouble.name(in: &verdict)
     verdict.deploymentID = trouble.allocation.deploymentID?.description ?? ""
-    (verdict.since, verdict.remedy) = (trouble.since.unixMilliseconds, trouble.remedy)
+    verdict.since = trouble.since.unixMilliseconds
+    verdict.remedy = trouble.remedy
     let all = max(count, group.count ?? group.live + (group.gap?.count ?? 0))
     var spread = count == all ? "All \(all) instances are affected." : "This affects \(count) of \(all) instances."
     if all == 1 { spread = "" }
@@ -374,7 +376,8 @@ struct JobVerdicts {
       group.troubles.values.map(\.newest) + (group.gap.map { TaskTrouble.all(in: $0.newest, at: now) } ?? [])
     }
     if let trouble = troubles.first(where: { !$0.isWaiting }) {
-      (verdict.cause, verdict.remedy) = (sentences(trouble.summary, trouble.detail), trouble.remedy)
+      verdict.cause = sentences(trouble.summary, trouble.detail)
+      verdict.remedy = trouble.remedy
       trouble.name(in: &verdict)
     }
     if !job.isParameterized {
@@ -390,7 +393,8 @@ struct JobVerdicts {
       JobVerdicts(tally: run, nodes: nodes).all.first { $0.kind == .unplaced || $0.kind == .stalled }
     }
     guard var verdict = waiting.first else { return nil }
-    (verdict.subject, verdict.jobID) = (job.key.id, job.key.id)
+    verdict.subject = job.key.id
+    verdict.jobID = job.key.id
     verdict.since = waiting.last?.since ?? 0
     if verdict.kind == .unplaced {
       let count = waiting.count { $0.kind == .unplaced }
@@ -404,7 +408,8 @@ struct JobVerdicts {
 extension JobTally {
   func verdict(_ kind: Verdict.Kind, _ severity: Verdict.Severity, _ summary: String) -> Verdict {
     var verdict = Verdict(kind, severity, job.key.id, summary)
-    (verdict.namespace, verdict.jobID) = (job.key.namespace, job.key.id)
+    verdict.namespace = job.key.namespace
+    verdict.jobID = job.key.id
     return verdict
   }
 }

@@ -41,11 +41,15 @@ struct NodeTally {
   init(_ outline: NodeOutline) {
     node = outline.node
     unhealthyDrivers = node.status == Node.ready ? node.unhealthyDrivers : [:]
-    (row.id, row.name, row.address, row.version) = (node.spelledID, node.name, outline.address, outline.version)
-    (row.datacenter, row.pool) = (node.datacenter, node.nodePool.isEmpty ? "default" : node.nodePool)
-    (row.status, row.isDraining, row.isEligible) = (
-      node.status, outline.isDraining, node.eligibility != Node.ineligible
-    )
+    row.id = node.spelledID
+    row.name = node.name
+    row.address = outline.address
+    row.version = outline.version
+    row.datacenter = node.datacenter
+    row.pool = node.nodePool.isEmpty ? "default" : node.nodePool
+    row.status = node.status
+    row.isDraining = outline.isDraining
+    row.isEligible = node.eligibility != Node.ineligible
     row.index = node.modifyIndex
     // A node whose resources cannot be read gets no work either, so it rightly shows none.
     guard let capacity = try? node.capacity.decoded() else { return }
@@ -107,7 +111,8 @@ struct NodeTally {
       guard merging, alike.count > maximumAlike else { return alike }
       let severity = alike.map(\.severity).min { $0.rank < $1.rank } ?? .warning
       var verdict = Verdict(kind, severity, "Nodes", "\(alike.count) of \(nodes.count) nodes \(predicate).")
-      (verdict.cause, verdict.since) = ("They are \(listed(alike.map(\.subject))).", alike.map(\.since).min() ?? 0)
+      verdict.cause = "They are \(listed(alike.map(\.subject)))."
+      verdict.since = alike.map(\.since).min() ?? 0
       if kind == .nodeAwaited {
         verdict.remedy = "Run 'nomadd join' on each, with a token from 'nomadd join-token client'."
       } else if kind == .nodeDown {

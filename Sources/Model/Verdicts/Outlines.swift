@@ -28,10 +28,16 @@ public struct JobOutline: Record, Sendable {
 
   /// `versions` are those that are kept, newest first.
   public init(_ job: Job, versions: [Job], zones: TimeZones, at now: WallTime) {
-    (key, name, parentID, type) = (job.key, job.name, job.parentID, job.type)
-    (isStopped, isPeriodic) = (job.isStopped, job.isPeriodic)
+    key = job.key
+    name = job.name
+    parentID = job.parentID
+    type = job.type
+    isStopped = job.isStopped
+    isPeriodic = job.isPeriodic
     isParameterized = job.isParameterized && !job.isDispatched
-    (submitTime, createIndex, modifyIndex) = (job.submitTime, job.createIndex, job.modifyIndex)
+    submitTime = job.submitTime
+    createIndex = job.createIndex
+    modifyIndex = job.modifyIndex
     var next: WallTime?
     var active: PeriodicSchedule?
     if let periodic = job.periodic, periodic.isEnabled, !isStopped, !isParameterized,
@@ -73,7 +79,10 @@ public struct NodeOutline: Record, Sendable {
   public init() {}
 
   public init(_ node: Node) {
-    (self.node, address, version, isDraining) = (node, node.address, node.version, node.isDraining)
+    self.node = node
+    address = node.address
+    version = node.version
+    isDraining = node.isDraining
   }
 
   public mutating func declare(_ field: inout Fields) {

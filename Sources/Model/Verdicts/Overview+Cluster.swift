@@ -103,7 +103,10 @@ extension Overview {
     /// `/v1/status/peers` tells anybody.
     public var anonymous: Cluster {
       var copy = self
-      (copy.leader, copy.servers, copy.cause, copy.remedy) = ("", [], "", "")
+      copy.leader = ""
+      copy.servers = []
+      copy.cause = ""
+      copy.remedy = ""
       copy.copies = []
       copy.fullDisks = []
       copy.duplicateNames = []
@@ -111,7 +114,8 @@ extension Overview {
       guard state == .leaderless else { return copy }
       copy.servers = servers.filter(\.isVoter).map { known in
         var server = known
-        (server.name, server.note) = (known.address, "")
+        server.name = known.address
+        server.note = ""
         return server
       }
       return copy
@@ -220,7 +224,8 @@ extension Overview {
         "There is no leader: \(reachableVoters) of \(voters) servers can be reached, and \(needed) are needed."
       var verdict = Verdict(.noLeader, .error, Self.subject, summary)
       verdict.cause = sentences(missing(\.isVoter), effect)
-      let (names, lacking) = (servers.filter { $0.isVoter && !$0.isReachable }.map(\.name), needed - reachableVoters)
+      let names = servers.filter { $0.isVoter && !$0.isReachable }.map(\.name)
+      let lacking = needed - reachableVoters
       var whom = "\(lacking) of " + (names.isEmpty ? "the missing servers" : listed(names))
       if lacking == names.count || (lacking == 1 && !names.isEmpty) {
         whom = listed(names, with: lacking == 1 ? "or" : "and")

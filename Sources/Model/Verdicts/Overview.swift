@@ -206,7 +206,9 @@ extension Overview {
 
     public init() {}
     public init(cpu: Int64, memoryMB: Int64, diskMB: Int64) {
-      (self.cpu, self.memoryMB, self.diskMB) = (cpu, memoryMB, diskMB)
+      self.cpu = cpu
+      self.memoryMB = memoryMB
+      self.diskMB = diskMB
     }
 
     public mutating func declare(_ field: inout Fields) {
@@ -288,7 +290,10 @@ extension Overview {
     public init() {}
 
     init(_ subject: String, _ text: String, at time: WallTime, _ severity: Verdict.Severity? = nil) {
-      (self.subject, self.text, at, self.severity) = (subject, text, time.unixMilliseconds, severity)
+      self.subject = subject
+      self.text = text
+      at = time.unixMilliseconds
+      self.severity = severity
     }
 
     public mutating func declare(_ field: inout Fields) {

@@ -36,12 +36,14 @@ struct RecentActivity {
       let isOneOfMany = tally.groups.first { $0.name == one.groupName }?.count ?? 1 > 1
       let name = (job.parentID.isEmpty ? job.key.id : job.parentID) + group + (isOneOfMany ? "[\(one.index ?? 0)]" : "")
       for var entry in [outcome(of: one, name, job.type), arrival(of: one, name)].compactMap({ $0 }) {
-        (entry.allocationID, entry.nodeID) = ("\(one.id)", one.nodeID?.description ?? "")
+        entry.allocationID = "\(one.id)"
+        entry.nodeID = one.nodeID?.description ?? ""
         found.append(entry)
       }
     }
     for position in found.indices {
-      (found[position].namespace, found[position].jobID) = (job.key.namespace, job.key.id)
+      found[position].namespace = job.key.namespace
+      found[position].jobID = job.key.id
     }
     return found
   }
@@ -89,7 +91,8 @@ struct RecentActivity {
     ((try? tally.node.events.decoded()) ?? []).compactMap { event in
       guard let text = Self.nodeEvents[event.message], !event.time.isZero else { return nil }
       var entry = Entry(tally.row.name, text, at: event.time.wall)
-      (entry.nodeID, entry.severity) = (tally.row.id, event.message == NodeEvent.heartbeatMissed ? .warning : nil)
+      entry.nodeID = tally.row.id
+      entry.severity = event.message == NodeEvent.heartbeatMissed ? .warning : nil
       return entry
     }
   }

@@ -20,7 +20,10 @@ public struct Survey {
   private var effort = 0
   private var expiries: [(machine: String, expiry: Expiry)] = []
 
-  public init(rights: Rights, at now: WallTime) { (self.rights, self.now) = (rights, now) }
+  public init(rights: Rights, at now: WallTime) {
+    self.rights = rights
+    self.now = now
+  }
 
   /// Ignored without `node:read`.
   public mutating func add(_ node: NodeOutline) {
@@ -123,8 +126,12 @@ public struct Survey {
     verdicts.sort { ($0.severity.rank, $0.subject) < ($1.severity.rank, $1.subject) }
 
     var overview = Overview()
-    (overview.now, overview.effort, overview.totals) = (now.unixMilliseconds, effort, totals)
-    (overview.totals.verdicts, overview.totals.jobs, overview.totals.nodes) = (verdicts.count, top.count, nodes.count)
+    overview.now = now.unixMilliseconds
+    overview.effort = effort
+    overview.totals = totals
+    overview.totals.verdicts = verdicts.count
+    overview.totals.jobs = top.count
+    overview.totals.nodes = nodes.count
     overview.totals.readyNodes = nodes.count { $0.row.status == Node.ready }
     overview.verdicts = Array(verdicts.prefix(Overview.maximumVerdicts - 1))
     overview.jobs = top.prefix(Overview.maximumRows).map(\.row)

@@ -95,7 +95,10 @@ final class TaskTrouble {
   }
 
   private init(_ allocation: Allocation, _ task: String, _ problem: Problem, _ phase: Phase, at time: WallTime) {
-    (self.allocation, self.task, self.problem, self.phase) = (allocation, task, problem, phase)
+    self.allocation = allocation
+    self.task = task
+    self.problem = problem
+    self.phase = phase
     restarts = 0
     since = time
     lastAt = time
@@ -135,8 +138,12 @@ final class TaskTrouble {
       let restart = later.last { $0.type == TaskEventType.restarting }
       phase = .restarting(at: restart.map { $0.time + .nanoseconds(Int64($0.details["start_delay"] ?? "") ?? 0) })
     }
-    (self.allocation, self.task, problem, restarts) = (allocation, task, last.problem, state.restarts)
-    (since, lastAt) = (first.time, last.time)
+    self.allocation = allocation
+    self.task = task
+    problem = last.problem
+    restarts = state.restarts
+    since = first.time
+    lastAt = last.time
     if case .cannotStart = last.problem { ranAt = nil } else { ranAt = last.time }
   }
 
@@ -349,7 +356,8 @@ final class TaskTrouble {
 
 extension Verdict {
   mutating func name(_ allocation: Allocation) {
-    (allocationID, group) = ("\(allocation.id)", allocation.groupName)
+    allocationID = "\(allocation.id)"
+    group = allocation.groupName
     nodeID = allocation.nodeID?.description ?? ""
   }
 }

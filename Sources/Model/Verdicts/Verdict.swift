@@ -79,7 +79,10 @@ public struct Verdict: Record, Hashable, Sendable {
     public init() {}
 
     init(_ kind: Kind, _ label: String, _ command: String, version: UInt64 = 0) {
-      (self.kind, self.label, self.command, self.version) = (kind, label, command, version)
+      self.kind = kind
+      self.label = label
+      self.command = command
+      self.version = version
     }
 
     public mutating func declare(_ field: inout Fields) {
@@ -128,7 +131,10 @@ public struct Verdict: Record, Hashable, Sendable {
   public init() {}
 
   init(_ kind: Kind, _ severity: Severity, _ subject: String, _ summary: String) {
-    (self.kind, self.severity, self.subject, self.summary) = (kind, severity, subject, summary)
+    self.kind = kind
+    self.severity = severity
+    self.subject = subject
+    self.summary = summary
   }
 
   public static var fieldOptions: FieldOptions { .neverNil }
@@ -161,7 +167,8 @@ public struct Verdict: Record, Hashable, Sendable {
   /// Does nothing without a time.
   mutating func expect(_ event: String, at time: WallTime?) {
     guard let time, time.unixMilliseconds > 0 else { return }
-    (next, nextAt) = (event, time.unixMilliseconds)
+    next = event
+    nextAt = time.unixMilliseconds
   }
 
   /// `nomad WORDS [-namespace=NAME] ARGUMENTS`, for this verdict's job. `words` may end with options.

@@ -51,8 +51,10 @@ public struct SchedulerConfiguration: Record, Hashable, Sendable {
   public init(algorithm: String = "binpack", allowsMemoryOversubscription: Bool = false, preempting types: [String]) {
     self.algorithm = algorithm
     self.allowsMemoryOversubscription = allowsMemoryOversubscription
-    (preemption.batch, preemption.service) = (types.contains("batch"), types.contains("service"))
-    (preemption.sysbatch, preemption.system) = (types.contains("sysbatch"), types.contains("system"))
+    preemption.batch = types.contains("batch")
+    preemption.service = types.contains("service")
+    preemption.sysbatch = types.contains("sysbatch")
+    preemption.system = types.contains("system")
   }
 
   public init() {}
@@ -78,7 +80,8 @@ public struct ConfigurationChange<Configuration: Record>: Record {
   public var isChecked = false
 
   public init(_ configuration: Configuration, isChecked: Bool) {
-    (self.configuration, self.isChecked) = (configuration, isChecked)
+    self.configuration = configuration
+    self.isChecked = isChecked
   }
 
   public init() {}

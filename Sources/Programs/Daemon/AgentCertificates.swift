@@ -66,7 +66,8 @@ struct AgentCertificates {
   private static func flaw(
     of chain: [Certificate], _ authorities: [Certificate], _ configuration: AgentConfiguration, at now: WallTime
   ) -> String? {
-    let (tls, region) = (configuration.tls, configuration.region)
+    let tls = configuration.tls
+    let region = configuration.region
     let role: PeerIdentity.Role = configuration.isServer ? .server : .client
     let command = "`nomad tls cert create -\(role.rawValue) -region \(region)`"
     do throws(CryptoError) {

@@ -40,7 +40,8 @@ extension AgentShell {
 
   /// Says which certificate is in use, and what is weak about the way it is used.
   func announce(_ certificates: AgentCertificates) {
-    let (tls, certificate) = (configuration.tls, certificates.certificate)
+    let tls = configuration.tls
+    let certificate = certificates.certificate
     agent.effects.log.log(
       .info, "agent", "using a TLS certificate",
       [

@@ -53,7 +53,8 @@ extension AgentShell {
     guard spool.file?.waitingBytes ?? 0 >= Self.spillBytes else { return }
     if let isPaused = transfers.storing[id] {
       if !isPaused { agent.effects.outbox.pauseReading(id) }
-      return transfers.storing[id] = true
+      transfers.storing[id] = true
+      return
     }
     transfers.storing[id] = false
     loop.submitWork {

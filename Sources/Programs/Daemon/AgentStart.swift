@@ -211,9 +211,9 @@ struct AgentStart {
   private func agentSettings(isManaged: Bool) -> AgentSettings {
     var result = configuration.agent
     result.api.ownNames += [configuration.name, HostSystem.name]
-    (result.isManaged, result.hostReport, result.version) = (
-      isManaged, configuration.hostReport, NomadVersion.compatible
-    )
+    result.isManaged = isManaged
+    result.hostReport = configuration.hostReport
+    result.version = NomadVersion.compatible
     result.readFile = { DiskFiles().contents(of: $0) }
     result.runtime = [
       "arch": NomadVersion.architecture, "kernel.name": "linux", "version": "swift", "max_procs": "1",
@@ -282,8 +282,10 @@ struct AgentStart {
     id: String, _ resolved: ResolvedAddresses, _ restored: ServerRestoredState
   ) -> ServerConfiguration {
     var result = configuration.server
-    (result.region.id, result.region.build) = (id, NomadVersion.compatible)
-    (result.region.gossipAdvertise, result.region.rpcAdvertise) = (resolved.advertiseSerf, resolved.advertiseRPC)
+    result.region.id = id
+    result.region.build = NomadVersion.compatible
+    result.region.gossipAdvertise = resolved.advertiseSerf
+    result.region.rpcAdvertise = resolved.advertiseRPC
     if !resolved.bindSerf.host.isUnspecified { result.region.ownGossipAddresses = [resolved.bindSerf] }
     result.region.gossipBindPort = resolved.bindSerf.port
     result.region.stopwatch = .real
@@ -318,7 +320,9 @@ struct AgentStart {
       try storage.load(machineID: machine)
     }
     var node = configuration.client.node
-    (node.id, node.secretID, node.httpAddress) = (persisted.nodeID, persisted.secretID, "\(resolved.advertiseHTTP)")
+    node.id = persisted.nodeID
+    node.secretID = persisted.secretID
+    node.httpAddress = "\(resolved.advertiseHTTP)"
     node.attributes = nodeAttributes
     let host = HostFacts.forClient(in: configuration.clientDirectory, &effects)
     HostDescription.complete(

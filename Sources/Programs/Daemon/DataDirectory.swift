@@ -11,7 +11,8 @@ final class DataDirectory {
   private(set) var warnings: [String] = []
 
   init(_ configuration: AgentConfiguration) throws(StartFailure) {
-    let (server, client) = (configuration.serverDirectory, configuration.clientDirectory)
+    let server = configuration.serverDirectory
+    let client = configuration.clientDirectory
     try Self.refuseNomad(in: server, theirs: "raft/raft.db", ours: "raft/data.mdb")
     try Self.refuseNomad(in: client, theirs: "state.db", ours: "client-state")
     let allocations =

@@ -45,9 +45,11 @@ public enum Gzip {
     guard unsafe czlib_inflate_gzip(stream) == Z_OK else { throw Failure.tooLarge }
     defer { unsafe inflateEnd(stream) }
     var chunk = [UInt8](repeating: 0, count: 256 << 10)
-    var (total, hasEnded) = (0, false)
+    var total = 0
+    var hasEnded = false
     try file.forEachPiece { piece in
-      var (offset, produced) = (0, 0)
+      var offset = 0
+      var produced = 0
       repeat {
         guard !hasEnded else { throw Failure.invalidData }
         let code = unsafe piece.withUnsafeBytes { input in

@@ -54,7 +54,9 @@ public enum SnapshotArchive {
     /// The whole archive; call it once. `metadata.size` is set from the pieces, `checksum` is their SHA-256, and
     /// `unixSeconds` the modification time of the files.
     public func finish(_ metadata: SnapshotArchiveMetadata, checksum: [UInt8]?, unixSeconds: Int64) throws -> Spool {
-      var (metadata, archive, whole) = (metadata, archive, GzipWriter())
+      var metadata = metadata
+      var archive = archive
+      var whole = GzipWriter()
       metadata.size = size
       // What comes before the state names its size, so it is made last.
       let description = metadata.encoded

@@ -41,7 +41,8 @@ public enum SnapshotState {
     json.beginObject()
     json.name("SnapshotMeta")
     json.write(summary(of: metadata))
-    var (types, counts) = ([UInt8](), [UInt8: Int]())
+    var types = [UInt8]()
+    var counts = [UInt8: Int]()
     try forEachRecord(in: archive) { type, reader in
       let value = try value(&reader, depth: 0)
       if let type {
@@ -54,10 +55,14 @@ public enum SnapshotState {
     }
     while !types.isEmpty {
       // A table is begun in this pass only if none of its records has gone by.
-      var (left, missed) = (0, Set<UInt8>())
+      var left = 0
+      var missed = Set<UInt8>()
       try forEachRecord(in: archive) { type, reader in
         guard let type else { return }
-        guard type == types.first, !missed.contains(type) else { return _ = missed.insert(type) }
+        guard type == types.first, !missed.contains(type) else {
+          _ = missed.insert(type)
+          return
+        }
         if left == 0 {
           json.name(names[type] ?? "Type\(type)")
           json.beginArray()
@@ -101,7 +106,8 @@ public enum SnapshotState {
   private static func forEachRecord(
     in archive: Spool, _ body: (_ type: UInt8?, inout MessagePackReader) throws -> Void
   ) throws {
-    var (pending, used) = ([UInt8](), 0)
+    var pending = [UInt8]()
+    var used = 0
     _ = try SnapshotArchive.read(archive) { piece in
       pending.append(contentsOf: piece)
       var start = 0

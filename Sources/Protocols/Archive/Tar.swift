@@ -148,9 +148,14 @@ struct TarReader {
 
   private mutating func beginEntry() throws(Tar.Failure) {
     defer { header = [] }
-    if header.allSatisfy({ $0 == 0 }) { return hasEnded = true }
+    if header.allSatisfy({ $0 == 0 }) {
+      hasEnded = true
+      return
+    }
     let (name, size, type) = try Tar.parse(header[...])
-    (content, padding, isFile) = (size, Tar.padding(after: size).count, type == UInt8(ascii: "0") || type == 0)
+    content = size
+    padding = Tar.padding(after: size).count
+    isFile = type == UInt8(ascii: "0") || type == 0
     if isFile {
       guard names.count < Tar.maximumFiles else { throw .tooManyFiles }
       names.append(name)

@@ -183,7 +183,8 @@ struct HTTPConnection {
     guard awaited == .handshake else { return }
     isCertified = !peer.certificate.isEmpty
     isEncrypted = true
-    (awaited, awaitedSince) = (.head, now)
+    awaited = .head
+    awaitedSince = now
   }
 
   // MARK: Deadlines
@@ -515,7 +516,10 @@ struct HTTPConnection {
       case .streaming(let bytes, let ended):
         sentBytes += bytes.count
         effects.outbox.send(id, bytes: bytes)
-        guard ended else { return exchanges[0].reply = .streaming([], ended: false) }
+        guard ended else {
+          exchanges[0].reply = .streaming([], ended: false)
+          return
+        }
         if !first.keepAlive { return close(effects: &effects) }
       case .complete(let head, let body):
         sentBytes += head.count + body.count

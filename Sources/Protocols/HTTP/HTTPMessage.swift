@@ -79,7 +79,10 @@ struct HTTPMessage {
   }
 
   mutating func appendBody(_ bytes: some Collection<UInt8>) {
-    guard bytes.count <= bodyLimit - body.count else { return error = .bodyTooLarge }
+    guard bytes.count <= bodyLimit - body.count else {
+      error = .bodyTooLarge
+      return
+    }
     body.append(contentsOf: bytes)
   }
 
@@ -91,7 +94,10 @@ struct HTTPMessage {
     }
     // Trailers of a chunked body are dropped, because nothing here uses them.
     guard !name.isEmpty, !isHeadComplete else { return }
-    guard headers.count < HTTPMessageParser.maximumHeaders else { return error = .headTooLarge }
+    guard headers.count < HTTPMessageParser.maximumHeaders else {
+      error = .headTooLarge
+      return
+    }
     while value.last == 0x20 || value.last == 0x09 { value.removeLast() }
     headers.append(HTTPHeader(String(decoding: name, as: UTF8.self), String(decoding: value, as: UTF8.self)))
   }

@@ -81,13 +81,15 @@ public struct WebSocket: Sendable {
 
   private mutating func nextFrame() throws(Malformed) -> (isLast: Bool, operation: UInt8, content: [UInt8])? {
     guard buffer.count >= offset + 2 else { return nil }
-    let (first, second) = (buffer[offset], buffer[offset + 1])
+    let first = buffer[offset]
+    let second = buffer[offset + 1]
     var start = offset + 2
     var length = UInt64(second & 0x7F)
     if length > 125 {
       let end = start + (length == 126 ? 2 : 8)
       guard buffer.count >= end else { return nil }
-      (length, start) = (buffer[start..<end].reduce(0) { $0 << 8 | UInt64($1) }, end)
+      length = buffer[start..<end].reduce(0) { $0 << 8 | UInt64($1) }
+      start = end
     }
     let isMasked = second & 0x80 != 0
     let room = first & 0x08 == 0 ? maximumMessageBytes - fragments.count : 125

@@ -233,8 +233,12 @@ public struct JoinAcceptor: Sendable {
     }
     var use = TokenUse()
     if terms.role == .server, !terms.isCountedByFounder { use.newRegion = request.newRegion }
-    (use.token, use.uses, use.role) = (terms.name, Int(terms.uses), terms.role.rawValue)
-    (use.key, use.name, use.address) = (key.name, Self.printable(request.name), "\(connection.from.host)")
+    use.token = terms.name
+    use.uses = Int(terms.uses)
+    use.role = terms.role.rawValue
+    use.key = key.name
+    use.name = Self.printable(request.name)
+    use.address = "\(connection.from.host)"
     if isBound || terms.isCountedByFounder {
       guard isBound || isFounder else {
         return postpone(
@@ -317,7 +321,8 @@ public struct JoinAcceptor: Sendable {
   ) throws(CryptoError) -> JoinGrant {
     var grant = JoinGrant()
     grant.authority = authority.authority.certificate.der
-    (grant.region, grant.datacenter) = (authority.region, cluster.datacenter)
+    grant.region = authority.region
+    grant.datacenter = cluster.datacenter
     let servers = role == .server ? cluster.gossipAddresses : cluster.rpcAddresses
     grant.servers = servers.distinct.prefix(Self.serversMax).map(\.description)
     grant.details = role == .server ? cluster.details() : cluster.details()?.forClients

@@ -130,7 +130,8 @@ public struct JoinDialer: Sendable {
     guard case .asking(id, var frame, let until) = state else { return }
     do throws(JoinFailure) {
       guard let reply = try frame.add(bytes, of: JoinReply.self) else {
-        return state = .asking(id, frame, until: until)
+        state = .asking(id, frame, until: until)
+        return
       }
       if let grant = reply.grant {
         try check(grant)
@@ -183,7 +184,9 @@ public struct JoinDialer: Sendable {
     guard case .pausing = state else {
       return moveOn("it does not answer; check the address and firewalls", hasHope: true, at: now, &effects)
     }
-    (position, failures, hasHope) = (0, [], false)
+    position = 0
+    failures = []
+    hasHope = false
     dial(at: now, &effects)
   }
 

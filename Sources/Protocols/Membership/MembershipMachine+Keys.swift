@@ -12,10 +12,18 @@ extension MembershipMachine {
     let kind: KeyOperation.Kind
     let key: [UInt8]
     switch operation {
-    case .install(let value): (kind, key) = (.install, value)
-    case .use(let value): (kind, key) = (.use, value)
-    case .remove(let value): (kind, key) = (.remove, value)
-    case .list: (kind, key) = (.list, [])
+    case .install(let value):
+      kind = .install
+      key = value
+    case .use(let value):
+      kind = .use
+      key = value
+    case .remove(let value):
+      kind = .remove
+      key = value
+    case .list:
+      kind = .list
+      key = []
     }
     var payload: [UInt8] = []
     SerfKeyRequest.encode(key: key, into: &payload)

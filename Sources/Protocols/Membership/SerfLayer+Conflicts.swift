@@ -41,7 +41,10 @@ extension SerfLayer {
   static let claimantAnswerInterval = Interval.seconds(5)
 
   mutating func noteClaim(of address: SocketAddress, at now: Instant) {
-    if let index = claimants.firstIndex(where: { $0.address == address }) { return claimants[index].seen = now }
+    if let index = claimants.firstIndex(where: { $0.address == address }) {
+      claimants[index].seen = now
+      return
+    }
     claimants.removeAll { now - $0.seen > Self.claimantMemory }
     if claimants.count >= Self.maximumClaimants { claimants.removeFirst() }
     claimants.append(NameClaimant(address: address, seen: now, nextAnswer: now))

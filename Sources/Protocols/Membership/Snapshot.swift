@@ -21,7 +21,9 @@ struct Snapshot {
         guard !rejoinAfterLeave else { continue }
         positions = [:]
         entries = []
-        (clock, eventClock, queryClock) = (0, 0, 0)
+        clock = 0
+        eventClock = 0
+        queryClock = 0
       } else if let rest = Self.rest(of: line, after: "alive: ") {
         guard let space = rest.lastIndex(of: " "), let address = SocketAddress(rest[rest.index(after: space)...])
         else { continue }

@@ -13,7 +13,9 @@ public struct RPCSecurity: Hashable, Sendable {
   public var acceptsJoiners = false
 
   public init(region: String, verifiesNames: Bool = true, isUpgrading: Bool = false) {
-    (self.region, self.verifiesNames, self.isUpgrading) = (region, verifiesNames, isUpgrading)
+    self.region = region
+    self.verifiesNames = verifiesNames
+    self.isUpgrading = isUpgrading
   }
 
   /// For dialing a server of our region, or of the other one.
@@ -81,7 +83,8 @@ extension RPCMachine {
   /// Looks at a first byte as far as TLS is concerned. Returns false if that has used it up: a handshake has begun, or
   /// the connection is closed.
   mutating func admit(_ slot: Int, _ bytes: RawSpan, at now: Instant, effects: inout Effects) -> Bool {
-    let (peer, certificate) = (connections[slot].peer, connections[slot].certificate)
+    let peer = connections[slot].peer
+    let certificate = connections[slot].certificate
     func refuse(_ message: StaticString, _ remedy: String) -> Bool {
       effects.log.logSparingly(.warn, Self.logModule, message, ["from": "\(peer)", "remedy": remedy], at: now)
       close(slot, .ended, effects: &effects)

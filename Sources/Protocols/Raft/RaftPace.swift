@@ -114,7 +114,8 @@ struct RecentSlowest: Sendable {
   mutating func note(_ interval: Interval, at now: Instant) {
     if now >= end {
       previous = now < end + Self.window ? second : .zero
-      (first, second) = (.zero, .zero)
+      first = .zero
+      second = .zero
       end = now + Self.window
     }
     if interval > first {

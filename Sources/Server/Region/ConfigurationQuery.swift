@@ -103,7 +103,8 @@ extension RegionMachine {
   /// Brings the Raft configuration one step nearer to what gossip shows. Raft takes one change at a time; the next step
   /// follows when it is committed.
   mutating func reconcile(_ effects: inout Effects) {
-    let (stopwatch, start) = (configuration.stopwatch, configuration.stopwatch.start())
+    let stopwatch = configuration.stopwatch
+    let start = configuration.stopwatch.start()
     defer { activity.reconciliations.record(stopwatch.stop(start)) }
     guard let step = nextConfigurationStep, isProven(step) else { return }
     defer { activity.memberChanges.record(stopwatch.stop(start)) }

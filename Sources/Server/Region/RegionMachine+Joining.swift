@@ -119,7 +119,10 @@ extension RegionMachine {
     let directive = joins.loop.joined(
       outcome, isRegionComplete: isRegionComplete, at: now.instant, random: &effects.random)
     let failed = outcome.isSuccess || outcome.result == .ownAddress ? nil : outcome
-    if joins.failures.count > JoinAddresses.maximumCount { (joins.failures, complaints.joins) = ([:], [:]) }
+    if joins.failures.count > JoinAddresses.maximumCount {
+      joins.failures = [:]
+      complaints.joins = [:]
+    }
     if joins.failures[outcome.address] != failed { status.isStale = true }
     joins.failures[outcome.address] = failed
     // Lists often name machines that run no server, which is only worth a line while servers are missing.

@@ -85,7 +85,11 @@ struct ServerActivity {
       count("nomad.raft.barrier", at: now)
       electedAt = now
     case .leadershipLost:
-      (uncommitted, planning, planMadeAt, evaluationsEndedAt, broker) = ([], nil, nil, nil, BrokerActivity())
+      uncommitted = []
+      planning = nil
+      planMadeAt = nil
+      evaluationsEndedAt = nil
+      broker = BrokerActivity()
     default: break
     }
   }
@@ -118,11 +122,15 @@ struct ServerActivity {
   }
 
   /// All that the plans had to write is applied; that may have been nothing.
-  mutating func plannerIdle() { (planMadeAt, evaluationsEndedAt) = (nil, nil) }
+  mutating func plannerIdle() {
+    planMadeAt = nil
+    evaluationsEndedAt = nil
+  }
 
   mutating func planMade(at now: Instant) {
     guard let (_, type, since) = planning.take() else { return }
-    (planMadeAt, evaluationsEndedAt) = (now, now)
+    planMadeAt = now
+    evaluationsEndedAt = now
     broker.ended(after: now - since, at: now)
     for name in ["worker.invoke_scheduler." + type.rawValue, "plan.evaluate"] {
       record("nomad.nomad." + name, now - since, at: now)

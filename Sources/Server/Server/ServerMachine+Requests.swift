@@ -157,7 +157,8 @@ extension ServerMachine {
   /// `Agent.Host`, for a node, a server or `leader`.
   mutating func describeHost(_ request: borrowing AuthorizedRequest, _ effects: inout Effects) throws {
     let wanted: AgentRequest = try request.decoded()
-    let (node, name) = (wanted.nodeID, wanted.serverID)
+    let node = wanted.nodeID
+    let name = wanted.serverID
     if !node.isEmpty { return try callClient(.agentHost, of: node, request, &effects) }
     let own = core.configuration.region.gossipName
     if name == "leader" {

@@ -40,7 +40,10 @@ public struct SnapshotDecoder: Sendable {
 
   /// Forgets the records so far, and returns how many of them were unreadable.
   fileprivate mutating func discardRecords() -> Int {
-    defer { (state, sharing) = (StateStore(), SnapshotSharing()) }
+    defer {
+      state = StateStore()
+      sharing = SnapshotSharing()
+    }
     return state.unreadableCount
   }
 

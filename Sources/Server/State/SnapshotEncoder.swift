@@ -56,7 +56,10 @@ public struct SnapshotEncoder: Sendable {
       for record in state.unreadableRecords { out += [record.type] + record.encoded }
       stage = .nodes(0)
     case .nodes(let position):
-      guard position < state.nodes.count else { return stage = .work(.job, 0) }
+      guard position < state.nodes.count else {
+        stage = .work(.job, 0)
+        return
+      }
       out.append(SnapshotRecord.node)
       state.nodes[at: position].pack(into: &out)
       stage = .nodes(position + 1)
@@ -67,19 +70,31 @@ public struct SnapshotEncoder: Sendable {
         stage = WorkRecord(rawValue: record.rawValue + 1).map { .work($0, 0) } ?? .catalog(0, 0)
       }
     case .catalog(let number, let position):
-      guard let table = CatalogTable.allCases.dropFirst(number).first else { return stage = .access(0, 0) }
-      guard let record = state.catalog.packed(table, at: position) else { return stage = .catalog(number + 1, 0) }
+      guard let table = CatalogTable.allCases.dropFirst(number).first else {
+        stage = .access(0, 0)
+        return
+      }
+      guard let record = state.catalog.packed(table, at: position) else {
+        stage = .catalog(number + 1, 0)
+        return
+      }
       pack(record, of: table, at: position, &out)
       stage = .catalog(number, position + 1)
     case .access(let number, let position):
-      guard let table = AccessTable.allCases.dropFirst(number).first else { return stage = .settings }
+      guard let table = AccessTable.allCases.dropFirst(number).first else {
+        stage = .settings
+        return
+      }
       let isPacked = state.access.pack(table.objects, at: position, into: &out)
       stage = isPacked ? .access(number, position + 1) : .access(number + 1, 0)
     case .settings:
       packSettings(&out)
       stage = .foreign(0)
     case .foreign(let position):
-      guard position < state.foreignRecords.count else { return stage = .finished }
+      guard position < state.foreignRecords.count else {
+        stage = .finished
+        return
+      }
       out.append(state.foreignRecords[position].type)
       out.append(contentsOf: state.foreignRecords[position].encoded)
       stage = .foreign(position + 1)

@@ -80,7 +80,8 @@ struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
   }
 
   private mutating func split(_ chunk: Int) {
-    let (whole, half) = (chunks[chunk], Self.maximumChunk / 2)
+    let whole = chunks[chunk]
+    let half = Self.maximumChunk / 2
     chunks.replaceSubrange(chunk...chunk, with: [Array(whole[..<half]), Array(whole[half...])])
     bounds.insert(whole[half].key, at: chunk)
     starts.insert(start(of: chunk) + half, at: chunk)

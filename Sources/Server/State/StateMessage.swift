@@ -24,7 +24,8 @@ public enum StateMessage {
     -> [UInt8]
   {
     var update = NodeStatusUpdate(nodeID.description, status: status)
-    (update.updatedAt, update.event) = (time.unixSeconds, Encoded(NodeEvent(NodeEvent.heartbeatMissed, at: time)))
+    update.updatedAt = time.unixSeconds
+    update.event = Encoded(NodeEvent(NodeEvent.heartbeatMissed, at: time))
     return entry(.nodeUpdateStatus, update, write)
   }
 
@@ -33,7 +34,8 @@ public enum StateMessage {
     let event = Encoded(NodeEvent(NodeEvent.drainComplete, subsystem: NodeEvent.drain, at: time))
     var batch = DrainBatch()
     batch.updates = NameMap(nodeIDs.map { ($0.description, DrainUpdate()) })
-    (batch.events, batch.updatedAt) = (batch.updates.mapValues { _ in event }, time.unixSeconds)
+    batch.events = batch.updates.mapValues { _ in event }
+    batch.updatedAt = time.unixSeconds
     return entry(.batchNodeUpdateDrain, batch, write)
   }
 
@@ -46,7 +48,9 @@ public enum StateMessage {
 
   /// Type 24. With `checked` the stored `ModifyIndex` must equal the configuration's.
   public static func autopilot(_ value: AutopilotConfiguration, checked: Bool, write: WriteRequest) -> [UInt8] {
-    var (out, change, write) = ([MessageType.autopilot.rawValue], ConfigurationChange(value, isChecked: checked), write)
+    var out = [MessageType.autopilot.rawValue]
+    var change = ConfigurationChange(value, isChecked: checked)
+    var write = write
     Fields.write(into: &out, .sorted) { field in
       field.embed(&change)
       field.derived("Datacenter", "")

@@ -135,7 +135,8 @@ extension Node {
   mutating func drain(
     _ update: DrainUpdate, at unixSeconds: Int64, meta: NameMap<String>, ending: String
   ) throws(ApplyError) {
-    let (wasDraining, draining) = (isDraining, update.strategy != nil)
+    let wasDraining = isDraining
+    let draining = update.strategy != nil
     if draining || wasDraining {
       var record = LastDrain()
       if wasDraining { record = try ApplyError.decoding(lastDrain.decoded) ?? record }

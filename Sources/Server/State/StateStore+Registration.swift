@@ -98,7 +98,9 @@ public struct Registrant: Hashable, Sendable {
   public var bootID: String
 
   init(_ node: Node) {
-    (name, httpAddress, bootID) = (node.name, node.httpAddress, node.attribute(NodeIDTaken.bootAttribute) ?? "")
+    name = node.name
+    httpAddress = node.httpAddress
+    bootID = node.attribute(NodeIDTaken.bootAttribute) ?? ""
   }
 
   /// Whether both can be the same machine in the same boot.

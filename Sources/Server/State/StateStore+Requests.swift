@@ -58,7 +58,8 @@ extension StateStore {
     if node.eligibility == request.eligibility { return prepared }
     let message =
       request.eligibility == Node.eligible ? NodeEvent.markedEligible : NodeEvent.markedIneligible
-    (request.updatedAt, request.event) = (now.unixSeconds, Encoded(NodeEvent(message, at: now)))
+    request.updatedAt = now.unixSeconds
+    request.event = Encoded(NodeEvent(message, at: now))
     prepared.data = try Self.entry(.nodeUpdateEligibility, request, over: body)
     return prepared
   }

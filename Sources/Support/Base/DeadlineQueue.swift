@@ -13,7 +13,9 @@ public struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     @usableFromInline var at: Instant
 
     @inlinable init(deadline: Instant, entry: UInt64, at: Instant) {
-      (self.deadline, self.entry, self.at) = (deadline, entry, at)
+      self.deadline = deadline
+      self.entry = entry
+      self.at = at
     }
   }
 
@@ -22,7 +24,11 @@ public struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     @usableFromInline var number: UInt64
     @usableFromInline var key: Key
 
-    @inlinable init(at: Instant, number: UInt64, key: Key) { (self.at, self.number, self.key) = (at, number, key) }
+    @inlinable init(at: Instant, number: UInt64, key: Key) {
+      self.at = at
+      self.number = number
+      self.key = key
+    }
 
     @inlinable static func < (a: Entry, b: Entry) -> Bool { a.at != b.at ? a.at < b.at : a.number < b.number }
   }

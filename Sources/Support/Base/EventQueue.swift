@@ -8,7 +8,9 @@ public struct EventQueue<Event> {
     @usableFromInline let slot: Int
 
     @inlinable init(_ time: Instant, _ order: UInt64, _ slot: Int) {
-      (self.time, self.order, self.slot) = (time, order, slot)
+      self.time = time
+      self.order = order
+      self.slot = slot
     }
 
     @inlinable static func < (a: Entry, b: Entry) -> Bool { a.time != b.time ? a.time < b.time : a.order < b.order }

@@ -18,7 +18,8 @@ public struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
 
   /// Whether the address has the network's prefix; always false for an address of the other family.
   public func contains(_ address: IPAddress) -> Bool {
-    let (bytes, base) = (address.networkBytes, base.networkBytes)
+    let bytes = address.networkBytes
+    let base = base.networkBytes
     guard bytes.count == base.count else { return false }
     return (0..<prefixLength).allSatisfy { (bit: Int) in
       let difference: UInt8 = bytes[bit / 8] ^ base[bit / 8]

@@ -49,7 +49,10 @@ public struct LogSink: Sendable {
     _ fields: @autoclosure () -> KeyValuePairs<String, String> = [:]
   ) {
     guard level >= minimum else { return }
-    guard lines.count < Self.maximumLines else { return dropped += 1 }
+    guard lines.count < Self.maximumLines else {
+      dropped += 1
+      return
+    }
     lines.append(
       LogLine(
         level: level, module: module(), message: message(),

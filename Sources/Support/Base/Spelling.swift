@@ -24,7 +24,8 @@ public enum Spelling {
         if i > 1, j > 1, a[i - 1] == b[j - 2], a[i - 2] == b[j - 1] { cost = min(cost, before[j - 2] + 1) }
         row.append(cost)
       }
-      (before, last) = (last, row)
+      before = last
+      last = row
     }
     return last[b.count]
   }

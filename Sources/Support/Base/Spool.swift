@@ -13,10 +13,17 @@ public struct Spool: Hashable, Sendable, ExpressibleByArrayLiteral {
   public static let pieceBytes = 1 << 20
 
   /// In memory.
-  public init(_ bytes: [UInt8] = []) { (inMemory, file) = (bytes, nil) }
+  public init(_ bytes: [UInt8] = []) {
+    inMemory = bytes
+    file = nil
+  }
   public init(arrayLiteral bytes: UInt8...) { self.init(bytes) }
   /// `count` is the number of bytes that the file has already.
-  public init(file: any SpoolFile, count: Int = 0) { (inMemory, self.file, fileBytes) = ([], file, count) }
+  public init(file: any SpoolFile, count: Int = 0) {
+    inMemory = []
+    self.file = file
+    fileBytes = count
+  }
 
   /// The number of bytes, in memory and in the file together.
   public var count: Int { inMemory.count + fileBytes }

@@ -66,7 +66,9 @@ public struct TLSPeer: Hashable, Sendable {
   public var authorityFingerprint: [UInt8] = []
 
   public init(identity: PeerIdentity, certificate: [UInt8] = [], sessionSecret: [UInt8] = []) {
-    (self.identity, self.certificate, self.sessionSecret) = (identity, certificate, sessionSecret)
+    self.identity = identity
+    self.certificate = certificate
+    self.sessionSecret = sessionSecret
   }
 }
 

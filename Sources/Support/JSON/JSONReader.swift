@@ -153,7 +153,8 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
   }
 
   private mutating func members(depth: Int) throws(JSONMistake) -> [Tree.Member] {
-    let (opening, outerKey) = (offset, key)
+    let opening = offset
+    let outerKey = key
     var members: [Tree.Member] = []
     offset += 1
     skipWhitespace()

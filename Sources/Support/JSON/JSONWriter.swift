@@ -208,12 +208,14 @@ public struct JSONWriter: ~Copyable {
 
   /// Whether it is ASCII that needs no escapes. Lists are mostly this, so it looks at eight bytes at a time.
   @inline(__always) private static func isPlain(_ text: RawSpan) -> Bool {
-    let (count, ones) = (text.byteCount, UInt64(0x0101_0101_0101_0101))
+    let count = text.byteCount
+    let ones = UInt64(0x0101_0101_0101_0101)
     /// A high bit is set if a byte is below a space, a quote, a backslash, or not ASCII.
     func flaws(_ word: UInt64) -> UInt64 {
       word | (word &- ones &* 0x20) | ((word ^ ones &* 0x22) &- ones) | ((word ^ ones &* 0x5C) &- ones)
     }
-    var (found, offset) = (UInt64(0), 0)
+    var found = UInt64(0)
+    var offset = 0
     if count >= 8 {
       while offset < count - 8 {
         found |= flaws(text.uint64(at: offset))

@@ -66,7 +66,8 @@ extension MessagePackReader {
         guard depth + 1 < depthMax else { throw .tooDeep }
         // No input has the bytes for that many, so it ends as truncated either way.
         outer[depth] = UInt32(clamping: pending)
-        (pending, depth) = (children, depth + 1)
+        pending = children
+        depth = depth + 1
       }
       while pending == 0, depth > 0 {
         depth -= 1

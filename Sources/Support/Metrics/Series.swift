@@ -23,7 +23,11 @@ public struct Series: Sendable {
 
   /// Counts an event.
   public mutating func add(_ value: Double = 1, at now: Instant) {
-    if Self.number(at: now) != number { (previous, current, number) = (last(at: now), Summary(), Self.number(at: now)) }
+    if Self.number(at: now) != number {
+      previous = last(at: now)
+      current = Summary()
+      number = Self.number(at: now)
+    }
     current.add(value)
     count += 1
     sum += value
@@ -78,7 +82,13 @@ public struct Summary: Hashable, Sendable {
   public init() {}
 
   init(ones count: Int) {
-    if count > 0 { (self.count, sum, minimum, maximum, mean) = (count, Double(count), 1, 1, 1) }
+    if count > 0 {
+      self.count = count
+      sum = Double(count)
+      minimum = 1
+      maximum = 1
+      mean = 1
+    }
   }
 
   /// Adds a value; infinities and NaN are ignored.

@@ -40,7 +40,8 @@ public final class Pattern: Sendable {
       unsafe cpatterns_match(handle.pattern, text, text.count, offset, &ranges, Int32(groupCount + 1)) != 0
     guard isFound else { return nil }
     return (0...groupCount).map { group in
-      let (start, end) = (ranges[2 * group], ranges[2 * group + 1])
+      let start = ranges[2 * group]
+      let end = ranges[2 * group + 1]
       return start >= 0 && end >= start ? Int(start)..<Int(end) : nil
     }
   }

@@ -256,7 +256,10 @@ public struct Fields: ~Escapable, ~Copyable {
     let count = writePairs(into: &out, options, declare)
     if options.contains(.sorted) { sortPairs(of: &out, from: start + 1) }
     // The count is known only now, and most maps have a header of one byte.
-    guard count > 15 else { return out[start] |= UInt8(count) }
+    guard count > 15 else {
+      out[start] |= UInt8(count)
+      return
+    }
     let isLong = count > 0xFFFF
     out[start] = isLong ? 0xDF : 0xDE
     out.insert(contentsOf: repeatElement(0, count: isLong ? 4 : 2), at: start + 1)

@@ -60,7 +60,8 @@ extension Record {
 
   /// Appends one map with these fields and those of `options`, the common part of a request or a reply.
   public func pack(with options: some Record, into out: inout [UInt8]) {
-    var (own, options) = (self, options)
+    var own = self
+    var options = options
     Fields.write(into: &out, .sorted) { field in
       field.embed(&own)
       field.embed(&options)

@@ -73,17 +73,21 @@ extension CRC64 {
   /// bytes by multiplying it with x^(8 × count), modulo the polynomial; x^0 is the highest bit.
   static func joining(_ first: UInt64, _ second: UInt64, ofBytes count: Int) -> UInt64 {
     func product(_ a: UInt64, _ b: UInt64) -> UInt64 {
-      var (sum, shifted) = (UInt64(0), b)
+      var sum = UInt64(0)
+      var shifted = b
       for bit in (0..<64).reversed() {
         if a >> bit & 1 == 1 { sum ^= shifted }
         shifted = shifted & 1 == 1 ? (shifted >> 1) ^ polynomial : shifted >> 1
       }
       return sum
     }
-    var (advanced, power, rest) = (first, UInt64(1) << 55, count)
+    var advanced = first
+    var power = UInt64(1) << 55
+    var rest = count
     while rest > 0 {
       if rest & 1 == 1 { advanced = product(advanced, power) }
-      (power, rest) = (product(power, power), rest >> 1)
+      power = product(power, power)
+      rest = rest >> 1
     }
     return advanced ^ second
   }

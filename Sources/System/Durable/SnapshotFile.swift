@@ -43,7 +43,8 @@ final class SnapshotFile: SpoolFile {
   init(reading path: String, gap: Int = 0) throws(DurableError) {
     let descriptor = unsafe open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
     guard descriptor >= 0 else { throw Files.failure("open", path) }
-    (self.path, self.gap) = (path, gap)
+    self.path = path
+    self.gap = gap
     let size = max(0, Int(lseek(descriptor, 0, SEEK_END)) - gap)
     disk = Mutex(Disk(descriptor: descriptor, isSealed: true, written: size))
   }
@@ -94,7 +95,8 @@ final class SnapshotFile: SpoolFile {
     precondition(head.count == gap)
     try disk.withLock { disk throws(DurableError) in
       // What a small one holds stays readable if the disk refuses it.
-      let (before, held) = (disk, waiting.withLock { $0 })
+      let before = disk
+      let held = waiting.withLock { $0 }
       do throws(DurableError) {
         writeWaiting(&disk)
         if let failure = disk.failure { throw failure }

@@ -18,7 +18,9 @@ import Glibc
   ) throws(LoopError) {
     let descriptor = socket(address.isIPv6 ? AF_INET6 : AF_INET, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
     guard descriptor >= 0 else { throw LoopError(-errno, "cannot create a socket") }
-    var (system, storage, isOn) = (address.system, sockaddr_storage(), Int32(1))
+    var system = address.system
+    var storage = sockaddr_storage()
+    var isOn = Int32(1)
     unsafe setsockopt(descriptor, Int32(IPPROTO_IP), IP_FREEBIND, &isOn, 4)
     let length = unsafe csystem_to_sockaddr(&system, 0, &storage)
     var code: Int32 = unsafe withUnsafePointer(to: &storage) {

@@ -68,7 +68,8 @@ extension NetworkShell {
     stream.tls = tls
     guard let host = stream.acceptedFrom else { return }
     handshakes.underWay.add(1, to: host)
-    let (count, maximum) = (handshakes.underWay.total, HandshakeQueue.maximumCount)
+    let count = handshakes.underWay.total
+    let maximum = HandshakeQueue.maximumCount
     guard
       count <= maximum || preferredHosts.contains(host)
         || handshakes.underWay[host] <= handshakes.underWay.share(of: maximum, atLeast: 1)

@@ -58,7 +58,8 @@ import Glibc
     whenConnected = connected
     let storage = UnsafeMutableRawPointer.allocate(byteCount: MemoryLayout<sockaddr_storage>.size, alignment: 16)
     defer { unsafe storage.deallocate() }
-    let (host, port) = ("\(address.host)", Int32(address.port))
+    let host = "\(address.host)"
+    let port = Int32(address.port)
     var code =
       if address.isIPv6 {
         unsafe uv_ip6_addr(host, port, storage.assumingMemoryBound(to: sockaddr_in6.self))

@@ -24,7 +24,8 @@ import CLibUV
 
   /// Takes the next piece of the source. Returns its size, 0 at the end.
   func refill() -> Int {
-    (head, tail) = (0, min(capacity, source.count - taken))
+    head = 0
+    tail = min(capacity, source.count - taken)
     unsafe source[taken..<taken + tail].withUnsafeBytes {
       unsafe UnsafeMutableRawBufferPointer(start: memory, count: tail).copyMemory(from: $0)
     }

@@ -23,7 +23,10 @@ final class SecureLayer {
   /// How much of the first entry has been encrypted.
   var backlogOffset = 0
 
-  init(_ handshake: TLSHandshake, within limit: Interval) { (self.handshake, self.limit) = (handshake, limit) }
+  init(_ handshake: TLSHandshake, within limit: Interval) {
+    self.handshake = handshake
+    self.limit = limit
+  }
 }
 
 /// Stands between the socket and the owner, who sees only plain bytes.

@@ -145,7 +145,10 @@ import CSystem
     switch state {
     case .open:
       // What came before the end may be an alert that says why, or the rest of the handshake and a request.
-      if let tls, tls.session != nil, tls.isQueued { return tls.end = StreamEnd(code: code) }
+      if let tls, tls.session != nil, tls.isQueued {
+        tls.end = StreamEnd(code: code)
+        return
+      }
       endLater(StreamEnd(code: code))
     case .draining where isPeerFinished: break
     case .draining, .lingering: closeNow()
@@ -216,7 +219,8 @@ import CSystem
     state = .closed
     shell.forget(self)
     tls = nil
-    (queuedBytes, largeBytes) = (0, 0)
+    queuedBytes = 0
+    largeBytes = 0
     first = isWriting ? first : nil
     last = nil
     if reset, !wasConnecting, unsafe uv_tcp_close_reset(handle, Self.release) == 0 { return }
@@ -356,7 +360,10 @@ import CSystem
   private func written(_ status: Int32) {
     isWriting = false
     // After `closeNow` the shell may be gone; only the block had to stay valid until here.
-    if case .closed = state { return first = nil }
+    if case .closed = state {
+      first = nil
+      return
+    }
     guard let block = first else { return }
     let count = block.count
     if status == 0 {

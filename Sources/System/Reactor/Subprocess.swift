@@ -94,9 +94,13 @@ public struct ProgramCall: Sendable {
       if let code = files.first(where: { $0 < 0 }) { throw LoopError(code, "cannot create a file in memory") }
       let child = try Subprocess(
         command, environment: environment, input: files[0], output: files[1], errors: files[2])
-      var (code, left) = (Int32?.none, limit)
+      var code = Int32?.none
+      var left = limit
       var isNoisy: Bool { lseek(files[1], 0, SEEK_CUR) > outputBytesMax || lseek(files[2], 0, SEEK_CUR) > 1 << 20 }
-      while code == nil, left > .zero, !isNoisy { (code, left) = (child.wait(within: Self.pause), left - Self.pause) }
+      while code == nil, left > .zero, !isNoisy {
+        code = child.wait(within: Self.pause)
+        left = left - Self.pause
+      }
       if code == nil { child.kill() }
       if isNoisy { throw LoopError(-EFBIG, "it has printed too much") }
       if code == nil { throw LoopError(-ETIMEDOUT, "it has not ended within \(Int(limit.seconds)) seconds") }

@@ -126,7 +126,8 @@ struct APIRequest: Sendable {
   func writeRequest(_ request: some Record, with given: QueryOptions? = nil) throws(APIFailure) -> [UInt8] {
     let shared = if let given { given } else { try parameters() }
     var options = WriteRequest(region: shared.region)
-    (options.namespace, options.authToken) = (shared.namespace, token)
+    options.namespace = shared.namespace
+    options.authToken = token
     options.idempotencyToken = text("idempotency_token")
     return try pack(request, with: options)
   }

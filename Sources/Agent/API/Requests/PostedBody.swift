@@ -22,7 +22,8 @@ struct PostedBody {
     guard let object = value.isNull ? JSONObject() : value.object else {
       throw APIFailure("json: cannot unmarshal \(value.kindName) into Go value of type \(type)", status: 400)
     }
-    (self.object, self.type) = (object, type)
+    self.object = object
+    self.type = type
   }
 
   /// `shape` is that of the record, unless it is posted otherwise than it is shown.

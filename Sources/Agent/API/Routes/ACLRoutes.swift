@@ -159,7 +159,8 @@ private struct ACLEndpoints<Object: ACLObject> {
   var show: Route.Handler {
     handler { request throws(APIFailure) in
       var wanted = ACLQuery<Object>()
-      (wanted.key, wanted.roleName) = (request.id, request["name"])
+      wanted.key = request.id
+      wanted.roleName = request["name"]
       return try request.read(
         .member(ReplyField(name: Object.names.one), Object.shape, .all, missing: "ACL \(noun) not found"), wanted)
     }

@@ -55,8 +55,10 @@ extension APIRequest {
   private func allocations() throws(APIFailure) -> RouteAction {
     try checkIDPrefix("alloc lookup failed: ")
     let (resources, states): (Bool?, Bool?) = (try value("resources"), try value("task_states"))
-    var (request, extras) = (AllocationListRequest(), AllocationStubFields())
-    (extras.resources, extras.taskStates) = (resources ?? false, states ?? true)
+    var request = AllocationListRequest()
+    var extras = AllocationStubFields()
+    extras.resources = resources ?? false
+    extras.taskStates = states ?? true
     if resources != nil || states != nil { request.extras = extras }
     return try list(.allocations, of: Shapes.allocationStub, request)
   }
@@ -93,7 +95,8 @@ extension APIRequest {
   private func evaluations() throws(APIFailure) -> RouteAction {
     try checkIDPrefix("eval lookup failed: ")
     var request = EvaluationListRequest()
-    (request.jobID, request.status) = (text("job"), text("status"))
+    request.jobID = text("job")
+    request.status = text("status")
     if !request.jobID.isEmpty || !request.status.isEmpty, !text("filter").isEmpty {
       throw APIFailure("Filter expression cannot be used with other filter parameters", status: 400)
     }

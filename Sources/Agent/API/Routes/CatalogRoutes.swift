@@ -27,7 +27,8 @@ extension APIRequest {
 
   private func service() throws(APIFailure) -> RouteAction {
     var request = ServiceQuery()
-    (request.name, request.choice) = (self["name"], text("choose"))
+    request.name = self["name"]
+    request.choice = text("choose")
     return try list(.services, request)
   }
 
@@ -35,7 +36,8 @@ extension APIRequest {
 
   private func scalingPolicies() throws(APIFailure) -> RouteAction {
     var request = ScalingPolicyListRequest()
-    (request.jobID, request.type) = (text("job"), text("type"))
+    request.jobID = text("job")
+    request.type = text("type")
     return try list(.policies, request)
   }
 

@@ -104,14 +104,16 @@ extension APIRequest {
   private func restart() throws(APIFailure) -> RouteAction {
     var request = try ofAllocation()
     let body: AllocationRequest = try postedOrEmpty()
-    (request.taskName, request.isAllTasks) = (body.taskName, body.isAllTasks)
+    request.taskName = body.taskName
+    request.isAllTasks = body.isAllTasks
     return try read(.whole(Shapes.index, .none), request)
   }
 
   private func signal() throws(APIFailure) -> RouteAction {
     var request = try ofAllocation()
     let body: AllocationRequest = try posted(as: "AllocSignalRequest", context: "Failed to decode body: ")
-    (request.task, request.signal) = (body.task, body.signal)
+    request.task = body.task
+    request.signal = body.signal
     return try read(.whole(Shapes.index, .none), request)
   }
 
@@ -137,7 +139,8 @@ extension APIRequest {
   private func diskSnapshot() throws(APIFailure) -> RouteAction {
     var request = try ofAllocation()
     guard settings.isClient else { throw APIFailure("node is not running a Nomad Client", status: 400) }
-    (request.path, request.isPlain) = (diskSnapshotPath, true)
+    request.path = diskSnapshotPath
+    request.isPlain = true
     return try stream(.body(Self.headers(ofType: "text/plain")), request)
   }
 
@@ -208,7 +211,9 @@ extension APIRequest {
 
   private func checkedContent(readsAll: Bool) throws(APIFailure) -> RouteAction {
     var request = AllocationRequest(id)
-    (request.path, request.origin, request.isPlain) = (try filePath(), "start", true)
+    request.path = try filePath()
+    request.origin = "start"
+    request.isPlain = true
     if !readsAll {
       if text("offset").isEmpty {
         throw APIFailure(#"error parsing offset: strconv.ParseInt: parsing "": invalid syntax"#)

@@ -57,7 +57,8 @@ extension APIRequest {
     }
     let headers = [HTTPHeader("Content-Type", "application/json"), HTTPHeader("Cache-Control", "no-cache")]
     var request = EventSubscription()
-    (request.topics, request.index) = (keys.isEmpty ? ["*": ["*"]] : keys, UInt64(index))
+    request.topics = keys.isEmpty ? ["*": ["*"]] : keys
+    request.index = UInt64(index)
     return try stream(.body(headers), request)
   }
 }

@@ -61,7 +61,8 @@ extension APIRequest {
     let region = [text("region"), posted.region, job.region].first { !$0.isEmpty } ?? "global"
     parameters.region = region == "global" ? settings.region : region
     parameters.namespace = [text("namespace"), posted.namespace, job.namespace].first { !$0.isEmpty } ?? "default"
-    (job.region, job.namespace) = (parameters.region, parameters.namespace)
+    job.region = parameters.region
+    job.namespace = parameters.namespace
     request.job = Admission().submitted(job)
     request.isMerged = true
     request.lacksPriority = job.priority == 0

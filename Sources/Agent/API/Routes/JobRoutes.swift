@@ -81,7 +81,8 @@ extension APIRequest {
   private func versions() throws(APIFailure) -> RouteAction {
     var request = JobVersionsRequest()
     (request.jobID, request.wantsDiffs) = (id, try flag("diffs"))
-    (request.baseVersion, request.baseTag) = (try value("diff_version"), text("diff_tag"))
+    request.baseVersion = try value("diff_version")
+    request.baseTag = text("diff_tag")
     return try read(.wholeWith(.versions, Shapes.versions, .all, missing: "job versions not found"), request)
   }
 
@@ -97,7 +98,8 @@ extension APIRequest {
   /// The client looks the command up in the job.
   private func action() throws(APIFailure) -> RouteAction {
     var request = AllocationRequest(text("allocID"))
-    (request.jobID, request.action) = (id, text("action"))
+    request.jobID = id
+    request.action = text("action")
     return try run(request)
   }
 
@@ -146,7 +148,8 @@ extension APIRequest {
 
   private func dispatchBody() throws(APIFailure) -> RouteAction {
     var request = DispatchRequest()
-    (request.jobID, request.payload) = (id, http.body)
+    request.jobID = id
+    request.payload = http.body
     return try write(.whole(JobDispatchReply.shape, .index), request)
   }
 

@@ -22,7 +22,8 @@ extension APIRequest {
 
   private func rotate() throws(APIFailure) -> RouteAction {
     var request = KeyRotation()
-    (request.algorithm, request.isFull) = (text("algo"), query.first("full") != nil)
+    request.algorithm = text("algo")
+    request.isFull = query.first("full") != nil
     request.publishTime = try value("publish_time", "invalid publish_time, expected Unix nanoseconds", status: 400) ?? 0
     return try write(.whole(.any, .index), request)
   }

@@ -24,7 +24,8 @@ extension APIRequest {
       throw APIFailure("Failed to parse node list fields: " + error.text, status: 400)
     }
     var request = NodeListRequest()
-    (request.pool, request.fields) = (self["name"], fields == NodeStubFields() ? nil : fields)
+    request.pool = self["name"]
+    request.fields = fields == NodeStubFields() ? nil : fields
     return try list(.nodes, of: Shapes.nodeStub, request)
   }
 

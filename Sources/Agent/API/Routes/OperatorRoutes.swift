@@ -122,7 +122,8 @@ extension APIRequest {
     guard ["", "binpack", "spread"].contains(configuration.algorithm) else {
       throw APIFailure("invalid scheduler algorithm: \(configuration.algorithm)", status: 400)
     }
-    (configuration.createIndex, configuration.modifyIndex) = (0, check ?? 0)
+    configuration.createIndex = 0
+    configuration.modifyIndex = check ?? 0
     return try write(
       .whole(Shapes.schedulerChange, .index), ConfigurationChange(configuration, isChecked: check != nil))
   }

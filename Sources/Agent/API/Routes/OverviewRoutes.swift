@@ -19,7 +19,8 @@ extension APIRequest {
 
   private func mergedLogs() throws(APIFailure) -> RouteAction {
     var logs = APIWatch.Logs(job: id)
-    (logs.group, logs.task) = (query.first("group") ?? "", query.first("task") ?? "")
+    logs.group = query.first("group") ?? ""
+    logs.task = query.first("task") ?? ""
     logs.allocation = query.first("allocation") ?? ""
     logs.includesEnded = query.first("ended").flatMap(Bool.init(word:)) ?? false
     logs.follows = query.first("follow").flatMap(Bool.init(word:)) ?? true
@@ -40,7 +41,8 @@ extension APIRequest {
     let given = try parameters()
     var options = QueryOptions(region: given.region, allowStale: true)
     // Without ACLs all callers see the same, and so they share one overview.
-    (options.namespace, options.authToken) = (given.namespace, settings.hasACLs ? token : "")
+    options.namespace = given.namespace
+    options.authToken = settings.hasACLs ? token : ""
     return .call(.watch(APIWatch(subject: subject, options: options)))
   }
 }
@@ -78,7 +80,10 @@ public struct APIWatch: Hashable, Sendable {
   /// Region, namespace and token.
   public var options: QueryOptions
 
-  public init(subject: Subject, options: QueryOptions) { (self.subject, self.options) = (subject, options) }
+  public init(subject: Subject, options: QueryOptions) {
+    self.subject = subject
+    self.options = options
+  }
 }
 
 extension Record {

@@ -46,16 +46,21 @@ extension APIRequest {
       return try apply(operation, body, index: index)
     }
     var request = LockRenewal()
-    (request.path, request.lockID) = (path, body.lock?.id ?? "")
+    request.path = path
+    request.lockID = body.lock?.id ?? ""
     return try write(.member(.varMeta, Shapes.variable, .none, missing: nil), request)
   }
 
   private func apply(
     _ operation: VariableOperation, _ posted: VariableRecord, index: UInt64?
   ) throws(APIFailure) -> RouteAction {
-    var (request, variable) = (VariableChange(), VariableRecord(ScopedName(path, in: posted.key.namespace)))
-    (variable.items, variable.lock, variable.indexes.modify) = (posted.items, posted.lock, index ?? 0)
-    (request.operation, request.variable) = (operation.rawValue, variable)
+    var request = VariableChange()
+    var variable = VariableRecord(ScopedName(path, in: posted.key.namespace))
+    variable.items = posted.items
+    variable.lock = posted.lock
+    variable.indexes.modify = index ?? 0
+    request.operation = operation.rawValue
+    request.variable = variable
     return try write(.variable(isDeletion: operation.deletes), request)
   }
 }

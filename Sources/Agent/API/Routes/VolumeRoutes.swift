@@ -29,8 +29,11 @@ extension APIRequest {
 
   private var volumeSelection: VolumeSelection {
     var wanted = VolumeSelection()
-    (wanted.node, wanted.pool) = (text("node_id"), text("node_pool"))
-    (wanted.job, wanted.group, wanted.name) = (text("job_id"), text("task_group"), text("volume_name"))
+    wanted.node = text("node_id")
+    wanted.pool = text("node_pool")
+    wanted.job = text("job_id")
+    wanted.group = text("task_group")
+    wanted.name = text("volume_name")
     return wanted
   }
 

@@ -8,7 +8,10 @@ struct ValueRefusal: Error {
   /// Of the element, in a list or a map.
   var place: ConfigurationLocation?
 
-  init(_ sentence: String, at place: ConfigurationLocation? = nil) { (self.sentence, self.place) = (sentence, place) }
+  init(_ sentence: String, at place: ConfigurationLocation? = nil) {
+    self.sentence = sentence
+    self.place = place
+  }
 }
 
 /// What may be written for a setting, and the value that it becomes.

@@ -171,7 +171,8 @@ extension AllocationMachine {
   ) {
     let task = tasks[index].task.name
     if let count = templates[task]?.runningScripts { templates[task]?.runningScripts = max(0, count - 1) }
-    let (name, list) = ("script \(script.command) with arguments", "[\(script.arguments.joined(separator: " "))]")
+    let name = "script \(script.command) with arguments"
+    let list = "[\(script.arguments.joined(separator: " "))]"
     let text =
       switch result {
       case .success(0): "Template successfully ran \(name): \(list). Exit code: 0"

@@ -154,7 +154,10 @@ extension AllocationMachine {
   /// Only a new container gets new rules. Work that runs once would lose its progress that way, so it is only told.
   private mutating func noteUnreachable(_ name: String, reason: String, remedy: String?, at now: Moment) {
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), tasks[index].phase == .running else { return }
-    guard !tasks[index].repeats(in: job.type) else { return network.unreachableTasks[name] = reason }
+    guard !tasks[index].repeats(in: job.type) else {
+      network.unreachableTasks[name] = reason
+      return
+    }
     let text = "\(reason). Restart the task" + (remedy.map { ", or run \($0.quoted) on its node" } ?? "")
     tasks[index].note(TaskEventType.networkChanged, text, ["message": text], at: now)
   }

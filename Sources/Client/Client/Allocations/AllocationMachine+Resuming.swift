@@ -23,7 +23,8 @@ extension AllocationMachine {
   /// Continues from the states that the servers have, because the record is gone. Any task that they do not know to be
   /// dead may be running, so `recover` must follow.
   mutating func adopt(_ states: NameMap<TaskState>, at now: Moment) {
-    (isAdopted, ending) = (true, nil)
+    isAdopted = true
+    ending = nil
     isInterrupted = false
     for index in tasks.indices {
       tasks[index].state =
@@ -123,7 +124,8 @@ extension AllocationMachine {
       if tasks[index].isDead {
         tasks[index].restart(after: .zero, reason: "", at: now)
         // Nothing has followed its templates since it ended.
-        (tasks[index].rendered, tasks[index].written) = ([:], [])
+        tasks[index].rendered = [:]
+        tasks[index].written = []
         tasks[index].vault = VaultSession()
       }
       tasks[index].state.finishedAt = .zero

@@ -116,7 +116,8 @@ extension AllocationMachine {
       return
     case .delayed(let until):
       guard now.instant >= until || skipsDelays else { return }
-      (isChanged, tasks[index].isRestartWanted) = (true, false)
+      isChanged = true
+      tasks[index].isRestartWanted = false
       return stopForGood(index, at: now, into: &out)
     case nil: break
     }
@@ -146,7 +147,8 @@ extension AllocationMachine {
   /// A restarted agent repeats the signal, because the last one may have died before sending it, and waits for what is
   /// left of `kill_timeout`, but at least a second.
   private mutating func stopForGood(_ index: Int, at now: Moment, into out: inout [TaskDirective]) {
-    let (since, limit) = (tasks[index].signalledAt ?? now.wall, killTimeout(of: tasks[index].task))
+    let since = tasks[index].signalledAt ?? now.wall
+    let limit = killTimeout(of: tasks[index].task)
     tasks[index].signalledAt = since
     sendStop(index, within: min(limit, max(.seconds(1), limit - (now.wall - since))), into: &out)
   }
@@ -238,7 +240,8 @@ extension AllocationMachine {
   /// After an agent restart: recovers every task that a driver may still be running.
   mutating func recover(_ context: Context, at now: Moment, into out: inout [TaskDirective]) {
     if isAdopted {
-      (isAdopted, bootID) = (false, context.host.bootID)
+      isAdopted = false
+      bootID = context.host.bootID
       // Its address went with the record, and its services need it.
       if !mustStop, !hasEnded { _ = prepareNetwork(context.host, into: &out) }
     }
@@ -253,7 +256,8 @@ extension AllocationMachine {
       } catch {
         // The node has changed, for example by losing a volume, but the task may still be running.
         var task = TaskSpecification(id: TaskID(allocation: id, task: tasks[index].task.name))
-        (task.driver, task.run) = (tasks[index].task.driver, tasks[index].state.restarts)
+        task.driver = tasks[index].task.driver
+        task.run = tasks[index].state.restarts
         task.runsOnce = !tasks[index].repeats(in: job.type)
         out.append(.recover(task))
       }

@@ -145,7 +145,10 @@ struct AllocationMachine: Sendable {
 
   /// Counted from the allocation's creation, so that an agent restart does not affect it.
   private mutating func setExpiry(at now: Moment) {
-    guard let limit = group.maxRunDuration, limit > .zero, job.type.ends else { return expiresAt = nil }
+    guard let limit = group.maxRunDuration, limit > .zero, job.type.ends else {
+      expiresAt = nil
+      return
+    }
     if allocation.createTime.isAhead(of: now.wall) {
       expiresAt = earliest(expiresAt, now.instant + limit)
     } else {
@@ -158,7 +161,8 @@ struct AllocationMachine: Sendable {
   var id: AllocationID { allocation.id }
   /// Who is charged for what jobs share on a node. The children of a job count as that job.
   var owner: JobKey {
-    let (key, parent) = (job.specification.key, job.specification.parentID)
+    let key = job.specification.key
+    let parent = job.specification.parentID
     return parent.isEmpty ? key : JobKey(namespace: key.namespace, id: parent)
   }
   /// The work of encoding and writing its record.

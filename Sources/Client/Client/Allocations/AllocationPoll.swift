@@ -47,8 +47,12 @@ struct AllocationPoll: Sendable {
   }
 
   mutating func start(_ core: inout ClientCore, _ effects: inout Effects) {
-    guard let address = core.servers.first else { return query.nextAt = nil }
-    (server, startedAt) = (address, core.now)
+    guard let address = core.servers.first else {
+      query.nextAt = nil
+      return
+    }
+    server = address
+    startedAt = core.now
     var request = EncodedFields(of: NodeRequest(core.persisted.nodeID, secretID: core.persisted.secretID))
     // The leader has another epoch than the server that is asked before and after it.
     if !asksLeader { request.append(NodeDigest.epochField, epoch) }
@@ -81,12 +85,14 @@ struct AllocationPoll: Sendable {
   }
 
   private mutating func take(_ list: AllocationList, _ core: inout ClientCore, _ effects: inout Effects) -> Outcome {
-    let (index, now) = (list.meta.index, core.now)
+    let index = list.meta.index
+    let now = core.now
     // Changes often come in bursts, and any delay here delays the start of tasks.
     let hasChanged = query.index > 0 && index > query.index
     let spacing = hasChanged ? ClientTiming.pollSpacingAfterChange : ClientTiming.pollSpacing
     query.answered(index: index, nextAt: max(now, startedAt + spacing))
-    (failure, awaitsHeartbeat) = (FetchFailure(), false)
+    failure = FetchFailure()
+    awaitsHeartbeat = false
     guard let allocations = list.allocations else { return .nothing }
     if let content = list.digest {
       digest = (content, epoch == NodeDigest.noEpoch)
@@ -98,7 +104,8 @@ struct AllocationPoll: Sendable {
       query.reset(nextAt: now, &core, &effects)
       return .contradicted
     }
-    (asksLeader, migrateTokens) = (false, list.migrateTokens)
+    asksLeader = false
+    migrateTokens = list.migrateTokens
     guard core.allocations.awaitsRestore(allocations, index: index, at: now) else {
       return .listed(isRolledBack: core.allocations.take(list: allocations, index: index))
     }

@@ -27,13 +27,15 @@ struct AllocationPull: Sendable {
     guard call == nil, core.status.isRegistered, let address = core.servers.first else { return }
     let ids = batches.next(of: core.allocations.missing.ids)
     guard let index = ids.compactMap({ core.allocations.listed[$0] }).max() else {
-      return self = Self()
+      self = Self()
+      return
     }
     var query = core.queryOptions(allowStale: true)
     // A lagging server blocks until it has them.
     query.minimumQueryIndex = index - 1
     query.maximumQueryTime = .seconds(30)
-    (server, self.ids) = (address, ids)
+    server = address
+    self.ids = ids
     call = core.call(RPCMethod.allocationGetAllocations.name, to: address, for: .pull, within: Self.timeout, &effects) {
       bytes in
       var request = EncodedFields("AllocIDs", Array(ids), .neverNil)
@@ -85,7 +87,10 @@ struct AllocationPull: Sendable {
       ["error": answer.errorText, "server": server?.description ?? "", "allocations": "\(ids.count)"])
     let isUnreadable = answer == .failure(.malformed, server)
     if !isUnreadable, let server { failure.prolong(by: answer, from: server, &core, &effects) }
-    guard !answer.isOutage else { return nextAt = core.now + backoff.next(using: &effects.random) }
+    guard !answer.isOutage else {
+      nextAt = core.now + backoff.next(using: &effects.random)
+      return
+    }
     split(&core, &effects)
     guard isUnreadable, ids.count == 1, batches.failures(of: ids[0]) >= Self.attemptsMax
     else { return }
@@ -118,6 +123,7 @@ struct AllocationPull: Sendable {
 
   mutating func cancel(_ core: inout ClientCore, _ effects: inout Effects) {
     core.cancel(call, &effects)
-    (call, nextAt) = (nil, nil)
+    call = nil
+    nextAt = nil
   }
 }

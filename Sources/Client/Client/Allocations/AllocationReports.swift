@@ -34,7 +34,8 @@ struct AllocationReports: Sendable {
     guard call == nil, core.status.isRegistered, let address = core.servers.first else { return }
     let all = core.allocations.applyReports(maximum: .max)
     let chosen = Set(batches.next(of: all.map(\.id)))
-    var (packed, later) = ([UInt8](), [AllocationID]())
+    var packed = [UInt8]()
+    var later = [AllocationID]()
     for report in all {
       if chosen.contains(report.id), packed.count < Self.maximumBytes {
         report.pack(into: &packed)
@@ -81,7 +82,8 @@ struct AllocationReports: Sendable {
   /// Heartbeats go to another server now. A request that is under way is left to end, so that no later report can
   /// overtake it.
   mutating func resume(_ core: ClientCore) {
-    (heldUntil, retryAt) = (core.now, core.now)
+    heldUntil = core.now
+    retryAt = core.now
     schedule(core)
   }
 

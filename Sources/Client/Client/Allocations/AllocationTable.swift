@@ -90,7 +90,9 @@ struct AllocationTable: Sendable {
     var isRolledBack = index < highestIndex
     for (id, index) in list where index < knownIndex(of: id) || machines[id]?.isForgotten == true {
       machines[id]?.allocation.allocModifyIndex = 0
-      (refused[id], collected[id], revived[id]) = (nil, nil, nil)
+      refused[id] = nil
+      collected[id] = nil
+      revived[id] = nil
       isRolledBack = true
     }
     // Nomad's servers send no digest, so nothing else says whether they still know these ends.
@@ -185,7 +187,8 @@ struct AllocationTable: Sendable {
       synchronising[id]?.pending -= 1
       guard let state = synchronising[id], state == (false, 0) else { return }
       machines[id]?.isChanged = true
-      return synchronising[id] = nil
+      synchronising[id] = nil
+      return
     }
     let ended = machines[id]?.tasks.count(where: \.isDead)
     machines[id]?.handle(report, of: task.task, at: now, &effects)
@@ -300,12 +303,16 @@ struct AllocationTable: Sendable {
   ) {
     let room = host.rules.runningChecksMax - checks.recount(machine)
     let hasWork = workLeft > 0
-    (machine.workLeft, machine.services.checkRoom) = (workLeft, room)
+    machine.workLeft = workLeft
+    machine.services.checkRoom = room
     machine.services.withdrawsNative = host.rules.withdrawsFailingServices
     machine.advance(context(of: machine), at: now, &effects, into: &directives)
     workLeft = machine.workLeft - (machine.isChanged ? machine.storingCost : 0)
     checks.update(machine, limit: host.rules.runningChecksMax, at: now.instant)
-    if machine.haveQueriesChanged { (haveQueriesChanged, machine.haveQueriesChanged) = (true, false) }
+    if machine.haveQueriesChanged {
+      haveQueriesChanged = true
+      machine.haveQueriesChanged = false
+    }
     if machine.isPostponed, !hasWork, postponed == nil { postponed = machine.id }
   }
 

@@ -8,7 +8,10 @@ struct BatchSplitter: Sendable {
   /// How often an allocation has failed alone.
   private var failures: [AllocationID: Int] = [:]
 
-  init(maximumCount: Int) { (self.maximumCount, count) = (maximumCount, maximumCount) }
+  init(maximumCount: Int) {
+    self.maximumCount = maximumCount
+    count = maximumCount
+  }
 
   func failures(of id: AllocationID) -> Int { failures[id] ?? 0 }
 

@@ -14,7 +14,10 @@ struct FetchFailure: Sendable {
     by answer: Answer, from server: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
   ) {
     if answer.errorCode?.isLeaderless == true { return }
-    guard let since else { return since = core.now }
+    guard let since else {
+      since = core.now
+      return
+    }
     // The next heartbeat tries another server.
     core.servers.moveToEnd(server)
     guard !isLasting, core.now - since >= ClientTiming.fetchPatience, core.status.lastHeartbeat ?? .start > since

@@ -56,7 +56,10 @@ public struct ContainerAddress: Record, Hashable, Sendable {
   /// No address.
   public init() {}
 
-  public init(host: String, isAdvertised: Bool) { (self.host, self.isAdvertised) = (host, isAdvertised) }
+  public init(host: String, isAdvertised: Bool) {
+    self.host = host
+    self.isAdvertised = isAdvertised
+  }
 
   public mutating func declare(_ field: inout Fields) {
     field("Host", &host)

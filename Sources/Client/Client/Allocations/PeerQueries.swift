@@ -32,7 +32,8 @@ struct PeerQueries: Sendable {
 
   mutating func update(_ core: inout ClientCore, _ effects: inout Effects) {
     // One allocation asks for all that have the same question about their siblings.
-    var (wanted, jobs) = ([AllocationID: PeerSubject](), Set<JobKey>())
+    var wanted = [AllocationID: PeerSubject]()
+    var jobs = Set<JobKey>()
     let asking = core.allocations.machines.compactMap { id, machine in machine.peerSubject.map { (id: id, subject: $0) }
     }
     for (id, subject) in asking.sorted(by: { $0.id < $1.id }) {
@@ -58,12 +59,21 @@ struct PeerQueries: Sendable {
     var options = core.queryOptions()
     let (method, field, value): (RPCMethod, StaticString, String)
     switch subject {
-    case .allocation(let other): (method, field, value) = (.allocationGetAllocation, "AllocID", "\(other)")
-    case .node(let node): (method, field, value) = (.nodeGetNode, "NodeID", node)
+    case .allocation(let other):
+      method = .allocationGetAllocation
+      field = "AllocID"
+      value = "\(other)"
+    case .node(let node):
+      method = .nodeGetNode
+      field = "NodeID"
+      value = node
     case .siblings(let job):
-      (method, field, value) = (.jobAllocations, "JobID", job.id)
+      method = .jobAllocations
+      field = "JobID"
+      value = job.id
       // For Nomad's servers a node's token may not read jobs, but without ACLs an anonymous request may.
-      (options.namespace, options.authToken) = (job.namespace, core.configuration.acl.isEnabled ? core.token : "")
+      options.namespace = job.namespace
+      options.authToken = core.configuration.acl.isEnabled ? core.token : ""
     }
     entries[id]?.query.ask(method.name, options, wait: Self.wait, for: .peerQuery(id), &core, &effects) {
       options, bytes in
@@ -76,7 +86,8 @@ struct PeerQueries: Sendable {
     _ id: AllocationID, _ answer: Answer, migrateToken: String, _ core: inout ClientCore, _ effects: inout Effects
   ) {
     guard let subject = entries[id]?.subject else { return }
-    let (asking, now) = (core.allocations.machines.filter { $0.value.peerSubject == subject }.keys.sorted(), core.clock)
+    let asking = core.allocations.machines.filter { $0.value.peerSubject == subject }.keys.sorted()
+    let now = core.clock
     core.allocations.settlesAt = now.instant
     var failure = answer.errorText
     if case .reply(let bytes) = answer {

@@ -38,14 +38,16 @@ private struct StoredAllocation: Record {
 
   mutating func seal(_ secrets: NameMap<StoredSecrets>, with key: AESGCM?) {
     guard !secrets.isEmpty, let key, let nonce = SecureRandom.bytes(AESGCM.nonceBytes) else { return }
-    var (plain, bytes) = ([UInt8](), nonce)
+    var plain = [UInt8]()
+    var bytes = nonce
     secrets.pack(into: &plain)
     if key.seal(plain.bytes, nonce: nonce, authenticated: (RawSpan(), RawSpan()), into: &bytes) { sealed = bytes }
   }
 
   /// Empty if the key is gone, as it is after a reboot.
   func secrets(with key: AESGCM?) throws(WireError) -> NameMap<StoredSecrets> {
-    let (nonce, rest) = (Array(sealed.prefix(AESGCM.nonceBytes)), Array(sealed.dropFirst(AESGCM.nonceBytes)))
+    let nonce = Array(sealed.prefix(AESGCM.nonceBytes))
+    let rest = Array(sealed.dropFirst(AESGCM.nonceBytes))
     var plain: [UInt8] = []
     guard let key, !rest.isEmpty,
       key.open(rest.bytes, nonce: nonce.bytes, authenticated: (RawSpan(), RawSpan()), into: &plain)
@@ -99,18 +101,22 @@ extension AllocationMachine {
     do throws(TaskFailure) { try self.init(allocation, at: now) } catch { throw .malformed }
     if stored.isDataMoved { disk = .done }
     // The stored client status came from this client, so it does not reflect what the servers want.
-    (ending, bootID, network) = (nil, stored.bootID, stored.network)
+    ending = nil
+    bootID = stored.bootID
+    network = stored.network
     isInterrupted = stored.isInterrupted
     services.consul.isUsed = stored.usesConsul
     services.histories = stored.checks
     self.rules = rules
-    let (states, secrets) = (allocation.taskStates(), try stored.secrets(with: rules.secretsKey))
+    let states = allocation.taskStates()
+    let secrets = try stored.secrets(with: rules.secretsKey)
     for index in tasks.indices {
       let name = tasks[index].task.name
       guard let state = states[name] else { continue }
       let isHeld = state.state == .running || stored.held.contains(name)
       // Its events were logged when they happened.
-      (tasks[index].state, tasks[index].unlogged) = (state, [])
+      tasks[index].state = state
+      tasks[index].unlogged = []
       tasks[index].signalledAt = stored.signalledAt[name].map { max(WallTime(unixNanoseconds: 0), $0) }
       if !state.startedAt.isZero || isHeld { tasks[index].artifacts = [] }
       restoreTurn(of: index, at: now.instant)

@@ -77,7 +77,8 @@ extension String {
 
   /// The rest of this path after `directory`, without a leading slash; nil if it is elsewhere. Links are not resolved.
   public func path(below directory: String) -> String? {
-    let (own, outer) = (canonicalPath.pathParts, directory.canonicalPath.pathParts)
+    let own = canonicalPath.pathParts
+    let outer = directory.canonicalPath.pathParts
     guard isAbsolutePath == directory.isAbsolutePath, own.starts(with: outer, by: { $0.utf8.elementsEqual($1.utf8) })
     else { return nil }
     return own.dropFirst(outer.count).joined(separator: "/")

@@ -35,7 +35,9 @@ public struct ClientMetrics {
 
   /// Adds the `nomad.client.*` metrics: allocated and free resources, and the allocations at each stage.
   public func report(into metrics: inout Metrics, withTaskResources: Bool) {
-    let (machines, labels, node) = (sortedMachines, nodeLabels, core.configuration.node)
+    let machines = sortedMachines
+    let labels = nodeLabels
+    let node = core.configuration.node
     let live = machines.filter { !$0.hasEnded }.map(\.allocation)
     let resources: [(String, Int64, (ResourceClaim) -> Int64)] = [
       ("cpu", node.cpuShares - node.reserved.cpu, \.cpu),

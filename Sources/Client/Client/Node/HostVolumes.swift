@@ -149,7 +149,10 @@ struct HostVolumes: Sendable {
   private mutating func publish(_ core: inout ClientCore) {
     let all = core.persisted.volumes.map { NodeVolume(name: $0.name, path: $0.path, isReadOnly: false, id: $0.id) }
     let offered = all.filter { !broken.contains($0.id) }
-    if offered != core.dynamicVolumes { (core.dynamicVolumes, isChanged) = (offered, true) }
+    if offered != core.dynamicVolumes {
+      core.dynamicVolumes = offered
+      isChanged = true
+    }
     core.allocations.host.volumes = core.configuration.node.volumes + all
     // A deletion that still waits for a task does not keep that task from restarting, or from running its last steps.
     let busy = all.filter { one in operations[one.id].map { $0.action != .delete || $0.due == nil } ?? false }

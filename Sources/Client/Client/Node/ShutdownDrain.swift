@@ -13,7 +13,9 @@ public struct ShutdownDrain: Hashable, Sendable {
   public var ignoresSystemJobs: Bool
 
   public init(deadline: Interval, isForced: Bool, ignoresSystemJobs: Bool) {
-    (self.deadline, self.isForced, self.ignoresSystemJobs) = (deadline, isForced, ignoresSystemJobs)
+    self.deadline = deadline
+    self.isForced = isForced
+    self.ignoresSystemJobs = ignoresSystemJobs
   }
 
   /// From the moment at which a server has accepted the drain.
@@ -118,10 +120,13 @@ struct DrainProgress: Sendable {
   }
 
   mutating func finish(_ answer: Answer, _ core: ClientCore, _ effects: inout Effects) -> Step {
-    (call, nextAt) = (nil, core.now + Self.spacing)
+    call = nil
+    nextAt = core.now + Self.spacing
     do throws(WireError) {
       switch (answer, stage) {
-      case (.reply, .requesting): (stage, endsAt) = (.draining, core.now + settings.timeMax(core.configuration.rules))
+      case (.reply, .requesting):
+        stage = .draining
+        endsAt = core.now + settings.timeMax(core.configuration.rules)
       case (.reply(let bytes), _):
         let node = try bytes.bytes.field(.node, or: DrainedNode?.none)
         guard node?.strategy == nil else { break }
@@ -143,7 +148,8 @@ struct DrainProgress: Sendable {
   private func request(_ core: ClientCore) -> [UInt8] {
     let strategy = DrainStrategy(
       deadline: settings.isForced ? .seconds(-1) : settings.deadline, ignoresSystemJobs: settings.ignoresSystemJobs)
-    var (update, bytes) = (NodeDrainUpdate(core.persisted.nodeID, strategy: strategy), [UInt8]())
+    var update = NodeDrainUpdate(core.persisted.nodeID, strategy: strategy)
+    var bytes = [UInt8]()
     update.meta = ["message": "shutting down"]
     update.pack(with: core.writeRequest, into: &bytes)
     return bytes

@@ -13,7 +13,8 @@ extension AllocationRequest {
     _ method: RPCMethod, as id: RequestID, _ restarts: inout RestartRequests, _ core: inout ClientCore,
     into directives: inout [TaskDirective]
   ) throws(FileFailure) -> ForwardAnswer? {
-    let (machine, query) = (try machine(in: core), FileQueryID(request: id))
+    let machine = try machine(in: core)
+    let query = FileQueryID(request: id)
     switch method {
     case .fileSystemList: core.emit(.files(.ask(query, .list(machine.id, path: path))))
     case .fileSystemStat: core.emit(.files(.ask(query, .stat(machine.id, path: path))))
@@ -49,7 +50,9 @@ extension AllocationRequest {
   private func sendSignal(
     to machine: AllocationMachine, _ core: inout ClientCore, into directives: inout [TaskDirective]
   ) throws(FileFailure) {
-    let (name, tasks, moment) = (try signalName(), tasks(of: machine), core.clock)
+    let name = try signalName()
+    let tasks = tasks(of: machine)
+    let moment = core.clock
     guard !tasks.isEmpty else { throw FileFailure(500, "Task not found") }
     let missed =
       core.allocations.change(machine.id) { machine in
@@ -80,7 +83,8 @@ extension AllocationRequest {
     let isFromEnd = origin == "end" && (!isLog || offset > 0)
     if isLog, let id = AllocationID(allocation), core.allocations.collected[id] != nil {
       var wanted = FileRequest(id, content, offset: max(0, offset), isFromEnd: isFromEnd)
-      (wanted.isPlain, wanted.isCollected) = (isPlain, true)
+      wanted.isPlain = isPlain
+      wanted.isCollected = true
       return .files(.open(reader, wanted))
     }
     let machine = try machine(in: core)
@@ -89,7 +93,9 @@ extension AllocationRequest {
     guard ["", "start", "end"].contains(origin) else { throw FileFailure(400, "origin must be start or end") }
     if isLog { try checkLog(of: machine) } else if path.isEmpty { throw FileFailure(400, "must provide a file name") }
     var wanted = FileRequest(machine.id, content, offset: max(0, offset), isFromEnd: isFromEnd)
-    (wanted.limit, wanted.isPlain, wanted.follows) = (max(0, limit), isPlain, follows)
+    wanted.limit = max(0, limit)
+    wanted.isPlain = isPlain
+    wanted.follows = follows
     wanted.wantsTimes = isLog && wantsTimes
     return .files(.open(reader, wanted))
   }

@@ -59,7 +59,10 @@ struct RestartRequests: Sendable {
     core.allocations.change(machine.id) { machine in
       machine.services.restartProbation = probation
       if task.isEmpty, request.isAllTasks || !running.isEmpty { machine.isRestartingAll = true }
-      guard !request.isAllTasks else { return machine.isStartingOver = true }
+      guard !request.isAllTasks else {
+        machine.isStartingOver = true
+        return
+      }
       let reason = "User requested \(task.isEmpty ? "running tasks" : "task") to restart"
       for index in running {
         _ = machine.restart(machine.tasks[index].task.name, reason: reason, at: moment, into: &directives)
@@ -78,7 +81,8 @@ struct RestartRequests: Sendable {
     registering: @autoclosure () -> Set<AllocationID>, _ core: inout ClientCore, _ effects: inout Effects
   ) {
     guard !pending.isEmpty else { return }
-    let (waiting, registering) = (pending, registering())
+    let waiting = pending
+    let registering = registering()
     pending = []
     for var restart in waiting {
       let machine = core.configuration.has(.answersRestartsEarly) ? nil : core.allocations.machines[restart.allocation]

@@ -128,7 +128,8 @@ struct ServedStreams: Sendable {
 
   /// Passes the complete messages of an exec session on to its program.
   private mutating func takeInput(_ position: Int, _ core: inout ClientCore, _ effects: inout Effects) {
-    let (id, bytes) = (readers[position].id, readers[position].bytes)
+    let id = readers[position].id
+    let bytes = readers[position].bytes
     var offset = 0
     while offset < bytes.count, readers[position].stage == .serving, readers[position].method == .allocationsExec {
       var reader = MessagePackReader(bytes.bytes, at: offset)

@@ -26,10 +26,15 @@ struct BlockingQuery: Sendable {
     _ method: String, _ options: QueryOptions, wait: Interval?, for purpose: ClientCallPurpose,
     _ core: inout ClientCore, _ effects: inout Effects, body: (QueryOptions, inout [UInt8]) -> Void
   ) {
-    guard let server = core.servers.first else { return nextAt = core.now + .seconds(1) }
-    var (options, limit) = (options, ClientTiming.callTimeout)
+    guard let server = core.servers.first else {
+      nextAt = core.now + .seconds(1)
+      return
+    }
+    var options = options
+    var limit = ClientTiming.callTimeout
     if let wait, index > 0 {
-      (options.minimumQueryIndex, options.maximumQueryTime) = (index, wait)
+      options.minimumQueryIndex = index
+      options.maximumQueryTime = wait
       limit = limit + wait + wait / 16
     }
     nextAt = nil
@@ -38,18 +43,24 @@ struct BlockingQuery: Sendable {
 
   mutating func answered(index: UInt64, nextAt: Instant?) {
     // A query with index 0 would never block.
-    (call, self.index, self.nextAt) = (nil, max(1, index), nextAt)
+    call = nil
+    self.index = max(1, index)
+    self.nextAt = nextAt
     backoff.reset()
   }
 
   /// The next server may have a shorter history, and would never reach the index.
   mutating func failed(at now: Instant, using random: inout RandomSource) {
-    (call, index, nextAt) = (nil, 0, now + backoff.next(using: &random))
+    call = nil
+    index = 0
+    nextAt = now + backoff.next(using: &random)
   }
 
   /// Cancels the call and forgets the index.
   mutating func reset(nextAt: Instant? = nil, _ core: inout ClientCore, _ effects: inout Effects) {
     core.cancel(call, &effects)
-    (call, index, self.nextAt) = (nil, 0, nextAt)
+    call = nil
+    index = 0
+    self.nextAt = nextAt
   }
 }

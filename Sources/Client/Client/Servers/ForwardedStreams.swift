@@ -103,7 +103,8 @@ struct ForwardedStreams: Sendable {
         continue
       }
       streams[id]?.handle = handle
-      return owners[handle] = id
+      owners[handle] = id
+      return
     }
     end(id, "rpc error: failed to get conn: no server can be reached", &core, &effects)
   }

@@ -76,7 +76,8 @@ struct Forwards: Sendable {
   /// False if all servers have been asked.
   private mutating func askNext(_ id: ForwardID, _ core: inout ClientCore, _ effects: inout Effects) -> Bool {
     guard var forward = forwards[id], !forward.queue.isEmpty else { return false }
-    let (server, body) = (forward.queue.removeFirst(), forward.body)
+    let server = forward.queue.removeFirst()
+    let body = forward.body
     forward.call = core.call(
       forward.method, to: server, for: .forward(id), within: forward.deadline - core.now, &effects
     ) {

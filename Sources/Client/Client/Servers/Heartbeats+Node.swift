@@ -13,7 +13,8 @@ extension Heartbeats {
   /// The machine has another name or other addresses now. False if nothing has changed; otherwise `startOver` must
   /// follow, once the calls on the connections that this ends have failed.
   mutating func describe(_ node: NodeDescription, _ core: inout ClientCore, _ effects: inout Effects) -> Bool {
-    let (old, addresses) = (core.configuration.node, node.network?.addresses ?? [])
+    let old = core.configuration.node
+    let addresses = node.network?.addresses ?? []
     guard node != old else { return false }
     effects.log.log(
       .info, ClientCore.logModule, "this machine's name or addresses have changed",
@@ -124,7 +125,8 @@ extension Heartbeats {
     core.allocations.host = core.taskHost
     core.allocations.disownAll()
     core.status.refusal = ""
-    (core.status.isRegistered, core.status.lastHeartbeat) = (false, nil)
+    core.status.isRegistered = false
+    core.status.lastHeartbeat = nil
     startOver(&core, &effects)
   }
 }

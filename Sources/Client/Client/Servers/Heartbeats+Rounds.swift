@@ -260,7 +260,8 @@ extension Heartbeats {
       nextRound = nodeRevision == registeredRevision && nodeStatus == announcedStatus ? core.now + period : core.now
       if nodeRevision == registeredRevision, let stray = strayRevision, stray != nodeRevision {
         // The next round registers again. No server holds a request for that long.
-        (registeredRevision, strayRevision) = (stray, nil)
+        registeredRevision = stray
+        strayRevision = nil
       }
       effects.log.log(.trace, ClientCore.logModule, "next heartbeat", ["period": "\(period.seconds)s"])
     }

@@ -77,7 +77,8 @@ struct Heartbeats: Sendable {
 
   init(_ core: inout ClientCore, _ effects: inout Effects) {
     drivers = core.configuration.node.drivers
-    (nextResolve, nextRound) = (core.now, core.now)
+    nextResolve = core.now
+    nextRound = core.now
     nextRebalance = core.now + ClientTiming.rebalanceMin + effects.random.interval(.zero, ClientTiming.rebalanceMin)
     givesUpAt = core.configuration.joinTimeMax.map { core.now + $0 }
     isRedirected = core.isReconfigured

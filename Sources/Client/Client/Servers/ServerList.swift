@@ -57,7 +57,10 @@ struct ServerList: Hashable, Sendable {
   }
 
   /// Gives every address another chance.
-  mutating func forgetFailures() { (unreachable, foreign) = ([], []) }
+  mutating func forgetFailures() {
+    unreachable = []
+    foreign = []
+  }
 
   // MARK: Order and members
 

@@ -75,7 +75,8 @@ public struct DNSQuery: Sendable {
   /// so names resolve without a leader.
   public static func request(for service: String, namespace: String, region: String, token: String) -> [UInt8] {
     var options = QueryOptions(region: region, allowStale: true)
-    (options.namespace, options.authToken) = (namespace, token)
+    options.namespace = namespace
+    options.authToken = token
     var bytes: [UInt8] = []
     var query = ServiceQuery()
     query.name = service
@@ -104,7 +105,8 @@ public struct DNSQuery: Sendable {
     else { return answer(.failure) }
     let instances = list.filter { tag == nil || $0.tags.contains { $0.lowercased() == tag } }
     guard !instances.isEmpty else { return answer(.noSuchName) }
-    var (records, extras) = ([[UInt8]](), [[UInt8]]())
+    var records = [[UInt8]]()
+    var extras = [[UInt8]]()
     var room = Self.maximumBytes - head.count
     func add(_ record: [UInt8], to list: inout [[UInt8]]) {
       guard record.count <= room, !list.contains(record) else { return }

@@ -74,7 +74,8 @@ struct OfferedService: Hashable, Sendable {
     address = [custom, found.host].first { !$0.isEmpty } ?? fallback ?? ""
     port = found.port
     for check in block.checks {
-      let (own, mode) = (text(check.port), check.addressMode)
+      let own = text(check.port)
+      let mode = check.addressMode
       var target = try Self.find(own.isEmpty ? label : own, mode: mode, preparation, for: name)
       if !custom.isEmpty, mode.isEmpty { target.host = custom }
       // An empty address would send the check to the host's loopback.
@@ -140,10 +141,15 @@ struct OfferedService: Hashable, Sendable {
 
   func registration(on host: TaskHost) -> ServiceRegistration {
     var record = ServiceRegistration()
-    (record.key, record.name, record.tags) = (ScopedName(id, in: namespace), name, tags)
-    (record.jobID, record.allocationID) = (jobID, "\(owner.allocation)")
-    (record.nodeID, record.datacenter) = (host.nodeID, host.datacenter)
-    (record.address, record.port) = (address, Int64(port))
+    record.key = ScopedName(id, in: namespace)
+    record.name = name
+    record.tags = tags
+    record.jobID = jobID
+    record.allocationID = "\(owner.allocation)"
+    record.nodeID = host.nodeID
+    record.datacenter = host.datacenter
+    record.address = address
+    record.port = Int64(port)
     return record
   }
 }

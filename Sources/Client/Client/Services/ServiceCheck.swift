@@ -115,7 +115,11 @@ struct CheckResult: Record {
   init() {}
 
   init(_ run: CheckRun, group: String, at now: WallTime) {
-    (check, self.group, id, service, task) = (run.check.name, group, run.check.id, run.check.service, run.check.task)
+    check = run.check.name
+    self.group = group
+    id = run.check.id
+    service = run.check.service
+    task = run.check.task
     mode = run.check.countsForHealth ? "healthiness" : "readiness"
     output = run.verdict?.output ?? run.outcome?.output(of: run.check.request.kind) ?? "nomad: waiting to run"
     status = !run.hasResult ? "pending" : run.problem == nil ? "success" : "failure"

@@ -9,7 +9,9 @@ enum NamedIdentity {
   /// What `Alloc.SignIdentities` is asked for.
   static func request(for name: String, of task: TaskID) -> IdentityRequest {
     var request = IdentityRequest()
-    (request.allocationID, request.workload, request.name) = ("\(task.allocation)", task.task, name)
+    request.allocationID = "\(task.allocation)"
+    request.workload = task.task
+    request.name = name
     return request
   }
 

@@ -101,7 +101,8 @@ extension AllocationMachine {
     // Later events have displaced the marker, or a manual restart looks like the turn.
     guard RestartTurn.Marker(tasks[task].state) == .waiting else { return announce(task, at: now) }
     guard let own = all.first(where: { $0.allocation.id == id }), own.markers.contains(.waiting) else { return }
-    var (ahead, unavailable) = (0, 0)
+    var ahead = 0
+    var unavailable = 0
     for sibling in all {
       let other = sibling.allocation
       guard other.id != id, other.groupName == group.name, other.desiredStatus == .run else { continue }

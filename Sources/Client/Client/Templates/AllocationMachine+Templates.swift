@@ -43,7 +43,8 @@ extension AllocationMachine {
         {
           let work = TemplateWork(
             number: effects.random.next(), machine: self, index: index, state: state, host: host, time: now.wall)
-          (state.work, state.changed) = (work.number, [])
+          state.work = work.number
+          state.changed = []
           out.append(hook(.render(work), of: index))
         }
         noteMissing(&state, of: index, at: now)
@@ -82,7 +83,8 @@ extension AllocationMachine {
         state.list[position].take(output)
         let written = tasks[index].rendered[position]
         if !tasks[index].holdsSecrets, output.queries.contains(where: \.isSecret) {
-          (tasks[index].holdsSecrets, isChanged) = (true, true)
+          tasks[index].holdsSecrets = true
+          isChanged = true
         }
         let isRefreshed = output.text != nil && state.stale.remove(position) != nil
         guard let text = output.text, text != written else {
@@ -125,7 +127,9 @@ extension AllocationMachine {
   private mutating func refresh(_ state: inout TaskTemplates, of index: Int, at now: Instant) {
     let run = tasks[index]
     if state.rendersAtRestart, run.phase == .rendering, state.run != run.state.restarts {
-      (state.run, state.work, state.changed) = (run.state.restarts, nil, nil)
+      state.run = run.state.restarts
+      state.work = nil
+      state.changed = nil
       state.stale = Set(state.list.indices.filter { !state.list[$0].definition.isPrerequisite })
       for position in state.stale { state.list[position].forgetSource() }
       tasks[index].vault.refetchSecrets(at: now)
@@ -185,7 +189,10 @@ extension AllocationMachine {
 
   /// Nothing else ends a `poststop` task, so it would keep a stopped allocation pending for ever.
   private func limitWaiting(_ state: inout TaskTemplates, of index: Int, at now: Instant) throws(TaskFailure) {
-    guard mustStop, tasks[index].phase == .rendering else { return state.givesUpAt = nil }
+    guard mustStop, tasks[index].phase == .rendering else {
+      state.givesUpAt = nil
+      return
+    }
     let due = state.givesUpAt ?? now + TaskTemplates.patienceAfterStop
     state.givesUpAt = due
     if now >= due { throw TaskFailure(.setup, "the allocation is stopped, and still missing: \(state.missingText)") }
@@ -273,7 +280,8 @@ extension AllocationMachine {
   private mutating func tell(
     _ index: Int, of batch: [Int], _ state: inout TaskTemplates, at now: Moment, into out: inout [TaskDirective]
   ) {
-    let (name, changed) = (tasks[index].task.name, batch.map { state.list[$0] })
+    let name = tasks[index].task.name
+    let changed = batch.map { state.list[$0] }
     if let template = changed.first(where: { $0.action == .restart }) {
       // A changed service must not withdraw this one: jobs that read each other's would restart in turn for ever.
       if state.hasNewSecret, case .taken = turn {

@@ -75,7 +75,8 @@ struct TaskTemplate: Sendable {
     var inputs = inputs
     let text: String
     if case .secret(let secret) = definition.origin {
-      (text, inputs.deniedFunctions) = (try TemplateDefinition.source(of: secret, task.interpolation()), [])
+      text = try TemplateDefinition.source(of: secret, task.interpolation())
+      inputs.deniedFunctions = []
     } else if let source {
       text = source
     } else {
@@ -105,7 +106,9 @@ struct TaskTemplate: Sendable {
   }
 
   mutating func take(_ output: Output) {
-    (source, queries, missing) = (output.source, output.queries, output.missing)
+    source = output.source
+    queries = output.queries
+    missing = output.missing
     gap = output.gap
     watched = queries.subtracting(output.ownFiles)
     if isOnce, output.text != nil { forgetQueries() }
@@ -114,7 +117,11 @@ struct TaskTemplate: Sendable {
   /// The next evaluation reads the file that `source` names again.
   mutating func forgetSource() { if !block.source.isEmpty { source = nil } }
 
-  mutating func forgetQueries() { (queries, missing, watched) = ([], [], []) }
+  mutating func forgetQueries() {
+    queries = []
+    missing = []
+    watched = []
+  }
 
   /// A change is due after `wait.min` without further changes, and at most `wait.max` after the first. If a lease is
   /// running out, the client's default does not apply, and nothing waits beyond `dueBy`.

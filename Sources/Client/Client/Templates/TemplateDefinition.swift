@@ -58,7 +58,8 @@ struct TemplateDefinition: Hashable, Sendable {
   /// A template that lists the keys and values of a `secret` block in turn, as JSON, so that every byte survives.
   static func source(of secret: JobBlock<SecretFields>, _ interpolation: Interpolation) throws(TaskFailure) -> String {
     let option = { (name: String) in secret.config[name]?.string ?? "" }
-    let (path, namespace) = (interpolation.replacing(secret.path), option("namespace"))
+    let path = interpolation.replacing(secret.path)
+    let namespace = option("namespace")
     let values: String
     switch secret.provider {
     case "nomad": values = "nomadVar " + (namespace.isEmpty ? path : "\(path)@\(namespace)").goQuoted
@@ -74,7 +75,8 @@ struct TemplateDefinition: Hashable, Sendable {
     guard case .secret(let secret) = origin, let list = try? JSONValue(parsing: Array(output.utf8)).array else {
       return []
     }
-    let (texts, prefix) = (list.compactMap(\.string), "secret.\(secret.name).")
+    let texts = list.compactMap(\.string)
+    let prefix = "secret.\(secret.name)."
     return stride(from: 1, to: texts.count, by: 2).map { (prefix + texts[$0 - 1], texts[$0]) }
   }
 }
@@ -83,7 +85,9 @@ extension TemplateDefinition {
   private init(_ origin: Origin, _ destination: String, mode: String, signal: String) {
     self.origin = origin
     block = TemplateBlock {
-      ($0.destination, $0.changeMode, $0.changeSignal) = (destination, mode.isEmpty ? "noop" : mode, signal)
+      $0.destination = destination
+      $0.changeMode = mode.isEmpty ? "noop" : mode
+      $0.changeSignal = signal
     }
   }
 }

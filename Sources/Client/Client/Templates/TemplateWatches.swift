@@ -111,10 +111,12 @@ struct TemplateWatches: Sendable {
       jobs[watch.owner, default: WatchUse()].add(watch)
       total.add(watch)
     }
-    let (share, registering) = (max(1, TemplateWatch.maximumBlocking / (jobs.count + 1)), registering())
+    let share = max(1, TemplateWatch.maximumBlocking / (jobs.count + 1))
+    let registering = registering()
     for (_, _, key) in due.sorted(by: { ($0.since, $0.number) < ($1.since, $1.number) }) {
       guard var watch = watches[key], let own = jobs[watch.owner] else { continue }
-      let (isFirst, wasHeld) = (watch.query.index == 0 || key.query.kind == .identity, watch.isHeld)
+      let isFirst = watch.query.index == 0 || key.query.kind == .identity
+      let wasHeld = watch.isHeld
       watch.isBlocking = !isFirst && own.blocking < share && total.blocking < TemplateWatch.maximumBlocking
       let hasRoom = own.brief < TemplateWatch.maximumBriefOfJob && total.brief < TemplateWatch.maximumBrief
       // Of members that start together and look for each other, at least the later one then finds the earlier one.
@@ -185,7 +187,10 @@ struct TemplateWatches: Sendable {
     var options = QueryOptions(region: query.region, allowStale: false)
     options.namespace = query.namespace
     options.authToken = core.allocations.machines[key.task.allocation]?.identity(of: key.task.task) ?? ""
-    if query.kind == .identity { (options.region, options.authToken) = (core.allocations.host.region, core.token) }
+    if query.kind == .identity {
+      options.region = core.allocations.host.region
+      options.authToken = core.token
+    }
     if query.kind == .variables { options.prefix = query.name }
     let (method, fields): (String, [(StaticString, String)]) =
       switch query.kind {

@@ -57,7 +57,8 @@ public struct TemplateWork: Hashable, Sendable {
     var hasNewToken = false
     let prerequisites = list.indices.filter { list[$0].definition.isPrerequisite }
     if !prerequisites.isEmpty {
-      var (machine, inputs) = (machine, inputs(task))
+      var machine = machine
+      var inputs = inputs(task)
       inputs.answer = { [answers] in answers[$0] }
       for position in prerequisites {
         if due.contains(position), texts[position] == nil || !list[position].isOnce {
@@ -65,7 +66,8 @@ public struct TemplateWork: Hashable, Sendable {
         }
         if let text = outputs[position]?.text, text != texts[position] {
           hasNewToken = hasNewToken || texts[position] != nil
-          (texts[position], due) = (text, Set(list.indices))
+          texts[position] = text
+          due = Set(list.indices)
         }
         machine.tasks[index].rendered[position] = texts[position]
       }
@@ -107,7 +109,8 @@ public struct TemplateWork: Hashable, Sendable {
   }
 
   private func inputs(_ task: TaskPreparation) -> TemplateInputs {
-    let (interpolation, rules) = (task.interpolation(), host.rules.templates)
+    let interpolation = task.interpolation()
+    let rules = host.rules.templates
     var inputs = TemplateInputs()
     inputs.namespace = machine.job.specification.key.namespace
     inputs.region = host.region

@@ -37,7 +37,9 @@ public struct VaultCall: Hashable, Sendable {
   public let body: JSONValue?
 
   public init(_ path: String, token: String = "", body: JSONValue? = .none) {
-    (self.path, self.token, self.body) = (path, token, body)
+    self.path = path
+    self.token = token
+    self.body = body
   }
 }
 
@@ -48,7 +50,10 @@ public struct VaultReply: Hashable, Sendable {
   /// Null if it was empty or not JSON.
   public let body: JSONValue
 
-  public init(status: Int, body: JSONValue) { (self.status, self.body) = (status, body) }
+  public init(status: Int, body: JSONValue) {
+    self.status = status
+    self.body = body
+  }
 
   /// There is no answer, for this reason.
   public init(failure: String) { self.init(status: 0, body: ["errors": [.string(failure)]]) }

@@ -34,7 +34,9 @@ extension VaultLease {
 
   mutating func renew(_ grant: JSONValue, from start: WallTime) {
     let granted = Self.term(of: grant) ?? .zero
-    (endsAt, isCapped, isRenewable) = (start + granted, granted < term * 0.9, grant["renewable"]?.bool == true)
+    endsAt = start + granted
+    isCapped = granted < term * 0.9
+    isRenewable = grant["renewable"]?.bool == true
   }
 
   private static func term(of grant: JSONValue) -> Interval? {
@@ -63,7 +65,9 @@ struct VaultSchedule: Hashable, Sendable {
   mutating func send(_ request: VaultCall, at now: Instant, using random: inout RandomSource) -> VaultCall {
     var request = request
     request.number = random.next()
-    (call, sentAt, dueAt) = (request.number, now, nil)
+    call = request.number
+    sentAt = now
+    dueAt = nil
     return request
   }
 
@@ -74,7 +78,11 @@ struct VaultSchedule: Hashable, Sendable {
   }
 
   /// Asks for a replacement, and forgets the call that is under way.
-  mutating func replace(at time: Instant) { (call, renews, dueAt) = (nil, false, time) }
+  mutating func replace(at time: Instant) {
+    call = nil
+    renews = false
+    dueAt = time
+  }
 
   /// After a success: a renewal halfway through, or the replacement if the lease cannot be extended enough.
   mutating func follow(_ lease: VaultLease?, at now: Moment) {

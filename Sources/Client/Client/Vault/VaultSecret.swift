@@ -39,7 +39,8 @@ struct VaultSecret: Hashable, Sendable {
 
   /// Continues with what an earlier agent had. Only what has no effect on Vault is read again.
   mutating func restore(_ value: JSONValue, _ lease: VaultLease, at now: Moment) {
-    (self.value, self.lease) = (value, lease)
+    self.value = value
+    self.lease = lease
     if isLeased || query.isWrite { schedule.follow(lease, at: now) }
     if schedule.renews { schedule.dueAt = .start }
   }
@@ -63,7 +64,8 @@ struct VaultSecret: Hashable, Sendable {
       return VaultCall("sys/leases/renew", token: own, body: .object(body))
     }
     guard let mount else { return VaultCall("sys/internal/ui/mounts/" + path.percentEncoded(isPath: true), token: own) }
-    var (parts, body) = (path.pathParts, query.isWrite ? try? JSONValue(parsing: Array(query.choice.utf8)) : .none)
+    var parts = path.pathParts
+    var body = query.isWrite ? try? JSONValue(parsing: Array(query.choice.utf8)) : .none
     if !mount.isEmpty {
       let depth = min(mount.pathParts.count, parts.count)
       let known = query.kind == .vaultList ? ["metadata"] : ["data", "metadata", "subkeys"]
@@ -117,7 +119,8 @@ struct VaultSecret: Hashable, Sendable {
     var unchanged = answer
     unchanged["request_id"] = value?["request_id"]
     if value != .object(unchanged) { value = .object(answer) }
-    (refusals, isOutdated) = (0, false)
+    refusals = 0
+    isOutdated = false
     let data = answer["data"] ?? .null
     // What has no end is read again after four to five minutes, as in Nomad.
     var term = random.interval(.minutes(6), .minutes(7))
@@ -127,7 +130,8 @@ struct VaultSecret: Hashable, Sendable {
     } else if let ttl = data["ttl"]?.integer, data["last_vault_rotation"]?.string != nil {
       // A static role has no successor before its rotation. This lease has a margin of a second.
       let wait = Interval.seconds(max(0, min(ttl, 1 << 30)) + 1)
-      return lease = VaultLease(term: .seconds(3), endsAt: start + wait + .seconds(1))
+      lease = VaultLease(term: .seconds(3), endsAt: start + wait + .seconds(1))
+      return
     }
     let grant = token == nil ? .object(answer) : answer["auth"] ?? .null
     lease = VaultLease(grant, from: start) ?? VaultLease(term: term, endsAt: start + term)

@@ -73,7 +73,10 @@ struct VaultSession: Hashable, Sendable {
   /// The task has finished, so nobody would get a replacement. Only what can still be renewed is kept. Call it again
   /// after each reply.
   mutating func retire() {
-    guard token?.schedule.renews != false else { return self = VaultSession() }
+    guard token?.schedule.renews != false else {
+      self = VaultSession()
+      return
+    }
     secrets.removeAll { !$0.schedule.renews }
   }
 

@@ -48,7 +48,8 @@ struct VaultToken: Hashable, Sendable {
   init(_ block: VaultBlock, _ settings: VaultSettings) {
     loginPath = "auth/\(settings.authPath.pathParts.joined(separator: "/").percentEncoded(isPath: true))/login"
     role = block.role.isEmpty ? settings.role : block.role
-    (allowsExpiration, identityName) = (block.allowsExpiration, block.identityName)
+    allowsExpiration = block.allowsExpiration
+    identityName = block.identityName
     schedule = VaultSchedule(settings)
   }
 
@@ -68,7 +69,8 @@ struct VaultToken: Hashable, Sendable {
     self.secret = secret
     self.lease = lease
     self.expiry = expiry
-    (schedule.renews, schedule.dueAt) = (lease != nil, lease == nil ? nil : .start)
+    schedule.renews = lease != nil
+    schedule.dueAt = lease == nil ? nil : .start
   }
 
   mutating func handle(identity token: String, at now: Instant) {
@@ -118,7 +120,9 @@ struct VaultToken: Hashable, Sendable {
         return .nothing
       }
       if !isRevoked { pauses.reset() }
-      (secret, isRevoked, loggedInAt) = (token, false, now.instant)
+      secret = token
+      isRevoked = false
+      loggedInAt = now.instant
       // As in Nomad, a token that cannot be renewed is for a task that needs it only at its start.
       let granted = VaultLease(grant, from: start)
       lease = granted?.isRenewable == true && !allowsExpiration ? granted : nil
@@ -128,7 +132,8 @@ struct VaultToken: Hashable, Sendable {
     if schedule.renews, reply.isRefusal {
       let last = loggedInAt.flatMap { now.instant - $0 < pauses.maximum * 2 ? $0 : nil }
       if last == nil { pauses.reset() }
-      (isRevoked, lease) = (true, nil)
+      isRevoked = true
+      lease = nil
       schedule.replace(at: last.map { max(now.instant, $0 + pauses.next(using: &random)) } ?? now.instant)
       return .nothing
     }

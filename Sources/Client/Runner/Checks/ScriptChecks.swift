@@ -101,7 +101,8 @@ extension DockerEngine {
 
   /// Each frame has an eight-byte header that ends with its length.
   private static func text(of frames: [UInt8]) -> String {
-    var (output, offset) = ([UInt8](), 0)
+    var output = [UInt8]()
+    var offset = 0
     while offset + 8 <= frames.count {
       let length = Int(frames.bytes.uint32(at: offset + 4))
       output += frames[(offset + 8)...].prefix(length)

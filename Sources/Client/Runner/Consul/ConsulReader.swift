@@ -55,7 +55,10 @@ final class ConsulReader {
   private func ask(_ path: String) {
     guard let watch = watches[path] else { return }
     watch.readers.removeAll { $0.until < loop.now }
-    guard !watch.readers.isEmpty else { return watches[path] = nil }
+    guard !watch.readers.isEmpty else {
+      watches[path] = nil
+      return
+    }
     let blocks = watch.index > 0 && blockingCount < Self.blockingMax
     if blocks { blockingCount += 1 }
     let target = "/v1/\(path)" + (blocks ? "&index=\(watch.index)&wait=60s" : "")

@@ -191,7 +191,11 @@ struct ContainerMachine {
   mutating func signal(_ name: String) { if isRunning { directives.append(.ask(.signal(name))) } }
 
   /// The agent is shutting down: nothing more is done.
-  mutating func leave() { (state, pausedUntil, directives) = (.ended, nil, []) }
+  mutating func leave() {
+    state = .ended
+    pausedUntil = nil
+    directives = []
+  }
 
   // MARK: Input
 
@@ -350,7 +354,8 @@ struct ContainerMachine {
   // MARK: Steps
 
   private mutating func enter(_ next: State) {
-    (state, pausedUntil) = (next, nil)
+    state = next
+    pausedUntil = nil
     switch next {
     case .creating where stop != nil, .starting where stop != nil: enter(.removing(.lost))
     case .preparing: directives.append(.prepare)
@@ -366,7 +371,8 @@ struct ContainerMachine {
   }
 
   private mutating func retry(_ next: State, after attempt: Int, at now: Instant) {
-    (state, pausedUntil) = (next, now + .milliseconds(50) * (1 << attempt))
+    state = next
+    pausedUntil = now + .milliseconds(50) * (1 << attempt)
   }
 
   private mutating func awaitEngine(until time: Instant) {

@@ -95,8 +95,10 @@ public struct ContainerRelay {
       unsafe cfmakeraw(&mode)
       unsafe tcsetattr(STDIN_FILENO, TCSANOW, &mode)
     }
-    var (input, output) = ([UInt8](), [UInt8]())
-    var (isInputOpen, size) = (true, "")
+    var input = [UInt8]()
+    var output = [UInt8]()
+    var isInputOpen = true
+    var size = ""
     while true {
       if hasTerminal { resize(path, &size) }
       var events = [

@@ -10,7 +10,9 @@ extension DockerConfig {
       return
     }
     var config = NameMap<DriverValue>()
-    var (archive, security, sizes) = ("", [String](), NameMap<Int64>())
+    var archive = ""
+    var security = [String]()
+    var sizes = NameMap<Int64>()
     var unused: [String] = []
     for (name, value) in task.config {
       switch (name, value) {

@@ -177,7 +177,8 @@ final class EngineRequest {
   }
 
   private func decrypt(_ bytes: [UInt8], _ tls: TLSSession) {
-    var (plain, reply) = ([UInt8](), [UInt8]())
+    var plain = [UInt8]()
+    var reply = [UInt8]()
     tls.receive(bytes.bytes, into: &plain, replying: &reply)
     if tls.peer != nil {
       tls.send(unsent.bytes, into: &reply)

@@ -64,7 +64,8 @@ extension DockerSettings {
       throw TaskFailure(.setup, "the Docker endpoint is \(endpoint.quoted), but nomadd needs a socket: \"unix://PATH\"")
     }
     if let endpoint = endpoint ?? environment["DOCKER_HOST"], endpoint.hasPrefix("unix://") {
-      return socket = String(endpoint.trimmingPrefix("unix://"))
+      socket = String(endpoint.trimmingPrefix("unix://"))
+      return
     }
     let own = environment["XDG_RUNTIME_DIR"] ?? "/run/user/\(getuid())"
     let places = [socket, own + "/docker.sock", "/run/podman/podman.sock", own + "/podman/podman.sock"]

@@ -25,7 +25,9 @@ final class ImagePull {
 
   init(on loop: Loop) {
     self.loop = loop
-    (startedAt, lastActivity, reportsAt) = (loop.now, loop.now, loop.now + Self.firstReport)
+    startedAt = loop.now
+    lastActivity = loop.now
+    reportsAt = loop.now + Self.firstReport
   }
 
   func begin(

@@ -147,7 +147,9 @@ enum PauseImage {
 
   /// An ELF executable with one segment, which is the whole file.
   private static var program: [UInt8] {
-    let (base, headerBytes, segmentBytes) = (0x40_0000, 64, 56)
+    let base = 0x40_0000
+    let headerBytes = 64
+    let segmentBytes = 56
     let start = headerBytes + segmentBytes
     let size = start + code.count
     let fields: [(value: Int, bytes: Int)] = [

@@ -33,7 +33,8 @@ struct PullProgress {
     let all = layers.values
     let done = all.count { ["Pull complete", "Already exists"].contains($0.status) }
     let waiting = all.count { ["Waiting", "Pulling fs layer"].contains($0.status) }
-    let (current, total) = (all.map(\.current).reduce(0, +), all.map(\.total).reduce(0, +))
+    let current = all.map(\.current).reduce(0, +)
+    let total = all.map(\.total).reduce(0, +)
     let text =
       "Docker image pull progress: Pulled \(done)/\(all.count) (\(Self.size(current))/\(Self.size(total))) layers: "
       + "\(waiting) waiting/\(all.count - done - waiting) pulling"
@@ -58,8 +59,12 @@ struct PullProgress {
 
   /// Four significant digits.
   private static func size(_ bytes: Double) -> String {
-    var (value, unit) = (bytes, "B")
-    for larger in ["KiB", "MiB", "GiB"] where value >= 1024 { (value, unit) = (value / 1024, larger) }
+    var value = bytes
+    var unit = "B"
+    for larger in ["KiB", "MiB", "GiB"] where value >= 1024 {
+      value = value / 1024
+      unit = larger
+    }
     let scale: Double = value < 10 ? 1000 : value < 100 ? 100 : value < 1000 ? 10 : 1
     let text = "\((value * scale).rounded() / scale)"
     return "\(text.dropLast(text.hasSuffix(".0") ? 2 : 0))\(unit)"

@@ -42,7 +42,8 @@ struct ArtifactSource {
     let parts = address.split(separator: "/")
     if Self.forges.contains(where: address.hasPrefix), parts.count >= 3 {
       base = "https://" + parts[..<3].joined(separator: "/") + (parts[2].hasSuffix(".git") ? "" : ".git")
-      (getter, inner) = ("git", parts[3...] + inner)
+      getter = "git"
+      inner = parts[3...] + inner
     }
     isGit = getter == "git" || (getter.isEmpty && (scheme == "git" || address.hasPrefix("git@")))
     guard isGit || (["", "http", "https"].contains(getter) && ["http", "https"].contains(scheme)) else {

@@ -80,7 +80,8 @@ struct Fetcher {
 
   /// Returns the path to move to the destination.
   private func fetchFile() throws(TaskFailure) -> String {
-    let (limits, isFile) = (request.limits, request.artifact.mode == "file")
+    let limits = request.limits
+    let isFile = request.artifact.mode == "file"
     try getVerifiedFile()
     switch source.packing {
     case .none:

@@ -57,7 +57,8 @@ enum FileTree {
   }
 
   static func measure(_ path: String) -> (bytes: Double, files: Int64) {
-    var (bytes, files) = (0.0, Int64(-1))
+    var bytes = 0.0
+    var files = Int64(-1)
     walk(BytePath(path)) { _, status, _ in
       files += 1
       if let status, status.st_mode & S_IFMT == S_IFREG { bytes += Double(status.st_size) }

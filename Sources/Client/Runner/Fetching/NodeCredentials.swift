@@ -8,7 +8,10 @@ public struct NodeCredentials: Hashable, Sendable {
   let names: [String]
 
   public init(caFile: String, certFile: String, keyFile: String, names: [String]) {
-    (self.caFile, self.certFile, self.keyFile, self.names) = (caFile, certFile, keyFile, names)
+    self.caFile = caFile
+    self.certFile = certFile
+    self.keyFile = keyFile
+    self.names = names
   }
 
   init?(_ json: JSONValue?) {

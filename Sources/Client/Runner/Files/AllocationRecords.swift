@@ -77,7 +77,10 @@ public final class AllocationRecords {
   func close() {
     for (id, entry) in unwritten { store(id, entry.record) }
     timer?.cancel()
-    (timer, unwritten, unsynchronised, waiting) = (nil, [:], [], [])
+    timer = nil
+    unwritten = [:]
+    unsynchronised = []
+    waiting = []
   }
 
   /// Calls `completion` when all that was stored so far has reached the disk. Requests share one wait for it.
@@ -94,8 +97,11 @@ public final class AllocationRecords {
 
   private func flush() {
     guard !isSynchronising, !unsynchronised.isEmpty || !waiting.isEmpty else { return }
-    let (paths, completions) = (unsynchronised.map { "\(directory)/\($0)" } + [directory], waiting)
-    (isSynchronising, unsynchronised, waiting) = (true, [], [])
+    let paths = unsynchronised.map { "\(directory)/\($0)" } + [directory]
+    let completions = waiting
+    isSynchronising = true
+    unsynchronised = []
+    waiting = []
     loop.submitWork {
       for path in paths {
         let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)

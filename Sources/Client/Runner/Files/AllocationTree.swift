@@ -39,13 +39,15 @@ struct AllocationTree: Sendable {
     -> FoundFile
   {
     guard let top = FoundFile(root, in: AT_FDCWD) else { throw .system(errno) }
-    var (current, rest) = (top, path.parts[...])
+    var current = top
+    var rest = path.parts[...]
     for _ in 0...Self.stepsMax {
       guard let part = rest.popFirst() else { return current }
       guard let place = current.path.appending(part) else { throw .escapes }
       // Only a link has this part. The kernel's `..` is wherever a task has moved the directory by now.
       if part == ".." {
-        (current, rest) = (top, (place.parts + Array(rest))[...])
+        current = top
+        rest = (place.parts + Array(rest))[...]
         continue
       }
       let isNew = unsafe creates && mkdirat(current.descriptor, part, 0o755) == 0
@@ -65,7 +67,8 @@ struct AllocationTree: Sendable {
         guard let inside = target.path(below: root) ?? top.place.flatMap({ target.path(below: $0) }),
           !target.pathParts.contains("..")
         else { throw .escapes }
-        (current, target) = (top, inside)
+        current = top
+        target = inside
       }
       rest = (target.pathParts + Array(rest))[...]
     }

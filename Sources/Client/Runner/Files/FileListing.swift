@@ -50,7 +50,10 @@ struct FileListing: Record {
 
   init() {}
 
-  private init(_ name: String, _ status: stat) { (self.name, self.status) = (name, status) }
+  private init(_ name: String, _ status: stat) {
+    self.name = name
+    self.status = status
+  }
 
   /// As Go writes it: `drwxr-xr-x`, with a letter for each special bit.
   static func mode(_ mode: mode_t) -> String {

@@ -82,7 +82,9 @@ final class LogPipe {
     limit?.cancel()
     if reader >= 0 { Glibc.close(reader) }
     if let mailbox = mailbox.take() { Glibc.close(mailbox) }
-    (reader, connection, finished) = (-1, nil, nil)
+    reader = -1
+    connection = nil
+    finished = nil
   }
 
   private func handOver() {

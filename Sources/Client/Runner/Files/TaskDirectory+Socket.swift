@@ -9,7 +9,8 @@ extension TaskDirectory {
   /// 108 bytes of a socket's address.
   func listenForAPI() throws(TaskFailure) -> Int32 {
     if (try? open("secrets"))?.kind != S_IFDIR { try build([]) }
-    let (secrets, name) = (try open("secrets"), TaskSpecification.apiSocket)
+    let secrets = try open("secrets")
+    let name = TaskSpecification.apiSocket
     let operation = "create \(task)/secrets/\(name)"
     unsafe unlinkat(secrets.descriptor, name, 0)
     guard let descriptor = secrets.withLink({ HostSystem.listen(atPath: "\($0)/\(name)") }) else {

@@ -138,7 +138,8 @@ final class ExecSession {
     guard !isClosed else { return kill() }
     process.follow { [weak self] in
       guard let self else { return }
-      (hasExited, exitCode) = (true, $0?.code)
+      hasExited = true
+      exitCode = $0?.code
       pollSoon()
     }
     if hasTaskEnded { endWithTask() }
@@ -210,7 +211,10 @@ final class ExecSession {
     guard !isClosed else { return }
     var hasMoved = writeInput()
     var pieces = 0
-    while !isPaused, !isClosed, pieces < Self.piecesMax, readPiece() { (hasMoved, pieces) = (true, pieces + 1) }
+    while !isPaused, !isClosed, pieces < Self.piecesMax, readPiece() {
+      hasMoved = true
+      pieces = pieces + 1
+    }
     guard !isClosed else { return }
     if isPaused { return }
     if pieces == Self.piecesMax { return pollSoon() }
@@ -307,6 +311,7 @@ final class ExecSession {
   private func closeStreams() {
     closeInput()
     for descriptor in [main, errors] where descriptor >= 0 { Glibc.close(descriptor) }
-    (main, errors) = (-1, -1)
+    main = -1
+    errors = -1
   }
 }

@@ -161,7 +161,10 @@ final class ProcessTask: DriverTask {
 
   func stop(signal: String, within limit: Interval) {
     guard !hasEnded else { return }
-    guard let process else { return pendingStop = (signal, limit) }
+    guard let process else {
+      pendingStop = (signal, limit)
+      return
+    }
     self.signal(signal)
     killTimer = DelayedCall(on: loop, after: limit) { process.signal(SIGKILL) }
   }

@@ -41,9 +41,12 @@ final class ProgramRun {
       arguments: ["sh", "-c", "exec \"$@\"", "sh", command.program] + command.arguments,
       output: output, errors: writer)
     if command.program.isAbsolutePath {
-      (request.program, request.arguments) = (command.program, [command.program] + command.arguments)
+      request.program = command.program
+      request.arguments = [command.program] + command.arguments
     }
-    (request.user, request.directory, request.network) = (command.user, command.directory, command.network)
+    request.user = command.user
+    request.directory = command.directory
+    request.network = command.network
     request.environment = command.environment.map { "\($0.name)=\($0.value)" }
     do throws(LoopError) {
       try loop.start(request, supervisor: supervisor) { self.started($0, on: loop) }
@@ -95,7 +98,9 @@ final class ProgramRun {
     timer?.cancel()
     process?.close()
     pipe?.close()
-    (timer, process, pipe) = (nil, nil, nil)
+    timer = nil
+    process = nil
+    pipe = nil
     abandon()
   }
 

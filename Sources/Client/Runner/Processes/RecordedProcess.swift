@@ -55,7 +55,9 @@ final class RecordedProcess {
     case .running(let next, let nextStart, _, _) where next != id:
       // A runtime has detached from the task.
       close()
-      (id, start, watch) = (next, nextStart, nil)
+      id = next
+      start = nextStart
+      watch = nil
       return follow(ended)
     case .running, nil: break
     }

@@ -134,7 +134,8 @@ extension Function {
       guard values[0].isSequence, let elements = values[0].elements else {
         throw .argument(0, "must be a list or tuple value")
       }
-      let (start, end) = (try values[1].whole(), try values[2].whole())
+      let start = try values[1].whole()
+      let end = try values[2].whole()
       if start < 0 { throw .argument(1, "start index must not be less than zero") }
       if end > elements.count { throw .argument(2, "end index must not be greater than the length of the list") }
       if start > end { throw .argument(1, "start index must not be greater than end index") }

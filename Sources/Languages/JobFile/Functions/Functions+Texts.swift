@@ -64,7 +64,8 @@ extension Function {
     },
     "replace": Function([.init("str", .string), .init("substr", .string), .init("replace", .string)]) {
       _, values throws(FunctionError) in
-      let (old, new) = (values[1].text, values[2].text)
+      let old = values[1].text
+      let new = values[2].text
       var parts = values[0].text.parts(separatedBy: old)
       // The empty string matches before, between and after all characters.
       if old.isEmpty { parts = [""] + parts + [""] }

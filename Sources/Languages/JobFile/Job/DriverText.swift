@@ -23,7 +23,9 @@ public enum DriverText {
     let (expression, errors) = Parser.template(of: source)
     guard let expression, errors.isEmpty else { return .failure(JobFileError(errors)) }
     var evaluator = Evaluator(source: source, environment: FunctionEnvironment(random: RandomSource(seed: 0)))
-    (evaluator.functions, evaluator.clientVariable, evaluator.stepLimit) = (functions, variable, steps)
+    evaluator.functions = functions
+    evaluator.clientVariable = variable
+    evaluator.stepLimit = steps
     let parts = if case .template(let parts) = expression.kind { parts } else { [TemplatePart.value(expression)] }
     let value = evaluator.template(parts, in: Scope())
     steps -= evaluator.steps

@@ -54,11 +54,13 @@ extension JobDefinition {
     fill(\.name, label)
     let own = self.looseTasks.map { task in
       var group = JobGroup(GroupFields.schema.unsetBlock)
-      (group.name, group.tasks) = (task.name, [task])
+      group.name = task.name
+      group.tasks = [task]
       return group
     }
     if !own.isEmpty { self.groups = own + self.groups }
-    let (vault, secrets) = (self.vault, self.secrets)
+    let vault = self.vault
+    let secrets = self.secrets
     changeEach(\.groups) { group in
       group.changeEach(\.tasks) { task in
         task.fill(\.vault, vault)
@@ -70,7 +72,8 @@ extension JobDefinition {
 
 extension JobGroup {
   fileprivate mutating func expand() {
-    let (vault, secrets) = (self.vault, self.secrets)
+    let vault = self.vault
+    let secrets = self.secrets
     changeEach(\.tasks) { task in
       task.fill(\.vault, vault)
       // As in Nomad, a task with its own secrets gets them twice instead of the group's.
@@ -92,7 +95,8 @@ extension JobTask {
 
 extension NetworkBlock {
   fileprivate mutating func expand() {
-    let (reserved, dynamic) = (self.portBlocks.filter { $0.value > 0 }, self.portBlocks.filter { $0.value <= 0 })
+    let reserved = self.portBlocks.filter { $0.value > 0 }
+    let dynamic = self.portBlocks.filter { $0.value <= 0 }
     if !reserved.isEmpty { self.reservedPorts = reserved }
     if !dynamic.isEmpty { self.dynamicPorts = dynamic }
   }
@@ -104,8 +108,14 @@ extension Constraint {
     for case (let operand, let value?) in [
       ("version", self.version), ("semver", self.semver), ("regexp", self.regexp), ("set_contains", self.setContains),
     ] { (self.operand, self.right) = (operand, value) }
-    if let property = self.distinctProperty { (self.operand, self.left) = ("distinct_property", property) }
-    if let flag = self.distinctHosts { (self.operand, self.right) = ("distinct_hosts", "\(flag)") }
+    if let property = self.distinctProperty {
+      self.operand = "distinct_property"
+      self.left = property
+    }
+    if let flag = self.distinctHosts {
+      self.operand = "distinct_hosts"
+      self.right = "\(flag)"
+    }
     fill(\.operand, "=")
   }
 }

@@ -14,7 +14,8 @@ extension JSONMistake {
     func at(_ offset: Int, _ summary: String, _ detail: String) -> Diagnostic {
       Diagnostic(summary, detail, at: source.place(offset..<min(offset + 1, source.bytes.count)))
     }
-    let (isAtEnd, found) = (offset >= source.bytes.count, source[offset])
+    let isAtEnd = offset >= source.bytes.count
+    let found = source[offset]
     let previous = source.bytes[..<offset].lastIndex { $0 > 0x20 } ?? 0
     let followsComma = source[previous] == UInt8(ascii: ",")
     switch expected {

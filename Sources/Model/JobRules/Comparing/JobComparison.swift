@@ -4,7 +4,8 @@ import JobSchema
 extension JobDiff {
   /// Compares two stored jobs. Without an old one everything is new.
   public init(from old: JobDefinition?, to new: JobDefinition) {
-    let (old, new) = (old?.stored(), new.stored())
+    let old = old?.stored()
+    let new = new.stored()
     let comparer = ObjectComparer(old, new)
     id = new.id
     fields = comparer.fields
@@ -18,7 +19,8 @@ extension JobDiff {
   fileprivate static func pairs<Block>(
     _ old: [Block]?, _ new: [Block]?, by name: (Block) -> String
   ) -> [(name: String, old: Block?, new: Block?)] {
-    let (before, after) = ((old ?? []).keyed(by: name), (new ?? []).keyed(by: name))
+    let before = (old ?? []).keyed(by: name)
+    let after = (new ?? []).keyed(by: name)
     let names = Set(before.keys).union(after.keys).sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
     return names.map { ($0, before[$0], after[$0]) }
   }
@@ -67,7 +69,8 @@ struct ObjectComparer {
     for field in schema.fields where !field.display.isHidden {
       switch field.kind {
       case .text, .integer, .duration, .flag:
-        let (before, after) = (value(of: field, in: old), value(of: field, in: new))
+        let before = value(of: field, in: old)
+        let after = value(of: field, in: new)
         if before.isNull, after.isNull { continue }
         fields.append(.init(name: field.name, old: before.comparedText, new: after.comparedText))
       case .map where !field.isPassedOn:
@@ -86,7 +89,8 @@ struct ObjectComparer {
   private var isBrief: Bool { schema.traits.contains(.briefInDiffs) }
 
   private func objects(of field: FieldDeclaration) -> [JobDiff.Object] {
-    let (before, after) = (old?[field.name] ?? nil, new?[field.name] ?? nil)
+    let before = old?[field.name] ?? nil
+    let after = new?[field.name] ?? nil
     let name = field.display.name ?? field.name
     switch field.isPassedOn ? .any : field.kind {
     case .text, .integer, .duration, .flag, .map: return []

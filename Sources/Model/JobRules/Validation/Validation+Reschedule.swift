@@ -66,7 +66,8 @@ private struct RescheduleDelays {
     for number in 1..<count {
       let next = function == "exponential" ? delay + delay : delay + (before == .zero ? first : before)
       guard next < ceiling else { return ceiling * Int(count - number) }
-      (before, delay) = (delay, next)
+      before = delay
+      delay = next
     }
     return delay
   }

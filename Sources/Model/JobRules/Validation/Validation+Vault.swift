@@ -18,7 +18,8 @@ extension Validation {
     }
     var names: Set<String> = []
     for secret in task.secrets {
-      let (name, provider) = (secret.name, secret.provider)
+      let name = secret.name
+      let provider = secret.provider
       list.add("Duplicate secret \(name.quoted) found", if: !names.insert(name).inserted)
       list.add(
         "Secret \(name.quoted) has provider \"vault\" but no vault block", if: provider == "vault" && !task.has(\.vault)

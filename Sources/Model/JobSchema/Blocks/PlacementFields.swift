@@ -40,7 +40,11 @@ public final class ConstraintFields: BlockFields {
 extension Constraint {
   /// In the stored form.
   public init(left: String = "", operand: String, right: String = "") {
-    self.init { ($0.left, $0.operand, $0.right) = (left, operand, right) }
+    self.init {
+      $0.left = left
+      $0.operand = operand
+      $0.right = right
+    }
   }
 }
 

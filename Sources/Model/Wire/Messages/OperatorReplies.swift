@@ -63,7 +63,10 @@ public struct RaftPeer: Record, Sendable {
   public var address = ""
 
   public init() {}
-  public init(id: String, address: String) { (self.id, self.address) = (id, address) }
+  public init(id: String, address: String) {
+    self.id = id
+    self.address = address
+  }
 
   public mutating func declare(_ field: inout Fields) {
     field("Address", &address)

@@ -15,7 +15,8 @@ public struct ServerInfo: Record, Hashable, Sendable {
   public init(rpcAdvertiseAddress: String, datacenter: String) {
     self.rpcAdvertiseAddress = rpcAdvertiseAddress
     self.datacenter = datacenter
-    (rpcMajorVersion, rpcMinorVersion) = (1, 1)
+    rpcMajorVersion = 1
+    rpcMinorVersion = 1
   }
 
   public init() {}

@@ -147,7 +147,8 @@ public struct AllocationPool: Hashable, Sendable {
     allocation.placement.share(with: &placements)
     allocation.states.share(with: &states)
     allocation.network.share(with: &networks)
-    let (text, length) = (allocation.clientDescription, allocation.clientDescription.utf8.count)
+    let text = allocation.clientDescription
+    let length = allocation.clientDescription.utf8.count
     guard length < descriptions.count else { return }
     if !descriptions[length].utf8.elementsEqual(text.utf8) { descriptions[length] = text }
     allocation.clientDescription = descriptions[length]

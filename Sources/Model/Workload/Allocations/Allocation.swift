@@ -195,10 +195,12 @@ public struct Allocation: Record, Hashable, Sendable {
     var shared = LegacyResources(diskMB: resources.diskMB)
     shared.networks = resources.networks
     var sum = (try? origin.value.legacySum.decoded()) ?? LegacyResources()
-    (sum.networks, sum.memoryMaxMB) = (resources.networks, 0)
+    sum.networks = resources.networks
+    sum.memoryMaxMB = 0
     let tasks = resources.tasks.mapValues { task in
       var legacy = LegacyResources(cpu: task.cpu, memoryMB: task.memoryMB)
-      (legacy.networks, legacy.memoryMaxMB) = (task.networks, task.memoryMaxMB)
+      legacy.networks = task.networks
+      legacy.memoryMaxMB = task.memoryMaxMB
       sum.networks += task.networks
       sum.memoryMaxMB &+= max(task.memoryMB, task.memoryMaxMB)
       return legacy

@@ -32,9 +32,11 @@ struct Patched<Value: WireValue>: WireValue, Hashable, Sendable {
     guard patches.isEmpty, PatchBases.lengths.contains(base.count) else { return }
     guard let other = bases.byLength[base.count], let found = Self.patches(from: other.bytes, to: base.bytes) else {
       if bases.byLength.count >= PatchBases.countMax { bases = PatchBases() }
-      return bases.byLength[base.count] = base
+      bases.byLength[base.count] = base
+      return
     }
-    (base, patches) = (other, found)
+    base = other
+    patches = found
   }
 
   /// Nil if they would save less than half. Precondition: both have the same length, at least eight bytes.

@@ -34,8 +34,10 @@ public struct NodePool: Record, Hashable, Sendable {
 
   /// A pool with the defaults.
   public init(_ name: String, description: String = "") {
-    (self.name, self.description) = (name, description)
-    (identityLifetime, indexes) = (Self.defaultIdentityLifetime, RecordIndexes(at: 1))
+    self.name = name
+    self.description = description
+    identityLifetime = Self.defaultIdentityLifetime
+    indexes = RecordIndexes(at: 1)
   }
 
   /// The life of a node's identity where its pool sets none.

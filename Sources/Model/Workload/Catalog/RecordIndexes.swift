@@ -16,7 +16,8 @@ public struct RecordIndexes: Record, Hashable, Sendable {
 
   /// Those of a record that is written at `index` in place of `old`.
   public init(at index: UInt64, replacing old: RecordIndexes? = nil) {
-    (create, modify) = (old?.create ?? index, index)
+    create = old?.create ?? index
+    modify = index
   }
 }
 
@@ -27,7 +28,10 @@ public struct ScopedName: Hashable, Comparable, Sendable {
   /// Unique only within `namespace`.
   public var name: String
 
-  public init(_ name: String, in namespace: String) { (self.name, self.namespace) = (name, namespace) }
+  public init(_ name: String, in namespace: String) {
+    self.name = name
+    self.namespace = namespace
+  }
 
   public static func < (a: ScopedName, b: ScopedName) -> Bool { (a.namespace, a.name) < (b.namespace, b.name) }
 }

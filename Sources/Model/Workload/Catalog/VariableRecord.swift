@@ -43,7 +43,9 @@ public struct VariableRecord: Record, Hashable, Sendable {
   /// Without its content, in either form.
   public var metadata: VariableRecord {
     var copy = self
-    (copy.keyID, copy.data, copy.items) = ("", [], nil)
+    copy.keyID = ""
+    copy.data = []
+    copy.items = nil
     return copy
   }
 

@@ -123,7 +123,10 @@ public struct RootKeyChange: Record, Hashable, Sendable {
     field.converted("WrappedRootKeys", key.isLegacy ? nil : key) { key = $0 ?? key }
   }
 
-  public init(_ key: WrappedRootKey, rekeys: Bool = false) { (self.key, self.rekeys) = (key, rekeys) }
+  public init(_ key: WrappedRootKey, rekeys: Bool = false) {
+    self.key = key
+    self.rekeys = rekeys
+  }
 }
 
 /// What verifies the identities that a root key has signed, in the reply to `Keyring.ListPublic`.

@@ -12,8 +12,12 @@ extension NetworkResource {
       return Encoded(bytes: bytes)
     }
     self.init()
-    (mode, device, cidr, ip) = (request.mode, request.device, request.cidr, request.ip)
-    (hostname, megabits) = (request.hostname, request.megabits)
+    mode = request.mode
+    device = request.device
+    cidr = request.cidr
+    ip = request.ip
+    hostname = request.hostname
+    megabits = request.megabits
     (dns, cni) = (encoded(request.dns?.tree), encoded(request.cni?.tree))
     reservedPorts = request.reservedPorts.map(PortRequest.init)
     dynamicPorts = request.dynamicPorts.map(PortRequest.init)

@@ -57,9 +57,14 @@ public struct Job: Sendable {
   /// The specification and the state together, as the rules and the API see a job.
   public var definition: JobDefinition {
     var whole = specification.definition
-    (whole.status, whole.statusDescription, whole.isStable) = (status, statusDescription, isStable)
-    (whole.version, whole.submitTime) = (version, submitTime.unixNanoseconds)
-    (whole.createIndex, whole.modifyIndex, whole.jobModifyIndex) = (createIndex, modifyIndex, jobModifyIndex)
+    whole.status = status
+    whole.statusDescription = statusDescription
+    whole.isStable = isStable
+    whole.version = version
+    whole.submitTime = submitTime.unixNanoseconds
+    whole.createIndex = createIndex
+    whole.modifyIndex = modifyIndex
+    whole.jobModifyIndex = jobModifyIndex
     return whole
   }
 
@@ -71,9 +76,13 @@ public struct Job: Sendable {
     own.tree.packJobMembers(into: &encoded)
     specification = try JobSpecification(
       encoded: encoded, members: own.tree.members.count, key: own.key, typeName: own.typeName, own)
-    (status, statusDescription, isStable) = (definition.status, definition.statusDescription, definition.isStable)
-    (version, submitTime) = (definition.version, WallTime(unixNanoseconds: definition.submitTime))
-    (createIndex, modifyIndex) = (definition.createIndex, definition.modifyIndex)
+    status = definition.status
+    statusDescription = definition.statusDescription
+    isStable = definition.isStable
+    version = definition.version
+    submitTime = WallTime(unixNanoseconds: definition.submitTime)
+    createIndex = definition.createIndex
+    modifyIndex = definition.modifyIndex
     jobModifyIndex = definition.jobModifyIndex
   }
 
@@ -89,7 +98,9 @@ public struct Job: Sendable {
 
   /// Reads one encoded map. The specification stays as its bytes until it is needed.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
-    var (encoded, members, typeName) = ([UInt8](), 0, "")
+    var encoded = [UInt8]()
+    var members = 0
+    var typeName = ""
     var naming = JSONObject()
     encoded.reserveCapacity(min(reader.remaining, 4096))
     for _ in 0..<(try reader.readMapHeader()) {

@@ -121,8 +121,10 @@ public final class JobSpecification: Sendable {
   /// The change needed to bring allocations of `group` from `old` to this version, as the fields declare it.
   public func change(of group: String, since old: JobSpecification) -> Change {
     guard let new = self.group(group), let previous = old.group(group) else { return .replacement }
-    var (after, before) = (definition, old.definition)
-    (after.groups, before.groups) = ([new], [previous])
+    var after = definition
+    var before = old.definition
+    after.groups = [new]
+    before.groups = [previous]
     return after.replaces(before) ? .replacement : .inPlace
   }
 

@@ -7,7 +7,9 @@ public struct JobStub: Record, Sendable {
   private var withMeta = false
 
   public init(_ job: Job, summary: JobSummary?, withMeta: Bool) {
-    (self.job, self.summary, self.withMeta) = (job, summary, withMeta)
+    self.job = job
+    self.summary = summary
+    self.withMeta = withMeta
   }
 
   public init() {}

@@ -64,7 +64,9 @@ public struct JobStability: WorkMessage {
   public init() {}
 
   public init(_ key: JobKey, version: UInt64, isStable: Bool) {
-    (self.key, self.version, self.isStable) = (key, version, isStable)
+    self.key = key
+    self.version = version
+    self.isStable = isStable
   }
 
   public mutating func declare(_ field: inout Fields) {

@@ -31,7 +31,10 @@ public struct NodeRequest: Record, Sendable {
   public var secretID = ""
 
   public init() {}
-  public init(_ nodeID: String, secretID: String = "") { (self.nodeID, self.secretID) = (nodeID, secretID) }
+  public init(_ nodeID: String, secretID: String = "") {
+    self.nodeID = nodeID
+    self.secretID = secretID
+  }
 
   public mutating func declare(_ field: inout Fields) {
     field("NodeID", &nodeID)
@@ -64,7 +67,10 @@ public struct NodeStatusUpdate: Record, Sendable {
   public var event = Encoded<NodeEvent>()
 
   public init() {}
-  public init(_ nodeID: String, status: String) { (self.nodeID, self.status) = (nodeID, status) }
+  public init(_ nodeID: String, status: String) {
+    self.nodeID = nodeID
+    self.status = status
+  }
 
   public mutating func declare(_ field: inout Fields) {
     field("NodeEvent", &event)
@@ -86,7 +92,10 @@ public struct NodeEligibilityUpdate: Record, Sendable {
   public var event = Encoded<NodeEvent>()
 
   public init() {}
-  public init(_ nodeID: String, eligibility: String) { (self.nodeID, self.eligibility) = (nodeID, eligibility) }
+  public init(_ nodeID: String, eligibility: String) {
+    self.nodeID = nodeID
+    self.eligibility = eligibility
+  }
 
   public mutating func declare(_ field: inout Fields) {
     field("Eligibility", &eligibility)
@@ -128,7 +137,9 @@ public struct NodeDrainUpdate: Record, Sendable {
 
   /// Starts or changes a drain; a nil `strategy` ends it.
   public init(_ nodeID: String, strategy: DrainStrategy?, marksEligible: Bool = false) {
-    (self.nodeID, drain.strategy, drain.marksEligible) = (nodeID, strategy, marksEligible)
+    self.nodeID = nodeID
+    drain.strategy = strategy
+    drain.marksEligible = marksEligible
   }
 
   public mutating func declare(_ field: inout Fields) {

@@ -58,7 +58,9 @@ public struct PlanResult: Record, Sendable {
   /// their capacity. If only the first entries are committed, the evaluation stays pending and the next leader finishes
   /// it.
   public func split<Part>(allocationsEach limit: Int, _ convert: (PlanResult) -> Part) -> [Part] {
-    var (stopped, preempted, updated) = (stopped[...], preempted[...], updated[...])
+    var stopped = stopped[...]
+    var preempted = preempted[...]
+    var updated = updated[...]
     // A job decides how large its allocations are, and each one of an older version carries a whole job.
     let largest = updated.reduce(1) { largest, one in
       let carried = one.job?.version == job?.version ? nil : one.job?.byteCount
@@ -77,7 +79,9 @@ public struct PlanResult: Record, Sendable {
       }
       (part.stopped, part.preempted, part.updated) = (take(&stopped), take(&preempted), take(&updated))
       parts.append(convert(part))
-      (part.deployment, part.deploymentUpdates, part.preemptionEvaluations) = (nil, [], [])
+      part.deployment = nil
+      part.deploymentUpdates = []
+      part.preemptionEvaluations = []
     } while !stopped.isEmpty || !preempted.isEmpty || !updated.isEmpty
     return parts
   }
@@ -109,7 +113,9 @@ public struct DeploymentUpdate: Record, Hashable, Sendable {
   public var description = ""
 
   public init(_ id: DeploymentID, _ status: DeploymentStatus, _ description: String) {
-    (self.id, self.status, self.description) = (id, status, description)
+    self.id = id
+    self.status = status
+    self.description = description
   }
 
   public init() {}

@@ -30,7 +30,9 @@ public struct JobRegistration: WorkMessage {
   public init() {}
 
   public init(_ job: Job, _ evaluation: Evaluation?, submission: JobSubmission? = nil) {
-    (self.job, self.evaluation, self.submission) = (job, evaluation, submission)
+    self.job = job
+    self.evaluation = evaluation
+    self.submission = submission
   }
 
   public mutating func declare(_ field: inout Fields) {
@@ -59,7 +61,9 @@ public struct JobDeregistration: WorkMessage {
   public init() {}
 
   public init(_ key: JobKey, purges: Bool, _ evaluation: Evaluation?) {
-    (self.key, self.purges, self.evaluation) = (key, purges, evaluation)
+    self.key = key
+    self.purges = purges
+    self.evaluation = evaluation
   }
 
   public mutating func declare(_ field: inout Fields) {
@@ -125,7 +129,8 @@ public struct WorkDeletion: WorkMessage {
   public init() {}
 
   public init(evaluations: [EvaluationID], allocations: [AllocationID]) {
-    (self.evaluations, self.allocations) = (evaluations, allocations)
+    self.evaluations = evaluations
+    self.allocations = allocations
   }
 
   public mutating func declare(_ field: inout Fields) {
@@ -144,7 +149,8 @@ public struct ClientReport: WorkMessage {
   public init() {}
 
   public init(_ allocations: [Allocation], _ evaluations: [Evaluation]) {
-    (self.allocations, self.evaluations) = (allocations, evaluations)
+    self.allocations = allocations
+    self.evaluations = evaluations
   }
 
   public mutating func declare(_ field: inout Fields) {
@@ -163,7 +169,8 @@ public struct TransitionUpdate: WorkMessage {
   public init() {}
 
   public init(_ transitions: [(AllocationID, DesiredTransition)], _ evaluations: [Evaluation]) {
-    (self.transitions, self.evaluations) = (Pairs(transitions), evaluations)
+    self.transitions = Pairs(transitions)
+    self.evaluations = evaluations
   }
 
   public mutating func declare(_ field: inout Fields) {

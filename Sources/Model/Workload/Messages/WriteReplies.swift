@@ -22,7 +22,8 @@ public struct EvaluationReply: WriteReply {
 
   /// Sets `index`, and `evaluationIndex` if there is an evaluation.
   public mutating func written(at index: UInt64) {
-    (self.index, evaluationIndex) = (index, evaluation.isEmpty ? 0 : index)
+    self.index = index
+    evaluationIndex = evaluation.isEmpty ? 0 : index
   }
 
   public mutating func declare(_ field: inout Fields) {
@@ -44,7 +45,9 @@ public struct JobRegistrationReply: WriteReply {
   public init() {}
 
   public init(_ evaluation: EvaluationID?, jobModifyIndex: UInt64 = 0, warnings: String = "") {
-    (change, self.jobModifyIndex, self.warnings) = (EvaluationReply(evaluation), jobModifyIndex, warnings)
+    change = EvaluationReply(evaluation)
+    self.jobModifyIndex = jobModifyIndex
+    self.warnings = warnings
   }
 
   /// Sets the indexes of `change`, and `jobModifyIndex` unless it is already known.
@@ -90,7 +93,8 @@ public struct JobDispatchReply: WriteReply {
 
   public init() {}
   public init(_ evaluation: EvaluationID?, child: String) {
-    (change, self.child) = (EvaluationReply(evaluation), child)
+    change = EvaluationReply(evaluation)
+    self.child = child
   }
 
   /// Sets the indexes of `change`.
@@ -163,7 +167,8 @@ public struct DeploymentChangeReply: WriteReply {
   public init() {}
 
   public init(_ evaluation: EvaluationID?, revertedVersion: UInt64?) {
-    (change, self.revertedVersion) = (EvaluationReply(evaluation), revertedVersion)
+    change = EvaluationReply(evaluation)
+    self.revertedVersion = revertedVersion
   }
 
   /// Sets the indexes of `change`.

@@ -148,7 +148,8 @@ public struct Node: Record, Hashable, Sendable {
 
   private func readAttribute(_ name: String) throws(WireError) -> String? {
     guard !attributes.isEmptyValue else { return nil }
-    let (bytes, wanted) = (attributes.bytes, Array(name.utf8))
+    let bytes = attributes.bytes
+    let wanted = Array(name.utf8)
     var reader = MessagePackReader(bytes.bytes)
     var found: String?
     try reader.readPairs { key, values throws(WireError) in

@@ -64,23 +64,34 @@ public struct NodeDescription: Hashable, Sendable {
 
   /// Appends a complete `Node.Register` request.
   public func encodeRegister(_ write: WriteRequest, into bytes: inout [UInt8]) {
-    var (node, extras) = (Node(), NodeExtras())
-    (node.spelledID, node.secretID, node.name, node.datacenter) = (id, secretID, name, datacenter)
-    (node.nodeClass, node.nodePool, node.httpAddress) = (nodeClass, nodePool, httpAddress)
-    (node.status, node.eligibility, extras.isTLSEnabled) = (status, Node.eligible, isTLSEnabled)
+    var node = Node()
+    var extras = NodeExtras()
+    node.spelledID = id
+    node.secretID = secretID
+    node.name = name
+    node.datacenter = datacenter
+    node.nodeClass = nodeClass
+    node.nodePool = nodePool
+    node.httpAddress = httpAddress
+    node.status = status
+    node.eligibility = Node.eligible
+    extras.isTLSEnabled = isTLSEnabled
     node.attributes = Self.encoded(attributes + drivers.flatMap(\.nodeAttributes))
     if !links.isEmpty { extras.links = Self.encoded(links) }
     node.meta = Self.encoded(meta)
     if !drivers.isEmpty { node.drivers = Encoded(NameMap(drivers.map { ($0.name, $0.report) })) }
     if !volumes.isEmpty { node.hostVolumes = Encoded(NameMap(volumes.map { ($0.name, $0) })) }
     extras.hostNetworks = NameMap((network?.named ?? []).map { ($0.name, $0) })
-    (node.maximumAllocations, node.takesVolumesAlong) = (allocationsMax, takesVolumesAlong)
+    node.maximumAllocations = allocationsMax
+    node.takesVolumesAlong = takesVolumesAlong
     node.capacity = Encoded(capacity)
     node.reservation = Encoded(reserved)
     var legacy = LegacyResources(cpu: reserved.cpu, memoryMB: reserved.memoryMB, diskMB: reserved.diskMB)
     legacy.isComplete = true
     extras.legacyReservation = legacy
-    (legacy.cpu, legacy.memoryMB, legacy.diskMB) = (cpuShares, memoryMB, diskMB)
+    legacy.cpu = cpuShares
+    legacy.memoryMB = memoryMB
+    legacy.diskMB = diskMB
     legacy.networks = network?.resources ?? []
     extras.legacyCapacity = legacy
     var record: [UInt8] = []
@@ -93,12 +104,15 @@ public struct NodeDescription: Hashable, Sendable {
 
   private var capacity: NodeCapacity {
     var capacity = NodeCapacity()
-    (capacity.cpu, capacity.coreCount, capacity.cores) = (cpuShares, cores, reservableCores ?? Array(0..<cores))
-    (capacity.memoryMB, capacity.diskMB) = (memoryMB, diskMB)
-    (capacity.firstDynamicPort, capacity.lastDynamicPort) = (
-      dynamicPorts?.lowerBound ?? 0, dynamicPorts?.upperBound ?? 0
-    )
-    (capacity.networks, capacity.interfaces) = (network?.resources ?? [], network?.interfaces ?? [])
+    capacity.cpu = cpuShares
+    capacity.coreCount = cores
+    capacity.cores = reservableCores ?? Array(0..<cores)
+    capacity.memoryMB = memoryMB
+    capacity.diskMB = diskMB
+    capacity.firstDynamicPort = dynamicPorts?.lowerBound ?? 0
+    capacity.lastDynamicPort = dynamicPorts?.upperBound ?? 0
+    capacity.networks = network?.resources ?? []
+    capacity.interfaces = network?.interfaces ?? []
     capacity.processors = Encoded(bytes: topology.map { ["Topology": $0].packed } ?? [])
     return capacity
   }

@@ -23,8 +23,10 @@ public struct NodeDriver: Hashable, Sendable {
 
   var report: DriverReport {
     var report = DriverReport()
-    (report.isDetected, report.isHealthy) = (isDetected, isHealthy)
-    (report.description, report.updatedAt) = (description, updatedAt)
+    report.isDetected = isDetected
+    report.isHealthy = isHealthy
+    report.description = description
+    report.updatedAt = updatedAt
     guard isDetected, isHealthy else { return report }
     report.attributes = NameMap([("driver.\(name)", "true")] + attributes.map { ($0.name, $0.value) })
     return report

@@ -23,8 +23,11 @@ public struct NodeNetwork: Hashable, Sendable {
     guard !addresses.isEmpty else { return [] }
     let hosts = addresses.map { address in
       var network = NetworkResource()
-      (network.mode, network.device, network.megabits) = ("host", device, Int(megabits))
-      (network.ip, network.cidr) = ("\(address)", "\(address)/\(address.networkBytes.count * 8)")
+      network.mode = "host"
+      network.device = device
+      network.megabits = Int(megabits)
+      network.ip = "\(address)"
+      network.cidr = "\(address)/\(address.networkBytes.count * 8)"
       return network
     }
     return hosts
@@ -46,8 +49,10 @@ public struct NodeNetwork: Hashable, Sendable {
 
   private func interface(alias: String, reservedPorts: String) -> NetworkInterface {
     var interface = NetworkInterface()
-    (interface.mode, interface.device) = ("host", device)
-    (interface.hardwareAddress, interface.megabits) = (hardwareAddress, megabits)
+    interface.mode = "host"
+    interface.device = device
+    interface.hardwareAddress = hardwareAddress
+    interface.megabits = megabits
     interface.addresses = addresses.map {
       NetworkInterface.Address(
         address: "\($0)", alias: alias, family: $0.networkBytes.count == 4 ? "ipv4" : "ipv6",

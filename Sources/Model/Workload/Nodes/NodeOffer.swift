@@ -38,7 +38,10 @@ public struct VolumeOffer: Hashable, Sendable {
 
   /// Nil: the servers have no record of the volume.
   public init(_ volume: HostVolume?) {
-    if let volume { (namespace, capabilities) = (volume.site.namespace, volume.capabilities) }
+    if let volume {
+      namespace = volume.site.namespace
+      capabilities = volume.capabilities
+    }
   }
 }
 

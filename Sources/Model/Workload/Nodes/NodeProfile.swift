@@ -56,7 +56,9 @@ extension NodeProfile {
   public init?(_ node: Node) {
     guard let status = Status(rawValue: node.status) else { return nil }
     self.init(id: RecordID(high: node.id.high, low: node.id.low), name: node.name)
-    (datacenter, nodeClass, self.status) = (node.datacenter, node.nodeClass, status)
+    datacenter = node.datacenter
+    nodeClass = node.nodeClass
+    self.status = status
     if !node.nodePool.isEmpty { pool = node.nodePool }
     isEligible = node.eligibility != Node.ineligible
     do throws(WireError) {

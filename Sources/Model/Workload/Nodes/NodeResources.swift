@@ -85,11 +85,19 @@ public struct NodeResources: Hashable, Sendable {
   public init() {}
 
   init(_ capacity: NodeCapacity, _ reserved: NodeReservation) {
-    (cpu, coreCount, cores) = (capacity.cpu, Int(capacity.coreCount), capacity.cores)
-    (memoryMB, diskMB, devices) = (capacity.memoryMB, capacity.diskMB, capacity.devices)
-    (reservedCPU, reservedCores, reservedPorts) = (reserved.cpu, reserved.cores, PortRanges(reserved.ports))
-    (reservedMemoryMB, reservedDiskMB) = (reserved.memoryMB, reserved.diskMB)
-    let (first, last) = (capacity.firstDynamicPort, capacity.lastDynamicPort)
+    cpu = capacity.cpu
+    coreCount = Int(capacity.coreCount)
+    cores = capacity.cores
+    memoryMB = capacity.memoryMB
+    diskMB = capacity.diskMB
+    devices = capacity.devices
+    reservedCPU = reserved.cpu
+    reservedCores = reserved.cores
+    reservedPorts = PortRanges(reserved.ports)
+    reservedMemoryMB = reserved.memoryMB
+    reservedDiskMB = reserved.diskMB
+    let first = capacity.firstDynamicPort
+    let last = capacity.lastDynamicPort
     if first > 0, last >= first, last < 65_536 { dynamicPorts = first...last }
     var seen: Set<String> = []
     let modes = capacity.networks.map(\.mode) + capacity.interfaces.map(\.mode)

@@ -7,7 +7,10 @@ public struct NodeStubFields: Record, Hashable, Sendable {
   /// `Attributes` reduced to `os.name`, for newer callers.
   public var os = false
 
-  public init(resources: Bool, os: Bool) { (self.resources, self.os) = (resources, os) }
+  public init(resources: Bool, os: Bool) {
+    self.resources = resources
+    self.os = os
+  }
 
   public init() {}
 
@@ -23,7 +26,10 @@ public struct NodeStub: Record, Sendable {
   private var whole = Node()
   private var wanted = NodeStubFields()
 
-  public init(_ node: Node, _ wanted: NodeStubFields) { (whole, self.wanted) = (node, wanted) }
+  public init(_ node: Node, _ wanted: NodeStubFields) {
+    whole = node
+    self.wanted = wanted
+  }
 
   public init() {}
 

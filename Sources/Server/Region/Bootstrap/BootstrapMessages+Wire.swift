@@ -75,7 +75,8 @@ extension BootstrapRecord: WireValue {
     guard stored.version == 1 else { throw .malformed }
     self.init()
     stored.promise.ballot.counter = stored.ballot ?? 0
-    (counter, promise) = (stored.counter, stored.ballot == nil ? nil : stored.promise)
+    counter = stored.counter
+    promise = stored.ballot == nil ? nil : stored.promise
   }
 
   public func pack(into out: inout [UInt8]) {

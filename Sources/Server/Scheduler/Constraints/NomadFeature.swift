@@ -37,7 +37,8 @@ public enum NomadFeature: Hashable, Sendable {
   private static func asksConnect(_ template: TemplateBlock) -> Bool {
     guard template.leftDelimiter == "{{", template.rightDelimiter == "}}" else { return false }
     let text = Array(template.data.utf8)
-    let (ends, gaps) = (Array("{}\"`/".utf8), Array(" \t\n()|-".utf8))
+    let ends = Array("{}\"`/".utf8)
+    let gaps = Array(" \t\n()|-".utf8)
     return text.indices.dropFirst(2).contains { start in
       guard text[start - 2] == UInt8(ascii: "{"), text[start - 1] == UInt8(ascii: "{") else { return false }
       let words = text[start...].prefix(128).prefix { !ends.contains($0) }.split(whereSeparator: gaps.contains)

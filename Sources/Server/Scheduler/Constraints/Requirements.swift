@@ -36,7 +36,8 @@ struct Requirements {
     networkMode = network.map { $0.mode.isEmpty ? "host" : $0.mode } ?? ""
     ports = network?.ports.map(PortRequest.init) ?? []
     devices = group.tasks.flatMap { $0.resources.devices }.map(DeviceDemand.init)
-    (datacenters, namespace) = (job.datacenters, job.key.namespace)
+    datacenters = job.datacenters
+    namespace = job.key.namespace
     canLackConsul = ConsulSubstitute.serves(group)
     pool = job.nodePool
     let names: Int = datacenters.reduce(0) { $0 + 200 + 10 * $1.utf8.count }

@@ -50,7 +50,8 @@ struct VolumeRules {
     if current?.version != request.job.version || current?.group != group.name {
       let all = group.volumes.values.filter { $0.type == "host" }
       let guarded = all.filter { $0.isSticky || $0.accessMode == HostVolume.Capability.singleWriter }
-      (current, hopeless) = ((group.name, request.job.version, all.filter { $0.isPerAllocation }, guarded), nil)
+      current = (group.name, request.job.version, all.filter { $0.isPerAllocation }, guarded)
+      hopeless = nil
     }
     if let own = current?.perAllocation, !own.isEmpty {
       wish.index = Allocation.index(in: request.name) ?? 0
@@ -105,7 +106,8 @@ struct VolumeRules {
   ) -> Set<String>? {
     let claims = snapshot.volumeClaims(of: request.job.key).filter { $0.group == group.name && $0.volumeName == name }
     guard !claims.isEmpty else { return nil }
-    let (all, fleet) = (Set(claims.map(\.volumeID)), snapshot.fleet)
+    let all = Set(claims.map(\.volumeID))
+    let fleet = snapshot.fleet
     func volume(of allocation: Allocation) -> String? {
       allocation.nodeID.flatMap(fleet.slot(of:)).flatMap { fleet.details(at: $0).volumeIDs[name] }
     }
@@ -128,7 +130,9 @@ extension Fleet {
   public func nodes(for volume: HostVolume) -> (fit: [RecordID<NodeProfile>], taken: Int, unfit: Int) {
     let conditions = volume.conditions.map { Condition($0.constraint) }
     let plugin = VolumeSite.attribute(ofPlugin: volume.site.plugin)
-    var (fit, taken, unfit) = ([Int](), 0, 0)
+    var fit = [Int]()
+    var taken = 0
+    var unfit = 0
     for slot in 0..<count {
       guard let kind = kind(at: slot), ["", "all", kind.pool].contains(volume.nodePool) else { continue }
       let node = details(at: slot)

@@ -73,7 +73,8 @@ public struct EvaluationQueue: Sendable {
     delayed = Heap()
     for (job, waiting) in items {
       for (position, var item) in waiting.enumerated() where item.notBefore != .distantPast {
-        let (created, due) = (item.evaluation.createTime, item.evaluation.notBefore)
+        let created = item.evaluation.createTime
+        let due = item.evaluation.notBefore
         item.notBefore = created.isAhead(of: now) ? now + (due - created) : due
         item.isListed = true
         items[job]?[position] = item

@@ -57,7 +57,8 @@ public struct DrainRound: Sendable {
   private mutating func mayLeave(_ allocation: Allocation, _ members: (JobKey, String) -> [Allocation]) -> Bool {
     guard let group = allocation.group, allocation.health?.isHealthy != nil else { return false }
     if allocation.failsChecks { return true }
-    let (job, name) = (allocation.jobKey, allocation.groupName)
+    let job = allocation.jobKey
+    let name = allocation.groupName
     if steady[job]?[name] == nil {
       let staying = members(job, name).filter {
         !$0.isTerminal && $0.clientStatus == .running && $0.health?.isHealthy != nil && !$0.failsChecks

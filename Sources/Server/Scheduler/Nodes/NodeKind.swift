@@ -36,7 +36,8 @@ struct NodeKind: Hashable, Sendable {
     attributes = profile.attributes.filtered { !$0.hasPrefix(Target.uniquePrefix) }
     meta = profile.meta.filtered { !$0.hasPrefix(Target.uniquePrefix) }
     drivers = profile.drivers.filter(\.value).map(\.name)
-    (hostVolumes, dynamicVolumes) = (profile.hostVolumes, profile.dynamicVolumes)
+    hostVolumes = profile.hostVolumes
+    dynamicVolumes = profile.dynamicVolumes
     networkModes = profile.resources.networkModes.sorted()
     addressAliases = Set(profile.resources.addresses.map(\.alias)).sorted()
     devices = profile.resources.devices.map {

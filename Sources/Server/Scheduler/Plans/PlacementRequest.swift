@@ -27,8 +27,13 @@ struct PlacementRequest {
     name: String, job: Job, previous: Allocation? = nil, succession: Succession = .follows, isCanary: Bool = false,
     tracker: RescheduleTracker? = nil, slot: Int? = nil
   ) {
-    (self.name, self.job, self.succession, self.isCanary) = (name, job, succession, isCanary)
-    (predecessor, self.tracker, self.slot) = (previous.map(Box.init), tracker, slot)
+    self.name = name
+    self.job = job
+    self.succession = succession
+    self.isCanary = isCanary
+    predecessor = previous.map(Box.init)
+    self.tracker = tracker
+    self.slot = slot
   }
 
   var previous: Allocation? { predecessor?.value }

@@ -97,7 +97,8 @@ extension PlanDraft {
       } else {
         continue
       }
-      (evaluation.status, evaluation.modifyTime) = (.canceled, now)
+      evaluation.status = .canceled
+      evaluation.modifyTime = now
       plan.followUps.append(evaluation)
     }
   }

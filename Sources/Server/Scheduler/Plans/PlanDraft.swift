@@ -92,7 +92,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     if let position = revisions.removeValue(forKey: allocation.id), let last = plan.updated.popLast(),
       last.id != allocation.id
     {
-      (plan.updated[position], revisions[last.id]) = (last, position)
+      plan.updated[position] = last
+      revisions[last.id] = position
     }
     plan.stopped.append(
       Plan.Stop(
@@ -142,7 +143,9 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
 
   /// Updates an allocation in place to the current job version.
   mutating func update(_ allocation: Allocation) {
-    let (job, evaluation, deployment) = (plan.job, plan.evaluation.id, deploymentID)
+    let job = plan.job
+    let evaluation = plan.evaluation.id
+    let deployment = deploymentID
     revise(allocation) {
       $0.job = job
       $0.evaluationID = evaluation
@@ -177,7 +180,9 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   /// Begins a group, which starts from the capacity that the earlier ones have left.
   mutating func beginGroup(placing count: Int) {
     searches = [:]
-    (exhausted, stuckVersion, setupCost) = ([], nil, 0)
+    exhausted = []
+    stuckVersion = nil
+    setupCost = 0
     uncharged = count
   }
 

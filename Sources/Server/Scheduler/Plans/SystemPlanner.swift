@@ -154,7 +154,8 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     let outdated = live.values.count { !classifier.runsCurrentVersion($0) }
     let unchecked = onlyNode == nil ? draft.fleet.fleet.count - taken.count : 1
     guard draft.work.admit((outdated + unchecked) * requirements.totalCost) else {
-      (work.refused, work.isDeferring) = (max(1, outdated + unchecked), true)
+      work.refused = max(1, outdated + unchecked)
+      work.isDeferring = true
       return work
     }
     for allocation in allocations {
@@ -193,7 +194,10 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     if classifier.runsCurrentVersion(allocation) || isHalted || fleet.statuses[slot] == .initializing {
       work.updates.ignore += 1
     } else if !fleet.isSchedulable[slot] || !requirements.fits(slot, in: fleet) {
-      guard !isOnTrial(work.group) else { return work.updates.ignore += 1 }
+      guard !isOnTrial(work.group) else {
+        work.updates.ignore += 1
+        return
+      }
       draft.stop(allocation, Reason.notNeeded)
       work.updates.stop += 1
     } else if classifier.changes.change(of: allocation) == .inPlace {
@@ -215,7 +219,10 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
       }
     }
     work.wantedTotal = work.vacant.count + work.changed.count + work.inPlace.count
-    if !budget.admit(work.vacant.count, of: work.group, job) { (work.refused, work.vacant) = (work.vacant.count, []) }
+    if !budget.admit(work.vacant.count, of: work.group, job) {
+      work.refused = work.vacant.count
+      work.vacant = []
+    }
     guard let update = work.group.update, update.maxParallel > 0, update.canary > 0, !work.changed.isEmpty
     else { return }
     // A return to the proven version only takes back the canaries, and must not wait for a promotion.

@@ -31,7 +31,8 @@ struct WorkBudget {
   /// An allocation was placed. `start` is the overhead before that began. Returns what it has cost.
   mutating func noteProgress(since start: Int) -> Int {
     let cost = overhead - start
-    (overhead, progress) = (start, progress + cost)
+    overhead = start
+    progress = progress + cost
     return cost
   }
 }

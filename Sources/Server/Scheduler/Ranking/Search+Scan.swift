@@ -38,7 +38,9 @@ extension Search {
     }
     var scores = boosts.mutableSpan
     for index in scores.indices {
-      let (boost, count, average) = (scores[index], parts[index], averages[index])
+      let boost = scores[index]
+      let count = parts[index]
+      let average = averages[index]
       scores[index] = boost == 0 ? average : (average * count + boost) / (count + 1)
     }
     return boosts

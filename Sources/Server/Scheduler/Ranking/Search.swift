@@ -45,7 +45,8 @@ struct Search {
     let weights = allSpreads.reduce(0) { $0 + $1.weight }
     spreads = allSpreads.map { SpreadScore($0, weights: weights, allocations: group.count) }
     metric.nodePool = job.nodePool.isEmpty ? "default" : job.nodePool
-    let (requirements, fleet) = (Requirements(group, of: job), draft.fleet)
+    let requirements = Requirements(group, of: job)
+    let fleet = draft.fleet
     let filtering: Int = (fleet.kinds.count + 10) * requirements.cost.kind + fleet.count * (5 + requirements.cost.node)
     guard work.admit(filtering) else { return nil }
     findCandidates(requirements, wish, in: fleet)

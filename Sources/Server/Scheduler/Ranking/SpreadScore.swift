@@ -57,7 +57,10 @@ struct SpreadScore {
 
   func addScores(of numbers: Span<Int>, to totals: inout [Double]) {
     var sums = totals.mutableSpan
-    let (isEven, levels, counts, scores) = (isEven, levels, counts, scores)
+    let isEven = isEven
+    let levels = levels
+    let counts = counts
+    let scores = scores
     for index in numbers.indices {
       let number = numbers[index]
       sums[index] += number < 0 ? Self.missing : isEven ? levels[counts[number]] : scores[number]

@@ -21,7 +21,9 @@ struct Demand {
 
     init(_ task: JobTask, _ settings: SchedulerSettings) {
       let resources = task.resources
-      (name, lifecycle, cores) = (task.name, TaskLifecycle(of: task), resources.cores)
+      name = task.name
+      lifecycle = TaskLifecycle(of: task)
+      cores = resources.cores
       networks = resources.networks.map(NetworkResource.init)
       devices = resources.devices.map(DeviceDemand.init)
       scalars.cpu = cores > 0 ? 0 : Int64(resources.cpu)

@@ -73,7 +73,8 @@ struct Preemption {
     for index in candidates.indices where candidates[index].allocation.holds(shortage) {
       let distance = candidates[index].penalty + Self.distance(candidates[index].allocation.claim, missing)
       if let best {
-        let (a, b) = (candidates[index], candidates[best.index])
+        let a = candidates[index]
+        let b = candidates[best.index]
         guard (a.priority, distance, a.allocation.id) < (b.priority, best.distance, b.allocation.id) else { continue }
       }
       best = (index, distance)

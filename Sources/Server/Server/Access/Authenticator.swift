@@ -94,7 +94,10 @@ struct Authenticator {
     guard token.utf8.count > NodeID.textLength, token.utf8.count <= Caller.maximumTokenBytes else { return nil }
     if let known = recent[token] { return state.rootKey(known.keyID) == nil ? nil : known }
     guard let claims = older.removeValue(forKey: token) ?? WebToken(token)?.verified(in: state) else { return nil }
-    if recent.count >= Self.cachedMax + state.nodeCount { (older, recent) = (recent, [:]) }
+    if recent.count >= Self.cachedMax + state.nodeCount {
+      older = recent
+      recent = [:]
+    }
     recent[token] = claims
     return state.rootKey(claims.keyID) == nil ? nil : claims
   }

@@ -190,7 +190,9 @@ extension ServerCore {
     var target = asked
     switch object {
     case .request: break
-    case .content: (target.namespace, target.name) = ("*", "*")
+    case .content:
+      target.namespace = "*"
+      target.name = "*"
     case .namespace: target.namespace = body.text(at: .name)
     case .nodePool: target.name = body.text(at: .name)
     case .node: target.node = try? NodeID(body.text(at: .nodeID))

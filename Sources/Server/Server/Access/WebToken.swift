@@ -26,8 +26,10 @@ struct WebToken {
       let claims = try? JSONValue(parsing: Base64.decodeFromURL(parts[1])),
       let signature = try? Base64.decodeFromURL(parts[2])
     else { return nil }
-    (keyID, algorithm) = (header["kid"]?.string ?? "", header["alg"]?.string ?? "")
-    (self.claims, self.signature) = (claims, signature)
+    keyID = header["kid"]?.string ?? ""
+    algorithm = header["alg"]?.string ?? ""
+    self.claims = claims
+    self.signature = signature
     content = Array(bytes[..<parts[1].endIndex])
   }
 

@@ -25,7 +25,10 @@ struct CallActivity {
     var calls = Series()
     var times = Series()
 
-    init(_ method: RPCMethod) { (self.method, isTimed) = (method, method.timerName != nil) }
+    init(_ method: RPCMethod) {
+      self.method = method
+      isTimed = method.timerName != nil
+    }
   }
 
   private struct Call {
@@ -132,7 +135,9 @@ extension RPCMethod {
     let letters = Array(".\(name).")
     var text = ""
     for index in 1..<letters.count - 1 {
-      let (before, letter, after) = (letters[index - 1], letters[index], letters[index + 1])
+      let before = letters[index - 1]
+      let letter = letters[index]
+      let after = letters[index + 1]
       if letter.isUppercase, before.isLowercase || (before.isUppercase && after.isLowercase) { text += "_" }
       text += letter.lowercased()
     }

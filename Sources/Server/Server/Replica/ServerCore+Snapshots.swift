@@ -44,7 +44,9 @@ extension ServerCore {
   /// If the disk has refused the snapshot, Raft hears of it when it is saved.
   private mutating func stateEncoded(_ result: Result<Spool, any Error>, at index: LogIndex, _ effects: inout Effects) {
     let isNoOp = replica.snapshots.isNoOp
-    (replica.snapshots.isEncoding, replica.snapshots.isNoOp, replica.snapshots.wasUnreadable) = (false, false, false)
+    replica.snapshots.isEncoding = false
+    replica.snapshots.isNoOp = false
+    replica.snapshots.wasUnreadable = false
     switch result {
     case .success(let snapshot):
       if !isNoOp { region.raft.provideSnapshot(snapshot, at: index, now: now.instant, effects: &effects) }
@@ -116,7 +118,8 @@ extension ServerCore {
       return false
     }
     discard(replica.state)
-    (replica.state, replica.snapshots.checked) = (checked, nil)
+    replica.state = checked
+    replica.snapshots.checked = nil
     // What is being encoded belongs to the old state.
     replica.snapshots.isNoOp = replica.snapshots.isEncoding
     pending.release(through: replica.appliedIndex)

@@ -38,12 +38,15 @@ struct StateCheckService: Service {
 
   /// Compares once after each election, whatever was changed: a restart may have shown what a server lacks.
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
-    (changedAt, markAt) = (core.replica.appliedIndex, core.now.instant + core.configuration.stateCheckInterval)
+    changedAt = core.replica.appliedIndex
+    markAt = core.now.instant + core.configuration.stateCheckInterval
   }
 
   private mutating func begin(at index: LogIndex) {
     mark = index
-    (own, agreed, reports) = (nil, nil, [:])
+    own = nil
+    agreed = nil
+    reports = [:]
   }
 
   private enum Verdict: Hashable {
@@ -74,7 +77,8 @@ struct StateCheckService: Service {
       // Marks of earlier terms are read again after a restart; nobody waits for those.
       guard entry.term == core.region.raft.term, !core.replica.isDoubted, areStatesComparable(core) else { return }
       begin(at: entry.index)
-      let (state, index) = (core.replica.state, core.replica.appliedIndex)
+      let state = core.replica.state
+      let index = core.replica.appliedIndex
       core.offLoop("digest", { state.digest() }) { $0.checks.stateDigested($1, at: index, &$0.core, &$2) }
     case .agreed(let settled, let digest):
       settledAt = max(settledAt, settled)

@@ -157,7 +157,8 @@ extension ServerCore {
     guard let session = acceptedConnection(of: node, except: nil) else {
       return respondConnection(request.caller, since: nil, &effects)
     }
-    let (caller, peer) = (request.caller, peerText(session.id))
+    let caller = request.caller
+    let peer = peerText(session.id)
     ping(session.id, &effects) { $0.core.respondConnection(caller, since: $1 ? session.since : nil, peer: peer, &$2) }
   }
 

@@ -16,7 +16,8 @@ struct Rows: Sendable {
 
   /// The whole reply; nil if it has more than about `limit` bytes.
   func reply(_ meta: QueryMeta, limit: Int = .max) -> [UInt8]? {
-    var (meta, reply) = (meta, [UInt8]())
+    var meta = meta
+    var reply = [UInt8]()
     meta.nextToken = next
     let others = EncodedFields(of: meta)
     reply.packMapHeader(others.count + 1)

@@ -107,7 +107,9 @@ extension Reading {
     _ fields: @escaping @Sendable () throws -> EncodedFields
   ) {
     self.init(topic: topic, index: index, isLong: isLong) { meta in
-      var (fields, meta, reply) = (try fields(), meta, [UInt8]())
+      var fields = try fields()
+      var meta = meta
+      var reply = [UInt8]()
       reply.reserveCapacity(fields.bytes.count + 64)
       Fields.write(into: &reply) { field in
         field.rest(&fields)

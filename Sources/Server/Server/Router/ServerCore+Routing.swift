@@ -186,7 +186,9 @@ extension ServerCore {
       let asked = request.options.maximumQueryTime > .zero ? min(request.options.maximumQueryTime, longest) : longest
       wait = wait + asked + asked / 16
     }
-    (relay.method, relay.name, relay.region) = (request.method, request.name, region)
+    relay.method = request.method
+    relay.name = request.name
+    relay.region = region
     relay.host = host(of: request.caller)
     relay.deadline = now.instant + wait
     relay.holdUntil = now.instant + Self.leaderHold

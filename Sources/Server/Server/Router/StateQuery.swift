@@ -17,8 +17,11 @@ final class StateQuery: Sendable {
   private let body: [UInt8]
 
   init(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) {
-    (state, configuration, now) = (core.replica.state, core.configuration, core.now.wall)
-    (caller, options) = (request.from, request.options)
+    state = core.replica.state
+    configuration = core.configuration
+    now = core.now.wall
+    caller = request.from
+    options = request.options
     body = request.body.copy()
   }
 
@@ -110,7 +113,8 @@ struct NamespaceCheck {
   mutating func callAsFunction(_ namespace: String) -> Bool {
     if let last, last.namespace == namespace { return last.isShown }
     let isShown = known[namespace] ?? query.shows(namespace, to: capability)
-    (known[namespace], last) = (isShown, (namespace, isShown))
+    known[namespace] = isShown
+    last = (namespace, isShown)
     return isShown
   }
 }

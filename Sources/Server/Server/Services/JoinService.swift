@@ -143,7 +143,8 @@ extension ServerMachine {
 
   /// What a `JoinAcceptor` needs to know.
   public var clusterForJoiners: JoinAcceptor.Cluster {
-    let (own, state) = (core.configuration.region, core.replica.state)
+    let own = core.configuration.region
+    let state = core.replica.state
     let others = core.region.directory.localAlive.filter { $0.id != own.id && !$0.isWitness }
     var cluster = JoinAcceptor.Cluster()
     cluster.serverID = own.id

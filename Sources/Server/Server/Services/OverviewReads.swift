@@ -39,9 +39,11 @@ enum OverviewReads {
     let state = query.state
     var grants = Overview.Grants(of: query.caller, in: state.namespaces.map(\.name))
     if case .token(let accessor) = query.caller.identity, let token = state.access.tokens[accessor] {
-      (grants.name, grants.expiresAt) = (token.name, token.expirationTime?.wall.unixMilliseconds ?? 0)
+      grants.name = token.name
+      grants.expiresAt = token.expirationTime?.wall.unixMilliseconds ?? 0
     }
-    let (rights, isForeign) = (query.caller.rights, state.foreignTables.contains(.allocations))
+    let rights = query.caller.rights
+    let isForeign = state.foreignTables.contains(.allocations)
     var survey = Survey(rights: rights, at: query.now)
     for server in expiring {
       survey.add(expiries: server.expiries, of: Overview.Cluster.name(server.gossipName, in: server.region))
@@ -51,7 +53,9 @@ enum OverviewReads {
       survey.addRecords(of: state, zones: query.configuration.timeZones, at: query.now)
     }
     var overview = survey.finish(grants.showsServers ? cluster : cluster.anonymous, allocation: state.allocation)
-    (overview.index, overview.grants, overview.isForeign) = (state.lastIndex, grants, isForeign)
+    overview.index = state.lastIndex
+    overview.grants = grants
+    overview.isForeign = isForeign
     return overview
   }
 }
@@ -74,13 +78,18 @@ extension RegionMachine {
     let report = quorumReport
     var cluster = Overview.Cluster()
     cluster.state = !report.leader.isEmpty ? .ready : report.voters == 0 ? .forming : .leaderless
-    (cluster.region, cluster.expected) = (configuration.name, report.expected)
-    (cluster.voters, cluster.needed) = (report.voters, report.needed)
+    cluster.region = configuration.name
+    cluster.expected = report.expected
+    cluster.voters = report.voters
+    cluster.needed = report.needed
     cluster.servers = report.servers.map { known in
       var server = Overview.Cluster.Server()
       server.name = known.status == "unknown" ? known.address : Overview.Cluster.name(known.name, in: cluster.region)
-      (server.address, server.status, server.note) = (known.address, known.status, known.note)
-      (server.isVoter, server.isReachable) = (known.isVoter, known.isReachable)
+      server.address = known.address
+      server.status = known.status
+      server.note = known.note
+      server.isVoter = known.isVoter
+      server.isReachable = known.isReachable
       server.isStalled = known.isStalled
       server.isLeader = known.address == report.leader && known.status != "left"
       return server
@@ -100,7 +109,8 @@ extension RegionMachine {
     }.map(\.name)
     if cluster.state == .forming {
       cluster.hasFormed = configuration.hasFormed
-      (cluster.cause, cluster.remedy) = (String(report.summary.drop { $0 != ":" }.dropFirst(2)), report.remedy)
+      cluster.cause = String(report.summary.drop { $0 != ":" }.dropFirst(2))
+      cluster.remedy = report.remedy
     }
     return cluster
   }

@@ -72,10 +72,12 @@ extension StateStore {
     if new.hash.isEmpty { new.hash = new.computedHash }
     if Object.table.isRecent, new.hash == old?.hash { return }
     if var token = new as? ACLToken, let old = old as? ACLToken {
-      (token.secretID, token.createTime) = (old.secretID, old.createTime)
+      token.secretID = old.secretID
+      token.createTime = old.createTime
       new = token as? Object ?? new
     }
-    (new.createIndex, new.modifyIndex) = (old?.createIndex ?? change.index, change.index)
+    new.createIndex = old?.createIndex ?? change.index
+    new.modifyIndex = change.index
     access.replace(new.key, with: new)
     change.announce(.access(new))
     touch(Object.table, &change)

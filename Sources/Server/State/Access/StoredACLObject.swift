@@ -32,8 +32,12 @@ public struct ACLStorage: Sendable {
     since: String? = nil
   ) {
     firstRelease = since
-    (upsert, delete) = (MessageType(rawValue: log), MessageType(rawValue: log + 1))
-    (snapshotType, self.topic, self.payload, self.noun) = (snapshot, "\(topic)", payload ?? topic, noun)
+    upsert = MessageType(rawValue: log)
+    delete = MessageType(rawValue: log + 1)
+    snapshotType = snapshot
+    self.topic = "\(topic)"
+    self.payload = payload ?? topic
+    self.noun = noun
   }
 }
 

@@ -73,8 +73,11 @@ extension StateStore {
   }
 
   private mutating func addScalingEvent(_ message: ScalingEventChange, _ change: inout Change) {
-    var (record, event) = (catalog.scalingEvents[message.job] ?? JobScalingEvents(), message.event)
-    (record.job, record.modifyIndex, event.createIndex) = (message.job, change.index, change.index)
+    var record = catalog.scalingEvents[message.job] ?? JobScalingEvents()
+    var event = message.event
+    record.job = message.job
+    record.modifyIndex = change.index
+    event.createIndex = change.index
     record.events[message.group] = [event] + (record.events[message.group] ?? []).prefix(Self.maximumScalingEvents - 1)
     catalog.scalingEvents.store(record)
     touch(.scalingEvents, &change)
@@ -123,7 +126,10 @@ extension StateStore {
       new = old.withoutLock
     }
     // A lock without items leaves them alone, including those of a write that was still under way.
-    if message.keepsItems, let old { (new.keyID, new.data) = (old.keyID, old.data) }
+    if message.keepsItems, let old {
+      new.keyID = old.keyID
+      new.data = old.data
+    }
     if operation.isChecked, new.indexes.modify != old?.indexes.modify ?? 0 { return .checked(false) }
     if operation.deletes, old == nil { return .checked(true) }
     let growth = (operation.deletes ? 0 : new.data.count) - (old?.data.count ?? 0)

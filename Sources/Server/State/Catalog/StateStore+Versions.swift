@@ -12,7 +12,9 @@ extension StateStore {
   /// Stores the file of a new version, and deletes those of the `earlier` versions that are no longer kept.
   mutating func keep(_ file: JobSubmission?, for job: Job, earlier: [Job]) {
     if var file {
-      (file.job, file.version, file.jobModifyIndex) = (job.key, job.version, job.jobModifyIndex)
+      file.job = job.key
+      file.version = job.version
+      file.jobModifyIndex = job.jobModifyIndex
       catalog.submissions.store(file)
     }
     let kept = Set(versions(of: job.key).map(\.version))
@@ -29,7 +31,9 @@ extension StateStore {
   }
 
   mutating func tagVersion(_ message: VersionTagChange, _ change: inout Change) throws(WireError) -> ApplyResult {
-    let (key, name, tag) = (message.job, message.name, message.tag)
+    let key = message.job
+    let name = message.name
+    let tag = message.tag
     let all = versions(of: key)
     var target = all.first { $0.tagName == name }
     if tag != nil {

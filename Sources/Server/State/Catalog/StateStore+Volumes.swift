@@ -78,7 +78,8 @@ extension StateStore {
     guard hasNamespace(volume.site.namespace) else {
       return .failed(.refused("host volume \(volume.site.id) is in nonexistent namespace \(volume.site.namespace)"))
     }
-    (volume.nodePool, volume.allocations) = (node.nodePool, Encoded())
+    volume.nodePool = node.nodePool
+    volume.allocations = Encoded()
     volume.state = node.volumeIDs[volume.site.name] == volume.site.id ? HostVolume.ready : HostVolume.pending
     store(volume, &change)
     change.noteVolumes(of: node.id)
@@ -99,7 +100,8 @@ extension StateStore {
   mutating func reviewVolumes(on id: NodeID, _ change: inout Change) {
     let volumes = hostVolumes(on: id)
     guard !volumes.isEmpty else { return }
-    let (offered, pool) = (node(id)?.volumeIDs, node(id)?.nodePool)
+    let offered = node(id)?.volumeIDs
+    let pool = node(id)?.nodePool
     for old in volumes {
       var volume = old
       if offered?[volume.site.name] == volume.site.id {
@@ -137,8 +139,11 @@ extension StateStore {
       let other = AllocationID(volume.id) ?? .zero
       var claim = VolumeClaim()
       claim.id = old?.id ?? "\(AllocationID(high: allocation.id.high ^ other.high, low: allocation.id.low ^ other.low))"
-      (claim.job, claim.group, claim.allocationID) = (allocation.jobKey, allocation.groupName, "\(allocation.id)")
-      (claim.volumeID, claim.volumeName) = (volume.id, volume.name)
+      claim.job = allocation.jobKey
+      claim.group = allocation.groupName
+      claim.allocationID = "\(allocation.id)"
+      claim.volumeID = volume.id
+      claim.volumeName = volume.name
       claim.indexes = RecordIndexes(at: change.index, replacing: old?.indexes)
       catalog.storage.store(claim)
       touch(.volumeClaims, &change)

@@ -36,7 +36,8 @@ public struct EventJournal: Sendable {
 
   /// The state was replaced. The gap in the positions tells subscribers that they have missed something.
   public mutating func restart() {
-    (lines, eventCount) = ([:], 0)
+    lines = [:]
+    eventCount = 0
     positions = positions.upperBound + 1..<positions.upperBound + 1
   }
 

@@ -19,7 +19,8 @@ import COpenSSL
     /// Nil unless the key belongs to the first certificate.
     public init?(chain: [Certificate], key: PrivateKey) {
       guard chain.first?.publicKey == key.publicKey else { return nil }
-      (self.chain, self.key) = (chain, key)
+      self.chain = chain
+      self.key = key
     }
   }
 

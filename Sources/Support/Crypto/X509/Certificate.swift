@@ -66,7 +66,9 @@ public struct Certificate: Hashable, Sendable {
       let notBefore = unsafe Self.seconds(X509_get0_notBefore(certificate)),
       let notAfter = unsafe Self.seconds(X509_get0_notAfter(certificate))
     else { throw OpenSSL.failure("the certificate is damaged") }
-    (self.der, self.notBefore, self.notAfter) = (der, notBefore, notAfter)
+    self.der = der
+    self.notBefore = notBefore
+    self.notAfter = notAfter
     publicKey = try unsafe PublicKey(X509_get0_pubkey(certificate))
     subject = unsafe DistinguishedName(X509_get_subject_name(certificate))
     issuer = unsafe DistinguishedName(X509_get_issuer_name(certificate))

@@ -12,7 +12,8 @@ public struct CertificateAuthority: Hashable, Sendable {
   public init(certificate: Certificate, key: PrivateKey) throws(CryptoError) {
     guard certificate.isAuthority else { throw CryptoError("the certificate is not that of a CA") }
     guard certificate.publicKey == key.publicKey else { throw CryptoError("the key does not belong to the CA") }
-    (self.certificate, self.key) = (certificate, key)
+    self.certificate = certificate
+    self.key = key
   }
 
   /// A new root, with a new P-256 key unless one is given. Without a subject it is called

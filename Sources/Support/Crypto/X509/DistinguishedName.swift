@@ -10,7 +10,10 @@ public struct DistinguishedName: Hashable, Sendable, CustomStringConvertible {
     /// The attribute's text.
     public var value: String
 
-    public init(_ key: String, _ value: String) { (self.key, self.value) = (key, value) }
+    public init(_ key: String, _ value: String) {
+      self.key = key
+      self.value = value
+    }
   }
 
   /// From the most general to the most specific.

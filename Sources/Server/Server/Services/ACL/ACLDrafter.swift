@@ -19,8 +19,11 @@ struct ACLDrafter {
   private static let textBytesMax = 256
 
   init(_ core: borrowing ServerCore, _ subject: String, newID: String) {
-    (access, settings, now) = (core.replica.state.access, core.configuration.acl, core.now.wall)
-    (self.subject, self.newID) = (subject, newID)
+    access = core.replica.state.access
+    settings = core.configuration.acl
+    now = core.now.wall
+    self.subject = subject
+    self.newID = newID
   }
 
   /// Throws all the reasons whose condition holds.
@@ -49,7 +52,9 @@ struct ACLDrafter {
     // Every request of its holder looks up each of its policies.
     try RequestError.checkSize(posted.packed.count, of: "the token")
     var token = old ?? ACLToken()
-    (token.name, token.type, token.policies) = (posted.name, posted.type, posted.policies)
+    token.name = posted.name
+    token.type = posted.type
+    token.policies = posted.policies
     let isEmpty = posted.policies.isEmpty && posted.roles.isEmpty
     var reasons = [
       (token.name.utf8.count > Self.textBytesMax, "token name too long"),
@@ -66,7 +71,8 @@ struct ACLDrafter {
       ]
     } else {
       (token.accessorID, token.secretID, token.createTime) = (newID, try Self.newSecret(), GoTime(now))
-      (token.isGlobal, token.expirationTTL) = (posted.isGlobal, posted.expirationTTL)
+      token.isGlobal = posted.isGlobal
+      token.expirationTTL = posted.expirationTTL
       reasons += setExpiry(of: &token, to: posted.expiry)
     }
     try refuse(reasons)
@@ -85,7 +91,9 @@ struct ACLDrafter {
     let start = Interval.nanoseconds(now.unixNanoseconds)
     let life = time.map { .nanoseconds($0.unixNanoseconds) - start } ?? token.expirationTTL
     token.expirationTime = GoTime(WallTime(unixNanoseconds: (start + life).nanoseconds))
-    let (least, most, was) = (settings.tokenExpirationMin, settings.tokenExpirationMax, GoDuration.text(life))
+    let least = settings.tokenExpirationMin
+    let most = settings.tokenExpirationMax
+    let was = GoDuration.text(life)
     return [
       (
         token.expirationTTL < .zero,
@@ -117,7 +125,9 @@ struct ACLDrafter {
       (job.group.isEmpty && !job.task.isEmpty, "group must be set to set task"),
     ])
     var policy = ACLPolicy()
-    (policy.name, policy.description, policy.rules) = (posted.name, posted.description, posted.rules)
+    policy.name = posted.name
+    policy.description = posted.description
+    policy.rules = posted.rules
     policy.job = posted.job
     return policy
   }
@@ -134,8 +144,11 @@ struct ACLDrafter {
     if let missing = posted.policies.first(where: { access.policies[$0] == nil }) {
       throw .invalid("cannot find policy \(missing)")
     }
-    var (role, seen) = (old ?? ACLRole(), Set<String>())
-    (role.id, role.name, role.description) = (old?.id ?? newID, posted.name, posted.description)
+    var role = old ?? ACLRole()
+    var seen = Set<String>()
+    role.id = old?.id ?? newID
+    role.name = posted.name
+    role.description = posted.description
     role.policies = posted.policies.filter { seen.insert($0).inserted }
     return role
   }
@@ -145,7 +158,9 @@ struct ACLDrafter {
   /// What a change leaves empty stays as it was.
   func authMethod(_ posted: AuthMethod, _ old: AuthMethod?) throws(RequestError) -> AuthMethod {
     var method = old ?? AuthMethod()
-    (method.name, method.isDefault, method.settings) = (posted.name, posted.isDefault, posted.settings ?? old?.settings)
+    method.name = posted.name
+    method.isDefault = posted.isDefault
+    method.settings = posted.settings ?? old?.settings
     for text in [\AuthMethod.type, \.tokenLocality, \.tokenNameFormat] where !posted[keyPath: text].isEmpty {
       method[keyPath: text] = posted[keyPath: text]
     }
@@ -158,8 +173,11 @@ struct ACLDrafter {
     }
     if posted.tokenTTL != .zero { method.tokenTTL = posted.tokenTTL }
     if method.tokenNameFormat.isEmpty { method.tokenNameFormat = "${auth_method_type}-${auth_method_name}" }
-    (method.createTime, method.modifyTime) = (old?.createTime ?? GoTime(now), GoTime(now))
-    let (life, least, most) = (method.tokenTTL, settings.tokenExpirationMin, settings.tokenExpirationMax)
+    method.createTime = old?.createTime ?? GoTime(now)
+    method.modifyTime = GoTime(now)
+    let life = method.tokenTTL
+    let least = settings.tokenExpirationMin
+    let most = settings.tokenExpirationMax
     let flaw = Self.flaw(of: method)
     try refuse([
       invalid(name: method.name),
@@ -203,15 +221,19 @@ struct ACLDrafter {
       throw .invalid("cannot update auth method for binding rule, create a new rule instead")
     }
     var rule = old ?? BindingRule()
-    (rule.id, rule.description, rule.selector) = (old?.id ?? newID, posted.description, posted.selector)
+    rule.id = old?.id ?? newID
+    rule.description = posted.description
+    rule.selector = posted.selector
     if posted.bindType == "management" { rule.bindName = "" }
     for text in [\BindingRule.authMethod, \.bindType, \.bindName] where !posted[keyPath: text].isEmpty {
       rule[keyPath: text] = posted[keyPath: text]
     }
-    (rule.createTime, rule.modifyTime) = (old?.createTime ?? GoTime(now), GoTime(now))
+    rule.createTime = old?.createTime ?? GoTime(now)
+    rule.modifyTime = GoTime(now)
     var mistake = ""
     do { _ = try rule.selector.isEmpty ? nil : FilterParser.parse(rule.selector) } catch { mistake = error.description }
-    let (isNamed, isManagement) = (["role", "policy"].contains(rule.bindType), rule.bindType == "management")
+    let isNamed = ["role", "policy"].contains(rule.bindType)
+    let isManagement = rule.bindType == "management"
     try refuse([
       (rule.authMethod.isEmpty, "auth method is missing"), invalid(description: rule.description),
       (rule.bindType.isEmpty, "bind type is missing"), (isNamed && rule.bindName.isEmpty, "bind name is missing"),

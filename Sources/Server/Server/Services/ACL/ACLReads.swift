@@ -41,7 +41,8 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
     Reading(
       topic: .access(Object.table), index: index ?? query.state.index(ofAccess: Object.table), isLong: { isLong }
     ) { meta in
-      var (meta, reply) = (meta, [UInt8]())
+      var meta = meta
+      var reply = [UInt8]()
       Fields.write(into: &reply) {
         declare(&$0)
         $0.embed(&meta)
@@ -84,12 +85,14 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
   /// `ACL.ListPolicies` and its kin. As in Nomad, only tokens come in pages.
   static func list(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> Reading {
     let reads = try Self(query)
-    let (options, index) = (query.options, query.state.index(ofAccess: Object.table))
+    let options = query.options
+    let index = query.state.index(ofAccess: Object.table)
     let isLong = reads.visible == nil && reads.table.count > LongList.length
     return Reading(topic: .access(Object.table), index: index, isLong: { isLong }) { meta in
       var found = reads.visible?.sorted().compactMap { reads.table[$0] } ?? reads.table.filter { _ in true }
       found.removeAll { !$0.key.hasPrefix(options.prefix) || asked.isGlobalOnly && !$0.isGlobal }
-      var (meta, reply) = (meta, [UInt8]())
+      var meta = meta
+      var reply = [UInt8]()
       if Object.table == .tokens {
         let listing = Listing<Object>(
           token: { PageToken(index: options.prefix.isEmpty ? $0.createIndex : nil, name: $0.key) },
@@ -122,7 +125,10 @@ extension ACLReads<ACLToken> {
     return Self(unchecked: query).reading(token)
   }
 
-  private init(unchecked query: StateQuery) { (self.query, visible) = (query, []) }
+  private init(unchecked query: StateQuery) {
+    self.query = query
+    visible = []
+  }
 }
 
 extension StateQuery {

@@ -140,13 +140,20 @@ struct ACLReplication {
     let rest = Follower.Step.resting(until: core.now.instant + Self.roundPause)
     if case .fetching(_, let index) = follower.step {
       store(try ACLReply<Object, NameMap<Object>>(decoding: reply).content?.values ?? [], &core, &effects)
-      (follower.index, follower.step, follower.pause) = (index, rest, Self.roundPause)
+      follower.index = index
+      follower.step = rest
+      follower.pause = Self.roundPause
     } else {
-      guard isManagement || Object.table == .tokens else { return followers[position].step = rest }
+      guard isManagement || Object.table == .tokens else {
+        followers[position].step = rest
+        return
+      }
       let list = try ACLReply<Object, [ACLStub<Object>]>(decoding: reply)
       let changed = try compare(list.content?.map(\.object) ?? [], &core, &effects)
       if changed.isEmpty {
-        (follower.index, follower.step, follower.pause) = (list.index, rest, Self.roundPause)
+        follower.index = list.index
+        follower.step = rest
+        follower.pause = Self.roundPause
       } else {
         let some = Array(changed.prefix(Self.objectsPerFetch))
         let id = try call(Object.self, for: some, &core, &effects)
@@ -170,7 +177,8 @@ struct ACLReplication {
   private func compare<Object: StoredACLObject>(
     _ listed: [Object], _ core: inout ServerCore, _ effects: inout Effects
   ) throws(RequestError) -> [String] {
-    let (access, keys) = (core.replica.state.access, Set(listed.map(\.key)))
+    let access = core.replica.state.access
+    let keys = Set(listed.map(\.key))
     let table = access[keyPath: Object.path]
     var gone = Set(table.filter { $0.isGlobal && !keys.contains($0.key) }.map(\.key))
     // A role whose name has passed to another would block that one. It comes back with its own new name.
@@ -184,13 +192,15 @@ struct ACLReplication {
   }
 
   private func store<Object: StoredACLObject>(_ objects: [Object], _ core: inout ServerCore, _ effects: inout Effects) {
-    var (batch, bytes) = (ACLUpsert<Object>([], allowsMissingLinks: true), 0)
+    var batch = ACLUpsert<Object>([], allowsMissingLinks: true)
+    var bytes = 0
     for (position, object) in objects.enumerated() {
       batch.objects.append(object)
       bytes += object.packed.count
       guard bytes >= Self.entryBytes || position == objects.count - 1 else { continue }
       core.proposeOwn(Object.storage.upsert.entry(batch), &effects)
-      (batch.objects, bytes) = ([], 0)
+      batch.objects = []
+      bytes = 0
     }
   }
 
@@ -202,9 +212,11 @@ struct ACLReplication {
     let settings = core.configuration.acl
     let servers = core.region.directory.current(inRegion: settings.authoritativeRegion)
     guard !servers.isEmpty else { throw .refused(core.noPathText(to: settings.authoritativeRegion)) }
-    var (query, options) = (ACLQuery<Object>(keys: keys), QueryOptions(region: settings.authoritativeRegion))
+    var query = ACLQuery<Object>(keys: keys)
+    var options = QueryOptions(region: settings.authoritativeRegion)
     query.isGlobalOnly = true
-    (options.authToken, options.minimumQueryIndex) = (settings.replicationToken, index)
+    options.authToken = settings.replicationToken
+    options.minimumQueryIndex = index
     options.maximumQueryTime = Self.blockingTime
     let methods = Object.table.replicationMethods
     let id = core.rpc.call(

@@ -46,7 +46,8 @@ extension ACLService {
     let now = core.now.wall
     (token.accessorID, token.secretID) = (effects.random.uuid(), try ACLDrafter.newSecret())
     let end = Interval.nanoseconds(now.unixNanoseconds) + method.tokenTTL
-    (token.createTime, token.expirationTime) = (GoTime(now), GoTime(WallTime(unixNanoseconds: end.nanoseconds)))
+    token.createTime = GoTime(now)
+    token.expirationTime = GoTime(WallTime(unixNanoseconds: end.nanoseconds))
     try ACLWrites.store([token], answering: .login(token.accessorID), request, &core, &effects)
   }
 
@@ -55,7 +56,8 @@ extension ACLService {
     for claims: MappedClaims, by method: AuthMethod, _ access: AccessTables
   ) throws(RequestError) -> ACLToken {
     var token = ACLToken()
-    (token.isGlobal, token.expirationTTL) = (method.tokenLocality == "global", method.tokenTTL)
+    token.isGlobal = method.tokenLocality == "global"
+    token.expirationTTL = method.tokenTTL
     let name = try claims.fill(
       method.tokenNameFormat, ["auth_method_type": method.type, "auth_method_name": method.name])
     token.name = String(String.UnicodeScalarView(name.unicodeScalars.prefix(256)))
@@ -102,7 +104,8 @@ extension ACLService {
     guard settings.keySetURL.isEmpty else {
       return try fetch(settings.keySetURL, settings.keySetAuthority, within: age)
     }
-    let (issuer, authorities) = (settings.discoveryURL, settings.discoveryAuthorities.joined(separator: "\n"))
+    let issuer = settings.discoveryURL
+    let authorities = settings.discoveryAuthorities.joined(separator: "\n")
     let url = (issuer.hasSuffix("/") ? issuer : issuer + "/") + ".well-known/openid-configuration"
     guard let provider = try fetch(url, authorities, within: Lookups.lifeMax) else { return nil }
     guard provider["issuer"]?.string == issuer, let keys = provider["jwks_uri"]?.string else {

@@ -59,7 +59,8 @@ struct ACLService: Service {
     core.proposeOwn(MessageType.aclBootstrap.entry(message), &effects)
     if let secret = core.configuration.initialSignInSecret {
       var link = OneTimeToken()
-      (link.accessorID, link.secretID) = (message.token.accessorID, secret)
+      link.accessorID = message.token.accessorID
+      link.secretID = secret
       link.expiresAt = GoTime(core.now.wall + Self.firstSignInLife)
       core.proposeOwn(MessageType.oneTimeTokenUpsert.entry(link), &effects)
     }
@@ -103,7 +104,8 @@ struct ACLService: Service {
 
   /// Deletes the expired tokens that were made at least `age` ago, and that this region owns.
   func collect(olderThan age: Interval, _ core: inout ServerCore, _ effects: inout Effects) {
-    let (now, ownsGlobal) = (core.now.wall, ACLAuthority.isHere(core))
+    let now = core.now.wall
+    let ownsGlobal = ACLAuthority.isHere(core)
     let latest = (Interval.nanoseconds(now.unixNanoseconds) - age).nanoseconds
     let accessors = core.replica.state.access.tokens.filter {
       $0.isExpired(at: now) && (ownsGlobal || !$0.isGlobal) && $0.createTime.wall.unixNanoseconds <= latest
@@ -146,11 +148,16 @@ struct ACLService: Service {
     -> ACLBootstrap
   {
     var token = ACLToken()
-    (token.accessorID, token.secretID, token.createTime) = (effects.random.uuid(), secret, GoTime(core.now.wall))
-    (token.name, token.type, token.isGlobal) = ("Bootstrap Token", ACLToken.management, true)
+    token.accessorID = effects.random.uuid()
+    token.secretID = secret
+    token.createTime = GoTime(core.now.wall)
+    token.name = "Bootstrap Token"
+    token.type = ACLToken.management
+    token.isGlobal = true
     token.hash = token.computedHash
     var message = ACLBootstrap()
-    (message.token, message.resetIndex) = (token, core.replica.state.bootstrapIndex)
+    message.token = token
+    message.resetIndex = core.replica.state.bootstrapIndex
     return message
   }
 
@@ -207,7 +214,8 @@ struct ACLService: Service {
   {
     // The link of `nomadd init` may have waited for this leader, which has only just proposed it.
     if core.defers(request, until: [.accessRules], &effects) { return }
-    let (access, now) = (core.replica.state.access, core.now.wall)
+    let access = core.replica.state.access
+    let now = core.now.wall
     guard let found = access.oneTimeToken(secret: try OneTimeToken(decoding: request.body).secretID),
       found.expiresAt.wall >= now, access.tokens[found.accessorID]?.isExpired(at: now) == false
     else { throw RequestError.forbidden(Denial(reason: "the one-time token is unknown, used or expired")) }

@@ -28,7 +28,8 @@ struct ForeignToken {
     guard allowed.contains(token.algorithm) else {
       throw Self.refusal("it is signed with \(token.algorithm.quoted), which is not in the method's SigningAlgs")
     }
-    (self.token, self.settings) = (token, settings)
+    self.token = token
+    self.settings = settings
   }
 
   // MARK: The signature
@@ -71,12 +72,15 @@ struct ForeignToken {
     func leeway(_ setting: Interval, or standard: Double) -> Double {
       setting == .zero ? standard : max(0, setting.seconds)
     }
-    let (issued, notBefore, expiry) = (try time("iat"), try time("nbf"), try time("exp"))
+    let issued = try time("iat")
+    let notBefore = try time("nbf")
+    let expiry = try time("exp")
     let latestStart = [issued, notBefore].compactMap(\.self).max()
     guard let end = expiry ?? latestStart.map({ $0 + leeway(settings.expirationLeeway, or: 150) }) else {
       throw Self.refusal("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")
     }
-    let (now, skew) = (Double(wall.unixSeconds), leeway(settings.clockSkewLeeway, or: 60))
+    let now = Double(wall.unixSeconds)
+    let skew = leeway(settings.clockSkewLeeway, or: 60)
     guard now + skew >= latestStart ?? end - leeway(settings.notBeforeLeeway, or: 150) else {
       throw Self.refusal("invalid not before (nbf) claim: token not yet valid")
     }
@@ -134,7 +138,8 @@ struct MappedClaims: Record {
 
   /// `format` with each `${value.<name>}`, and each name of `others`, filled in. The values are taken literally.
   func fill(_ format: String, _ others: [String: String] = [:]) throws(RequestError) -> String {
-    var (text, rest) = ("", format[...])
+    var text = ""
+    var rest = format[...]
     while let open = rest.firstRange(of: "${") {
       let name = rest[open.upperBound...].prefix { $0 != "}" }
       let bare = String(name.filter { $0 != " " })

@@ -20,7 +20,8 @@ extension Allocation {
   /// Refuses a report that later readers could not decode. What a task can make too long is cut instead, because a
   /// client repeats a refused report for ever, together with those of other jobs.
   mutating func checkReport() throws(RequestError) {
-    let (statesBytesMax, descriptionBytesMax) = (1 << 20, 16 << 10)
+    let statesBytesMax = 1 << 20
+    let descriptionBytesMax = 16 << 10
     let checkBytesMax = 2 << 10
     try Shape.taskStates.check(encodedTaskStates, named: "TaskStates")
     if encodedTaskStates.bytes.count > statesBytesMax {

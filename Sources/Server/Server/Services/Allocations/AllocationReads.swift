@@ -8,7 +8,8 @@ import Workload
 enum AllocationReads {
   /// `Alloc.List`.
   static func list(_ request: AllocationListRequest, _ query: StateQuery) -> Reading {
-    let (state, prefix) = (query.state, query.options.prefix)
+    let state = query.state
+    let prefix = query.options.prefix
     let isLong = query.isLong(listing: state.allocations(idPrefix: prefix).count, of: state.workCounts.allocations)
     return .list(.allocationList, index: max(1, state.allocationsIndex), isLong: isLong && !query.isShortPage()) {
       var shows = NamespaceCheck(query)
@@ -24,7 +25,8 @@ enum AllocationReads {
   /// `Alloc.GetAlloc`. A node waits with it for the end of an allocation that one of its own replaces. So it may see
   /// how the others of its pool are doing, but neither their jobs nor what their tasks and checks have said.
   static func allocation(_ request: AllocationRequest, _ query: StateQuery) throws -> Reading {
-    let (state, id) = (query.state, AllocationID(request.allocation))
+    let state = query.state
+    let id = AllocationID(request.allocation)
     let found = id.flatMap(state.allocation)
     var showsJob = true
     if let found, let node = query.caller.node, found.nodeID.map({ NodeID($0) }) != node {
@@ -107,7 +109,8 @@ enum AllocationReads {
 
   /// `Job.Allocations`. A node may ask about the jobs that it runs, whose allocations take turns to restart.
   static func ofJob(_ request: JobQuery, _ query: StateQuery) throws -> Reading {
-    let (state, key) = (query.state, request.key(query))
+    let state = query.state
+    let key = request.key(query)
     if let node = query.caller.node, !query.caller.may(.namespace([.readJob]), on: .init(namespace: key.namespace)) {
       guard state.allocations(on: node).contains(where: { $0.jobKey == key && !$0.isTerminal }) else {
         throw RequestError.denied

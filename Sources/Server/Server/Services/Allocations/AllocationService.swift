@@ -12,7 +12,8 @@ enum AllocationService {
   /// `Node.UpdateAlloc`. Unknown allocations are skipped: clients repeat their report until it is accepted.
   static func report(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
   {
-    let (caller, message) = (request.caller, try ClientReport(decoding: request.body))
+    let caller = request.caller
+    let message = try ClientReport(decoding: request.body)
     guard !message.allocations.isEmpty else { throw RequestError.refused("must update at least one allocation") }
     // A tiny report makes the leader decode the stored one, so repeating it would multiply the work.
     guard Set(message.allocations.map(\.id)).count == message.allocations.count else {
@@ -82,7 +83,8 @@ enum AllocationService {
 
   /// `Alloc.Stop`: stops the allocation and reschedules it.
   static func stop(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws {
-    let (caller, wanted) = (request.caller, try request.decoded(as: AllocationStopRequest.self))
+    let caller = request.caller
+    let wanted = try request.decoded(as: AllocationStopRequest.self)
     guard let id = AllocationID(wanted.id), let allocation = core.replica.state.allocation(id) else {
       return core.fail(caller, RPCErrorText.coded(404, "allocation not found"), &effects)
     }

@@ -25,7 +25,8 @@ struct Delivery: Sendable {
 
   /// The reply with these allocations, as they are.
   static func reply(_ allocations: ArraySlice<Allocation>, _ meta: QueryMeta, _ state: StateStore) -> [UInt8] {
-    var (meta, reply) = (meta, [UInt8]())
+    var meta = meta
+    var reply = [UInt8]()
     reply.reserveCapacity(allocations.reduce(64) { $0 + $1.byteCount + ($1.job?.byteCount ?? 0) + 768 })
     Fields.write(into: &reply) { field in
       field.derived(ReplyField.allocs.name, count: allocations.count) { position, out in
@@ -57,7 +58,8 @@ struct DeliveryQueue {
 
   /// Empty if nothing waits.
   mutating func takeBatch() -> [Delivery] {
-    var (batch, length) = ([Delivery](), 0)
+    var batch = [Delivery]()
+    var length = 0
     while length < Self.batchLength, let next = waiting.popFirst() {
       batch.append(next)
       length += next.allocations.count

@@ -77,7 +77,9 @@ enum DeploymentService {
     _ effects: inout Effects,
     _ decide: (DeploymentRequest, Deployment, inout DeploymentChange, StateStore) throws -> Void
   ) throws {
-    let (order, state, now) = (try request.decoded(as: DeploymentRequest.self), core.replica.state, core.now.wall)
+    let order = try request.decoded(as: DeploymentRequest.self)
+    let state = core.replica.state
+    let now = core.now.wall
     guard let deployment = DeploymentID(order.id).flatMap(state.deployment) else {
       throw JobRejection("deployment not found")
     }
@@ -87,7 +89,8 @@ enum DeploymentService {
     change.time = GoTime(now)
     if let job = state.job(deployment.jobKey) {
       var evaluation = EvaluationCauses.evaluation(of: job, Trigger.deploymentWatcher, at: now, using: &effects.random)
-      (evaluation.deploymentID, evaluation.jobModifyIndex) = (deployment.id, 0)
+      evaluation.deploymentID = deployment.id
+      evaluation.jobModifyIndex = 0
       change.evaluation = evaluation
     }
     try decide(order, deployment, &change, state)

@@ -10,7 +10,9 @@ extension StateStore {
 
   /// The evaluation with its related evaluations.
   func addingRelated(_ evaluation: Evaluation) -> Evaluation {
-    var (related, seen, next) = ([evaluation], Set([evaluation.id]), 0)
+    var related = [evaluation]
+    var seen = Set([evaluation.id])
+    var next = 0
     while next < related.count {
       let one = related[next]
       for case let id? in [one.previousEvaluation, one.nextEvaluation, one.blockedEvaluation] {

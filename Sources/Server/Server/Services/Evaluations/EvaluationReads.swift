@@ -41,7 +41,8 @@ enum EvaluationReads {
 
   /// `Eval.GetEval`.
   static func evaluation(_ request: EvaluationQuery, _ query: StateQuery) -> Reading {
-    let (state, id) = (query.state, EvaluationID(request.id))
+    let state = query.state
+    let id = EvaluationID(request.id)
     let found = id.flatMap(state.evaluation)
     let topic = id.map(WatchTopic.evaluation) ?? .evaluations
     return Reading(topic, index: max(1, found?.modifyIndex ?? state.evaluationsIndex)) {

@@ -58,7 +58,8 @@ struct DraftQueue {
       kept.until = server.core.now.instant + ServerCore.leaderHold
       server.jobs.drafts.finished = Box(outcome)
       server.serve(kept, &effects)
-      (server.jobs.drafts.finished, server.jobs.drafts.isBusy) = (nil, false)
+      server.jobs.drafts.finished = nil
+      server.jobs.drafts.isBusy = false
     }
     return nil
   }

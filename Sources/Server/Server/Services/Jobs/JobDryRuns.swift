@@ -38,7 +38,8 @@ struct JobDryRuns {
       job.createIndex = stored?.createIndex ?? core.replica.state.lastIndex &+ 1
     }
     var reply = JobPlanReply()
-    (reply.nextLaunch, reply.warnings) = (draft.nextLaunch, draft.warnings)
+    reply.nextLaunch = draft.nextLaunch
+    reply.warnings = draft.warnings
     reply.jobModifyIndex = stored?.jobModifyIndex ?? 0
     // Not counted, because the result of one from an earlier term may still come.
     let number = effects.random.next()
@@ -66,10 +67,12 @@ struct JobDryRuns {
     if !reply.annotations.desiredUpdates.isEmpty, let counts = try? JSONValue(decoding: updates.bytes).object {
       diff?.annotate(with: counts)
     }
-    (reply.diff, reply.failedGroups) = (diff.map { .object($0.json) } ?? nil, plan.evaluation.failedGroups)
+    reply.diff = diff.map { .object($0.json) } ?? nil
+    reply.failedGroups = plan.evaluation.failedGroups
     reply.evaluations = plan.followUps.filter { $0.status != .canceled }.map {
       var next = $0
-      (next.jobModifyIndex, next.snapshotIndex) = (0, 0)
+      next.jobModifyIndex = 0
+      next.snapshotIndex = 0
       return next
     }
     core.respond(caller, &effects, with: reply)

@@ -50,8 +50,10 @@ struct JobRemoval: Sendable {
 
   /// The entry that stops the job would visit all of them at once.
   private func markAllocations(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) {
-    var (marks, rest) = (AllocationMarks(job: key) { !$0.clientStatus.hasEnded }, self)
-    (marks.transition.skipsShutdownDelay, rest.request.skipsShutdownDelay) = (true, false)
+    var marks = AllocationMarks(job: key) { !$0.clientStatus.hasEnded }
+    var rest = self
+    marks.transition.skipsShutdownDelay = true
+    rest.request.skipsShutdownDelay = false
     marks.rest = core.replica.state.allocationIDs(of: key, limit: .max)[...]
     let next = ProposalAnswer.then { [rest] in rest.proceed(for: caller, &$0.core, &$2) }
     marks.write(last: [], answer: next, for: caller, &core, &effects)

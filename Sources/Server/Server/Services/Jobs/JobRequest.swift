@@ -57,7 +57,8 @@ struct JobRequest<Body: JobOperation>: Sendable {
   init(_ bytes: RawSpan) throws {
     var body = try Body(decoding: bytes)
     let namespace = try body.checkJob()?.namespace ?? WriteRequest(decoding: bytes).namespace
-    (key, self.body) = (JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: body.jobID), body)
+    key = JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: body.jobID)
+    self.body = body
   }
 
   /// What a decision about this request depends on.

@@ -14,7 +14,8 @@ extension JobService {
   {
     let caller = request.caller
     guard let request = try settled(request, as: JobVersionRequest.self, &core, &effects) else { return }
-    let (key, version) = (request.key, request.body.version)
+    let key = request.key
+    let version = request.body.version
     guard core.replica.state.versions(of: key).contains(where: { $0.version == version }) else {
       throw JobRejection("job \(key.id.quoted) in namespace \(key.namespace.quoted) at version \(version) not found")
     }
@@ -38,7 +39,8 @@ extension JobService {
     let event = request.event(
       previousCount: Int64(group.count), evaluation: evaluation?.description, now: core.now.wall)
     var message = ScalingEventChange()
-    (message.job, message.group) = (job.key, group.name)
+    message.job = job.key
+    message.group = group.name
     do throws(WireError) { message.event = try ScalingEvent(json: event) } catch {
       throw JobRejection("the Meta of a scaling action cannot be stored: \(error)", status: 400)
     }

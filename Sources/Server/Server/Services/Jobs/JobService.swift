@@ -117,7 +117,9 @@ struct JobService {
     let result = try drafts.draft(request, &core, &effects) { try $0.validate($1.body) }
     guard case .verdict(let errors, let warnings) = result else { return }
     var reply = JobValidationReply()
-    (reply.summary, reply.errors, reply.warnings) = (errors.isEmpty ? "" : RequestError.list(errors), errors, warnings)
+    reply.summary = errors.isEmpty ? "" : RequestError.list(errors)
+    reply.errors = errors
+    reply.warnings = warnings
     core.respond(request.caller, &effects, with: reply)
   }
 

@@ -12,7 +12,8 @@ struct ScalingService {
 
   /// `Job.ScaleStatus`.
   static func status(_ query: StateQuery) throws -> Reading {
-    let (state, key) = (query.state, try query.jobKey())
+    let state = query.state
+    let key = try query.jobKey()
     let index = max(state.index(ofJob: key), state.allocationsIndex, state.index(ofCatalog: .scalingEvents))
     return Reading(.job(key), index: index, isLong: query.isAboutLargeJob) { try Self(query: query).counts() }
   }
@@ -54,7 +55,8 @@ struct ScalingService {
 
   func list() throws -> EncodedFields {
     let request: ScalingPolicyListRequest = try query.decoded()
-    let (job, type) = (request.jobID, request.type)
+    let job = request.jobID
+    let type = request.type
     let stubs = try policies { isListed($0) && (job.isEmpty || $0.id == job) }
       .map { try ScalingPolicyStub(json: $0.tree) }
       .filter { $0.type.hasPrefix(type) && $0.id.hasPrefix(query.options.prefix) }

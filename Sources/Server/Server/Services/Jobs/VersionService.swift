@@ -29,7 +29,9 @@ enum VersionService {
 
   static func tag(_ query: StateQuery) throws -> Writing {
     var message: VersionTagChange = try query.decoded()
-    let (key, name, description) = (try query.jobKey(), message.name, message.tag?.description ?? "")
+    let key = try query.jobKey()
+    let name = message.name
+    let description = message.tag?.description ?? ""
     if name.isEmpty { throw RequestError.invalid("a version tag needs a name") }
     guard max(name.utf8.count, description.utf8.count) <= Self.maximumTagBytes else {
       throw RequestError.invalid("the name and description of a tag are limited to \(Self.maximumTagBytes) bytes each")
@@ -37,7 +39,8 @@ enum VersionService {
     message.tag?.name = name
     message.tag?.time = query.now
     if message.isLatest, let latest = query.state.job(key)?.version { message.version = latest }
-    (message.job, message.isLatest) = (key, false)
+    message.job = key
+    message.isLatest = false
     var reply = EncodedFields(of: message.tag ?? VersionTag())
     reply.append("KnownLeader", false)
     reply.append("LastContact", 0)

@@ -77,7 +77,8 @@ extension IdentitySigner {
       identity.lifetime = .zero
       var one = claims(identity, of: task.name, in: allocation, job, &random)
       one.claim("nomad_task", task.name)
-      (one["iat"], one["nbf"]) = (issued, issued)
+      one["iat"] = issued
+      one["nbf"] = issued
       return one
     }
   }

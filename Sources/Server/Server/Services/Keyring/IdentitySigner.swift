@@ -90,7 +90,8 @@ struct IdentitySigner: Sendable {
     else { throw Rejection.allocation }
     // Vault and clouds cannot ask whether the allocation lives, so they rely on its identities running out.
     if allocation.clientStatus.hasEnded || state.isEndedByBan(allocation) { throw Rejection.ended }
-    let (workload, name) = (request.workload, request.name)
+    let workload = request.workload
+    let name = request.name
     var result: JSONObject
     if request.workloadType == 0 {
       guard let task = group.tasks.first(where: { $0.name == workload }) else { throw Rejection.task }
@@ -119,7 +120,8 @@ struct IdentitySigner: Sendable {
   }
 
   private func extraClaims(of task: JobTask, in allocation: Allocation, _ job: Job) -> JSONValue {
-    let (key, node) = (job.parentKey ?? allocation.jobKey, allocation.nodeID.flatMap { state.node(NodeID($0)) })
+    let key = job.parentKey ?? allocation.jobKey
+    let node = allocation.nodeID.flatMap { state.node(NodeID($0)) }
     let variables: [String: String?] = [
       "job.region": job.region, "job.namespace": key.namespace, "job.id": key.id, "job.node_pool": job.nodePool,
       "group.name": allocation.groupName, "task.name": task.name, "alloc.id": "\(allocation.id)",

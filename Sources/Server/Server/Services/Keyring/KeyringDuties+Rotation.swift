@@ -52,7 +52,8 @@ extension KeyringDuties {
 
   /// A key that was made under a clock that ran ahead waits for as long as was meant, counted from when that is seen.
   private mutating func timeToPublication(of key: WrappedRootKey, at now: Moment) -> Interval {
-    let (created, published) = (key.metadata.createTime, key.metadata.publishTime)
+    let created = key.metadata.createTime
+    let published = key.metadata.publishTime
     guard created.isAhead(of: now.wall) || misdatedKeys[key.key] != nil else { return published - now.wall }
     let due = misdatedKeys[key.key] ?? now.instant + (published - created)
     misdatedKeys[key.key] = due > now.instant ? due : nil
@@ -63,7 +64,8 @@ extension KeyringDuties {
   private mutating func retire(_ key: WrappedRootKey, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let variables = core.replica.state.variables.filter { $0.keyID == key.key }
     if variables.isEmpty { return try change(key, to: "inactive", &core, &effects) }
-    let (old, active) = (try RootKey(key), try RootKey(core.replica.state.activeRootKey))
+    let old = try RootKey(key)
+    let active = try RootKey(core.replica.state.activeRootKey)
     for var variable in variables.prefix(Self.variablesPerStep) {
       guard let plain = old.decrypt(variable.data) else {
         throw RequestError.refused("variable \(variable.key.name.quoted) cannot be decrypted")

@@ -23,7 +23,10 @@ struct KeyOrders {
 
   /// Has the region's first root key made, if there is none.
   mutating func wantKey(in state: borrowing StateStore) {
-    if state.lacksRootKey { (wantsFirstKey, awaitsKey) = (true, true) }
+    if state.lacksRootKey {
+      wantsFirstKey = true
+      awaitsKey = true
+    }
   }
 
   /// The same, if tasks that use their identities like this need one.
@@ -107,12 +110,18 @@ struct KeyringDuties: Service {
   private mutating func follow(_ core: inout ServerCore) {
     defer { publish(&core) }
     let index = core.replica.state.index(ofCatalog: .rootKeys)
-    if index > 1, index != seenIndex { (seenIndex, deadline) = (index, core.now.instant) }
+    if index > 1, index != seenIndex {
+      seenIndex = index
+      deadline = core.now.instant
+    }
     if awaitsFirstKey, !core.replica.state.lacksRootKey || !core.region.isEstablished { core.resume(stopAwaitingKey()) }
   }
 
   private mutating func stopAwaitingKey() -> [RequestTable.Kept] {
-    defer { (awaitsFirstKey, held) = (false, []) }
+    defer {
+      awaitsFirstKey = false
+      held = []
+    }
     return held
   }
 
@@ -185,7 +194,8 @@ extension StateStore {
   /// All Nomad clients here predate identities, and a key would prevent a downgrade to servers of their version.
   fileprivate var hasOnlyOldClients: Bool {
     guard let first = BuildNumber("1.4") else { return false }
-    var (hasOld, hasNew) = (false, false)
+    var hasOld = false
+    var hasNew = false
     forEachNode { node in
       guard !hasNew, !node.runsNomadd else { return }
       if let version = BuildNumber(node.version), version < first { hasOld = true } else { hasNew = true }

@@ -21,7 +21,9 @@ struct KeyringService {
       let key = try RootKey(stored)
       guard let bytes = key.publicKey else { throw RequestError.refused("root key \(key.id) is damaged") }
       var shown = PublicRootKey()
-      (shown.id, shown.algorithm, shown.bytes) = (key.id, key.signingAlgorithm, bytes)
+      shown.id = key.id
+      shown.algorithm = key.signingAlgorithm
+      shown.bytes = bytes
       shown.createTime = stored.metadata.createTime
       return shown
     }

@@ -86,7 +86,9 @@ struct RootKey {
   func wrapped() throws(RequestError) -> WrappedSecret {
     let wrapper = try AESGCM.generate()
     var wrapped = WrappedSecret()
-    (wrapped.provider, wrapped.providerID, wrapped.wrappingKey) = ("aead", "aead", wrapper.key)
+    wrapped.provider = "aead"
+    wrapped.providerID = "aead"
+    wrapped.wrappingKey = wrapper.key
     wrapped.encryptionKey = SealedKey(try wrapper.encrypt(cipher.key), of: id)
     if let signingKey { wrapped.signingKey = SealedKey(try wrapper.encrypt(signingKey.encoded), of: id) }
     return wrapped
@@ -95,7 +97,9 @@ struct RootKey {
   /// The log message that adds this key.
   func message(_ rotation: KeyRotation, at now: WallTime) throws(RequestError) -> RootKeyChange {
     var key = WrappedRootKey()
-    (key.metadata.id, key.metadata.algorithm, key.metadata.createTime) = (id, Self.algorithm, now)
+    key.metadata.id = id
+    key.metadata.algorithm = Self.algorithm
+    key.metadata.createTime = now
     key.metadata.state = rotation.publishTime > 0 ? "prepublished" : "active"
     key.metadata.publishTime = WallTime(unixNanoseconds: max(0, rotation.publishTime))
     key.wrapped = [try wrapped()]

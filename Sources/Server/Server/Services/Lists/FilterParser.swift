@@ -144,7 +144,10 @@ struct FilterParser {
   // MARK: Errors
 
   private mutating func miss(_ name: String) -> Bool {
-    if offset > farthest { (farthest, expected) = (offset, []) }
+    if offset > farthest {
+      farthest = offset
+      expected = []
+    }
     if offset == farthest { expected.insert(name) }
     return false
   }

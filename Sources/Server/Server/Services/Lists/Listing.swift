@@ -231,7 +231,8 @@ extension Listing<Allocation> {
   ) { fields in
     let selection = FieldSelection(fields)
     guard fields.isSubset(of: stubFields) else { return { $0.withoutIdentities.pack(only: selection, into: &$1) } }
-    let (resources, states) = (fields.contains("AllocatedResources"), fields.contains("TaskStates"))
+    let resources = fields.contains("AllocatedResources")
+    let states = fields.contains("TaskStates")
     return { AllocationStub.pack($0, withResources: resources, withTaskStates: states, only: selection, into: &$1) }
   }
 

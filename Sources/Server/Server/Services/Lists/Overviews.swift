@@ -37,7 +37,8 @@ struct Overviews {
 
   private func nodes() throws -> Rows {
     let request: NodeListRequest = try query.decoded()
-    let (pool, fields) = (request.pool, request.fields ?? NodeStubFields())
+    let pool = request.pool
+    let fields = request.fields ?? NodeStubFields()
     let prefix = try NodeIDPrefix(query.options.prefix)
     return try Listing.nodes.rows(
       .nodes, pageOf: query.state.nodes(matching: prefix), query.options,
@@ -81,7 +82,8 @@ struct Overviews {
 
   private func statuses() throws -> Rows {
     let request: JobStatusesRequest = try query.decoded()
-    let (fallback, includesChildren) = (query.namespace == "*" ? "default" : query.namespace, request.includesChildren)
+    let fallback = query.namespace == "*" ? "default" : query.namespace
+    let includesChildren = request.includesChildren
     let named = Set(request.jobs.map { JobKey(namespace: $0.namespace.isEmpty ? fallback : $0.namespace, id: $0.id) })
     func isShown(_ job: Job) -> Bool {
       (named.isEmpty ? query.covers(job.key.namespace) : named.contains(job.key))

@@ -46,7 +46,8 @@ struct NamespaceService {
   }
 
   private static func checked(_ posted: Namespace) throws -> Namespace {
-    let (name, quota) = (posted.name, posted.quota)
+    let name = posted.name
+    let quota = posted.quota
     var reasons: [String] = []
     if !name.isName(allowing: "-") {
       reasons.append("invalid name \(name.quoted). Must match regex ^[a-zA-Z0-9-]{1,128}$")
@@ -62,7 +63,9 @@ struct NamespaceService {
     try RequestError.refuse(posted.rest, in: "namespace")
     try RequestError.refuse(posted.capabilities?.rest ?? EncodedFields(), in: "namespace's capabilities")
     namespace.capabilities?.rest = EncodedFields()
-    (namespace.rest, namespace.indexes, namespace.hash) = (EncodedFields(), RecordIndexes(), [])
+    namespace.rest = EncodedFields()
+    namespace.indexes = RecordIndexes()
+    namespace.hash = []
     namespace.hash = try namespace.digest(as: "namespace")
     return namespace
   }

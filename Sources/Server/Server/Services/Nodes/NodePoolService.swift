@@ -51,7 +51,9 @@ struct NodePoolService {
     var pool = posted
     try RequestError.refuse(posted.rest, in: "node pool")
     if pool.identityLifetime == .zero { pool.identityLifetime = NodePool.defaultIdentityLifetime }
-    (pool.rest, pool.indexes, pool.hash) = (EncodedFields(), RecordIndexes(), [])
+    pool.rest = EncodedFields()
+    pool.indexes = RecordIndexes()
+    pool.hash = []
     pool.hash = try pool.digest(as: "node pool")
     return pool
   }
@@ -73,7 +75,8 @@ struct NodePoolService {
   private func isBuiltIn(_ name: String) -> Bool { NodePool.builtIn.contains { $0.name == name } }
 
   private func contents(of name: String) -> [String] {
-    var (hasJobs, hasNodes) = (false, false)
+    var hasJobs = false
+    var hasNodes = false
     query.state.forEachJob { if $0.nodePool == name, $0.status != JobStatus.dead.rawValue { hasJobs = true } }
     query.state.forEachNode { if $0.nodePool == name { hasNodes = true } }
     return (hasJobs ? ["non-terminal jobs"] : []) + (hasNodes ? ["nodes"] : [])

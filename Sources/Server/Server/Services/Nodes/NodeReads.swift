@@ -7,7 +7,8 @@ import Workload
 enum NodeReads {
   /// `Node.List`.
   static func list(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> Reading {
-    let (state, options) = (core.replica.state, request.options)
+    let state = core.replica.state
+    let options = request.options
     guard state.nodeCount <= LongList.length, options.filter.isEmpty, options.perPage >= 0,
       [0, 36].contains(options.nextToken.count)
     else {

@@ -22,7 +22,8 @@ extension NodeService {
   /// Lets the heartbeat timers of banned nodes run out now, and ends the allocations that a node with a new key still
   /// has from a banned one. O(nodes) if there is a ban.
   mutating func expireBannedNodes(_ core: inout ServerCore, _ effects: inout Effects) {
-    let (state, now) = (core.replica.state, core.now.instant)
+    let state = core.replica.state
+    let now = core.now.instant
     guard !state.bans.isEmpty else { return }
     state.forEachNode { node in
       if state.awaitsBanEvent(node) { watch.timers.arm(node.id, at: now) }

@@ -11,7 +11,8 @@ extension NodeService {
     throws
   {
     let state = core.replica.state
-    let (caller, id) = (request.caller, try state.prepareEvaluate(request.body))
+    let caller = request.caller
+    let id = try state.prepareEvaluate(request.body)
     var evaluations: [Evaluation] = []
     if let node = state.node(id), let profile = NodeProfile(node) {
       var systemJobs: [Job] = []

@@ -50,7 +50,10 @@ extension NodeService {
       guard node.status != Node.down, watch.timers.deadline(of: node.id) == nil else { return }
       watch.timers.arm(node.id, at: arming.until)
     }
-    guard let next else { return watch.arming = nil }
+    guard let next else {
+      watch.arming = nil
+      return
+    }
     arming.next = next
     arming.at = core.now.instant + NodeWatch.expiryPause
     watch.arming = arming

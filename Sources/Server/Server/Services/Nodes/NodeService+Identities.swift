@@ -55,7 +55,8 @@ extension NodeService {
   ) throws(RequestError) {
     let enforcement = core.configuration.introduction.enforcement
     guard enforcement != "none", let id = change.nodeID else { return }
-    let (name, pool) = (change.registrant?.name ?? "", change.nodePool.isEmpty ? "default" : change.nodePool)
+    let name = change.registrant?.name ?? ""
+    let pool = change.nodePool.isEmpty ? "default" : change.nodePool
     let storedPool = core.replica.state.node(id).map { $0.nodePool.isEmpty ? "default" : $0.nodePool }
     if let storedPool, storedPool == pool || enforcement != "strict" { return }
     let reason: String

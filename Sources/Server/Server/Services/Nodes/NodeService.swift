@@ -138,7 +138,8 @@ struct NodeService: Service {
       return "the registration has \(bytes) bytes, the limit is \(Self.maximumRegistrationBytes): "
         + "shorten the node's meta and attributes"
     }
-    let (known, limit) = (core.replica.state.nodeCount, core.configuration.nodesMax)
+    let known = core.replica.state.nodeCount
+    let limit = core.configuration.nodesMax
     guard known + clones.registering.count >= limit, let id = change.nodeID, core.replica.state.node(id) == nil
     else { return nil }
     // New nodes that are in the log but not in the state yet count too.
@@ -209,7 +210,10 @@ struct NodeService: Service {
   ) {
     var response = NodeUpdateResponse()
     response.index = index
-    if !evaluations.isEmpty { (response.evalIDs, response.evalCreateIndex) = (evaluations, index) }
+    if !evaluations.isEmpty {
+      response.evalIDs = evaluations
+      response.evalCreateIndex = index
+    }
     response.nodeModifyIndex = index
     response.leaderRPCAddress = core.region.raft.leader?.address ?? ""
     response.numNodes = Int32(clamping: core.replica.state.nodeCount)

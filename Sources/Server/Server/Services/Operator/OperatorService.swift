@@ -52,8 +52,10 @@ struct OperatorService: Service {
     for server in core.region.raft.configuration.servers {
       let entry = core.region.directory.local.first { "\($0.address)" == server.address }
       var report = RaftServerReport()
-      (report.peer, report.name) = (RaftPeer(server), entry?.gossipName ?? "(unknown)")
-      (report.isLeader, report.isVoter) = (server.address == core.region.raft.leader?.address, server.isVoter)
+      report.peer = RaftPeer(server)
+      report.name = entry?.gossipName ?? "(unknown)"
+      report.isLeader = server.address == core.region.raft.leader?.address
+      report.isVoter = server.isVoter
       report.raftProtocol = entry.map { "\($0.raftVersion)" } ?? "unknown"
       reply.servers.append(report)
     }
@@ -84,7 +86,8 @@ struct OperatorService: Service {
   static func removePeer(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
     throws
   {
-    let (caller, peer) = (request.caller, try request.decoded(as: RaftPeer.self))
+    let caller = request.caller
+    let peer = try request.decoded(as: RaftPeer.self)
     let isByID = request.method == .operatorRaftRemovePeerByID
     let known = core.region.raft.configuration.servers.first { isByID ? $0.id == peer.id : $0.address == peer.address }
     guard let known else {
@@ -106,8 +109,10 @@ struct OperatorService: Service {
   mutating func transferLeadership(
     _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
-    let (caller, peer) = (request.caller, try request.decoded(as: RaftPeer.self))
-    let (id, address) = (peer.id, peer.address)
+    let caller = request.caller
+    let peer = try request.decoded(as: RaftPeer.self)
+    let id = peer.id
+    let address = peer.address
     let target = core.region.raft.configuration.servers.first {
       (!id.isEmpty && $0.id == id) || (!address.isEmpty && $0.address == address)
     }
@@ -185,18 +190,26 @@ struct OperatorService: Service {
   // MARK: Health
 
   static func health(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) {
-    let (summary, term, now) = (core.region.autopilotSummary, core.region.raft.lastLogTerm, core.now)
+    let summary = core.region.autopilotSummary
+    let term = core.region.raft.lastLogTerm
+    let now = core.now
     var reply = ClusterHealthReply()
-    (reply.isHealthy, reply.failureTolerance) = (summary.isHealthy, summary.failureTolerance)
+    reply.isHealthy = summary.isHealthy
+    reply.failureTolerance = summary.failureTolerance
     reply.leader = core.configuration.region.raftID
     reply.servers = core.region.serverHealth.map { one in
       var report = ServerHealthReport()
-      (report.peer, report.isVoter, report.isLeader) = (RaftPeer(one.server), one.server.isVoter, one.isLeader)
-      (report.name, report.version) = (one.entry?.gossipName ?? "(unknown)", one.entry?.build ?? "")
+      report.peer = RaftPeer(one.server)
+      report.isVoter = one.server.isVoter
+      report.isLeader = one.isLeader
+      report.name = one.entry?.gossipName ?? "(unknown)"
+      report.version = one.entry?.build ?? ""
       report.status = [nil, .alive, .leaving, .left, .failed].firstIndex(of: one.entry?.status) ?? 0
-      (report.isHealthy, report.lastContact) = (one.isHealthy, one.lastContact)
+      report.isHealthy = one.isHealthy
+      report.lastContact = one.lastContact
       report.stableSince = one.stableSince.map { GoTime(now.wall - (now.instant - $0)) } ?? .zero
-      (report.lastIndex, report.lastTerm) = (one.lastIndex.value, term.value)
+      report.lastIndex = one.lastIndex.value
+      report.lastTerm = term.value
       return report
     }
     core.respond(request.caller, &effects, with: reply)

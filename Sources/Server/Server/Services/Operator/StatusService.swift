@@ -35,7 +35,9 @@ struct StatusService {
     var reply = MemberList()
     let own = core.configuration.region
     reply.members = core.region.membership.members.map(ServerMember.init)
-    (reply.name, reply.region, reply.datacenter) = (own.serverName, own.name, own.datacenter)
+    reply.name = own.serverName
+    reply.region = own.name
+    reply.datacenter = own.datacenter
     return reply
   }
 
@@ -77,8 +79,10 @@ extension ServerMember {
   public init(_ member: Member) {
     self.init()
     let versions = member.versions
-    (name, status) = (member.name, member.status.description)
-    (address, port) = (member.address.host.networkBytes, member.address.port)
+    name = member.name
+    status = member.status.description
+    address = member.address.host.networkBytes
+    port = member.address.port
     tags = NameMap(member.tags.tags.map { ($0.key, $0.value) })
     memberlist = (Int(versions.protocolMin), Int(versions.protocolMax), Int(versions.protocolCurrent))
     serf = (Int(versions.delegateMin), Int(versions.delegateMax), Int(versions.delegateCurrent))

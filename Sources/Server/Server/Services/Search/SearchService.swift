@@ -83,7 +83,8 @@ struct SearchService {
   }
 
   func byPrefix() throws -> EncodedFields {
-    var (matches, truncations) = (NameMap<[String]?>(), NameMap<Bool>())
+    var matches = NameMap<[String]?>()
+    var truncations = NameMap<Bool>()
     let isHexadecimal = query.options.prefix.allSatisfy { $0.isHexDigit || $0 == "-" }
     let request = try query.decoded(as: SearchRequest.self)
     for context in try contexts(named: request.context) where isHexadecimal || !context.hasUUIDs {
@@ -117,9 +118,11 @@ struct SearchService {
         found[kind] = Array(best(of: found[kind] ?? []).prefix(settings.resultsMax + 1))
       }
     }
-    var (matches, truncations) = (NameMap<[Match]>(), NameMap<Bool>())
+    var matches = NameMap<[Match]>()
+    var truncations = NameMap<Bool>()
     for context in try contexts(named: request.context) {
-      let (kind, hasNames) = (context.rawValue, context.hasNames)
+      let kind = context.rawValue
+      let hasNames = context.hasNames
       truncations[kind] = false
       if !hasNames { found[kind] = [] }
       // Only what the caller may see counts, so that the limit tells nothing about the rest.
@@ -173,7 +176,8 @@ struct SearchService {
 
   /// Whether the caller may see anything of this kind. Each match is checked as well.
   private func isAllowed(_ context: Context) -> Bool {
-    let (rights, namespace) = (query.caller.rights, query.namespace)
+    let rights = query.caller.rights
+    let namespace = query.namespace
     return switch context {
     case .allocations, .jobs, .evaluations, .deployment: rights.allows(.readJob, in: namespace)
     case .scalingPolicy: query.caller.may(RPCMethod.scalingListPolicies.permission, on: .init(namespace: namespace))

@@ -107,9 +107,11 @@ public struct EventWork: Sendable {
       outcome.cache.frames = cache.frames.filter { $0.key.position >= oldest }
       outcome.cache.bytes = outcome.cache.frames.values.reduce(0) { $0 + $1.count }
     }
-    var (subjects, total) = ([Int: [StateEvent.Subject]](), 0)
+    var subjects = [Int: [StateEvent.Subject]]()
+    var total = 0
     for part in parts where total < Self.bytesPerBatch {
-      var (frames, position) = ([UInt8](), part.position)
+      var frames = [UInt8]()
+      var position = part.position
       do throws(WireError) {
         while frames.count < Self.bytesPerSubscriber, let line = lines[position] {
           defer { position += 1 }

@@ -74,9 +74,12 @@ extension StreamService {
     let positions = core.replica.watches.journal.positions
     let isComplete = !core.replica.state.hasForeignData
     guard !isComplete || subscribers.mayHaveWork || subscribers.seenEnd != positions.upperBound else { return }
-    (subscribers.mayHaveWork, subscribers.seenEnd) = (false, positions.upperBound)
+    subscribers.mayHaveWork = false
+    subscribers.seenEnd = positions.upperBound
     var parts: [(stream: StreamTaskID, filter: EventFilter, position: Int)] = []
-    var (kept, lines, starts) = ([EventSubscribers.Subscriber](), [Int: EventJournal.Line](), Set<Int>())
+    var kept = [EventSubscribers.Subscriber]()
+    var lines = [Int: EventJournal.Line]()
+    var starts = Set<Int>()
     for var one in subscribers.list where tasks[one.stream]?.stage == .monitoring {
       guard isComplete, one.position >= positions.lowerBound else {
         failStream(one.stream, 500, "subscription closed by server, client should resubscribe", &core, &effects)
@@ -96,10 +99,12 @@ extension StreamService {
       kept.append(one)
     }
     for start in starts {
-      var (position, count) = (start, 0)
+      var position = start
+      var count = 0
       while count < Self.eventsPerSubscriber, let line = core.replica.watches.journal[position] {
         lines[position] = line
-        (position, count) = (position + 1, count + line.events.count)
+        position = position + 1
+        count = count + line.events.count
       }
     }
     subscribers.list = kept
@@ -111,10 +116,12 @@ extension StreamService {
   }
 
   mutating func eventsEncoded(_ outcome: EventWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
-    (subscribers.isEncoding, subscribers.mayHaveWork) = (false, true)
+    subscribers.isEncoding = false
+    subscribers.mayHaveWork = true
     if !subscribers.list.isEmpty { subscribers.cache = outcome.cache }
     let reached = Dictionary(uniqueKeysWithValues: outcome.parts.map { ($0.stream, $0.position) })
-    var (others, served) = ([EventSubscribers.Subscriber](), [EventSubscribers.Subscriber]())
+    var others = [EventSubscribers.Subscriber]()
+    var served = [EventSubscribers.Subscriber]()
     for var one in subscribers.list {
       one.position = reached[one.stream] ?? one.position
       if reached[one.stream] == nil { others.append(one) } else { served.append(one) }
@@ -140,7 +147,8 @@ extension StreamService {
     subscribers.goneCount += 1
     guard subscribers.goneCount * 2 >= subscribers.list.count else { return }
     let kept = subscribers.list.filter { $0.stream != id && tasks[$0.stream] != nil }
-    (subscribers.list, subscribers.goneCount) = (kept, 0)
+    subscribers.list = kept
+    subscribers.goneCount = 0
     if kept.isEmpty { subscribers.cache = EventWork.Cache() }
     core.replica.watches.journal.unread = kept.map(\.position).min()
   }

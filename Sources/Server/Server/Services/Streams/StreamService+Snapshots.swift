@@ -65,7 +65,8 @@ extension StreamService {
     guard let metadata = core.region.raft.metadata(at: core.replica.appliedIndex) else {
       return failStream(id, 500, "Raft error when taking snapshot: nothing new to snapshot", &core, &effects)
     }
-    let (state, empty) = (core.replica.state, effects.makeSpool())
+    let state = core.replica.state
+    let empty = effects.makeSpool()
     let milliseconds = core.now.wall.unixNanoseconds / 1_000_000
     let description = SnapshotArchiveMetadata(
       index: metadata.index, term: metadata.term, configuration: metadata.configuration,
@@ -128,7 +129,8 @@ extension StreamService {
     case .failure(let error): failStream(id, 500, "\(error)", &core, &effects)
     case .success(let (archive, digest)):
       var reply = SnapshotReply()
-      (reply.checksum, reply.meta) = (digest, core.queryMeta)
+      reply.checksum = digest
+      reply.meta = core.queryMeta
       tasks[id]?.toCaller.append(reply.packed)
       let source = StreamSource(
         piece: { offset in
@@ -155,7 +157,8 @@ extension StreamService {
     guard var task = tasks[id], task.stage == .collecting else { return }
     // Moved out, so that appending to the archive does not copy it.
     tasks[id] = nil
-    let (limits, input) = (core.configuration.rpc.streams, task.input)
+    let limits = core.configuration.rpc.streams
+    let input = task.input
     var offset = 0
     var isComplete = false
     var failure: String?

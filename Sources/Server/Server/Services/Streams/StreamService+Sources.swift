@@ -94,7 +94,8 @@ extension StreamService {
     guard let task = tasks[id], task.stage != .ending else { return }
     lists[id] = task.host
     var head = ListInPieces()
-    (head.count, head.meta) = (Int64(rows.count), meta)
+    head.count = Int64(rows.count)
+    head.meta = meta
     head.meta.nextToken = rows.next
     tasks[id]?.toCaller.append(StreamPiece(payload: head.packed).packed)
     let source = StreamSource(

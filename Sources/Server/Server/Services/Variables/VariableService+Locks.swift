@@ -14,7 +14,8 @@ extension VariableService {
   /// The lock in a write request, with defaults applied.
   static func lock(_ posted: VariableLock) throws -> VariableLock {
     let lifetime = posted.lifetime == .zero ? defaultLockTime : posted.lifetime
-    let (delay, given) = (posted.delay == .zero ? defaultLockTime : posted.delay, posted.id)
+    let delay = posted.delay == .zero ? defaultLockTime : posted.delay
+    let given = posted.id
     guard lifetime > .zero, delay > .zero else { throw RequestError.invalid("Lock delay and TTL must be positive") }
     guard lifetime >= .seconds(10), lifetime <= .hours(24) else {
       throw RequestError.invalid(RequestError.list(["TTL must be between 10 seconds and 24 hours"]))
@@ -22,7 +23,9 @@ extension VariableService {
     guard given.utf8.count <= 128 else { throw RequestError.invalid("a lock ID is limited to 128 bytes") }
     guard let id = given.isEmpty ? SecureRandom.uuid() : given else { throw RequestError.noEntropy }
     var lock = posted
-    (lock.id, lock.lifetime, lock.delay) = (id, lifetime, delay)
+    lock.id = id
+    lock.lifetime = lifetime
+    lock.delay = delay
     return lock
   }
 
@@ -40,7 +43,9 @@ extension VariableService {
     _ core: borrowing ServerCore
   ) throws(RequestError) -> [UInt8] {
     var message = VariableChange()
-    (message.operation, message.variable, message.keepsItems) = (operation.rawValue, variable, keepingItems)
+    message.operation = operation.rawValue
+    message.variable = variable
+    message.keepsItems = keepingItems
     // Older servers skip the entry, so the variable would be gone when one of them leads.
     return try core.entry(.variable, message, since: operation == .acquireLock ? "1.7.0" : nil)
   }

@@ -48,7 +48,8 @@ struct VariableService {
   func apply(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try query.require(.secrets)
     let request: VariableChange = try query.decoded()
-    let (posted, name) = (request.variable, request.operation)
+    let posted = request.variable
+    let name = request.operation
     guard let operation = VariableOperation(rawValue: name) else {
       throw RequestError.invalid("unknown variable operation \(name.quoted)")
     }
@@ -58,7 +59,8 @@ struct VariableService {
     try Self.check(key)
     if JoinService.owns(key) { try query.caller.require(.management) }
     if !operation.deletes { try JoinService.checkBan(key) }
-    var (variable, keepsItems) = (VariableRecord(key), false)
+    var variable = VariableRecord(key)
+    var keepsItems = false
     let expected = posted.indexes.modify
     variable.indexes.modify = expected
     if operation == .releaseLock {
@@ -72,12 +74,14 @@ struct VariableService {
       keepsItems = items.isEmpty
       if keepsItems, let stored = query.state.variable(key) {
         // For Nomad's servers, which do not know `KeepItems`.
-        (variable.keyID, variable.data) = (stored.keyID, stored.data)
+        variable.keyID = stored.keyID
+        variable.data = stored.data
       } else {
         let root = try RootKey(query.state.activeRootKey)
         (variable.keyID, variable.data) = (root.id, try root.encrypt(Self.encode(items)))
       }
-      (variable.createTime, variable.modifyTime) = (core.now.wall, core.now.wall)
+      variable.createTime = core.now.wall
+      variable.modifyTime = core.now.wall
     }
     let answer = VariableAnswer(
       operation: operation, key: key, expectedIndex: expected, mayRead: query.caller.may(.read, onVariable: key),

@@ -20,8 +20,11 @@ struct VolumeDrafter {
     if volume.site.namespace.isEmpty { volume.site.namespace = query.namespace }
     try query.caller.require(method.permission, on: .init(namespace: volume.site.namespace))
     if volume.capabilities.isEmpty { volume.capabilities = [HostVolume.Capability()] }
-    (volume.state, volume.indexes, volume.allocations) = (HostVolume.pending, RecordIndexes(), Encoded())
-    (volume.createTime, volume.modifyTime) = (query.now, query.now)
+    volume.state = HostVolume.pending
+    volume.indexes = RecordIndexes()
+    volume.allocations = Encoded()
+    volume.createTime = query.now
+    volume.modifyTime = query.now
     try RequestError.checkSize(volume.packed.count, of: "the volume", limit: 16 << 10)
     let errors = errors(in: volume)
     if let first = errors.first {
@@ -111,7 +114,8 @@ struct VolumeDrafter {
   }
 
   private func errorInPlace(of volume: HostVolume) -> String? {
-    let (id, pool) = (volume.site.nodeID, volume.nodePool)
+    let id = volume.site.nodeID
+    let pool = volume.nodePool
     if !pool.isEmpty, query.state.nodePool(pool) == nil { return "node pool \(pool.quoted) does not exist" }
     guard !id.isEmpty else { return nil }
     guard let node = volume.node.flatMap(query.state.node) else { return "node \(id.quoted) does not exist" }

@@ -52,7 +52,8 @@ struct VolumeService: Service {
       throw RequestError.refused("\(request.method.name) error: \(obstacle)")
     }
     if let node = volume.node.flatMap(query.state.node) {
-      (volume.site.nodeID, volume.nodePool) = ("\(node.id)", node.nodePool)
+      volume.site.nodeID = "\(node.id)"
+      volume.nodePool = node.nodePool
     }
     let operation = Operation(caller: request.caller, method: request.method, volume: volume, isNew: isNew)
     try begin(operation, &planning, &core, &effects)
@@ -63,7 +64,8 @@ struct VolumeService: Service {
     _ request: borrowing AuthorizedRequest, _ planning: inout PlanningService, _ core: inout ServerCore,
     _ effects: inout Effects
   ) throws {
-    let (query, wanted) = (StateQuery(request, core), try request.decoded(as: VolumeDeletion.self))
+    let query = StateQuery(request, core)
+    let wanted = try request.decoded(as: VolumeDeletion.self)
     guard let volume = query.state.hostVolume(ScopedName(wanted.volumeID, in: query.namespace)) ?? stray(wanted, query)
     else { throw RequestError.refused("no such volume: \(wanted.volumeID)") }
     let operation = Operation(caller: request.caller, method: request.method, volume: volume, isForced: wanted.isForced)
@@ -146,7 +148,8 @@ struct VolumeService: Service {
   }
 
   private static func refusal(of operation: Operation, _ state: StateStore) -> String? {
-    let (id, users) = (operation.volume.site.id, state.users(of: operation.volume).map { "\($0.id)" })
+    let id = operation.volume.site.id
+    let users = state.users(of: operation.volume).map { "\($0.id)" }
     guard !operation.isNew, !users.isEmpty else { return nil }
     if operation.method == .hostVolumeDelete {
       return "volume \(id) in use by allocations: [\(users.joined(separator: " "))]"
@@ -158,7 +161,8 @@ struct VolumeService: Service {
   /// Takes the steps whose wait is over. False if there were none.
   mutating func advance(_ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects) -> Bool {
     guard !operations.isEmpty else { return false }
-    let (open, applied) = (planning.openBatch, core.replica.appliedIndex)
+    let open = planning.openBatch
+    let applied = core.replica.appliedIndex
     let due = operations.filter {
       switch $0.value.stage {
       case .waiting(let batch): batch == nil || batch != open
@@ -218,7 +222,8 @@ struct VolumeService: Service {
 
   private mutating func write(_ number: UInt64, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let operation = operations[number] else { return }
-    let (volume, isDeletion) = (operation.volume, operation.method == .hostVolumeDelete)
+    let volume = operation.volume
+    let isDeletion = operation.method == .hostVolumeDelete
     let namespace = volume.site.namespace
     if operation.isNew, !core.replica.state.hasNamespace(namespace) || core.pending.contains(.namespace(namespace)) {
       // A registered directory is not ours to delete.
@@ -228,7 +233,9 @@ struct VolumeService: Service {
       return fail(number, "namespace \(namespace.quoted) was changed or deleted meanwhile", &core, &effects)
     }
     var deletion = VolumeDeletion()
-    (deletion.namespace, deletion.volumeID, deletion.isForced) = (namespace, volume.site.id, operation.isForced)
+    deletion.namespace = namespace
+    deletion.volumeID = volume.site.id
+    deletion.isForced = operation.isForced
     var reply = EncodedFields(of: VolumeUpsert(volume))
     do throws(RequestError) {
       let entry = try isDeletion ? core.entry(.hostVolumeDelete, deletion) : core.entry(.hostVolumeUpsert, reply)
