@@ -89,7 +89,7 @@ let package = Package(
     module("Model/JobSchema", ["JSON", "Records"]),
     module("Model/Workload", ["JobSchema", "Wire"]),
     module("Model/JobRules", ["JobSchema"]),
-    module("Model/Verdicts", ["ACL", "JobRules", "Workload"]),
+    module("Model/Diagnostics", ["ACL", "JobRules", "Workload"]),
 
     module("Protocols/Gossip", ["MessagePack", "Metrics"]),
     module("Protocols/Membership", ["Gossip", "Patterns"]),
@@ -108,7 +108,8 @@ let package = Package(
     module("Server/State", ["ACLRecords", "Policies", "Raft", "Workload"]),
     module("Server/Scheduler", ["Patterns", "Workload"]),
     module(
-      "Server/Server", ["Archive", "Audit", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State", "Verdicts"]),
+      "Server/Server",
+      ["Archive", "Audit", "Diagnostics", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State"]),
 
     module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto"]),
     module("System/Durable", ["Base", "CLMDB", "Descriptors"]),
@@ -119,7 +120,7 @@ let package = Package(
     module("Agent/API", ["ACLRecords", "Audit", "Crypto", "HTTP", "JobRules", "Workload"]),
     // The files of the web page, as constants.
     .target(name: "CPage", path: "Sources/Agent/Page", exclude: ["Files"]),
-    module("Agent/Dashboard", ["API", "CPage", "Verdicts"]),
+    module("Agent/Dashboard", ["API", "CPage", "Diagnostics"]),
     module("Agent/Agent", ["API", "Archive", "Client", "Dashboard", "Logging", "Server"]),
     module("Agent/Configuration", ["Agent", "Flags", "HCL"]),
 
@@ -163,7 +164,7 @@ let package = Package(
     tests("Audit", ["Audit", "Workload"]),
     tests("State", ["State"], excluding: ["Corpus"]),
     tests("JobRules", ["JobRules", "Workload"], excluding: ["Corpus"]),
-    tests("Verdicts", ["Verdicts"]),
+    tests("Diagnostics", ["Diagnostics"]),
     tests("Dashboard", ["Dashboard"]),
     tests("Archive", ["Archive"]),
     tests("Region", ["Region"]),

@@ -12,7 +12,7 @@ import Workload
 
   private func world(_ allocations: [TestAllocation]) -> (World, FakeServer) {
     var configuration = World.configuration([1])
-    configuration.rpc.maximumMessageBytes = 64 << 10
+    configuration.rpc.messageBytesMax = 64 << 10
     let world = World(configuration)
     let server = world.addServer(1, list: [1])
     (server.allocations, server.allocationIndex) = (allocations, 10)
@@ -56,9 +56,9 @@ import Workload
   @Test func `all limited calls together leave room for the client's own`() {
     let rpc = ClientConfiguration.defaultRPC
     let others =
-      TemplateWatch.maximumBlocking + TemplateWatch.maximumBrief + PeerQueries.maximumCalls
-      + CatalogueEntry.maximumCalls
-      + Forwards.maximumCount
-    #expect(others + 256 <= min(rpc.maximumCalls, RPCConfiguration.callsPerSession))
+      TemplateWatch.blockingMax + TemplateWatch.briefMax + PeerQueries.callsMax
+      + CatalogEntry.callsMax
+      + Forwards.countMax
+    #expect(others + 256 <= min(rpc.callsMax, RPCConfiguration.callsPerSession))
   }
 }

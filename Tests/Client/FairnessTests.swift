@@ -167,7 +167,7 @@ import Workload
     for _ in 0..<500 where world.client.watches.watches.count < 1251 { world.run(.milliseconds(1)) }
     let calling = world.client.watches.watches.values.filter { $0.query.call != nil }.map(\.owner.id)
     #expect(world.client.watches.watches.count == 1251)
-    #expect(calling.count { $0 == "many" } == TemplateWatch.maximumBriefOfJob && calling.contains("one"))
+    #expect(calling.count { $0 == "many" } == TemplateWatch.briefOfJobMax && calling.contains("one"))
   }
 
   @Test func `a task that waits to restart does not keep the loop busy while its group stops`() throws {

@@ -123,7 +123,9 @@ import Workload
       let inputs = Self.directives(world).compactMap { if case .input(let id, _) = $0 { id } else { nil } }
       world.events = []
       given.append(inputs.count)
-      for id in inputs { world.client.noteRead(piece.utf8.count, by: id, at: world.now, effects: &world.clientEffects) }
+      for id in inputs {
+        world.client.recordRead(piece.utf8.count, by: id, at: world.now, effects: &world.clientEffects)
+      }
     }
     #expect(given.allSatisfy { $0 <= 10 } && given.reduce(0, +) == 24)
   }

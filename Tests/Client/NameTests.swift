@@ -29,7 +29,7 @@ import Testing
     #expect(try answer(instances: 1, type: 1).suffix(6) == [0, 4, 10, 0, 0, 1])
     #expect(try answer(instances: 0, type: 1)[3] & 15 == DNSQuery.Status.noSuchName.rawValue)
     #expect(try answer(instances: 1, type: 28)[3] & 15 == DNSQuery.Status.success.rawValue)
-    #expect(try answer(instances: 200, type: 33).count <= DNSQuery.maximumBytes)
+    #expect(try answer(instances: 200, type: 33).count <= DNSQuery.byteCountMax)
   }
 
   @Test func `malformed queries are dropped`() {

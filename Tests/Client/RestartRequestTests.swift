@@ -52,7 +52,7 @@ import Workload
   }
 
   @Test func `callers that wait are limited, and forgotten when they go away`() {
-    for _ in 0...PendingRestart.maximumCountOfAllocation { restart(("TaskName", "main")) }
+    for _ in 0...PendingRestart.countOfAllocationMax { restart(("TaskName", "main")) }
     #expect(server.answers.map { $0.hasPrefix("RPC Error:: 429") } == [true])
     world.kill(1)
     world.run(.seconds(1))

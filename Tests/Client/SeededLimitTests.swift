@@ -11,14 +11,14 @@ import Wire
 
   /// Callers of the client's API keep a seeded number of queries open, up to more than it accepts. Returns whether
   /// heartbeats go on and a new allocation is still fetched, started and reported.
-  private func ownCallsHaveRoom(seed: UInt64, maximumCalls: Int? = nil) -> Bool {
+  private func ownCallsHaveRoom(seed: UInt64, callsMax: Int? = nil) -> Bool {
     var (random, configuration) = (RandomSource(seed: seed), World.configuration([1]))
-    if let maximumCalls { configuration.rpc.maximumCalls = maximumCalls }
+    if let callsMax { configuration.rpc.callsMax = callsMax }
     let world = World(configuration, seed: seed)
     let server = world.addServer(1, list: [1])
     (server.holds, server.answersPollsAtOnce, server.allocations) = ([.jobAllocations], true, [])
     world.run(.seconds(1))
-    for _ in 0..<(Forwards.maximumCount * (2 + random.below(4)) / 4) {
+    for _ in 0..<(Forwards.countMax * (2 + random.below(4)) / 4) {
       _ = world.client.forward(
         RPCMethod.jobAllocations.name, body: [0x80], deadline: world.now + .minutes(5), at: world.now,
         effects: &world.clientEffects)
@@ -36,7 +36,7 @@ import Wire
   }
 
   @Test func `a limit on calls that forwarded queries can fill is found`() {
-    #expect((1...10).contains { !ownCallsHaveRoom(seed: $0, maximumCalls: Forwards.maximumCount) })
+    #expect((1...10).contains { !ownCallsHaveRoom(seed: $0, callsMax: Forwards.countMax) })
   }
 
   // MARK: Leaving the allocation

@@ -19,12 +19,12 @@ import Testing
     #expect(player.machine.services.offered.isEmpty)
     player.report("main", .started)
     #expect(player.machine.services.offered.map(\.port) == [2000])
-    player.context.isInCatalogue = true
+    player.context.isInCatalog = true
     allocation.desiredStatus = "stop"
     try player.update(allocation)
     #expect(player.machine.services.offered.isEmpty)
     #expect(player.take() == ["start main"])
-    if hasServer { player.context.isInCatalogue = false } else { player.wait(.seconds(2)) }
+    if hasServer { player.context.isInCatalog = false } else { player.wait(.seconds(2)) }
     player.advance()
     #expect(player.take() == ["stop main 5s"])
   }
@@ -76,10 +76,10 @@ import Testing
 
   @Test func `a restarted task has twice the time that it needed before`() {
     var history = CheckHistory()
-    history.noteStart(grace: .zero, at: .start)
+    history.recordStart(grace: .zero, at: .start)
     #expect(history.isInGrace(at: .start + .seconds(29)))
-    history.noteSuccess(at: .start + .seconds(4))
-    history.noteStart(grace: .zero, at: .start + .seconds(100))
+    history.recordSuccess(at: .start + .seconds(4))
+    history.recordStart(grace: .zero, at: .start + .seconds(100))
     #expect(history.isInGrace(at: .start + .seconds(107)))
     #expect(!history.isInGrace(at: .start + .seconds(109)))
   }

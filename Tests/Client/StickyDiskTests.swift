@@ -71,7 +71,7 @@ import Workload
     machine.allocation.transition.migrates = true
     var table = AllocationTable()
     table.machines[machine.id] = machine
-    if isSent { table.noteDiskSent(of: stopped.id, isComplete: true, at: .start) }
+    if isSent { table.recordDiskSent(of: stopped.id, isComplete: true, at: .start) }
     let counts = [0, 2, 61].map { table.garbage(at: after(minutes: $0)).count }
     #expect(counts == [0, isSent ? 1 : 0, 1])
   }

@@ -134,7 +134,7 @@ import Testing
 
   @Test func `the words of a driver are shown without identities`() {
     let text = "cannot run /no/eyJhbGciOiJub25lIn0.eyJhIjoxfQ.c2ln: eyJ.txt is missing"
-    #expect(text.withoutWebTokens == "cannot run /no/[redacted]: eyJ.txt is missing")
+    #expect(text.withoutJWTs == "cannot run /no/[redacted]: eyJ.txt is missing")
   }
 
   @Test func `a task waits for its named identity, keeps it across restarts, and is told of renewals`() throws {

@@ -168,11 +168,11 @@ import Workload
     #expect(signal("a") == "")
     world.run(.seconds(30))
     server.holds = [.aclWhoAmI]
-    for number in 0..<(TokenCache.maximumLookups + 10) {
+    for number in 0..<(TokenCache.lookupsMax + 10) {
       _ = world.client.caller(presenting: "\(number)", at: world.now, effects: &world.clientEffects)
     }
     world.run(.seconds(1))
-    #expect(server.count(.aclWhoAmI) == 1 + TokenCache.maximumLookups)
+    #expect(server.count(.aclWhoAmI) == 1 + TokenCache.lookupsMax)
     (server.holds, server.errors[.aclWhoAmI]) = ([], Permission.denied)
     #expect(Denial.isDenial(signal("a") ?? ""))
   }

@@ -39,7 +39,7 @@ final class World {
   }
 
   init(_ configuration: ClientConfiguration, restoring: ClientPersistedState = World.identity, seed: UInt64 = 1) {
-    clientEffects = Effects(seed: seed, minimumLogLevel: .trace)
+    clientEffects = Effects(seed: seed, logLevelMin: .trace)
     client = ClientMachine(configuration: configuration, restoring: restoring, at: now, effects: &clientEffects)
   }
 
@@ -315,7 +315,7 @@ final class FakeServer {
       respond(id, at: now)
     case .nodeGetClientAllocations:
       var reader = MessagePackReader(body.bytes)
-      let wanted = (try? QueryOptions(&reader))?.minimumQueryIndex ?? 0
+      let wanted = (try? QueryOptions(&reader))?.minQueryIndex ?? 0
       guard wanted < allocationIndex || answersPollsAtOnce else { return }
       respondWithList(id, at: now)
     case .allocationGetAllocations:

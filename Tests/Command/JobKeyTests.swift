@@ -92,8 +92,8 @@ import Testing
       regularExpressionError: { _ in nil })
     var admission = Admission()
     admission.settings.isVaultEnabled = true
-    let verdict = admission.verdict(on: try admission.canonicalize(parsed.job), in: context)
-    return verdict.errorText + verdict.warningText + submitted.warnings.joined(separator: "\n")
+    let validationResult = admission.validationResult(on: try admission.canonicalize(parsed.job), in: context)
+    return validationResult.errorText + validationResult.warningText + submitted.warnings.joined(separator: "\n")
   }
 
   @Test func `a key that does nothing is named`() throws {

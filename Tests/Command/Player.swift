@@ -114,7 +114,7 @@ final class Player {
   /// Whether this is a read that Nomad's command never makes. No recording names anything by its name, and none
   /// has the answers from which our warnings are made.
   private func isOurOwn(_ request: OutgoingRequest) -> Bool {
-    if request.method == "GET", request.timeouts.read == Consequences.timeouts.read { return true }
+    if request.method == "GET", request.timeouts.read == ImpactWarnings.timeouts.read { return true }
     guard request.method == "GET", !unused.contains(where: { $0["path"]?.string == request.target }) else {
       return false
     }

@@ -138,7 +138,7 @@ import Testing
   }
 
   @Test func `nesting is bounded`() {
-    let deep = String(repeating: "a {\n", count: TextCursor.maximumDepth + 1)
+    let deep = String(repeating: "a {\n", count: TextCursor.nestingMax + 1)
     #expect(complaint(deep) == "a.hcl:33:3: blocks and lists are nested more than 32 levels deep; flatten them")
     let lists = "a = " + String(repeating: "[", count: 100_000)
     #expect(complaint(lists) == "a.hcl:1:37: blocks and lists are nested more than 32 levels deep; flatten them")
@@ -155,7 +155,7 @@ import Testing
       try TextCursor(Array("a\nbc".utf8) + [0xFF, 0x20], path: "x")
     }
     #expect(throws: ConfigurationError.self) {
-      try TextCursor([UInt8](repeating: 32, count: TextCursor.maximumBytes + 1), path: "x")
+      try TextCursor([UInt8](repeating: 32, count: TextCursor.byteCountMax + 1), path: "x")
     }
   }
 

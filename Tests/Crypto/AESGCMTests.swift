@@ -165,7 +165,7 @@ import Testing
   }
 
   @Test func `the keyring holds distinct keys up to its limit`() throws {
-    let keys = (0..<GossipKeyring.maximumKeys).map { [UInt8](repeating: UInt8($0), count: 32) }
+    let keys = (0..<GossipKeyring.keysMax).map { [UInt8](repeating: UInt8($0), count: 32) }
     var ring = try #require(GossipKeyring(keys: keys))
     #expect(throws: KeyringError.full) { try ring.install(Self.key) }
     try ring.install(keys[3])

@@ -1,9 +1,9 @@
 import API
 import Base
+import Diagnostics
 import HTTP
 import JSON
 import Testing
-import Verdicts
 import Wire
 import Workload
 
@@ -161,7 +161,7 @@ private struct Stage {
   }
 
   @Test mutating func `one address cannot have more than its share`() {
-    let share = UInt64(DashboardMachine.maximumSessions / 4)
+    let share = UInt64(DashboardMachine.sessionsMax / 4)
     for viewer in 0...share { stage.watch(viewer, token: "\(viewer)") }
     #expect(Array(stage.refusals.keys) == [share])
   }
@@ -187,7 +187,7 @@ private struct Stage {
     var port = DashboardPort(APISettings(region: "global", isServer: true, isClient: false))
     let owner = SessionOwner(number: 1, host: .loopback)
     var stream = LogStream(TailRequest(tail: 8), QueryOptions(), for: owner, &port)
-    let long = String(repeating: "x", count: LogStream.maximumLineBytes)
+    let long = String(repeating: "x", count: LogStream.lineBytesMax)
     let bytes = ["ut\none\r\nt", "wo\n" + long + "y"].flatMap { StreamPiece(payload: Array($0.utf8)).packed }
     let lines =
       stream.take(.bytes(Array(bytes[..<5]))) + stream.take(.bytes(Array(bytes[5...]))) + stream.take(.end(nil))

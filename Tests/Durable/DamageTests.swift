@@ -59,7 +59,7 @@ import Testing
         // The owner accepts an unreadable entry only if a snapshot covers it.
         let wanted = expected.filter { $0.index > store.lastUnreadableIndex ?? 0 }
         let bounds = try #require(try store.load().bounds, comment)
-        let found = try store.entries(from: bounds.lowerBound, through: bounds.upperBound, maximumBytes: .max)
+        let found = try store.entries(from: bounds.lowerBound, through: bounds.upperBound, byteCountMax: .max)
         #expect(found == wanted, comment)
         #expect(try store.load().hardState == StoredHardState(term: 1, vote: [7]), comment)
         return nil
@@ -188,13 +188,13 @@ import Testing
     let before = bench.expected[0].index - 1
     let journal = try bench[Journal.name]
     try bench.write(journal.prefix(Journal.headerBytes + 600), to: Journal.name)
-    let remains = try LogRemains(directory: bench.directory.path, after: before)
+    let remains = try SalvagedLog(directory: bench.directory.path, after: before)
     #expect(remains.entries(after: before, term: 1) == bench.expected.dropLast(4))
     #expect(remains.entries(after: before, term: 2).isEmpty)
 
     try bench.write(journal, to: Journal.name)
     try bench.write(Data(), to: DatabaseFile.name)
-    let onlyJournal = try LogRemains(directory: bench.directory.path, after: before)
+    let onlyJournal = try SalvagedLog(directory: bench.directory.path, after: before)
     #expect(onlyJournal.entries(after: before, term: 1).isEmpty)
     #expect(
       onlyJournal.entries(after: bench.expected.dropLast(8).last?.index ?? 0, term: 1) == bench.expected.suffix(8))

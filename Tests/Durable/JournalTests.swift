@@ -34,7 +34,7 @@ import Testing
     for _ in 0..<2 {
       let store = try LogStore(directory: directory.path)
       #expect(try store.load() == StoredState(hardState: StoredHardState(term: 7, vote: [9]), bounds: 1...20))
-      #expect(try store.entries(from: 1, through: 30, maximumBytes: .max) == Self.entries(1...20))
+      #expect(try store.entries(from: 1, through: 30, byteCountMax: .max) == Self.entries(1...20))
       #expect(try store.term(at: 20) == 1)
       #expect(try store.term(at: 21) == nil)
     }
@@ -60,7 +60,7 @@ import Testing
       #expect(try store.load().hardState == StoredHardState(term: last))
     }
     let store = try LogStore(directory: directory.path, limits: Self.limits())
-    #expect(try store.entries(from: 1, through: last, maximumBytes: .max).map(\.index) == Array(1...last))
+    #expect(try store.entries(from: 1, through: last, byteCountMax: .max).map(\.index) == Array(1...last))
   }
 
   @Test func `truncation and compaction also affect the journal`() throws {

@@ -17,7 +17,7 @@ import Testing
     let directory = try TemporaryDirectory()
     let store = try LogStore(directory: directory.path + "/a/b")
     #expect(try store.load() == StoredState())
-    #expect(try store.entries(from: 1, through: 10, maximumBytes: 1000).isEmpty)
+    #expect(try store.entries(from: 1, through: 10, byteCountMax: 1000).isEmpty)
     #expect(try store.term(at: 1) == nil)
   }
 
@@ -32,7 +32,7 @@ import Testing
     let state = try store.load()
     #expect(state.hardState == StoredHardState(term: 3, vote: Array("127.0.0.1:4647".utf8)))
     #expect(state.bounds == 1...100)
-    #expect(try store.entries(from: 1, through: 100, maximumBytes: .max) == entries)
+    #expect(try store.entries(from: 1, through: 100, byteCountMax: .max) == entries)
     #expect(try store.term(at: 100) == 1)
     #expect(try store.term(at: 101) == nil)
   }
@@ -60,9 +60,9 @@ import Testing
     let directory = try TemporaryDirectory()
     let store = try LogStore(directory: directory.path)
     try store.perform([.append(Self.entries(1...10, bytes: 1000))])
-    #expect(try store.entries(from: 3, through: 10, maximumBytes: 1).map(\.index) == [3])
-    #expect(try store.entries(from: 3, through: 10, maximumBytes: 2500).map(\.index) == [3, 4, 5])
-    #expect(try store.entries(from: 9, through: 20, maximumBytes: .max).map(\.index) == [9, 10])
+    #expect(try store.entries(from: 3, through: 10, byteCountMax: 1).map(\.index) == [3])
+    #expect(try store.entries(from: 3, through: 10, byteCountMax: 2500).map(\.index) == [3, 4, 5])
+    #expect(try store.entries(from: 9, through: 20, byteCountMax: .max).map(\.index) == [9, 10])
   }
 
   @Test func `truncation and append in one batch replace the tail`() throws {
@@ -122,7 +122,7 @@ import Testing
     let directory = try TemporaryDirectory()
     var limits = LogStore.Limits()
     limits.initialMapBytes = 1 << 16
-    limits.maximumMapBytes = 1 << 18
+    limits.mapBytesMax = 1 << 18
     let store = try LogStore(directory: directory.path, limits: limits)
     try store.perform([.append(Self.entries(1...2))])
     do {
@@ -197,7 +197,7 @@ import Testing
     }
     var last: UInt64 = 1
     while last < 300 {
-      let read = try store.entries(from: last, through: 300, maximumBytes: 1 << 20)
+      let read = try store.entries(from: last, through: 300, byteCountMax: 1 << 20)
       #expect(read.first?.index == last)
       last = read.last?.index ?? last
       await Task.yield()

@@ -5,14 +5,14 @@ import Testing
 @Suite struct BroadcastQueueTests {
   func message(_ size: Int, _ mark: UInt8) -> [UInt8] { [UInt8](repeating: mark, count: size) }
 
-  func take(_ queue: inout BroadcastQueue, budget: Int, limit: Int = 4, maximumParts: Int = 127) -> [UInt8] {
+  func take(_ queue: inout BroadcastQueue, budget: Int, limit: Int = 4, partsMax: Int = 127) -> [UInt8] {
     var parts: [[UInt8]] = []
-    _ = queue.take(budget: budget, overhead: 2, limit: limit, maximumParts: maximumParts, into: &parts)
+    _ = queue.take(budget: budget, overhead: 2, limit: limit, partsMax: partsMax, into: &parts)
     return parts.map { $0[0] }
   }
 
   @Test func `messages are ordered by fewest sends, then largest, then newest`() {
-    var queue = BroadcastQueue(maximumEntries: 100)
+    var queue = BroadcastQueue(entriesMax: 100)
     queue.add(message(20, 1))
     queue.add(message(30, 2))
     queue.add(message(30, 3))
@@ -24,7 +24,7 @@ import Testing
   }
 
   @Test func `each message is sent up to the limit`() {
-    var queue = BroadcastQueue(maximumEntries: 100)
+    var queue = BroadcastQueue(entriesMax: 100)
     let token = BroadcastQueue.Token(number: 9)
     queue.add(message(20, 1), token: token)
     #expect(queue.hasFresh)
@@ -39,7 +39,7 @@ import Testing
   }
 
   @Test func `newer messages replace older ones about the same node`() {
-    var queue = BroadcastQueue(maximumEntries: 100)
+    var queue = BroadcastQueue(entriesMax: 100)
     queue.add(message(20, 1), subject: 5, token: BroadcastQueue.Token(number: 1))
     queue.add(message(20, 2), subject: 5)
     queue.add(message(20, 3))
@@ -50,13 +50,13 @@ import Testing
   }
 
   @Test func `stays within its limits`() {
-    var queue = BroadcastQueue(maximumEntries: 3)
+    var queue = BroadcastQueue(entriesMax: 3)
     for mark in 0..<10 { queue.add(message(10, UInt8(mark))) }
     #expect(queue.count == 3)
     for _ in 0..<200 { queue.add(message(8, 1)) }
-    var wide = BroadcastQueue(maximumEntries: 1000)
+    var wide = BroadcastQueue(entriesMax: 1000)
     for _ in 0..<200 { wide.add(message(8, 1)) }
-    let result8 = take(&wide, budget: 100_000, maximumParts: 127)
+    let result8 = take(&wide, budget: 100_000, partsMax: 127)
     #expect(result8.count == 127)
     let result9 = take(&wide, budget: 5)
     #expect(result9.isEmpty)

@@ -59,7 +59,7 @@ import Testing
   @Test func `a node that died twice is reported as back only after a probation period`() {
     var bench = Bench {
       $0.smallPoolMaximum = 0
-      $0.doubtsDeaths = false
+      $0.verifiesDeaths = false
       $0.probation = .seconds(2)
     }
     bench.alive("x", 3)

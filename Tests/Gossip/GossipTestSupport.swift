@@ -24,11 +24,11 @@ struct RecordingLayer: GossipLayer {
   var outcomes: [ExchangeOutcome] = []
   var refused: String?
   var shunsRefused = false
-  var relation = Kinship.stranger
+  var relation = PeerCompatibility.stranger
 
   func refusal(of node: AliveMessage) -> String? { node.node.text() == refused ? "not wanted" : nil }
   func shuns(_ node: AliveMessage) -> Bool { shunsRefused && refusal(of: node) != nil }
-  func kinship(of metadata: RawSpan) -> Kinship { relation }
+  func compatibility(of metadata: RawSpan) -> PeerCompatibility { relation }
   func refusal(of entry: PushPullNode) -> String? { entry.name.text() == refused ? "not wanted" : nil }
 
   mutating func handleJoined(_ node: NodeRecord, at now: Instant, effects: inout Effects) {
@@ -55,7 +55,7 @@ struct RecordingLayer: GossipLayer {
   ) { outcomes.append(outcome) }
   var hasBroadcasts: Bool { false }
   var hasFreshBroadcasts: Bool { false }
-  mutating func takeBroadcasts(budget: Int, maximumParts: Int, into parts: inout [[UInt8]]) {}
+  mutating func takeBroadcasts(budget: Int, partsMax: Int, into parts: inout [[UInt8]]) {}
 
   mutating func takeLines() -> [String] {
     defer { lines = [] }

@@ -107,7 +107,7 @@ import Testing
       if round % 100 == 0 { bench.advance(.seconds(1)) }
     }
     #expect(bench.state("us") == .alive)
-    #expect(bench.machine.nodes.count <= bench.machine.configuration.maximumNodes)
+    #expect(bench.machine.nodes.count <= bench.machine.configuration.nodesMax)
   }
 
   @Test func `bad messages are logged once a second`() {

@@ -137,7 +137,7 @@ import Testing
   }
 
   @Test func `ignores invalid nodes`() {
-    var bench = Bench { $0.maximumNodes = 3 }
+    var bench = Bench { $0.nodesMax = 3 }
     let before = bench.machine.statistics[.unusable]
     bench.alive("", 2)
     bench.alive(String(repeating: "x", count: 513), 2)

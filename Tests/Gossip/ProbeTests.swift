@@ -245,7 +245,7 @@ import Testing
   }
 
   @Test func `the relay table is bounded`() {
-    var bench = Bench { $0.maximumRelays = 5 }
+    var bench = Bench { $0.relaysMax = 5 }
     bench.alive("c", 3)
     for sequence in 0..<20 {
       var out: [UInt8] = []

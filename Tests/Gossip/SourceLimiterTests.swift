@@ -68,13 +68,13 @@ import Testing
   @Test func `new hosts replace the oldest in a full table`() {
     var limiter = SourceLimiter(burst: 1, perSecond: 1)
     var now = Instant.start
-    for number in 0...SourceLimiter.maximumHosts {
+    for number in 0...SourceLimiter.hostsMax {
       let isGiven12 = limiter.take(1, from: host(number), at: now)
       #expect(isGiven12)
       now += .microseconds(1)
     }
     // The last ones are remembered, the first is not.
-    let isGiven13 = limiter.take(1, from: host(SourceLimiter.maximumHosts), at: now)
+    let isGiven13 = limiter.take(1, from: host(SourceLimiter.hostsMax), at: now)
     #expect(!isGiven13)
     let isGiven14 = limiter.take(1, from: host(0), at: now)
     #expect(isGiven14)
@@ -130,7 +130,7 @@ import Testing
   }
 
   @Test func `a queue rejects messages too large for a packet`() {
-    var queue = BroadcastQueue(maximumEntries: 10, maximumMessageBytes: 100)
+    var queue = BroadcastQueue(entriesMax: 10, messageBytesMax: 100)
     let token = BroadcastQueue.Token(number: 1)
     queue.add([UInt8](repeating: 0, count: 101), token: token)
     #expect(queue.isEmpty && queue.oversized == 1 && queue.finished == [token])

@@ -203,7 +203,7 @@ import Testing
 
   @Test func `limits the duration and number of streams`() {
     var bench = Bench {
-      $0.maximumStreamsPerHost = 4; $0.maximumStreams = 6
+      $0.streamsPerHostMax = 4; $0.streamsMax = 6
     }
     let stranger = SocketAddress(.v4(0x0A00_0001), port: 5000)
     let ids = (0..<5).map { _ in bench.accept(stranger) }

@@ -268,7 +268,7 @@ struct HTTPBench {
     let id = bench.accept()
     for _ in 0..<8000 { bench.feed(id, Self.get) }
     var open = bench.requests()
-    #expect(open.count == HTTPConnection.maximumPipelined)
+    #expect(open.count == HTTPConnection.pipelinedMax)
     _ = bench.sent(id)
     #expect(bench.paused == [id])
     var answered = 0

@@ -43,7 +43,7 @@ import Testing
       var offset = 0
       _ = try parser.parse(Array("SSH-2.0-x\r\n".utf8).bytes, from: &offset)
     }
-    var small = HTTPClient(maximumBodyBytes: 4)
+    var small = HTTPClient(bodyBytesMax: 4)
     #expect(throws: HTTPClient.Failure.tooLarge) {
       var offset = 0
       _ = try small.parse(Array("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n".utf8).bytes, from: &offset)

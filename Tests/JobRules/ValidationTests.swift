@@ -16,11 +16,14 @@ import Testing
     let results = try Corpus.lines("validation.jsonl").map { entry in
       // The file is there as well (`hcl`), for when it can be parsed here.
       let posted = try #require(entry["posted"]?.object)
-      let verdict = Admission().verdict(on: try Admission().canonicalize(posted), in: Self.surroundings)
-      var differences = Corpus.differences(entry["errors"], .array(verdict.errors.map { .string($0) }), at: "errors")
-      if entry["errors"] == nil, verdict.errors.isEmpty { differences = [] }
+      let validationResult = Admission().validationResult(
+        on: try Admission().canonicalize(posted), in: Self.surroundings)
+      var differences = Corpus.differences(
+        entry["errors"], .array(validationResult.errors.map { .string($0) }), at: "errors")
+      if entry["errors"] == nil, validationResult.errors.isEmpty { differences = [] }
       if entry["warnings"] != .some(.null) {
-        differences += Corpus.differences(entry["warnings"] ?? "", .string(verdict.warningText), at: "warnings")
+        differences += Corpus.differences(
+          entry["warnings"] ?? "", .string(validationResult.warningText), at: "warnings")
       }
       return (entry["name"]?.string ?? "", differences)
     }
@@ -40,8 +43,9 @@ import Testing
     group["Name"] = "g"
     group["Tasks"] = [["Name": "t", "Driver": "raw_exec"]]
     let job = try Admission().canonicalize(["ID": "x", "TaskGroups": [.object(group)]])
-    let verdict = Admission().verdict(on: job, in: Self.surroundings)
-    #expect((verdict.errors + [verdict.warningText]).contains { $0.contains(words) }, "\(verdict)")
+    let validationResult = Admission().validationResult(on: job, in: Self.surroundings)
+    #expect(
+      (validationResult.errors + [validationResult.warningText]).contains { $0.contains(words) }, "\(validationResult)")
   }
 
   @Test(
@@ -62,10 +66,10 @@ import Testing
     let results = try CanonicalFormTests.cases.map { entry in
       let posted = try #require(entry["posted"]?.object)
       let admission = CanonicalFormTests.admission(for: entry)
-      let verdict = admission.verdict(on: try admission.canonicalize(posted), in: Self.surroundings)
-      var differences = verdict.errors
+      let validationResult = admission.validationResult(on: try admission.canonicalize(posted), in: Self.surroundings)
+      var differences = validationResult.errors
       if let warnings = entry["warnings"] {
-        differences += Corpus.differences(warnings, .string(verdict.warningText), at: "warnings")
+        differences += Corpus.differences(warnings, .string(validationResult.warningText), at: "warnings")
       }
       return (entry["name"]?.string ?? "", differences)
     }

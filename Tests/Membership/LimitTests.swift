@@ -9,7 +9,7 @@ import Testing
   @Test func `a full table forgets the newest failure, not the oldest`() {
     var single = Single {
       $0.admission = .anybody
-      $0.maximumMembers = 4
+      $0.membersMax = 4
     }
     single.alive("old", 1)
     single.dead("old", from: "x")
@@ -29,7 +29,7 @@ import Testing
   @Test func `remembered events are bounded in bytes`() {
     var single = Single {
       $0.admission = .anybody
-      $0.maximumRememberedEventBytes = 3000
+      $0.rememberedEventBytesMax = 3000
     }
     for time in 1..<10 {
       var out: [UInt8] = [GossipMessageKind.user.rawValue]
@@ -157,7 +157,7 @@ import Testing
   /// The payload of a key query is a key.
   @Test func `payloads of key queries are never logged`() {
     var single = Single { $0.admission = .anybody }
-    single.effects = Effects(seed: 3, minimumLogLevel: .trace)
+    single.effects = Effects(seed: 3, logLevelMin: .trace)
     single.alive("b", 1)
     var key: [UInt8] = []
     SerfKeyRequest.encode(key: Array("0123456789abcdef".utf8), into: &key)

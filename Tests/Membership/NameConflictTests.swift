@@ -17,28 +17,28 @@ import Testing
     return network
   }
 
-  private func verdict(_ network: TestNetwork, _ node: Int) -> NameVerdict? {
-    for case .nameJudged(let verdict) in network.nodes[node].events { return verdict }
+  private func resolution(_ network: TestNetwork, _ node: Int) -> NameConflictResult? {
+    for case .nameJudged(let resolution) in network.nodes[node].events { return resolution }
     return nil
   }
 
   @Test func `the pool decides in favour of the first node`() throws {
     var network = pool()
     network.join(3, [0, 1])
-    let isJudged = network.run(within: .seconds(30)) { verdict($0, 1) != nil && verdict($0, 3) != nil }
+    let isJudged = network.run(within: .seconds(30)) { resolution($0, 1) != nil && resolution($0, 3) != nil }
     #expect(isJudged)
-    let verdicts = [1, 3].map { verdict(network, $0) }
-    let first = try #require(verdicts[0])
-    #expect(first == NameVerdict(claimant: TestNetwork.address(3), answers: 2, agreeing: 2))
+    let resolutions = [1, 3].map { resolution(network, $0) }
+    let first = try #require(resolutions[0])
+    #expect(first == NameConflictResult(claimant: TestNetwork.address(3), answers: 2, agreeing: 2))
     #expect(first.isOurs)
-    let second = try #require(verdicts[1])
-    #expect(second == NameVerdict(claimant: TestNetwork.address(1), answers: 2, agreeing: 0))
+    let second = try #require(resolutions[1])
+    #expect(second == NameConflictResult(claimant: TestNetwork.address(1), answers: 2, agreeing: 0))
     #expect(second.isDecided && !second.isOurs)
     // For all other members, the name stays with the first node.
     for node in [0, 2] {
       #expect(network.nodes[node].machine.member(named: "b")?.address == TestNetwork.address(1))
     }
-    let others = [0, 2].compactMap { verdict(network, $0) }
+    let others = [0, 2].compactMap { resolution(network, $0) }
     #expect(others.isEmpty)
   }
 
@@ -49,7 +49,7 @@ import Testing
     network.join(1, [0])
     network.run(.seconds(15))
     for node in [0, 1] {
-      let found = verdict(network, node)
+      let found = resolution(network, node)
       let judged = try #require(found)
       #expect(!judged.isDecided && !judged.isOurs)
     }

@@ -119,7 +119,7 @@ import Wire
 
   @Test func `bounds what one connection may buffer`() {
     var configuration = RPCConfiguration()
-    configuration.maximumBufferedBytes = 100_000
+    configuration.bufferedBytesMax = 100_000
     var driver = multiplexed(configuration)
     driver.receive(frame(1, hex("82a153db00100000")))
     for _ in 0..<9 { driver.receive(frame(1, Array(repeating: 0, count: 10_000))) }
@@ -133,7 +133,7 @@ import Wire
   /// Many connections of one address each send half a message: that address pays, not the honest peer that sends last.
   @Test func `closes the largest connection when the total buffered is too high`() {
     var configuration = RPCConfiguration()
-    configuration.maximumTotalBufferedBytes = 100_000
+    configuration.totalBufferedBytesMax = 100_000
     var machine = RPCMachine(configuration: configuration)
     var effects = Effects(seed: 1)
     let half = hex("01 82a153db00100000") + [UInt8](repeating: 0, count: 9_000)
@@ -151,7 +151,7 @@ import Wire
 
   @Test func `counts answers that wait for a slow peer`() {
     var configuration = RPCConfiguration()
-    configuration.maximumTotalBufferedBytes = 600_000
+    configuration.totalBufferedBytesMax = 600_000
     var driver = multiplexed(configuration)
     driver.receive(frame(1, request(1)))
     let large = [UInt8](repeating: 0x61, count: 1_000_000)
@@ -197,7 +197,7 @@ import Wire
 
   @Test func `gives up on a peer that sends requests but reads no answers`() {
     var configuration = RPCConfiguration()
-    configuration.maximumBufferedBytes = 1_000_000
+    configuration.bufferedBytesMax = 1_000_000
     var driver = multiplexed(configuration)
     let large = [UInt8](repeating: 0x61, count: 500_000)
     for stream: UInt32 in [1, 3, 5, 7, 9] {

@@ -23,18 +23,19 @@ import Wire
   }
 
   @Test(arguments: [
-    (PeerIdentity(.server, of: "global"), PeerStanding.server), (PeerIdentity(.client, of: "global"), .client),
+    (PeerIdentity(.server, of: "global"), CertificateRole.server), (PeerIdentity(.client, of: "global"), .client),
     (PeerIdentity(.server, of: "west"), .other), (PeerIdentity(names: ["*.global.nomad"]), .other),
   ])
-  func `only a server of the region gets to Raft`(identity: PeerIdentity, standing: PeerStanding) throws {
+  func `only a server of the region gets to Raft`(identity: PeerIdentity, certificateRole: CertificateRole) throws {
     var caller = secured(as: identity)
     caller.receive("06")
     let session = caller.session()
-    #expect(session.map(caller.machine.standing(of:)) == standing)
+    #expect(session.map(caller.machine.certificateRole(of:)) == certificateRole)
     var peer = secured(as: identity)
     peer.receive("02")
     peer.collect()
-    #expect(peer.isClosed == (standing != .server) && peer.takeEvents().count == (standing == .server ? 1 : 0))
+    #expect(
+      peer.isClosed == (certificateRole != .server) && peer.takeEvents().count == (certificateRole == .server ? 1 : 0))
   }
 
   @Test(arguments: ["01", "02", "03", "05", "06", "4a"])
@@ -75,9 +76,9 @@ import Wire
     driver.receive("06")
     let found = driver.session()
     let session = try #require(found)
-    #expect(driver.machine.standing(of: session) == .unchecked)
+    #expect(driver.machine.certificateRole(of: session) == .unchecked)
     driver.machine.setSecurity(RPCSecurity(region: "global"))
-    #expect(driver.machine.standing(of: session) == .other)
+    #expect(driver.machine.certificateRole(of: session) == .other)
   }
 
   @Test func `a connection serves only the region that it was checked for`() {

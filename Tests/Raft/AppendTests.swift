@@ -174,7 +174,7 @@ import Testing
       configuration: RaftConfiguration((1...3).map(MachineFixture.server)), configurationIndex: 1, state: [1])
     _ = node.request(.installSnapshot(request))
     node.sync()
-    for _ in 0..<Disputes.limit { _ = node.append(3, after: 10, 3, [.command(11, 3)], commit: 10) }
+    for _ in 0..<LogConflicts.limit { _ = node.append(3, after: 10, 3, [.command(11, 3)], commit: 10) }
     #expect(!node.machine.isHalted && node.machine.commitIndex == 50)
   }
 

@@ -111,7 +111,7 @@ import Testing
 
   @Test func `newer peers that close do not count as granting`() throws {
     var node = try MachineFixture(voters: 2)
-    node.machine.noteIdentity(MachineFixture.header(2))
+    node.machine.recordIdentity(MachineFixture.header(2))
     node.timeout(after: .seconds(3))
     let (_, id, exchange) = node.takeRequests()[0]
     node.machine.handleFailure(of: exchange, with: id, closed: true, at: node.now, effects: &node.effects)

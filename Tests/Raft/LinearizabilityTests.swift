@@ -6,26 +6,32 @@ import Testing
 @Suite struct LinearizabilityTests {
   typealias Operation = History.Operation
 
-  private func verdict(_ operations: Operation...) -> Linearizability.Verdict { Linearizability.check(operations) }
+  private func searchResult(_ operations: Operation...) -> Linearizability.SearchResult {
+    Linearizability.check(operations)
+  }
 
-  @Test func `an empty history is linearizable`() { #expect(verdict() == .linearizable) }
+  @Test func `an empty history is linearizable`() { #expect(searchResult() == .linearizable) }
 
   @Test func `a read sees the write before it`() {
-    #expect(verdict(Operation(.write(1), from: 1, to: 2), Operation(.read, from: 3, to: 4, result: 1)) == .linearizable)
+    #expect(
+      searchResult(Operation(.write(1), from: 1, to: 2), Operation(.read, from: 3, to: 4, result: 1)) == .linearizable)
   }
 
   @Test func `a read must not miss a write that ended before it`() {
-    #expect(verdict(Operation(.write(1), from: 1, to: 2), Operation(.read, from: 3, to: 4, result: 0)) == .violated)
+    #expect(
+      searchResult(Operation(.write(1), from: 1, to: 2), Operation(.read, from: 3, to: 4, result: 0)) == .violated)
   }
 
   @Test func `a read must not see a write that starts after it`() {
-    #expect(verdict(Operation(.read, from: 1, to: 2, result: 1), Operation(.write(1), from: 3, to: 4)) == .violated)
+    #expect(
+      searchResult(Operation(.read, from: 1, to: 2, result: 1), Operation(.write(1), from: 3, to: 4)) == .violated)
   }
 
   @Test func `a read during a write sees either value`() {
     for value in [UInt32(0), 1] {
       #expect(
-        verdict(Operation(.write(1), from: 1, to: 4), Operation(.read, from: 2, to: 3, result: value)) == .linearizable)
+        searchResult(Operation(.write(1), from: 1, to: 4), Operation(.read, from: 2, to: 3, result: value))
+          == .linearizable)
     }
   }
 
@@ -33,7 +39,7 @@ import Testing
   /// progress.
   @Test func `values do not go back`() {
     #expect(
-      verdict(
+      searchResult(
         Operation(.write(1), from: 1, to: 10), Operation(.read, from: 2, to: 3, result: 1),
         Operation(.read, from: 4, to: 5, result: 0)) == .violated)
   }
@@ -41,7 +47,7 @@ import Testing
   @Test func `concurrent writes may take effect in either order`() {
     for last in [UInt32(1), 2] {
       #expect(
-        verdict(
+        searchResult(
           Operation(.write(1), from: 1, to: 5), Operation(.write(2), from: 2, to: 4),
           Operation(.read, from: 6, to: 7, result: last)) == .linearizable)
     }
@@ -49,7 +55,7 @@ import Testing
 
   @Test func `two readers must agree on the order of writes`() {
     #expect(
-      verdict(
+      searchResult(
         Operation(.write(1), from: 1, to: 20), Operation(.write(2), from: 2, to: 21),
         Operation(.read, from: 3, to: 4, result: 1), Operation(.read, from: 5, to: 6, result: 2),
         Operation(.read, from: 7, to: 8, result: 1)) == .violated)
@@ -57,34 +63,35 @@ import Testing
 
   @Test func `an unknown write may take effect late or never`() {
     let unknown = Operation(.write(1), from: 1, to: nil)
-    #expect(verdict(unknown, Operation(.read, from: 3, to: 4, result: 0)) == .linearizable)
+    #expect(searchResult(unknown, Operation(.read, from: 3, to: 4, result: 0)) == .linearizable)
     #expect(
-      verdict(
+      searchResult(
         unknown, Operation(.read, from: 3, to: 4, result: 0), Operation(.read, from: 5, to: 6, result: 1))
         == .linearizable)
   }
 
   @Test func `an unknown write takes effect only once`() {
     #expect(
-      verdict(
+      searchResult(
         Operation(.write(1), from: 1, to: nil), Operation(.read, from: 3, to: 4, result: 1),
         Operation(.write(2), from: 5, to: 6), Operation(.read, from: 7, to: 8, result: 1)) == .violated)
   }
 
   @Test func `an unknown write does not take effect before it starts`() {
-    #expect(verdict(Operation(.read, from: 1, to: 2, result: 1), Operation(.write(1), from: 3, to: nil)) == .violated)
+    #expect(
+      searchResult(Operation(.read, from: 1, to: 2, result: 1), Operation(.write(1), from: 3, to: nil)) == .violated)
   }
 
   @Test func `only one of two swaps finds the old value`() {
     let first = Operation(.swap(expected: 0, 1), from: 1, to: 4, result: 0)
-    #expect(verdict(first, Operation(.swap(expected: 0, 2), from: 2, to: 3, result: 0)) == .violated)
-    #expect(verdict(first, Operation(.swap(expected: 0, 2), from: 2, to: 3, result: 1)) == .linearizable)
+    #expect(searchResult(first, Operation(.swap(expected: 0, 2), from: 2, to: 3, result: 0)) == .violated)
+    #expect(searchResult(first, Operation(.swap(expected: 0, 2), from: 2, to: 3, result: 1)) == .linearizable)
   }
 
   @Test func `an unknown swap can explain later results`() {
     let later = Operation(.swap(expected: 1, 2), from: 5, to: 6, result: 1)
-    #expect(verdict(Operation(.swap(expected: 0, 1), from: 1, to: nil), later) == .linearizable)
-    #expect(verdict(Operation(.swap(expected: 7, 1), from: 1, to: nil), later) == .violated)
+    #expect(searchResult(Operation(.swap(expected: 0, 1), from: 1, to: nil), later) == .linearizable)
+    #expect(searchResult(Operation(.swap(expected: 7, 1), from: 1, to: nil), later) == .violated)
   }
 
   @Test func `registers are checked separately`() {

@@ -8,7 +8,7 @@ import Testing
 /// A single machine without a network: requests go in, replies and disk directives come out.
 struct MachineFixture {
   var machine: RaftMachine
-  var effects = Effects(seed: 1, minimumLogLevel: .error)
+  var effects = Effects(seed: 1, logLevelMin: .error)
   let disk: FaultyDisk
   /// The defect that the owner reports for every snapshot it receives.
   var defectOfSnapshots: String?

@@ -10,7 +10,7 @@ import Testing
   private let timings = RaftTimings()
 
   @Test func `a single outlier changes nothing`() {
-    var pace = RaftPace(timings)
+    var pace = AdaptiveTiming(timings)
     pace.heardFromLeader(1, at: .start)
     pace.heardFromLeader(1, at: .start + .seconds(5))
     #expect(pace.heartbeatTimeout == timings.heartbeatTimeout)
@@ -19,9 +19,9 @@ import Testing
   }
 
   @Test func `timeouts adapt to slow peers, up to tenfold, and recover`() {
-    var pace = RaftPace(timings)
+    var pace = AdaptiveTiming(timings)
     var now = Instant.start
-    func contacts(_ count: Int, every gap: Interval, _ pace: inout RaftPace) {
+    func contacts(_ count: Int, every gap: Interval, _ pace: inout AdaptiveTiming) {
       for _ in 0..<count {
         now = now + gap
         pace.heardFromLeader(1, at: now)
@@ -44,13 +44,13 @@ import Testing
   }
 
   @Test func `the time between two leaders does not count`() {
-    var pace = RaftPace(timings)
+    var pace = AdaptiveTiming(timings)
     for term in UInt64(1)...20 { pace.heardFromLeader(Term(term), at: .start + .seconds(Int64(term) * 5)) }
     #expect(pace.heartbeatTimeout == timings.heartbeatTimeout)
   }
 
   @Test func `a round waits as long as recent answers took, including late ones`() {
-    var pace = RaftPace(timings)
+    var pace = AdaptiveTiming(timings)
     pace.startedRound(2, isPreVote: false, at: .start)
     pace.startedRound(3, isPreVote: false, at: .start + .seconds(1))
     pace.answered(2, isPreVote: false, at: .start + .milliseconds(1600))

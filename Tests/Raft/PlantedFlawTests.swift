@@ -45,7 +45,7 @@ import Testing
     let read = cluster.history.invoke(.read, key: 0, client: 1)
     cluster.run(until: resumed)
     let one = cluster.servers[old]
-    if one.node?.readStanding(at: one.local(cluster.now), since: one.local(asked)) == .ready {
+    if one.node?.readReadiness(at: one.local(cluster.now), since: one.local(asked)) == .ready {
       cluster.history.complete(read, result: one.state.values[0])
     }
     return cluster.history.byKey.contains { Linearizability.check($0) == .violated }

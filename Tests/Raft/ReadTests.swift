@@ -27,9 +27,9 @@ import Testing
 
   @Test func `a leader reads only after a majority has answered a heartbeat`() throws {
     var node = try leader()
-    #expect(node.machine.readStanding(at: node.now, since: node.now) == .unconfirmed)
+    #expect(node.machine.readReadiness(at: node.now, since: node.now) == .unconfirmed)
     answerHeartbeat(&node, from: 2)
-    #expect(node.machine.readStanding(at: node.now, since: node.now) == .ready)
+    #expect(node.machine.readReadiness(at: node.now, since: node.now) == .ready)
   }
 
   @Test func `the lease starts when the heartbeat is sent`() throws {
@@ -38,15 +38,15 @@ import Testing
     node.now += .milliseconds(400)
     answerHeartbeat(&node, from: 2)
     let asked = node.now
-    #expect(node.machine.readStanding(at: sent + .milliseconds(499), since: asked) == .ready)
-    #expect(node.machine.readStanding(at: sent + .milliseconds(500), since: asked) == .unconfirmed)
+    #expect(node.machine.readReadiness(at: sent + .milliseconds(499), since: asked) == .ready)
+    #expect(node.machine.readReadiness(at: sent + .milliseconds(500), since: asked) == .unconfirmed)
     // A read that arrived before the heartbeat was sent is confirmed by it, however late.
-    #expect(node.machine.readStanding(at: sent + .milliseconds(900), since: sent) == .ready)
+    #expect(node.machine.readReadiness(at: sent + .milliseconds(900), since: sent) == .ready)
   }
 
   @Test func `a follower does not serve reads`() throws {
     let node = try MachineFixture(voters: 3)
-    #expect(node.machine.readStanding(at: node.now, since: node.now) == .notLeader)
+    #expect(node.machine.readReadiness(at: node.now, since: node.now) == .notLeader)
   }
 
   @Test func `a single server needs no confirmation`() throws {
@@ -54,7 +54,7 @@ import Testing
     node.timeout(after: .seconds(3))
     node.sync()
     node.sync()
-    #expect(node.machine.readStanding(at: node.now + .hours(1), since: node.now + .hours(1)) == .ready)
+    #expect(node.machine.readReadiness(at: node.now + .hours(1), since: node.now + .hours(1)) == .ready)
   }
 
   @Test func `a transfer ends the lease for the term`() throws {
@@ -63,7 +63,7 @@ import Testing
     try node.machine.transferLeadership(to: "n2", at: node.now, effects: &node.effects)
     #expect(node.machine.leadership.hasHandedOver)
     let later = node.now + .milliseconds(1)
-    #expect(node.machine.readStanding(at: later, since: later) == .unconfirmed)
+    #expect(node.machine.readReadiness(at: later, since: later) == .unconfirmed)
   }
 
   @Test func `a restarted server does not vote while a lease may still hold`() throws {

@@ -176,7 +176,7 @@ import Testing
     node.sync()
     let term: Term = 9
     let next = LogEntry(index: confirmed, term: term, kind: .noop, data: [])
-    for _ in 1..<Disputes.limit { _ = node.append(term, after: confirmed.previous, term, [next]) }
+    for _ in 1..<LogConflicts.limit { _ = node.append(term, after: confirmed.previous, term, [next]) }
     #expect(!node.machine.isHalted)
     _ = node.append(term, after: confirmed.previous, term, [next])
     #expect(node.machine.isHalted && node.machine.isContradicted)
@@ -184,7 +184,7 @@ import Testing
     _ = try restore(&other)
     other.sync()
     let entries = [LogEntry(index: confirmed.previous, term: term, kind: .noop, data: [])]
-    for _ in 0..<Disputes.limit { _ = other.append(term, after: confirmed.previous.previous, 1, entries) }
+    for _ in 0..<LogConflicts.limit { _ = other.append(term, after: confirmed.previous.previous, 1, entries) }
     #expect(other.machine.isHalted && other.machine.isContradicted)
   }
 
@@ -195,9 +195,9 @@ import Testing
     node.agree()
     node.timeout(after: .milliseconds(210))
     node.agree()
-    #expect(node.machine.readStanding(at: node.now, since: node.now) == .ready)
+    #expect(node.machine.readReadiness(at: node.now, since: node.now) == .ready)
     _ = try restore(&node)
-    #expect(node.machine.readStanding(at: node.now, since: node.now) == .unconfirmed)
+    #expect(node.machine.readReadiness(at: node.now, since: node.now) == .unconfirmed)
   }
 
   /// A new leader without the restored state must not count entries that this server dropped for it.

@@ -9,7 +9,7 @@ import Testing
   let peer = RaftServer(id: "n2", address: "127.0.0.2:4647")
 
   private func makeTransport() -> (RaftTransport, Effects) {
-    (RaftTransport(timings: RaftTimings(), limits: RaftLimits()), Effects(seed: 1, minimumLogLevel: .error))
+    (RaftTransport(timings: RaftTimings(), limits: RaftLimits()), Effects(seed: 1, logLevelMin: .error))
   }
 
   private var heartbeat: RaftRequest {
@@ -105,15 +105,15 @@ import Testing
     let id = ConnectionID(number: 77)
     transport.handleAccepted(id, from: SocketAddress(.loopback, port: 1), at: now, effects: &effects)
     var bytes: [UInt8] = []
-    for _ in 0..<(RaftTransport.maximumUnanswered + 50) { heartbeat.encode(into: &bytes) }
+    for _ in 0..<(RaftTransport.unansweredMax + 50) { heartbeat.encode(into: &bytes) }
     transport.handleReceived(id, bytes.bytes, at: now, effects: &effects)
-    #expect(transport.arrivals.count == RaftTransport.maximumUnanswered)
+    #expect(transport.arrivals.count == RaftTransport.unansweredMax)
     #expect(effects.outbox.directives == [.pauseReading(id)])
-    for sequence in 0..<RaftTransport.maximumUnanswered {
+    for sequence in 0..<RaftTransport.unansweredMax {
       transport.reply(response(1), to: ReplyToken(connection: id, sequence: UInt64(sequence)), effects: &effects)
     }
     #expect(effects.outbox.directives.contains(.resumeReading(id)))
-    #expect(transport.arrivals.count == RaftTransport.maximumUnanswered + 50)
+    #expect(transport.arrivals.count == RaftTransport.unansweredMax + 50)
   }
 
   @Test func `garbage closes the accepted connection`() {
@@ -128,12 +128,12 @@ import Testing
 
   @Test func `the longest-idle connection is closed when there are too many`() {
     var (transport, effects) = makeTransport()
-    for number in 0...RaftTransport.maximumAccepted {
+    for number in 0...RaftTransport.acceptedMax {
       transport.handleAccepted(
         ConnectionID(number: UInt64(number + 1)), from: SocketAddress(.loopback, port: 1),
         at: now + .milliseconds(Int64(number)), effects: &effects)
     }
-    #expect(transport.accepted.count == RaftTransport.maximumAccepted)
+    #expect(transport.accepted.count == RaftTransport.acceptedMax)
     #expect(effects.outbox.directives == [.abort(ConnectionID(number: 1))])
   }
 

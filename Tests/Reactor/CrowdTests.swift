@@ -13,7 +13,7 @@ import Testing
   @Test func `the address with the most streams makes room`() throws {
     try Station.with { station in
       let address = try station.listen()
-      station.network.maximumStreams = 40
+      station.network.streamsMax = 40
       let greedy = (0..<60).map { _ in RawSocket() }
       for peer in greedy { #expect(peer.connect(to: address.port, from: Self.address(2))) }
       station.wait("a full table") { station.network.counters.streamsShed == 30 }
@@ -30,7 +30,7 @@ import Testing
   @Test func `preferred hosts are never locked out`() throws {
     try Station.with { station in
       let address = try station.listen()
-      station.network.maximumStreams = 8
+      station.network.streamsMax = 8
       station.network.preferredHosts = [Self.address(9)]
       // Every outsider has one stream, so none has more than its share.
       let strangers = (0..<8).map { _ in RawSocket() }
@@ -52,7 +52,7 @@ import Testing
       let slower = try #require(station.makeStream(to: address))
       for stream in [slow, slower] { station.outbox.pauseReading(stream.client) }
       station.perform()
-      station.network.maximumTotalQueuedBytes = 24 << 20
+      station.network.totalQueuedBytesMax = 24 << 20
       let piece = [UInt8](repeating: 1, count: 1 << 20)
       for _ in 0..<12 { station.outbox.send(slow.server, bytes: piece) }
       station.perform()

@@ -104,8 +104,8 @@ import Testing
     try Station.with { station in
       let address = try station.listen(.gossip)
       let endpoint = try #require(station.network.datagramEndpoints.first)
-      for _ in 0..<DatagramEndpoint.maximumQueuedDatagrams + 5 { endpoint.enqueue(to: address.system, [1]) }
-      #expect(endpoint.queuedCount == DatagramEndpoint.maximumQueuedDatagrams)
+      for _ in 0..<DatagramEndpoint.queuedDatagramsMax + 5 { endpoint.enqueue(to: address.system, [1]) }
+      #expect(endpoint.queuedCount == DatagramEndpoint.queuedDatagramsMax)
       #expect(station.network.counters.datagramsDropped == 5)
     }
   }

@@ -38,7 +38,7 @@ import Testing
   @Test func `a large payload keeps its place and is exempt from the limit`() throws {
     try Station.with { station in
       let (client, server) = try #require(station.makeStream(to: try station.listen()))
-      station.network.maximumQueuedBytes = 1 << 20
+      station.network.queuedBytesMax = 1 << 20
       var large = Array(UInt8(0)...250)
       while large.count < 8 << 20 { large += large }
       for piece in [[1], large, [2], large, [3]] { station.outbox.send(server, bytes: piece) }
@@ -58,7 +58,7 @@ import Testing
       let good = try #require(station.makeStream(to: address))
       station.outbox.pauseReading(bad.client)
       station.perform()
-      station.network.maximumQueuedBytes = 2 << 20
+      station.network.queuedBytesMax = 2 << 20
       let piece = [UInt8](repeating: 1, count: 1 << 20)
       for _ in 0..<64 where station.ends[bad.server] == nil {
         station.outbox.send(bad.server, bytes: piece)

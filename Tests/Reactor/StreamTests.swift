@@ -107,7 +107,7 @@ import Testing
     try Station.with { station in
       let address = try station.listen()
       // A quarter is reserved for dials.
-      station.network.maximumStreams = 4
+      station.network.streamsMax = 4
       let peers = (0..<6).map { _ in RawSocket() }
       for peer in peers { #expect(peer.connect(to: address.port)) }
       station.wait("shedding") { station.network.counters.streamsShed == 3 }

@@ -9,11 +9,11 @@ import Wire
 /// Server 1 of three has TLS and has heard server 2 describe itself. Then gossip tells it something else.
 @Suite final class VerificationTests {
   private final class EmptyLog: LogReader {
-    func entries(in range: ClosedRange<LogIndex>, maximumBytes: Int) -> [LogEntry] { [] }
+    func entries(in range: ClosedRange<LogIndex>, byteCountMax: Int) -> [LogEntry] { [] }
     func term(at index: LogIndex) -> Term? { nil }
   }
 
-  private var effects = Effects(seed: 1, minimumLogLevel: .error)
+  private var effects = Effects(seed: 1, logLevelMin: .error)
   private var region: RegionMachine
   private let identity: ServerIdentity
   private let genuine: ServerEntry
@@ -90,7 +90,7 @@ import Wire
   }
 
   private static func machine(_ number: UInt16, at place: UInt16) throws -> RegionMachine {
-    var effects = Effects(seed: 1, minimumLogLevel: .error)
+    var effects = Effects(seed: 1, logLevelMin: .error)
     let configuration = RegionConfiguration(
       name: "global", serverName: "s\(number)", datacenter: "dc1", id: "s\(number)", build: "2.0.5",
       gossipAdvertise: SocketAddress(.loopback, port: 5000 + place), rpcAdvertise: address(place))

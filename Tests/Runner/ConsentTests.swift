@@ -62,7 +62,7 @@ import Workload
   ]
 
   /// The entry of `client.options` with which an operator gives the consent.
-  private static func option(for consent: DriverKeys.Consent) -> NameMap<String> {
+  private static func option(for consent: DriverKeys.RequiredSetting) -> NameMap<String> {
     let (name, value) =
       switch consent.setting {
       case "allow_privileged": ("privileged.enabled", "true")

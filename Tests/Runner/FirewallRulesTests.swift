@@ -13,7 +13,7 @@ import Workload
     let jump = "-A PREROUTING -m addrtype --dst-type LOCAL -j \(backend)-HOSTPORT-DNAT\n"
     let own = "-A \(backend)-HOSTPORT-DNAT -p tcp -m comment --comment \"dnat name: \(comment)\" -j \(backend)-DN-1\n"
       .replacing("ID", with: ours)
-    let need = EngineRules.Need(address: IPAddress("10.88.0.3"), hasPorts: true)
+    let need = EngineRules.FirewallRequirement(address: IPAddress("10.88.0.3"), hasPorts: true)
     let found = [jump + own, jump, own].map { text in
       [ours, other].filter { EngineRules(saved: text).meet(need, of: $0) }
     }
@@ -58,7 +58,7 @@ import Workload
     ("10.0.0.0/8 -j OTHER", false),
   ])
   func `a Podman container without ports needs its way out`(rule: String, isMet: Bool) {
-    let need = EngineRules.Need(address: IPAddress("10.88.0.3"), hasPorts: false)
+    let need = EngineRules.FirewallRequirement(address: IPAddress("10.88.0.3"), hasPorts: false)
     #expect(EngineRules(saved: "-A POSTROUTING -s \(rule)\n").meet(need, of: "ab") == isMet)
   }
 
@@ -71,7 +71,7 @@ import Workload
       \t\tfib daddr type local jump NETAVARK-HOSTPORT-DNAT
       \t\tip daddr 127.0.0.1 tcp dport 8080 dnat ip to 10.88.0.3:80
       """
-    let need = EngineRules.Need(address: IPAddress(address), hasPorts: hasPorts)
+    let need = EngineRules.FirewallRequirement(address: IPAddress(address), hasPorts: hasPorts)
     #expect(EngineRules(ruleset: ruleset).meet(need, of: "ab") == isMet)
   }
 

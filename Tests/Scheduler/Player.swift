@@ -68,8 +68,8 @@ struct Player {
     let surroundings = ValidationContext(
       hasNamespace: { _ in true }, hasNodePool: { known.contains($0) }, zones: TimeZones { _ in nil },
       regularExpressionError: { _ in nil })
-    let verdict = Admission().verdict(on: job, in: surroundings)
-    guard verdict.errors.isEmpty else { throw Refusal(status: 500, text: verdict.errorText) }
+    let validationResult = Admission().validationResult(on: job, in: surroundings)
+    guard validationResult.errors.isEmpty else { throw Refusal(status: 500, text: validationResult.errorText) }
     guard let old = cluster.job(try Job(posted).key), let text = StoredJob(old.definition).refusal(of: job) else {
       return
     }

@@ -70,7 +70,7 @@ extension NodeResources {
     if let ends = json["dynamic"]?.array?.compactMap(\.integer), ends.count == 2 {
       dynamicPorts = Int(ends[0])...Int(ends[1])
     }
-    maximumAllocations = Int(json["max"]?.integer ?? 0)
+    allocationCountMax = Int(json["max"]?.integer ?? 0)
     for (name, stock) in json["devices"]?.members ?? [] {
       var devices = Devices()
       let parts = name.split(separator: "/").map(String.init)

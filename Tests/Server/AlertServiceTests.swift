@@ -1,9 +1,9 @@
 import Base
+import Diagnostics
 import JSON
 import Server
 import Synchronization
 import Testing
-import Verdicts
 
 @Suite struct AlertServiceTests {
   private final class Inbox: AlertReceiver {

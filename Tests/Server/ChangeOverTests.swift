@@ -49,7 +49,7 @@ import Workload
     for allocation in allocations {
       let (job, task) = (try #require(allocation.job), try #require(allocation.group?.tasks.first))
       let text = try #require(allocation.identity(of: task.name))
-      let token = try #require(WebToken(text))
+      let token = try #require(JWT(text))
       #expect(token.verified(in: state) != nil)
       let ours = signer.claims(task.identity, of: task.name, in: allocation, job, &random)
       for name in ["sub", "aud", "nomad_job_id", "nomad_namespace"] { #expect(ours[name] == token.claims[name]) }

@@ -20,7 +20,7 @@ import Wire
     -> Int
   {
     var options = QueryOptions(region: "global", allowStale: true)
-    if waits { (options.minimumQueryIndex, options.maximumQueryTime) = (1000, .milliseconds(100)) }
+    if waits { (options.minQueryIndex, options.maxQueryTime) = (1000, .milliseconds(100)) }
     var bytes: [UInt8] = [1]
     for _ in 0..<count {
       RPCRequestHeader.encode(method: method.name, sequence: 1, into: &bytes)
@@ -58,7 +58,7 @@ import Wire
 
   @Test func `a call that is cancelled in the backlog is not served`() {
     var options = QueryOptions(region: "global", allowStale: true)
-    (options.minimumQueryIndex, options.maximumQueryTime) = (1000, .milliseconds(100))
+    (options.minQueryIndex, options.maxQueryTime) = (1000, .milliseconds(100))
     var body: [UInt8] = []
     options.pack(into: &body)
     let calls = (1...6).map { LocalCallID(number: $0) }

@@ -1,10 +1,10 @@
 import Base
+import Diagnostics
 import JSON
 import JobRules
 import Metrics
 import State
 import Testing
-import Verdicts
 import Wire
 import Workload
 
@@ -112,18 +112,18 @@ import Workload
 
   /// Returns the kinds of the problems of jobs and nodes.
   @discardableResult
-  private func compare() -> [Verdict.Kind] {
+  private func compare() -> [Diagnostic.Kind] {
     let cluster = Overview.Cluster()
-    var whole = Survey(rights: .management, at: server.now.wall)
+    var whole = DiagnosticScan(rights: .management, at: server.now.wall)
     whole.addRecords(of: server.state, zones: zones, at: server.now.wall)
     let expected = whole.healthReport(cluster, backups: [])
 
     _ = update()
-    var nodes = Survey(rights: .management, at: server.now.wall)
+    var nodes = DiagnosticScan(rights: .management, at: server.now.wall)
     ledger.addNodes(of: server.state, to: &nodes)
-    let found = nodes.healthReport(cluster, backups: []).verdicts.map(\.labels) + ledger.jobs.flatMap(\.problems)
-    #expect(found.map { "\($0)" }.sorted() == expected.verdicts.map { "\($0.labels)" }.sorted())
+    let found = nodes.healthReport(cluster, backups: []).diagnostics.map(\.labels) + ledger.jobs.flatMap(\.problems)
+    #expect(found.map { "\($0)" }.sorted() == expected.diagnostics.map { "\($0.labels)" }.sorted())
     #expect(ledger.jobs.compactMap(\.runs).map { "\($0)" } == expected.runs.map { "\($0)" })
-    return expected.verdicts.filter { !$0.jobID.isEmpty || !$0.nodeID.isEmpty || $0.kind == .noNodes }.map(\.kind)
+    return expected.diagnostics.filter { !$0.jobID.isEmpty || !$0.nodeID.isEmpty || $0.kind == .noNodes }.map(\.kind)
   }
 }

@@ -15,7 +15,7 @@ import Workload
   init() throws { server = try LoneServer() }
 
   private func claims(_ text: JSONValue?) throws -> JSONValue {
-    let token = try #require(WebToken(text?.string ?? ""))
+    let token = try #require(JWT(text?.string ?? ""))
     #expect(token.verified(in: server.state) != nil)
     return token.claims
   }
@@ -87,7 +87,7 @@ import Workload
     try server.addNode(isOurs: true)
     try server.run(task: ["Identity": ["Env": true]])
     let (placed, index) = (try #require(server.allocation), server.state.lastIndex)
-    #expect(WebToken(placed.identity(of: "t") ?? "")?.verified(in: server.state) != nil)
+    #expect(JWT(placed.identity(of: "t") ?? "")?.verified(in: server.state) != nil)
 
     // As if it had been placed before that server joined.
     var plan = PlanResult()
@@ -121,7 +121,7 @@ import Workload
     try server.addNode()
     _ = try server.call(.keyringList, [:])
     let old: JSONObject = ["nomad_node_id": LoneServer.nodeID, "iat": 1, "exp": 2]
-    let tokens = try WebToken.sign([old, ["iat": 1]], with: RootKey(server.state.activeRootKey))
+    let tokens = try JWT.sign([old, ["iat": 1]], with: RootKey(server.state.activeRootKey))
     func heartbeat(_ token: String) throws -> String? {
       let request: JSONObject = ["NodeID": LoneServer.nodeID, "Status": "ready", "AuthToken": .string(token)]
       return try server.call(.nodeUpdateStatus, request)["SignedIdentity"]?.string
@@ -130,7 +130,7 @@ import Workload
     #expect(try claims(.string(renewed))["nomad_node_pool"] == "default")
     #expect(try heartbeat(renewed) == nil)
     #expect(try heartbeat(String(tokens[0].dropLast(100) + tokens[1].suffix(100))) == nil)
-    let foreign = try WebToken.sign([old], with: RootKey()).joined()
+    let foreign = try JWT.sign([old], with: RootKey()).joined()
     #expect(try heartbeat(foreign) == nil)
     #expect(try server.addNode(token: foreign)["SignedIdentity"] == LoneServer.secret)
   }

@@ -14,7 +14,7 @@ final class LoneServer {
   private(set) var machine: ServerMachine
   private(set) var now = Moment(
     instant: .start + .seconds(1), wall: WallTime(unixNanoseconds: 1_800_000_000_000_000_000))
-  private var effects = Effects(seed: 1, minimumLogLevel: .error)
+  private var effects = Effects(seed: 1, logLevelMin: .error)
   private let disk = MemoryLog()
   private var answers: [UInt64: Result<[UInt8], RPCErrorMessage>] = [:]
   private var nextCall: UInt64 = 1
@@ -183,7 +183,7 @@ private final class MemoryLog: LogReader {
     entries += change.append
   }
 
-  func entries(in range: ClosedRange<LogIndex>, maximumBytes: Int) -> [LogEntry] {
+  func entries(in range: ClosedRange<LogIndex>, byteCountMax: Int) -> [LogEntry] {
     entries.filter { range.contains($0.index) }
   }
 

@@ -13,7 +13,7 @@ import Wire
   private static var page: String {
     let rows = RPCMethod.allCases.filter { $0 != .unrecognized }.sorted { $0.name < $1.name }.map { method in
       let audience = method.isReport ? "servers and the node itself" : method.audience.rawValue
-      return "| `\(method.name)` | \(answerer(of: method.row)) | \(method.permission) | \(audience) |"
+      return "| `\(method.name)` | \(responder(of: method.row)) | \(method.permission) | \(audience) |"
     }
     return """
       # RPC methods
@@ -32,7 +32,7 @@ import Wire
       """
   }
 
-  private static func answerer(of row: MethodRow) -> String {
+  private static func responder(of row: MethodRow) -> String {
     switch row {
     case .everyServer: "each server for itself"
     case .anyReplica: "any server"

@@ -80,7 +80,7 @@ import Workload
   }
 }
 
-@Suite struct SpecialNeedTests {
+@Suite struct RequiredFeatureTests {
   @Test func `a driver that nomadd lacks needs a node, and its own drivers do not`() throws {
     let (server, java) = (try LoneServer(), registration(task: ["Driver": "java"]))
     _ = try server.call(.jobRegister, registration(task: ["Driver": "docker"]))

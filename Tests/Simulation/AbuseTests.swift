@@ -121,7 +121,7 @@ import Workload
     try story.register(1)
     let (server, simulation) = (story.servers[0], story.simulation)
     var options = QueryOptions(region: "global")
-    options.minimumQueryIndex = try #require(server.server?.state.nodesIndex)
+    options.minQueryIndex = try #require(server.server?.state.nodesIndex)
     var answers: [Instant: Int] = [:]
     for _ in 0..<1000 {
       simulation.call(server, .nodeList) {

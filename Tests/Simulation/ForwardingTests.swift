@@ -35,7 +35,7 @@ import Workload
     try story.form()
     let follower = story.followers[0]
     var options = QueryOptions(region: "global")
-    options.minimumQueryIndex = 1_000_000
+    options.minQueryIndex = 1_000_000
     let calls = (0..<4200).map { _ in story.simulation.call(follower, .nodeList) { options.pack(into: &$0) } }
     #expect(try story.ask(follower, .jobDeregister, within: .seconds(1), ("JobID", "web")).errorText == nil)
     #expect(try story.ask(follower, .nodeList).errorText?.contains("too many reads") == true)

@@ -40,7 +40,7 @@ import Workload
     var found: [NodeID] = []
     table.forEach { found.append($0.id) }
     #expect(found == sorted)
-    #expect(table.count == sorted.count && sorted.count > 2 * SortedMap<NodeID, Node>.maximumChunk)
+    #expect(table.count == sorted.count && sorted.count > 2 * SortedMap<NodeID, Node>.chunkMax)
     for (position, id) in sorted.enumerated() {
       #expect(table[id]?.status == model[id])
       #expect(table[at: position].id == id && table.lowerBound(id) == position)

@@ -10,7 +10,7 @@ import Testing
 @Suite struct CorpusTests {
   private static let now: Int64 = 1_797_492_099
 
-  private enum Verdict: String { case agrees, refused, accepted, differs }
+  private enum CaseResult: String { case agrees, refused, accepted, differs }
 
   private static func lines(_ name: String) throws -> [ArraySlice<UInt8>] {
     let url = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appending(path: "Corpus/" + name)
@@ -19,24 +19,24 @@ import Testing
 
   /// `Corpus/differences.txt` names the cases that do not agree. It may only shrink.
   @Test func `templates render as in Nomad`() throws {
-    var known: [Int: Verdict] = [:]
+    var known: [Int: CaseResult] = [:]
     for line in try Self.lines("differences.txt") where line.first != UInt8(ascii: "#") {
       let words = String(decoding: line, as: UTF8.self).split(separator: " ").map(String.init)
       let number = try #require(Int(words[0]))
-      known[number] = Verdict(rawValue: words[1])
+      known[number] = CaseResult(rawValue: words[1])
     }
     let examples = try Self.lines("templates.jsonl").map { try JSONValue(parsing: Array($0)) }
     var agreed = 0
     for (line, example) in zip(1..., examples) {
-      let (verdict, expected) = (judge(example), known.removeValue(forKey: line) ?? .agrees)
-      #expect(verdict == expected, "templates.jsonl:\(line): \(example["template"]?.text().prefix(200) ?? "")")
-      if verdict == .agrees { agreed += 1 }
+      let (caseResult, expected) = (judge(example), known.removeValue(forKey: line) ?? .agrees)
+      #expect(caseResult == expected, "templates.jsonl:\(line): \(example["template"]?.text().prefix(200) ?? "")")
+      if caseResult == .agrees { agreed += 1 }
     }
     #expect(known.isEmpty, "these lines are not in the corpus")
     print("conformance: templates: \(agreed) of \(examples.count) agree")
   }
 
-  private func judge(_ example: JSONValue) -> Verdict {
+  private func judge(_ example: JSONValue) -> CaseResult {
     let options = example["options"] ?? .null
     let fails = example["error"]?.string != nil
     do throws(TemplateError) {

@@ -10,7 +10,7 @@ import Testing
 
   @Test func `nested aliases in YAML are cut short`() throws {
     let text = "a: &a0 x\n" + (1...50).map { "k\($0): &a\($0) [*a\($0 - 1), *a\($0 - 1)]\n" }.joined()
-    var run = TemplateRun(try Template("", left: "", right: ""), nil, budget: .max, maximumBytes: 100)
+    var run = TemplateRun(try Template("", left: "", right: ""), nil, budget: .max, byteCountMax: 100)
     #expect(throws: TemplateError.self) { try TemplateFunction.named("parseYAML").body([.string(text)], &run) }
   }
 
@@ -39,7 +39,7 @@ import Testing
       lists = lists.flatMap { list in Self.values.map { list + [$0] } }
       for function in tables.flatMap(\.values) where function.counts.contains(count) {
         for list in lists {
-          var run = TemplateRun(template, nil, budget: 50_000, maximumBytes: 50_000)
+          var run = TemplateRun(template, nil, budget: 50_000, byteCountMax: 50_000)
           _ = try? function.body(list, &run)
         }
       }

@@ -2,8 +2,8 @@ import Foundation
 import Testing
 
 @Suite struct CodeTests {
-  static let maximumLines = 600
-  static let maximumColumns = 120
+  static let linesMax = 600
+  static let columnsMax = 120
 
   /// Modules and files that may contain unsafe code. The compiler checks everything else.
   static let unsafePlaces = [
@@ -83,8 +83,8 @@ import Testing
 
   @Test func `no file or line is too long`() {
     for file in SourceTree.sources + SourceTree.tests {
-      #expect(file.lines.count <= Self.maximumLines + 1, "\(file.path) has \(file.lines.count) lines")
-      for (number, line) in file.lines.enumerated() where line.count > Self.maximumColumns {
+      #expect(file.lines.count <= Self.linesMax + 1, "\(file.path) has \(file.lines.count) lines")
+      for (number, line) in file.lines.enumerated() where line.count > Self.columnsMax {
         Issue.record("\(file.path):\(number + 1) has \(line.count) columns")
       }
     }

@@ -109,8 +109,8 @@ import Wire
     #expect(try unpacked(Self.generic) { r throws(WireError) in try QueryOptions(&r) } == options)
     var full = options
     full.namespace = "default"
-    full.minimumQueryIndex = 7
-    full.maximumQueryTime = .seconds(300)
+    full.minQueryIndex = 7
+    full.maxQueryTime = .seconds(300)
     full.prefix = "p"
     full.authToken = "t"
     full.perPage = -1

@@ -3,7 +3,7 @@ import Testing
 import Wire
 
 @Suite struct RecordTests {
-  enum Colour: String, WireWord { case red, green }
+  enum Colour: String, WireEnum { case red, green }
 
   struct Part: Record, Equatable {
     var size = 0

@@ -295,7 +295,7 @@ package final class ConsensusScenario {
   func read(_ key: Int, from server: Int, since asked: Instant) -> UInt32? {
     let one = cluster.servers[server]
     guard let node = one.node, one.pausedUntil <= cluster.now,
-      node.readStanding(at: one.local(cluster.now), since: one.local(asked)) == .ready
+      node.readReadiness(at: one.local(cluster.now), since: one.local(asked)) == .ready
     else { return nil }
     return one.state.values[key]
   }

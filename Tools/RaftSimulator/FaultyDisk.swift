@@ -111,12 +111,12 @@ package final class FaultyDisk: LogReader {
 
   // MARK: LogReader
 
-  package func entries(in range: ClosedRange<LogIndex>, maximumBytes: Int) -> [LogEntry] {
+  package func entries(in range: ClosedRange<LogIndex>, byteCountMax: Int) -> [LogEntry] {
     guard let first = durable.entries.first, range.lowerBound >= first.index else { return [] }
     var result: [LogEntry] = []
     var bytes = 0
     for entry in durable.entries.dropFirst(range.lowerBound - first.index) {
-      guard entry.index <= range.upperBound, result.isEmpty || bytes + entry.wireBytes <= maximumBytes else { break }
+      guard entry.index <= range.upperBound, result.isEmpty || bytes + entry.wireBytes <= byteCountMax else { break }
       bytes += entry.wireBytes
       result.append(entry)
     }

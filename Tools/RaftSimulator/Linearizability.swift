@@ -5,15 +5,15 @@
 /// order of time, take the first operation that the register allows, and go back at the end of an operation that was
 /// not taken. Combinations of taken operations and register value that failed once are not tried again.
 package struct Linearizability {
-  package enum Verdict: Hashable, Sendable {
+  package enum SearchResult: Hashable, Sendable {
     case linearizable
     case violated
-    /// The search was stopped after `maximumSteps`.
+    /// The search was stopped after `stepsMax`.
     case undecided
   }
 
   /// Limits the search; histories of the simulation need a few hundred steps.
-  package static let maximumSteps = 2_000_000
+  package static let stepsMax = 2_000_000
 
   private struct Call {
     var kind: History.Kind
@@ -40,7 +40,7 @@ package struct Linearizability {
   private var nodes: [Node] = []
 
   /// Checks the operations of one register, which contains 0 at first.
-  package static func check(_ operations: [History.Operation]) -> Verdict {
+  package static func check(_ operations: [History.Operation]) -> SearchResult {
     var search = Linearizability(relevant(operations))
     return search.run()
   }
@@ -85,7 +85,7 @@ package struct Linearizability {
     }
   }
 
-  private mutating func run() -> Verdict {
+  private mutating func run() -> SearchResult {
     var configuration = Configuration(taken: Array(repeating: 0, count: (calls.count + 63) / 64), value: 0)
     var failed: Set<Configuration> = []
     var stack: [(begin: Int, value: UInt32)] = []
@@ -93,7 +93,7 @@ package struct Linearizability {
     var steps = 0
     while nodes[0].next != 0 {
       steps += 1
-      if steps > Self.maximumSteps { return .undecided }
+      if steps > Self.stepsMax { return .undecided }
       // Only unfinished operations are left, which may never take effect.
       if position != 0, nodes[position].isBegin {
         let call = nodes[position].call

@@ -119,7 +119,7 @@ package final class VirtualCluster {
     for number in 0..<count {
       let address = SocketAddress(.v4(0x7F00_0101 + UInt32(number)), port: 4647)
       var server = VirtualServer(
-        id: "server-\(number)", address: address, effects: Effects(seed: random.next(), minimumLogLevel: .error))
+        id: "server-\(number)", address: address, effects: Effects(seed: random.next(), logLevelMin: .error))
       server.deviations.flaw = flaw
       configure(number, &server)
       if server.protocolVersion < 3 { server.id = address.description }

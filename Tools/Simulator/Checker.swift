@@ -132,7 +132,7 @@ public struct Checker {
         regions[name, default: Region()].committed.append(entry)
         regions[name]?.committedBy.append(agent.number)
         regions[name]?.history.apply(entry)
-        if index == 1 { noteFirst(entry, of: name) }
+        if index == 1 { recordFirst(entry, of: name) }
       }
     }
     compared[agent.number] = index
@@ -145,7 +145,7 @@ public struct Checker {
     }
   }
 
-  private mutating func noteFirst(_ entry: LogEntry, of region: String) {
+  private mutating func recordFirst(_ entry: LogEntry, of region: String) {
     let set = Self.servers(of: entry)
     if regions[region]?.firstSets.contains(set) == false { regions[region]?.firstSets.append(set) }
   }
@@ -154,7 +154,7 @@ public struct Checker {
   mutating func finish(_ agents: [VirtualAgent]) {
     for agent in agents {
       if let first = agent.disk.observedEntry(at: 1), first.kind.isConfiguration {
-        noteFirst(first, of: history(of: agent))
+        recordFirst(first, of: history(of: agent))
       }
     }
     for (name, region) in regions.sorted(by: { $0.key < $1.key }) where region.firstSets.count > 1 {

@@ -82,7 +82,7 @@ extension Simulation {
   }
 
   /// A write of the agent is in progress and takes this long.
-  func noteWrite(_ agent: VirtualAgent, _ time: Interval) {
+  func recordWrite(_ agent: VirtualAgent, _ time: Interval) {
     guard let plan = faults, plan.deathsWhileWriting > 0, random.chance(plan.deathsWhileWriting) else { return }
     let life = agent.life
     after(random.interval(.zero, time)) { [self] in

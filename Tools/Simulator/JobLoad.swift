@@ -20,7 +20,7 @@ final class JobLoad {
     var isUncertain = false
   }
 
-  private static let maximumJobs = 8
+  private static let jobsMax = 8
   private unowned let simulation: Simulation
   private var records: [Record] = []
   private var isOn = false
@@ -50,7 +50,7 @@ final class JobLoad {
   private func change() {
     guard isOn else { return }
     simulation.after(simulation.random.interval(.zero, .seconds(4))) { [self] in change() }
-    if records.count(where: { !$0.isUncertain }) < 2, records.count < Self.maximumJobs {
+    if records.count(where: { !$0.isUncertain }) < 2, records.count < Self.jobsMax {
       let kind = Kind.allCases[simulation.random.below(Kind.allCases.count)]
       records.append(Record(key: JobKey(id: "\(kind)-\(records.count)"), kind: kind))
     }

@@ -152,7 +152,7 @@ final class SetUpCommands {
     let log: FormerServer.Log = agent.disk.hasLog ? .present(cluster: agent.disk.raftCluster ?? "") : .empty
     var former = FormerServer(id: agent.life > 0 ? agent.serverID : nil, log: log)
     former.hasOtherAuthority = formerAuthority.map { $0.authority.key != authority.authority.key } ?? false
-    switch former.fate(in: grant.details) {
+    switch former.disposition(in: grant.details) {
     case .keep: break
     case .setAside: simulation.wipe(agent)
     case .refuse(let sentence): throw Failure(description: sentence)

@@ -11,19 +11,19 @@ struct Silence {
   /// Slack for tables that drop stale entries lazily.
   static let growthMax = 70
 
-  private struct Standing {
+  private struct ServerBaseline {
     var agent: VirtualAgent
     var lastIndex: LogIndex
     var configurationIndex: LogIndex
     var tables: [(name: String, count: Int)]
   }
 
-  private let standings: [Standing]
+  private let baselines: [ServerBaseline]
 
   init(_ agents: [VirtualAgent]) {
-    standings = agents.compactMap { agent in
+    baselines = agents.compactMap { agent in
       agent.server.map { server in
-        Standing(
+        ServerBaseline(
           agent: agent, lastIndex: server.region.raft.lastLogIndex,
           configurationIndex: server.region.raft.configurationIndex,
           tables: agent.tableSizes)
@@ -32,16 +32,16 @@ struct Silence {
   }
 
   func defect(_ lines: [Checker.LoggedLine: Int]) -> String? {
-    for standing in standings {
-      let name = standing.agent.plan.name
-      guard let server = standing.agent.server else { return "\(name) has ended" }
-      if server.region.raft.configurationIndex != standing.configurationIndex {
+    for baseline in baselines {
+      let name = baseline.agent.plan.name
+      guard let server = baseline.agent.server else { return "\(name) has ended" }
+      if server.region.raft.configurationIndex != baseline.configurationIndex {
         return "\(name) has a new configuration"
       }
-      if server.region.raft.lastLogIndex != standing.lastIndex {
-        return "the log of \(name) grew from \(standing.lastIndex) to \(server.region.raft.lastLogIndex)"
+      if server.region.raft.lastLogIndex != baseline.lastIndex {
+        return "the log of \(name) grew from \(baseline.lastIndex) to \(server.region.raft.lastLogIndex)"
       }
-      for (before, after) in zip(standing.tables, standing.agent.tableSizes)
+      for (before, after) in zip(baseline.tables, baseline.agent.tableSizes)
       where after.count > before.count + Self.growthMax {
         return "\(name) had \(before.count) \(before.name), and has \(after.count)"
       }

@@ -29,7 +29,7 @@ extension Simulation {
     agent.answerHandlers = [:]
     agent.responses = [:]
     note("\(agent.plan.name) starts at \(agent.plan.host), id \(agent.serverID)")
-    var effects = Effects(seed: random.next(), minimumLogLevel: trace == nil ? checker.logLevel : .debug)
+    var effects = Effects(seed: random.next(), logLevelMin: trace == nil ? checker.logLevel : .debug)
     var server: ServerMachine?
     if let plan = agent.plan.server {
       server = makeServer(agent, plan, &effects)

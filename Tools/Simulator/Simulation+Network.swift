@@ -29,7 +29,7 @@ extension Simulation {
       case .connect(let id, let address, let within): connect(agent, id, to: address, within)
       case .secure(let id, let handshake, _, let limit): secure(agent, id, handshake, within: limit)
       case .send(let id, let payload):
-        if payload.count > Outbox.maximumQueuedBytes {
+        if payload.count > Outbox.queuedBytesMax {
           checker.violation("\(payload.count) bytes are sent at once, which a real connection refuses")
         }
         let bytes = Array(outbox.arena[payload])

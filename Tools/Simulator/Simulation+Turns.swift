@@ -179,7 +179,7 @@ extension Simulation {
 
   private func writeTime(_ agent: VirtualAgent) -> Interval {
     let time = random.interval(agent.diskLatency.0, agent.diskLatency.1)
-    noteWrite(agent, time)
+    recordWrite(agent, time)
     return time
   }
 }

@@ -215,13 +215,13 @@ final class VirtualDisk: LogReader {
 
   // MARK: LogReader
 
-  func entries(in range: ClosedRange<LogIndex>, maximumBytes: Int) -> [LogEntry] {
+  func entries(in range: ClosedRange<LogIndex>, byteCountMax: Int) -> [LogEntry] {
     guard let first = position(of: range.lowerBound) else { return [] }
     var result: [LogEntry] = []
     var bytes = 0
     for entry in entries[first...] {
       if entry.index == unreadableEntry { break }
-      guard entry.index <= range.upperBound, result.isEmpty || bytes + entry.wireBytes <= maximumBytes else { break }
+      guard entry.index <= range.upperBound, result.isEmpty || bytes + entry.wireBytes <= byteCountMax else { break }
       bytes += entry.wireBytes
       result.append(entry)
     }

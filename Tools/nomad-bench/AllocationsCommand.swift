@@ -68,7 +68,7 @@ struct AllocationsCommand {
 
   /// Returns a member that has heard of ten others and has nothing left to broadcast.
   private static func settledMember() -> (MembershipMachine, Effects, Instant) {
-    var effects = Effects(seed: 1, minimumLogLevel: .error)
+    var effects = Effects(seed: 1, logLevelMin: .error)
     var now = Instant.start
     var configuration = MembershipConfiguration(
       gossip: .wan(name: "us", address: SocketAddress(.v4(0x7F00_0001), port: 4648)), tags: ["role": "nomad"])

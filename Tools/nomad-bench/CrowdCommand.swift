@@ -63,7 +63,7 @@ private final class Crowd: LoopDelegate {
     self.access = access
     loop = try Loop()
     network = try NetworkShell(loop: loop)
-    network.maximumStreams = HostSystem.raiseDescriptorLimit()
+    network.streamsMax = HostSystem.raiseDescriptorLimit()
     network.tls = access.context
   }
 

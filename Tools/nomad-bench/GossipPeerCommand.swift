@@ -40,7 +40,7 @@ final class GossipPeer: LoopDelegate {
   init(at address: SocketAddress) throws {
     loop = try Loop()
     shell = try NetworkShell(loop: loop)
-    effects = Effects(seed: try Loop.randomSeed(), minimumLogLevel: .error)
+    effects = Effects(seed: try Loop.randomSeed(), logLevelMin: .error)
     try shell.listen(.gossip, at: [address])
     var configuration = MembershipConfiguration(
       gossip: .wan(name: "bench.global", address: address), tags: ["role": "nomad"])

@@ -8,7 +8,7 @@ struct GrowthCheck {
   let small: (size: ScaleSize, requests: EverydayRequests)
   let large: (size: ScaleSize, requests: EverydayRequests)
 
-  private static let maximumRatio = 2.0
+  private static let ratioMax = 2.0
   private static let turns = 7
   private static let timeForTurn = Interval.milliseconds(40)
   /// This request visits every allocation. If its growth goes unseen, so would that of any other.
@@ -30,7 +30,7 @@ struct GrowthCheck {
       let figure = Figure(name: "processor: \(first.key)", unit: "ms")
       inSmall.append((figure, median.small))
       inLarge.append((figure, median.large))
-      if median.large > Self.maximumRatio * median.small { grown.append(first.key) }
+      if median.large > Self.ratioMax * median.small { grown.append(first.key) }
     }
     let larger = "with \(ScaleResult.rounded(Double(large.size.allocations)))"
     print(

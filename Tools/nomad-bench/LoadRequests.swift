@@ -42,8 +42,8 @@ struct LoadRequests {
     case .idle:
       var query = QueryOptions(region: region, allowStale: true)
       query.authToken = id(number)
-      query.minimumQueryIndex = Self.lateIndex
-      query.maximumQueryTime = .minutes(5)
+      query.minQueryIndex = Self.lateIndex
+      query.maxQueryTime = .minutes(5)
       NodeRequest(id(number), secretID: id(number)).pack(with: query, into: &bytes)
     }
     return bytes

@@ -21,7 +21,7 @@ struct ModelServer: ~Copyable {
   private(set) var failures = 0
   /// States to encode, each with the index of its last entry.
   private var encodings: [ServerWork] = []
-  private var effects = Effects(seed: 1, minimumLogLevel: .error)
+  private var effects = Effects(seed: 1, logLevelMin: .error)
   private let disk: ModelDisk
 
   init(restoring state: ServerRestoredState) throws {
@@ -165,7 +165,7 @@ final class ModelDisk: LogReader {
     }
   }
 
-  func entries(in range: ClosedRange<LogIndex>, maximumBytes: Int) -> [LogEntry] {
+  func entries(in range: ClosedRange<LogIndex>, byteCountMax: Int) -> [LogEntry] {
     guard let first = entries.first?.index, range.lowerBound >= first else { return [] }
     let start = range.lowerBound - first
     let end = min(entries.count, range.upperBound - first + 1)

@@ -24,7 +24,7 @@ enum LoadFailure: Error, CustomStringConvertible {
 /// machine with as little as possible around it, so that one core of load keeps one core of the server busy.
 final class RPCLoad: LoopDelegate {
   /// Parallel dials: fewer than the usual backlog of a listener.
-  static let maximumDials = 128
+  static let dialsMax = 128
   /// Nomad's limit on connections from one client address.
   static let connectionsPerSource = 100
   static let stepTimeout = Interval.seconds(120)
@@ -55,7 +55,7 @@ final class RPCLoad: LoopDelegate {
     self.requests = requests
     loop = try Loop()
     network = try NetworkShell(loop: loop)
-    network.maximumStreams = 200_000
+    network.streamsMax = 200_000
     network.tls = access.context
   }
 
@@ -78,7 +78,7 @@ final class RPCLoad: LoopDelegate {
       let room = Self.connectionsPerSource - lines.count % Self.connectionsPerSource
       for _ in 0..<min(room, connections - lines.count) { dial(streams: streams) }
       network.perform(&outbox)
-      try run("connecting") { [self] in failure != nil || connected + Self.maximumDials > lines.count }
+      try run("connecting") { [self] in failure != nil || connected + Self.dialsMax > lines.count }
     }
     try run("connecting") { [self] in failure != nil || connected == lines.count }
   }

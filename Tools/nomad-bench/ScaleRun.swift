@@ -23,7 +23,7 @@ final class ScaleRun {
   private var archive: [[UInt8]] = []
 
   /// A signature takes most of a millisecond, so a million would take minutes.
-  private static let maximumDelivered = 20_000
+  private static let deliveredMax = 20_000
 
   /// Starts a server by `command`; without one, `-address` names it.
   init(_ command: String?, _ size: ScaleSize, _ steps: Set<ScaleStep>, _ flags: Flags) throws {
@@ -215,7 +215,7 @@ final class ScaleRun {
     let lists = try call(.nodeGetClientAllocations, (0..<all).map { requests.query(of: $0) })
     var wanted = 0
     var bodies = [[UInt8]]()
-    for (number, list) in lists.enumerated() where wanted < Self.maximumDelivered {
+    for (number, list) in lists.enumerated() where wanted < Self.deliveredMax {
       let ids = try list.bytes.field("Allocs", or: NameMap<UInt64>()).map(\.name)
       if !ids.isEmpty { bodies.append(requests.query(of: number, EncodedFields("AllocIDs", ids))) }
       wanted += ids.count
@@ -225,7 +225,7 @@ final class ScaleRun {
     let signed = try call(.allocationGetAllocations, bodies).reduce(0) { sum, reply in
       try sum + reply.bytes.field("Allocs", or: [Fetched]()).count { $0.identities["server"]?.isEmpty == false }
     }
-    guard signed == wanted, wanted >= min(size.allocations, Self.maximumDelivered) else {
+    guard signed == wanted, wanted >= min(size.allocations, Self.deliveredMax) else {
       throw LoadFailure.refused("only \(signed) of \(wanted) allocations came with an identity")
     }
     return elapsed.seconds / Double(wanted)

@@ -20,22 +20,22 @@ struct FuzzTarget {
   private(set) var logLines = 0
 
   static let key: [UInt8] = (0..<16).map { $0 }
-  static let maximumNodes = 64
-  static let maximumHeld = 40
+  static let nodesMax = 64
+  static let heldMax = 40
   static let largestPacketBytes = 1500
 
   init(seed: UInt64, isEncrypted: Bool, label: [UInt8]) {
     var gossip = GossipConfiguration.wan(name: "us", address: SocketAddress(.v4(0x7F00_0001), port: 4648))
-    gossip.maximumNodes = Self.maximumNodes
-    gossip.maximumStreams = 32
-    gossip.maximumRelays = 64
-    gossip.maximumBufferedBytes = 4 << 20
+    gossip.nodesMax = Self.nodesMax
+    gossip.streamsMax = 32
+    gossip.relaysMax = 64
+    gossip.bufferedBytesMax = 4 << 20
     gossip.label = label
     var configuration = MembershipConfiguration(gossip: gossip, tags: ["role": "nomad", "region": "global"])
     configuration.admission = .anybody
-    configuration.maximumQueuedBroadcasts = 128
-    configuration.maximumMembers = 2 * Self.maximumNodes
-    effects = Effects(seed: seed, minimumLogLevel: .info)
+    configuration.queuedBroadcastsMax = 128
+    configuration.membersMax = 2 * Self.nodesMax
+    effects = Effects(seed: seed, logLevelMin: .info)
     let cipher = isEncrypted ? GossipKeyring(keys: [Self.key]) : nil
     machine = MembershipMachine(configuration: configuration, cipher: cipher, at: now, effects: &effects)
     wrapping = Wrapping(key: isEncrypted ? AESGCM(key: Self.key) : nil, label: label)
@@ -67,7 +67,7 @@ struct FuzzTarget {
     }
     if maker.below(4) == 0 {
       held.append(id)
-      if held.count > Self.maximumHeld { end(held.removeFirst(), .reset) }
+      if held.count > Self.heldMax { end(held.removeFirst(), .reset) }
     } else {
       end(id, .finished)
     }
@@ -124,8 +124,8 @@ struct FuzzTarget {
       for id in dials.prefix(dropped) { machine.handleDisconnected(id, .timedOut, at: now, effects: &effects) }
       dials.removeFirst(dropped)
     }
-    precondition(machine.gossip.nodes.count <= Self.maximumNodes, "too many nodes")
-    precondition(machine.memberCount <= machine.configuration.maximumMembers, "too many members")
+    precondition(machine.gossip.nodes.count <= Self.nodesMax, "too many nodes")
+    precondition(machine.memberCount <= machine.configuration.membersMax, "too many members")
     precondition(machine.gossip.local.state == .alive, "we are alive")
   }
 }

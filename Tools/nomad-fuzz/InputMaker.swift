@@ -20,7 +20,7 @@ struct InputMaker {
   private let bombs: [[UInt8]]
 
   static let names = ["us", "a", "b", "c", "d.global", "", String(repeating: "n", count: 512)].map { Array($0.utf8) }
-  static let maximumInputBytes = 70_000
+  static let inputBytesMax = 70_000
 
   init(seed: UInt64, corpus: [[UInt8]]) {
     random = RandomSource(seed: seed)
@@ -174,7 +174,7 @@ struct InputMaker {
       case 4: bytes[position] = Self.headers[random.below(Self.headers.count)]
       case 5:
         let end = min(bytes.count, position + 1 + random.below(32))
-        if bytes.count < Self.maximumInputBytes { bytes.insert(contentsOf: bytes[position..<end], at: position) }
+        if bytes.count < Self.inputBytesMax { bytes.insert(contentsOf: bytes[position..<end], at: position) }
       case 6:
         let end = min(bytes.count, position + 1 + random.below(8))
         bytes.removeSubrange(position..<end)

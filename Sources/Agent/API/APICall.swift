@@ -77,7 +77,7 @@ public struct APIStream: Hashable, Sendable {
     case webSocket
     /// A `SnapshotReply` and an archive. If that turns out damaged, the connection is broken off.
     case snapshot
-    /// A `ListInPieces`, and the elements of the list.
+    /// A `ChunkedList`, and the elements of the list.
     case list
     /// A `SnapshotReply` alone.
     case acknowledgement

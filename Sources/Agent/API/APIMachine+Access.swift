@@ -131,7 +131,7 @@ extension APISettings {
     guard route.isForOperators else { return }
     try refuseForeignPages(request)
     // These rows change something at any verb, as in Nomad. A link or a redirect must not be enough for that.
-    if case .rpc = route.answerer, route.verbs == .any, request.method == .get || request.method == .head,
+    if case .rpc = route.responder, route.verbs == .any, request.method == .get || request.method == .head,
       isFromBrowser(request)
     {
       throw APIFailure("a browser's \(request.method.rawValue) cannot change anything; use POST", status: 403)

@@ -25,7 +25,7 @@ extension APIMachine {
     guard let (route, captures) = try? RouteTable.find(request), route.isAudited(for: request.method) else {
       return nil
     }
-    let method = route.answerer.method
+    let method = route.responder.method
     var found = entry(method?.name ?? "\(request.method.rawValue) \(route.path.text)", method)
     let isAboutToken = method == .aclUpsertTokens || method == .aclDeleteTokens
     for (name, value) in captures { found.name(isAboutToken ? AuditEntry.accessorLabel : name, value) }
@@ -54,6 +54,6 @@ extension APICall {
 extension Route {
   /// Whether a request with this verb gets a line in the audit log.
   func isAudited(for verb: HTTPMethod) -> Bool {
-    answerer.method?.isAudited ?? (isForOperators && verb != .get && verb != .head)
+    responder.method?.isAudited ?? (isForOperators && verb != .get && verb != .head)
   }
 }

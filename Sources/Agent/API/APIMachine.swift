@@ -38,7 +38,7 @@ public struct APIMachine: Sendable {
       guard let (route, captures) = try RouteTable.find(request) else { return .respond(Self.unknownPath) }
       if route.role == .server && !settings.isServer || route.role == .client && !settings.isClient { throw .wrongRole }
       let handler: Route.Handler
-      switch route.answerer {
+      switch route.responder {
       case .refusal(let failure): throw failure
       case .rpc(_, let function), .stream(_, let function), .agent(_, let function): handler = function
       case .upgrade(let method, let function):
@@ -52,14 +52,14 @@ public struct APIMachine: Sendable {
       }
       try settings.admit(request, from: sender, to: route)
       // What the agent answers is checked before anything is read, and an RPC once it is known who answers it.
-      if route.answerer.method == nil, try !isAllowed(route, request, sender) { return .identify }
-      if case .rpc = route.answerer, try !mayBeRead(request, from: sender) { return .identify }
+      if route.responder.method == nil, try !isAllowed(route, request, sender) { return .identify }
+      if case .rpc = route.responder, try !mayBeRead(request, from: sender) { return .identify }
       let plan = try handler(
         APIRequest(
           http: request, route: route, captures: captures, token: sender.token, settings: settings,
           ownNode: sender.ownNode))()
       let context = APIContext(
-        projection: plan.projection, method: route.answerer.method, isPretty: isPretty(request),
+        projection: plan.projection, method: route.responder.method, isPretty: isPretty(request),
         mayShowKeys: settings.mayShowKeys(request, sender),
         host: request.remote.host, isOperator: settings.hasACLs || settings.isOperator(request, sender))
       if case .call(let call) = plan.action, call.isPassedOn { return .call(call, context) }
@@ -77,7 +77,7 @@ public struct APIMachine: Sendable {
   /// The one check for what this agent answers itself. Throws if the caller lacks the route's permission; false if the
   /// caller is not known yet.
   private func isAllowed(_ route: Route, _ request: HTTPRequest, _ sender: Sender) throws(APIFailure) -> Bool {
-    let permission = route.answerer.permission
+    let permission = route.responder.permission
     guard settings.hasACLs, permission != .anyone else { return true }
     if route.explainsOutage, sender.findsNoLeader, settings.isOwnMachine(request.remote.host) { return true }
     guard let caller = sender.caller else { return false }

@@ -9,7 +9,7 @@ final class Route: Sendable {
   /// A method of `APIRequest`, which reads the request and says what to do.
   typealias Handler = @Sendable (APIRequest) -> () throws(APIFailure) -> RouteAction
 
-  enum Answerer: Sendable {
+  enum Responder: Sendable {
     /// One RPC. The method's own row says what the caller needs.
     case rpc(RPCMethod, Handler)
     /// A streaming RPC, whose payloads are the body of the response.
@@ -57,7 +57,7 @@ final class Route: Sendable {
 
   let verbs: Verbs
   let path: PathPattern
-  let answerer: Answerer
+  let responder: Responder
   let help: String
   /// Agents without this role answer 501.
   let role: Role?
@@ -70,16 +70,16 @@ final class Route: Sendable {
 
   /// `audience` replaces the one that follows from the permission.
   init(
-    _ verbs: Verbs, _ path: String, _ answerer: Answerer, _ help: String, on role: Role? = nil,
+    _ verbs: Verbs, _ path: String, _ responder: Responder, _ help: String, on role: Role? = nil,
     audience: Audience? = nil, explainsOutage: Bool = false, otherVerbs: APIFailure = .invalidMethod
   ) {
     self.verbs = verbs
     self.path = PathPattern(path)
-    self.answerer = answerer
+    self.responder = responder
     self.help = help
     self.role = role
     self.explainsOutage = explainsOutage
-    isForOperators = audience ?? answerer.method?.audience ?? answerer.permission.audience != .anyone
+    isForOperators = audience ?? responder.method?.audience ?? responder.permission.audience != .anyone
     self.otherVerbs = otherVerbs
   }
 

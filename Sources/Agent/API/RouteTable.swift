@@ -74,7 +74,7 @@ enum RouteTable {
 extension Route {
   fileprivate var documentation: String? {
     let who: String
-    switch answerer {
+    switch responder {
     case .rpc(let method, _): who = "`\(method.name)`"
     case .stream(let method, _): who = "`\(method.name)`, streaming"
     case .upgrade(let method, _): who = "`\(method.name)`, over a WebSocket"
@@ -83,6 +83,6 @@ extension Route {
     }
     let names: [(Verbs, String)] = [(.get, "GET"), (.put, "PUT"), (.post, "POST"), (.delete, "DELETE")]
     let list = verbs == .any ? "any verb" : names.filter { verbs.contains($0.0) }.map(\.1).joined(separator: ", ")
-    return "| \(list) `\(path.text)` | \(help) | \(answerer.permission)\(isForOperators ? " †" : "") | \(who) |\n"
+    return "| \(list) `\(path.text)` | \(help) | \(responder.permission)\(isForOperators ? " †" : "") | \(who) |\n"
   }
 }

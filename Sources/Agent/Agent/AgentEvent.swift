@@ -88,10 +88,10 @@ public enum NameQuery: Hashable, Sendable {
 
 /// The origin of a host statistics request.
 public struct StatisticsQuery: Hashable, Sendable {
-  enum Asker: Hashable, Sendable {
+  enum Requester: Hashable, Sendable {
     case server(RequestID)
     case http(LocalCallID)
   }
 
-  let asker: Asker
+  let requester: Requester
 }

@@ -113,12 +113,12 @@ extension AgentMachine {
   private mutating func carryOut(_ call: APICall, _ id: HTTPRequestID, _ context: APIContext) {
     switch call {
     case .rpc(let rpc) where context.isList:
-      start(rpc.method, ListInPieces.allowing(rpc.body), expect(id, context, .list(rpc)))
+      start(rpc.method, ChunkedList.allowing(rpc.body), expect(id, context, .list(rpc)))
     case .rpc(let rpc): start(rpc.method, rpc.body, expect(id, context))
     case .ownClient(let rpc): askOwnClient(rpc, expect(id, context))
     case .stream(let stream): open(stream, id, context)
     case .watch(let watch):
-      noteNomadServers()
+      recordNomadServers()
       dashboard.handleRequest(id, watch, context, at: now)
     case .agentSelf: respond(id, context, .agentSelf(agentSelf))
     case .join(let texts): events.append(.resolve(.join(expect(id, context), texts)))
@@ -172,7 +172,7 @@ extension AgentMachine {
     guard case .reply(let bytes) = answer, bytes.count > Self.largeReplyBytes else {
       return send(id, api.response(to: answer, for: context))
     }
-    guard renderingBytes < Self.maximumRenderingBytes else {
+    guard renderingBytes < Self.renderingBytesMax else {
       return respond(id, context, .failure(APIFailure("too many large answers are being made; try again", status: 429)))
     }
     renderingBytes += bytes.count
@@ -182,7 +182,7 @@ extension AgentMachine {
   private static let largeReplyBytes = 256 << 10
   /// Compressing this much takes less than a millisecond.
   private static let largeBodyBytes = 32 << 10
-  private static let maximumRenderingBytes = 256 << 20
+  private static let renderingBytesMax = 256 << 20
 
   mutating func send(_ id: HTTPRequestID, _ response: HTTPResponse) {
     audit.requests.end(.request(id)) { $0.settle(status: response.status, body: response.body) }
@@ -194,7 +194,7 @@ extension AgentMachine {
       let reason = String(decoding: response.body, as: UTF8.self)
       return closeWebSocket(id, response.status == 500 ? .internalError : .policyViolation, reason: reason)
     }
-    guard exchange.encoding == .gzip, !response.body.isEmpty, renderingBytes < Self.maximumRenderingBytes
+    guard exchange.encoding == .gzip, !response.body.isEmpty, renderingBytes < Self.renderingBytesMax
     else { return http.respond(id, response, at: now.instant, effects: &effects) }
     guard response.body.count > Self.largeBodyBytes else {
       return http.respond(id, response.compressed, at: now.instant, effects: &effects)
@@ -220,7 +220,9 @@ extension AgentMachine {
   }
 
   private mutating func askOwnClient(_ rpc: APIRPC, _ call: LocalCallID) {
-    if rpc.method == .clientStatsStats { return events.append(.statisticsWanted(StatisticsQuery(asker: .http(call)))) }
+    if rpc.method == .clientStatsStats {
+      return events.append(.statisticsWanted(StatisticsQuery(requester: .http(call))))
+    }
     switch client?.answerLocally(rpc.method.name, rpc.body, at: now.instant) {
     case .reply(let bytes): finish(call, .success(bytes))
     case .error(let text): finish(call, .failure(RPCErrorMessage(text)))
@@ -253,7 +255,7 @@ extension AgentMachine {
 
   private static func isBlocking(_ request: [UInt8]) -> Bool {
     var reader = MessagePackReader(request.bytes)
-    do throws(WireError) { return try QueryOptions(&reader).minimumQueryIndex > 0 } catch { return false }
+    do throws(WireError) { return try QueryOptions(&reader).minQueryIndex > 0 } catch { return false }
   }
 
   /// An RPC of this agent, to its own server or through its client, as the HTTP API makes them. Answered by

@@ -16,20 +16,20 @@ struct UnidentifiedRequests {
   /// The tokens, each counted for the address that has sent it first.
   private var tokens = AddressTally()
 
-  private static let maximumBytes = 64 << 20
+  private static let byteCountMax = 64 << 20
   /// An eighth of the tokens that a client looks up at once.
-  private static let maximumTokensPerAddress = 32
+  private static let tokensPerAddressMax = 32
 
   /// Whether `host` may have one more token looked up.
   func hasRoom(for token: String, from host: IPAddress) -> Bool {
-    byToken[token] != nil || tokens[host] < Self.maximumTokensPerAddress
+    byToken[token] != nil || tokens[host] < Self.tokensPerAddressMax
   }
 
   /// False if there is no room.
   mutating func add(_ waiting: Waiting) -> Bool {
     let host = waiting.request.remote.host
     let size = waiting.request.heldBytes
-    guard bytes.total + size <= Self.maximumBytes, bytes[host] == 0 || bytes[host] + size <= Self.maximumBytes / 4
+    guard bytes.total + size <= Self.byteCountMax, bytes[host] == 0 || bytes[host] + size <= Self.byteCountMax / 4
     else { return false }
     bytes.add(size, to: host)
     if byToken[waiting.sender.token] == nil { tokens.add(1, to: host) }

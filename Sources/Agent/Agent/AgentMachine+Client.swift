@@ -29,7 +29,7 @@ extension AgentMachine {
     case .connectedTo: break
     case .certificateCheckRequested(let server): membership.renewal?.check(with: server, at: now, effects: &effects)
     case .statisticsRequested(let request):
-      events.append(.statisticsWanted(StatisticsQuery(asker: .server(request))))
+      events.append(.statisticsWanted(StatisticsQuery(requester: .server(request))))
     case .answered(let id, let answer):
       guard let call = forwards.removeValue(forKey: id) else { return }
       switch answer {
@@ -90,9 +90,9 @@ extension AgentMachine {
   }
 
   /// A program has read `count` more bytes of its input.
-  public mutating func noteRead(_ count: Int, by id: FileReaderID, at now: Moment) {
+  public mutating func recordRead(_ count: Int, by id: FileReaderID, at now: Moment) {
     self.now = now
-    client?.noteRead(count, by: id, at: now.instant, effects: &effects)
+    client?.recordRead(count, by: id, at: now.instant, effects: &effects)
   }
 
   /// Nothing more follows for this reader; `failure` is nil at a regular end. Does nothing without a client.
@@ -102,7 +102,7 @@ extension AgentMachine {
   }
 
   /// The shell has found Consul or Vault.
-  public mutating func setAttributes(_ attributes: [NodeAttribute], of neighbour: Neighbour, at now: Moment) {
+  public mutating func setAttributes(_ attributes: [NodeAttribute], of neighbour: AttributeSource, at now: Moment) {
     self.now = now
     client?.setAttributes(attributes, of: neighbour, at: now.instant)
   }
@@ -128,7 +128,7 @@ extension AgentMachine {
   /// The answer to `.statisticsWanted`: the reply of `ClientStats.Stats`.
   public mutating func answerStatistics(_ query: StatisticsQuery, _ reply: [UInt8], at now: Moment) {
     self.now = now
-    switch query.asker {
+    switch query.requester {
     case .server(let request):
       client?.answer(request, .reply(reply), at: now.instant, effects: &effects)
     case .http(let call): finish(call, .success(reply))

@@ -3,10 +3,10 @@ import Audit
 import Base
 import Client
 import Crypto
+import Diagnostics
 import Joining
 import Region
 import Server
-import Verdicts
 import Wire
 
 /// The credentials whose end an agent watches, and what it has said about them.

@@ -10,14 +10,14 @@ import Wire
 public struct ClusterMembership: Sendable {
   var acceptor: JoinAcceptor?
   var renewal: CertificateRenewal?
-  var original: OriginalWatch?
+  var original: DuplicateNodeWatch?
   /// Calls that ask the leader to record the use of a token, with the connections that wait for them.
   var recordings: [LocalCallID: ConnectionID] = [:]
   var expiries = ExpiryWatch()
 
   /// A server that has the CA's key has an acceptor, and an agent whose certificate is of that CA a renewal. A
   /// cluster's only server watches for its original once it has moved.
-  public init(acceptor: JoinAcceptor? = nil, renewal: CertificateRenewal? = nil, original: OriginalWatch? = nil) {
+  public init(acceptor: JoinAcceptor? = nil, renewal: CertificateRenewal? = nil, original: DuplicateNodeWatch? = nil) {
     self.acceptor = acceptor
     self.renewal = renewal
     self.original = original

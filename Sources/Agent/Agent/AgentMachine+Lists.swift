@@ -36,7 +36,7 @@ struct ListTransfer {
   var isBehind: Bool { waiting.count > 128 << 10 }
 }
 
-/// Long lists over HTTP: they come as a stream of `ListInPieces`, and leave as JSON as fast as the reader takes it.
+/// Long lists over HTTP: they come as a stream of `ChunkedList`, and leave as JSON as fast as the reader takes it.
 extension AgentMachine {
   /// This agent's server answers a call by a stream.
   mutating func takeList(of call: LocalCallID, from stream: LocalStreamID) {
@@ -57,7 +57,7 @@ extension AgentMachine {
   }
 
   private mutating func beginList(_ piece: [UInt8], _ id: HTTPRequestID) {
-    guard let context = exchanges.stream(of: id)?.context, let head = try? ListInPieces(decoding: piece.bytes),
+    guard let context = exchanges.stream(of: id)?.context, let head = try? ChunkedList(decoding: piece.bytes),
       let body = ListBody(count: head.count, head.meta, for: context)
     else { return end(id, .init(text: "the head of a list cannot be decoded")) }
     let isCompressed = exchanges.encoding(of: id) == .gzip

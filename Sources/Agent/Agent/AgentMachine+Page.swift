@@ -42,14 +42,14 @@ extension AgentMachine {
     }
   }
 
-  mutating func noteNomadServers() {
+  mutating func recordNomadServers() {
     let isMixed = readServer { $0.region.directory.all.contains { $0.isNomad && $0.status == .alive } }
     dashboard.hasNomadServers = isMixed ?? false
   }
 
   /// False if there were no directives.
   mutating func drainDashboard() -> Bool {
-    if dashboard.hasViewers { noteNomadServers() }
+    if dashboard.hasViewers { recordNomadServers() }
     let directives = dashboard.takeDirectives()
     for directive in directives { carryOut(directive) }
     return !directives.isEmpty

@@ -89,7 +89,7 @@ extension AgentMachine {
   /// What the server may still write to its data directory. Does nothing without a server.
   public mutating func serverDiskMeasured(freeBytes: Int, at now: Moment) {
     self.now = now
-    server?.withRegion(at: now, effects: &effects) { $0.noteFreeDisk(bytes: freeBytes, effects: &$1) }
+    server?.withRegion(at: now, effects: &effects) { $0.recordFreeDisk(bytes: freeBytes, effects: &$1) }
   }
 
   /// `failure`: why the keys could not be stored.

@@ -95,7 +95,7 @@ extension AgentMachine {
     if !stream.hasBegun {
       let reply: SnapshotReply
       do throws(WireError) { reply = try SnapshotReply(&reader) } catch {
-        if error == .truncated, stream.bytes.count <= StreamPiece.maximumBytes { return }
+        if error == .truncated, stream.bytes.count <= StreamPiece.byteCountMax { return }
         return end(id, .init(text: "msgpack decode error: \(error)"))
       }
       guard reply.errorText.isEmpty, stream.form == .snapshot else {
@@ -152,7 +152,7 @@ extension AgentMachine {
       var reader = MessagePackReader(stream.bytes.bytes, at: offset)
       let piece: StreamPiece
       do throws(WireError) { piece = try StreamPiece(&reader) } catch {
-        if error == .truncated, stream.bytes.count - offset <= Self.maximumPiece { break }
+        if error == .truncated, stream.bytes.count - offset <= Self.pieceMax { break }
         return end(id, .init(text: "msgpack decode error: \(error)"))
       }
       if let error = piece.error { return end(id, error) }
@@ -249,8 +249,8 @@ extension AgentMachine {
 
   private func isBehind(_ id: HTTPRequestID) -> Bool {
     switch exchanges.stream(of: id)?.source {
-    case .server(let stream): server?.unsentInput(of: stream) ?? 0 > Self.maximumInput
-    case .client(let stream): client?.unsentInput(of: stream) ?? 0 > Self.maximumInput
+    case .server(let stream): server?.unsentInput(of: stream) ?? 0 > Self.inputMax
+    case .client(let stream): client?.unsentInput(of: stream) ?? 0 > Self.inputMax
     case nil: false
     }
   }
@@ -273,17 +273,17 @@ extension AgentMachine {
   // MARK: Back-pressure
 
   /// With more unsent bytes than this, the sources of a connection are paused. A log cannot wait, and loses lines.
-  private static let maximumBacklog = 1 << 20
+  private static let backlogMax = 1 << 20
   /// With more input than this waiting for its receiver, no more is read from a WebSocket or an upload.
-  private static let maximumInput = 256 << 10
+  private static let inputMax = 256 << 10
 
   /// The largest piece of a stream, which is one line of events or one element of a list.
-  private static let maximumPiece = 512 << 20
+  private static let pieceMax = 512 << 20
 
   /// Whether the shell must report backlogs.
   public var hasFollowers: Bool { !followers.isEmpty || exchanges.hasStreams || dashboard.hasViewers }
 
-  /// Connections that streams have written to since the last call, or whose backlog may have shrunk: `noteBacklog` for
+  /// Connections that streams have written to since the last call, or whose backlog may have shrunk: `recordBacklog` for
   /// each of them. Idle streams cost nothing.
   public mutating func takeFedConnections() -> [ConnectionID] {
     defer { fedConnections = [] }
@@ -291,10 +291,10 @@ extension AgentMachine {
   }
 
   /// Records the connection's unsent bytes. With too many, its streams pause until `handleDrained`.
-  public mutating func noteBacklog(of id: ConnectionID, _ bytes: Int) {
+  public mutating func recordBacklog(of id: ConnectionID, _ bytes: Int) {
     guard bytes != backlogs[id] ?? 0 else { return }
     backlogs[id] = bytes > 0 ? bytes : nil
-    if bytes > Self.maximumBacklog { pauseStreams(of: id, true) }
+    if bytes > Self.backlogMax { pauseStreams(of: id, true) }
   }
 
   /// The network has sent all that it held for the connection.

@@ -26,7 +26,7 @@ struct ScrapeQueue {
   /// So much may be unpaid without a pause, so that several scrapers in a row do not wait for each other.
   private static let credit = Interval.seconds(30)
   /// Prometheus gives up after ten seconds.
-  private static let maximumPause = Interval.seconds(5)
+  private static let pauseMax = Interval.seconds(5)
   /// Callers that hang up make room for more connections, so the limit on those does not bound the queue.
   private static let pruningStep = 1024
 
@@ -51,7 +51,7 @@ struct ScrapeQueue {
 
   mutating func endMeasurement(at now: Instant) {
     guard case .measuring(let since) = state else { return }
-    paidAt = min(max(paidAt, since) + (now - since) * Self.costFactor, now + Self.credit + Self.maximumPause)
+    paidAt = min(max(paidAt, since) + (now - since) * Self.costFactor, now + Self.credit + Self.pauseMax)
     state = .resting(until: now + max(.zero, paidAt - now - Self.credit))
   }
 }

@@ -15,7 +15,7 @@ public enum ConfigurationFileKind: Sendable {
 
 extension Settings {
   /// More files than this in one directory suggest a mistake, such as `--config /`.
-  static let maximumFiles = 1000
+  static let filesMax = 1000
 
   /// Merges a file, or the `.hcl` and `.json` files of a directory in name order, without its subdirectories. Returns
   /// the paths read.
@@ -36,9 +36,9 @@ extension Settings {
     let base = path.hasSuffix("/") ? path : path + "/"
     let wanted = names.filter(Self.isConfigurationName).sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
       .map { base + $0 }.filter { files.kind(of: $0) == .file }
-    guard wanted.count <= Self.maximumFiles else {
+    guard wanted.count <= Self.filesMax else {
       throw ConfigurationError(
-        "the directory \(path) contains \(wanted.count) configuration files, more than \(Self.maximumFiles); "
+        "the directory \(path) contains \(wanted.count) configuration files, more than \(Self.filesMax); "
           + "check the path", at: option)
     }
     if wanted.isEmpty { warn("No configuration loaded from \(path): it contains no *.hcl or *.json files") }

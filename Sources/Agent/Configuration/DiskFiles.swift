@@ -3,7 +3,7 @@ import Glibc
 /// The machine's file system.
 public struct DiskFiles: ConfigurationFiles {
   /// Keeps a path such as `/dev/zero` from exhausting memory.
-  static let maximumBytes = 64 << 20
+  static let byteCountMax = 64 << 20
 
   public init() {}
 
@@ -35,7 +35,7 @@ public struct DiskFiles: ConfigurationFiles {
     defer { close(descriptor) }
     var bytes: [UInt8] = []
     var chunk = [UInt8](repeating: 0, count: 16 << 10)
-    while bytes.count <= Self.maximumBytes {
+    while bytes.count <= Self.byteCountMax {
       let count = unsafe read(descriptor, &chunk, chunk.count)
       if count == 0 { return bytes }
       if count > 0 { bytes += chunk[..<count] } else if errno != EINTR { break }

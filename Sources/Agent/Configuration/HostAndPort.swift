@@ -110,7 +110,7 @@ extension HostText {
   }
 
   /// The longest name that DNS allows.
-  static let maximumNameBytes = 253
+  static let nameBytesMax = 253
 
   /// `input` is the full string, for error messages; `example` is what replaces a placeholder.
   init(_ text: Substring, in input: String, example: String = "an address, such as \"10.0.0.1\"") throws(EndpointError)
@@ -128,7 +128,7 @@ extension HostText {
     if text.contains(":") { throw refused("is not an IPv6 address; write [address]:port") }
     if text.utf8.allSatisfy({ $0.isDigit || $0 == 46 }) { throw refused("is not an IPv4 address; correct it") }
     let labels = text.split(separator: ".", omittingEmptySubsequences: false)
-    guard text.utf8.count <= Self.maximumNameBytes,
+    guard text.utf8.count <= Self.nameBytesMax,
       text.utf8.allSatisfy({ $0.isDigit || $0 == 45 || $0 == 46 || $0 == 95 || ($0 | 0x20) >= 97 && ($0 | 0x20) <= 122 }
       ),
       labels.enumerated().allSatisfy({ (1...63).contains($1.utf8.count) || $0 > 0 && $0 == labels.count - 1 })

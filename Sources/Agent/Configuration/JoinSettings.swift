@@ -40,7 +40,7 @@ extension JoinSettings {
   }
 
   /// Each entry costs a dial per round.
-  static let maximumEntries = 1000
+  static let entriesMax = 1000
 
   init(server settings: Settings, serfPort: UInt16) throws(ConfigurationError) {
     let block = "server.server_join"
@@ -98,9 +98,9 @@ extension JoinSettings {
   private static func entries(
     _ elements: [GivenValue.Element], _ key: String, _ defaultPort: UInt16
   ) throws(ConfigurationError) -> [JoinEntry] {
-    if elements.count > maximumEntries, let last = elements.last {
+    if elements.count > entriesMax, let last = elements.last {
       throw ConfigurationError(
-        "\(key) has \(elements.count) entries; use at most \(maximumEntries); one reachable address is enough",
+        "\(key) has \(elements.count) entries; use at most \(entriesMax); one reachable address is enough",
         at: last.place)
     }
     var entries: [JoinEntry] = []

@@ -27,7 +27,7 @@ public struct RecoveryPeer: Hashable, Sendable {
 /// errors.
 public enum RecoveryPeers {
   /// More than any real region has.
-  public static let maximumServers = 256
+  public static let serversMax = 256
 
   /// Parses the file. Errors name `path` with line and column.
   public static func parse(_ bytes: [UInt8], path: String) throws(ConfigurationError) -> [RecoveryPeer] {
@@ -36,8 +36,8 @@ public enum RecoveryPeers {
     guard !list.isEmpty else {
       throw ConfigurationError("the list is empty; add every server of the new cluster", at: start)
     }
-    guard list.count <= maximumServers else {
-      throw ConfigurationError("the list has \(list.count) servers; the limit is \(maximumServers)", at: start)
+    guard list.count <= serversMax else {
+      throw ConfigurationError("the list has \(list.count) servers; the limit is \(serversMax)", at: start)
     }
     var peers: [RecoveryPeer] = []
     for element in list {

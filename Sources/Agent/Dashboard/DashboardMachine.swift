@@ -15,15 +15,15 @@ public struct DashboardMachine {
   private var viewers: [ConnectionID: [HTTPRequestID: SessionNumber]] = [:]
   private let greeting: Greeting
   /// What has arrived on streams and waits for a later turn, oldest first. Its streams are paused.
-  private var unread: ArraySlice<(ticket: DashboardTicket, news: StreamNews)> = []
+  private var unread: ArraySlice<(ticket: DashboardTicket, news: StreamUpdate)> = []
   private var bytesLeft = bytesPerTurn
 
   /// Of logs. Each byte may be a line, and viewers decide how many streams there are.
   static let bytesPerTurn = 64 << 10
   /// Feeds and log sessions, of which one address may have a quarter.
-  static let maximumSessions = 512
+  static let sessionsMax = 512
   /// Feeds that nobody watches are kept, for a page that is loaded again during an outage.
-  static let maximumDormant = 8
+  static let dormantMax = 8
 
   /// Starts without viewers; `settings` describe the agent that serves them.
   public init(_ settings: APISettings) {
@@ -78,7 +78,7 @@ public struct DashboardMachine {
 
   private mutating func admit(_ id: HTTPRequestID, _ context: APIContext) -> SessionOwner? {
     let ofAddress = sessions.values.count { $0.owner.host.network == context.host.network }
-    guard sessions.count < Self.maximumSessions, ofAddress < Self.maximumSessions / 4 else {
+    guard sessions.count < Self.sessionsMax, ofAddress < Self.sessionsMax / 4 else {
       port.directives.append(.refuse(id, APIFailure("too many overviews and logs are being followed; try again")))
       return nil
     }
@@ -121,14 +121,14 @@ public struct DashboardMachine {
     receive(.end(error), on: ticket, at: now)
   }
 
-  private mutating func receive(_ news: StreamNews, on ticket: DashboardTicket, at now: Moment) {
+  private mutating func receive(_ news: StreamUpdate, on ticket: DashboardTicket, at now: Moment) {
     if unread.isEmpty, bytesLeft > 0 { return deliver(news, on: ticket, at: now) }
     port.now = now
     unread.append((ticket, news))
     port.hold(ticket)
   }
 
-  private mutating func deliver(_ news: StreamNews, on ticket: DashboardTicket, at now: Moment) {
+  private mutating func deliver(_ news: StreamUpdate, on ticket: DashboardTicket, at now: Moment) {
     if case .bytes(let bytes) = news, sessions[ticket.owner.number] != nil { bytesLeft -= bytes.count }
     change(ticket.owner.number, at: now) { $0.received(ticket, news, &$1) }
   }
@@ -173,7 +173,7 @@ public struct DashboardMachine {
     if session.isOver { return drop(session) }
     guard (session as? OverviewFeed)?.dormantSince != nil else { return }
     let dormant = feeds.values.compactMap { feed in feed.dormantSince.map { (since: $0, feed: feed) } }
-    guard dormant.count > Self.maximumDormant,
+    guard dormant.count > Self.dormantMax,
       let oldest = dormant.min(by: { ($0.since, $0.feed.owner.number) < ($1.since, $1.feed.owner.number) })
     else { return }
     drop(oldest.feed)

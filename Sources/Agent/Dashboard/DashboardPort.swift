@@ -1,7 +1,7 @@
 import API
 import Base
+import Diagnostics
 import HTTP
-import Verdicts
 import Wire
 import Workload
 
@@ -64,7 +64,7 @@ struct SessionOwner: Hashable, Sendable {
 }
 
 /// What arrives on a stream.
-enum StreamNews {
+enum StreamUpdate {
   case bytes([UInt8])
   case end(String?)
 }
@@ -80,7 +80,7 @@ protocol DashboardSession: AnyObject {
   func remove(_ viewer: HTTPRequestID, _ port: inout DashboardPort)
   func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardPort)
   func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardPort)
-  func received(_ ticket: DashboardTicket, _ news: StreamNews, _ port: inout DashboardPort)
+  func received(_ ticket: DashboardTicket, _ news: StreamUpdate, _ port: inout DashboardPort)
   func finished(_ product: DashboardWork.Product, _ port: inout DashboardPort)
   /// Does all that is due, and asks `port.isDue` about all that is not.
   func advance(_ port: inout DashboardPort)

@@ -1,13 +1,13 @@
 import ACL
 import API
 import Base
-import Verdicts
+import Diagnostics
 import Wire
 
 /// The last lines of the tasks that verdicts are about: of standard error or, if that is empty, of standard output.
 struct LastLines {
   private struct Fetch {
-    /// `Verdict.run`
+    /// `Diagnostic.run`
     let run: String
     var request: TailRequest
     var stream: LogStream?
@@ -18,14 +18,14 @@ struct LastLines {
     var triesLeft = 3
   }
 
-  /// By `Verdict.key`. Those of a task's earlier run stay until the new ones are here.
-  private(set) var byVerdict: [String: [String]] = [:]
+  /// By `Diagnostic.key`. Those of a task's earlier run stay until the new ones are here.
+  private(set) var byDiagnostic: [String: [String]] = [:]
   private var fetches: [String: Fetch] = [:]
   private let owner: SessionOwner
   private let options: QueryOptions
 
-  private static let maximumVerdicts = 20
-  private static let maximumLines = 5
+  private static let diagnosticsMax = 20
+  private static let linesMax = 5
   private static let tail: Int64 = 4096
   private static let patience = Interval.seconds(5)
   /// Between two readings for one verdict, however fast its task crashes.
@@ -42,18 +42,21 @@ struct LastLines {
 
   mutating func advance(_ overview: Overview, _ port: inout DashboardPort) {
     let wanted =
-      overview.verdicts.lazy.filter { !$0.run.isEmpty && overview.grants.mayReadLogs(in: $0.namespace) }
-      .prefix(Self.maximumVerdicts).map { (key: $0.key, verdict: $0) } as [(key: String, verdict: Verdict)]
+      overview.diagnostics.lazy.filter { !$0.run.isEmpty && overview.grants.mayReadLogs(in: $0.namespace) }
+      .prefix(Self.diagnosticsMax).map { (key: $0.key, diagnostic: $0) } as [(key: String, diagnostic: Diagnostic)]
     for key in fetches.keys.sorted() where !wanted.contains(where: { $0.key == key }) {
       port.cancel(fetches.removeValue(forKey: key)?.stream?.ticket)
-      byVerdict[key] = nil
+      byDiagnostic[key] = nil
     }
-    for (key, verdict) in wanted {
-      let request = TailRequest(allocation: verdict.allocationID, task: verdict.task, stream: "stderr", tail: Self.tail)
-      var fetch = fetches[key] ?? Fetch(run: verdict.run, request: request, until: .start)
-      let isRefreshed = verdict.kind == .checksFailing && fetch.triesLeft == 0
-      if fetch.stream == nil, fetch.run != verdict.run || (isRefreshed && port.isDue(fetch.until + Self.refreshPause)) {
-        fetch = Fetch(run: verdict.run, request: request, until: fetch.until)
+    for (key, diagnostic) in wanted {
+      let request = TailRequest(
+        allocation: diagnostic.allocationID, task: diagnostic.task, stream: "stderr", tail: Self.tail)
+      var fetch = fetches[key] ?? Fetch(run: diagnostic.run, request: request, until: .start)
+      let isRefreshed = diagnostic.kind == .checksFailing && fetch.triesLeft == 0
+      if fetch.stream == nil,
+        fetch.run != diagnostic.run || (isRefreshed && port.isDue(fetch.until + Self.refreshPause))
+      {
+        fetch = Fetch(run: diagnostic.run, request: request, until: fetch.until)
       }
       if fetch.stream != nil || fetch.triesLeft > 0, port.isDue(fetch.until) {
         port.cancel(fetch.stream?.ticket)
@@ -76,7 +79,7 @@ struct LastLines {
   }
 
   /// True if there are new lines.
-  mutating func received(_ ticket: DashboardTicket, _ news: StreamNews, _ port: inout DashboardPort) -> Bool {
+  mutating func received(_ ticket: DashboardTicket, _ news: StreamUpdate, _ port: inout DashboardPort) -> Bool {
     guard let key = fetches.first(where: { $0.value.stream?.ticket == ticket })?.key, var fetch = fetches[key] else {
       return false
     }
@@ -84,14 +87,14 @@ struct LastLines {
     let lines = (fetch.stream?.take(news) ?? []).suffix(100).map { Self.plain($0.text) }
     for line in lines where line.contains(where: { $0 != " " }) {
       // A task that is restarted says the same each time.
-      fetch.lines = (fetch.lines.filter { $0 != line } + [line]).suffix(Self.maximumLines)
+      fetch.lines = (fetch.lines.filter { $0 != line } + [line]).suffix(Self.linesMax)
     }
     guard fetch.stream?.ending != nil else { return false }
     port.cancel(ticket)
     fetch.stream = nil
     fetch.until = port.now.instant + Self.rest
     guard fetch.lines.isEmpty else {
-      byVerdict[key] = fetch.lines
+      byDiagnostic[key] = fetch.lines
       fetch.triesLeft = 0
       return true
     }

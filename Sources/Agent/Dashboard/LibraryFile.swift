@@ -48,7 +48,7 @@ public enum LibraryFile: String, Sendable {
 
 /// Joins CommonJS files into one ES module, so that no bundler is needed.
 enum CommonJS {
-  private static let maximumFiles = 512
+  private static let filesMax = 512
 
   /// Runs the `entries` in order, and exports by default what the first one exports. Nil if one of them is missing.
   static func module(of entries: [String], in folder: String, _ read: LibraryFile.Reader) -> [UInt8]? {
@@ -58,7 +58,7 @@ enum CommonJS {
       let base = resolved(name, from: directory)
       for path in [base, base + ".js", base + "/index.js"] {
         if let known = files.firstIndex(where: { $0.path == path }) { return known }
-        guard files.count < maximumFiles, let text = read(folder + "/" + path) else { continue }
+        guard files.count < filesMax, let text = read(folder + "/" + path) else { continue }
         files.append((path, text))
         return files.count - 1
       }

@@ -65,7 +65,7 @@ struct LoggedTask: Hashable, Sendable {
     let shownEnded = request.includesEnded ? ended.count : wanted.isEmpty ? min(ended.count, 8) : 0
     wanted += ended.prefix(shownEnded)
     return Listing(
-      index: reply.meta.index, wanted: Array(wanted.prefix(LogSession.maximumTasks)), wantedCount: wanted.count,
+      index: reply.meta.index, wanted: Array(wanted.prefix(LogSession.tasksMax)), wantedCount: wanted.count,
       former: ended.dropFirst(shownEnded).filter { current.contains($0.id) })
   }
 }
@@ -106,7 +106,7 @@ final class LogSession: DashboardSession {
   private var sentAt: Instant
   private var hasSentEnd = false
 
-  static let maximumTasks = 32
+  static let tasksMax = 32
   private static let retry = Interval.seconds(2)
   private static let linePatience = Interval.milliseconds(500)
 
@@ -127,7 +127,7 @@ final class LogSession: DashboardSession {
       self.askAt = nil
       var blocking = options
       // So long may a revoked token go on, if the job is quiet.
-      blocking.maximumQueryTime = max(.seconds(5), rest * 4)
+      blocking.maxQueryTime = max(.seconds(5), rest * 4)
       query = port.call(.jobAllocations, JobRequest(id: request.job).packed(with: blocking), for: owner)
     }
     if let message = unannounced, !isPaused {
@@ -157,7 +157,7 @@ final class LogSession: DashboardSession {
       allocation: source.task.allocation, task: source.task.task, stream: source.streamName,
       tail: request.tail, follows: request.follows && !source.task.hasEnded, wantsTimes: true)
     var plain = options
-    plain.minimumQueryIndex = 0
+    plain.minQueryIndex = 0
     source.stream = LogStream(wanted, plain, for: owner, &port)
     source.openAt = nil
     let position = source.position
@@ -204,7 +204,7 @@ final class LogSession: DashboardSession {
     if failure.isDenial { return end(failure.asDenial, &port) }
     guard request.follows else { return end(failure, &port) }
     askAt = port.now.instant + Self.retry
-    options.minimumQueryIndex = 0
+    options.minQueryIndex = 0
     if failure.text != problem { port.send(ProblemMessage(source: 0, text: failure.text), to: viewer) }
     problem = failure.text
   }
@@ -215,7 +215,7 @@ final class LogSession: DashboardSession {
     case .failure(let error): fail(APIFailure("cannot read the job's allocations: \(error)"), &port)
     case .success(let listing):
       askAt = port.now.instant + rest
-      options.minimumQueryIndex = listing.index
+      options.minQueryIndex = listing.index
       problem = ""
       if !request.follows { askAt = nil }
       follow(listing, &port)
@@ -224,7 +224,7 @@ final class LogSession: DashboardSession {
 
   private func follow(_ listing: LoggedTask.Listing, _ port: inout DashboardPort) {
     // A task that has ended stays while there is room, or its last words could be lost.
-    let tasks = (listing.wanted + listing.former).prefix(Self.maximumTasks)
+    let tasks = (listing.wanted + listing.former).prefix(Self.tasksMax)
     for source in sources where !tasks.contains(where: { $0.id == source.task.id }) {
       port.cancel(source.stream?.ticket)
     }
@@ -248,7 +248,7 @@ final class LogSession: DashboardSession {
 
   // MARK: Their output
 
-  func received(_ ticket: DashboardTicket, _ news: StreamNews, _ port: inout DashboardPort) {
+  func received(_ ticket: DashboardTicket, _ news: StreamUpdate, _ port: inout DashboardPort) {
     guard let position = sources.firstIndex(where: { $0.stream?.ticket == ticket }) else { return }
     send(sources[position].stream?.take(news) ?? [], of: position, &port)
     let now = port.now.instant

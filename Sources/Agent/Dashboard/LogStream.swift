@@ -51,7 +51,7 @@ struct LogStream {
   private var beginning: (tail: Int, text: [UInt8])?
 
   /// A longer line is broken.
-  static let maximumLineBytes = 16 << 10
+  static let lineBytesMax = 16 << 10
   /// Clients send up to this much at once.
   private static let pieceBytes = 64 << 10
 
@@ -63,7 +63,7 @@ struct LogStream {
   var hasPartialLine: Bool { !partial.isEmpty || beginning?.text.isEmpty == false }
 
   /// The lines that are now complete. After an error in the stream, its ticket is still to be cancelled.
-  mutating func take(_ news: StreamNews) -> [Line] {
+  mutating func take(_ news: StreamUpdate) -> [Line] {
     var lines: [Line] = []
     switch news {
     case .end(let error): ending = ending ?? error.map { .failure(APIFailure(rpcError: $0)) } ?? .success(())
@@ -96,7 +96,7 @@ struct LogStream {
       unread.removeFirst(length)
       return piece
     } catch {
-      if error != .truncated || unread.count > 2 * StreamPiece.maximumBytes {
+      if error != .truncated || unread.count > 2 * StreamPiece.byteCountMax {
         ending = .failure(APIFailure("msgpack decode error: \(error)"))
       }
       return nil
@@ -153,11 +153,11 @@ struct LogStream {
     while !rest.isEmpty {
       while let next = times.first, next.offset <= rest.startIndex { time = times.removeFirst().time }
       if partial.isEmpty { partialTime = time }
-      let room = rest.prefix(Self.maximumLineBytes - partial.count)
+      let room = rest.prefix(Self.lineBytesMax - partial.count)
       let end = room.firstIndex(of: 0x0A)
       partial += room[..<(end ?? room.endIndex)]
       rest = rest[(end.map { $0 + 1 } ?? room.endIndex)...]
-      guard end != nil || partial.count == Self.maximumLineBytes else { continue }
+      guard end != nil || partial.count == Self.lineBytesMax else { continue }
       let line = partial.last == 0x0D ? partial.dropLast() : partial[...]
       lines.append(Line(text: String(decoding: line, as: UTF8.self), time: partialTime))
       partial = []

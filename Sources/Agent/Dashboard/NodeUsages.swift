@@ -1,6 +1,6 @@
 import API
 import Base
-import Verdicts
+import Diagnostics
 import Wire
 import Workload
 

@@ -2,7 +2,7 @@ import ACL
 import ACLRecords
 import API
 import Base
-import Verdicts
+import Diagnostics
 import Wire
 import Workload
 
@@ -60,14 +60,14 @@ struct NomadLists: Sendable {
     let allocations: [Allocation] = try list(.allocationList, .allocations)
     // The servers have already left out what the token may not see.
     let seesNodes = replies[.nodeList] != nil
-    var survey = Survey(rights: .management, at: now)
-    for node in try list(.nodeList, .nodes) as [NodeOutline] { survey.add(node) }
-    for job in jobs { survey.add(job) }
-    for deployment in try list(.deploymentList, .deployments) as [Deployment] { survey.add(deployment) }
-    for evaluation in try list(.evalList, .evaluations) as [Evaluation] { survey.add(evaluation) }
-    for allocation in allocations { survey.add(allocation) }
+    var scan = DiagnosticScan(rights: .management, at: now)
+    for node in try list(.nodeList, .nodes) as [NodeOutline] { scan.add(node) }
+    for job in jobs { scan.add(job) }
+    for deployment in try list(.deploymentList, .deployments) as [Deployment] { scan.add(deployment) }
+    for evaluation in try list(.evalList, .evaluations) as [Evaluation] { scan.add(evaluation) }
+    for allocation in allocations { scan.add(allocation) }
     let byID = Dictionary(allocations.map { ($0.id, $0) }) { first, _ in first }
-    var overview = survey.finish(try cluster(of: region), withNodes: seesNodes) { byID[$0] }
+    var overview = scan.finish(try cluster(of: region), withNodes: seesNodes) { byID[$0] }
     for method in [RPCMethod.nodeList, .jobList, .deploymentList, .evalList, .allocationList] {
       guard let reply = replies[method] else { continue }
       overview.index = max(overview.index, try QueryMeta(decoding: reply.bytes).index)

@@ -1,7 +1,7 @@
 import API
 import Base
+import Diagnostics
 import HTTP
-import Verdicts
 import Wire
 
 /// The overview for one token, made once for all who watch it.
@@ -101,7 +101,7 @@ final class OverviewFeed: DashboardSession {
     if let failure = source.answered(ticket, result, &port) { fail(failure, &port) }
   }
 
-  func received(_ ticket: DashboardTicket, _ news: StreamNews, _ port: inout DashboardPort) {
+  func received(_ ticket: DashboardTicket, _ news: StreamUpdate, _ port: inout DashboardPort) {
     if lines.received(ticket, news, &port) { changed(by: port.now.instant) }
   }
 
@@ -212,14 +212,14 @@ final class OverviewFeed: DashboardSession {
     isComplete = hasDetails
     let before = shown?.overview
     let now = port.now.wall.unixMilliseconds
-    let lines = lines.byVerdict
+    let lines = lines.byDiagnostic
     let used = usage.byNode
     let withPretty = withWhole && viewers.contains(where: \.isPretty)
     port.work(for: owner) {
       var overview = latest
       overview.now = now
-      for (position, verdict) in latest.verdicts.enumerated() {
-        overview.verdicts[position].lines = lines[verdict.key] ?? []
+      for (position, diagnostic) in latest.diagnostics.enumerated() {
+        overview.diagnostics[position].lines = lines[diagnostic.key] ?? []
       }
       for (position, node) in latest.nodes.enumerated() { overview.nodes[position].used = used[node.id] }
       return .rendering(

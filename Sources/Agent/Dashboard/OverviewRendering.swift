@@ -1,5 +1,5 @@
 import API
-import Verdicts
+import Diagnostics
 import Wire
 
 /// One overview as JSON, in the forms that its viewers need.

@@ -1,6 +1,6 @@
 import API
 import Base
-import Verdicts
+import Diagnostics
 import Wire
 
 /// Asks the servers for one overview after the other. Nomad's servers make none, so their lists are surveyed here.
@@ -66,8 +66,8 @@ struct OverviewSource {
     } else {
       var blocking = options
       wait = index > 0 ? max(Self.refresh, rest * 5) : .zero
-      blocking.minimumQueryIndex = index
-      blocking.maximumQueryTime = wait
+      blocking.minQueryIndex = index
+      blocking.maxQueryTime = wait
       calls[port.call(.nomaddOverview, blocking.packed, for: owner)] = .nomaddOverview
     }
     // This agent's own server cannot be cut off from it. It can only be busy.

@@ -46,7 +46,7 @@ public struct PageFiles: Sendable {
   private var libraries: [LibraryFile: PageFile] = [:]
   private var waiting: [LibraryFile: [(id: HTTPRequestID, request: HTTPRequest)]] = [:]
 
-  private static let maximumWaiting = 256
+  private static let waitingCountMax = 256
 
   public init() {}
 
@@ -88,7 +88,7 @@ public struct PageFiles: Sendable {
   private mutating func answer(_ request: HTTPRequest, _ id: HTTPRequestID, with library: LibraryFile) -> Answer {
     if let file = libraries[library] { return .respond(file.response(to: request)) }
     let earlier = waiting[library]?.count ?? 0
-    guard earlier < Self.maximumWaiting else {
+    guard earlier < Self.waitingCountMax else {
       return .respond(HTTPResponse(status: 429, text: "too many requests wait for this file; try again"))
     }
     var head = request

@@ -1,5 +1,5 @@
 import Base
-import Verdicts
+import Diagnostics
 import Wire
 
 /// What a client's machine has used in the last 15 minutes: `History` in the reply of `ClientStats.Stats`, which Nomad

@@ -56,10 +56,10 @@ public struct ClientConfiguration: Sendable {
     rpc.dialTimeout = .seconds(5)
     rpc.idleTimeout = .minutes(5)
     rpc.idleStreams = 2
-    rpc.maximumConnections = 256
+    rpc.connectionsMax = 256
     // Watches, forwards, peer queries and services each have a limit, and together they leave room for the client's own
     // calls.
-    rpc.maximumCalls = RPCConfiguration.callsPerSession
+    rpc.callsMax = RPCConfiguration.callsPerSession
     return rpc
   }
 }
@@ -73,7 +73,7 @@ public enum ClientTiming {
   /// After this time without an answer the next server is asked in parallel.
   public static let hedgeDelay = Interval.seconds(1)
   /// Limit of parallel requests in one round.
-  public static let maximumParallel = 2
+  public static let parallelMax = 2
   /// A server without a leader holds a request for 5 s before failing it.
   public static let callTimeout = Interval.seconds(15)
   /// Bounds for the period that a server sends, so that no answer can make a client spin or fall silent.

@@ -57,7 +57,7 @@ struct ClientCore: Sendable {
     allocations.host = taskHost
     allocations.lastContact = now
     allocations.finished = persisted.finished
-    allocations.isIdentityInDoubt = hasChangedMachine
+    allocations.isIdentityUnconfirmed = hasChangedMachine
     if persisted.isRefused || persisted.isLockedOut && !hasChangedMachine { suspend() }
   }
 
@@ -191,7 +191,7 @@ struct ClientCore: Sendable {
   /// Another agent is this node. A copy has started no task, and what it has recovered may be the original's process or
   /// container, if the two share a kernel or an engine. So only the agent that was replaced stops its tasks.
   mutating func suspend() {
-    let startedAsCopy = hasChangedMachine && allocations.isIdentityInDoubt
+    let startedAsCopy = hasChangedMachine && allocations.isIdentityUnconfirmed
     allocations.suspend(stoppingTasks: !startedAsCopy)
     status.isRegistered = false
     let reason =

@@ -19,7 +19,7 @@ public struct ClientMachine: Sendable {
   private var pull = AllocationPull()
   private var reports = AllocationReports()
   private var peerQueries = PeerQueries()
-  private var catalogue = ServiceCatalogue()
+  private var catalog = ServiceCatalog()
   private(set) var watches = TemplateWatches()
   private(set) var restarts = RestartRequests()
   private var drain: DrainProgress?
@@ -68,7 +68,7 @@ public struct ClientMachine: Sendable {
     guard !core.isStopped else { return core.rpc.deadline }
     return earliest(of: [
       core.rpc.deadline, heartbeats.deadline, poll.query.nextAt, pull.nextAt, reports.nextAt, drain?.deadline,
-      core.allocations.checks.deadline, catalogue.deadline, served.checkAt, settlingDeadline,
+      core.allocations.checks.deadline, catalog.deadline, served.checkAt, settlingDeadline,
     ])
   }
 
@@ -126,7 +126,7 @@ public struct ClientMachine: Sendable {
     _ name: String, _ addresses: [SocketAddress], at now: Instant, effects: inout Effects
   ) {
     core.advance(to: now)
-    heartbeats.noteResolved(name, addresses, &core, &effects)
+    heartbeats.recordResolved(name, addresses, &core, &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
 
@@ -227,7 +227,7 @@ public struct ClientMachine: Sendable {
     pull.cancel(&core, &effects)
     peerQueries.stop(&core, &effects)
     reports.stop(&core, &effects)
-    catalogue.stop(&core, &effects)
+    catalog.stop(&core, &effects)
     watches.stop(&core, &effects)
     forwards.stop(&core, &effects)
     access.stop(&core, &effects)
@@ -273,7 +273,7 @@ public struct ClientMachine: Sendable {
   }
 
   /// Handles a new fingerprint of Consul or Vault. Re-registers the node if anything changed.
-  public mutating func setAttributes(_ attributes: [NodeAttribute], of neighbour: Neighbour, at now: Instant) {
+  public mutating func setAttributes(_ attributes: [NodeAttribute], of neighbour: AttributeSource, at now: Instant) {
     guard enter(at: now), attributes != heartbeats.fingerprints[neighbour] else { return }
     heartbeats.fingerprints[neighbour] = attributes
     if neighbour == .consul { core.allocations.settlesAt = now }
@@ -377,8 +377,8 @@ public struct ClientMachine: Sendable {
   }
 
   /// A program has read, or will never read, `count` more bytes of `.input`.
-  public mutating func noteRead(_ count: Int, by id: FileReaderID, at now: Instant, effects: inout Effects) {
-    if enter(at: now) { served.noteRead(count, by: id, &core, &effects) }
+  public mutating func recordRead(_ count: Int, by id: FileReaderID, at now: Instant, effects: inout Effects) {
+    if enter(at: now) { served.recordRead(count, by: id, &core, &effects) }
   }
 
   /// Pauses or resumes the sender of a stream. Data in flight still arrives.
@@ -426,11 +426,11 @@ public struct ClientMachine: Sendable {
 
   /// Tells the catalogues, and whoever waits, what these allocations have done. Nil stands for all.
   private mutating func publishSteps(of ids: [AllocationID]?, _ effects: inout Effects) {
-    catalogue.update(ids, &core, &effects)
-    let registering = { [catalogue] in catalogue.registeringAllocations }
+    catalog.update(ids, &core, &effects)
+    let registering = { [catalog] in catalog.registeringAllocations }
     watches.update(registering: registering(), &core, &effects)
     restarts.answer(registering: registering(), &core, &effects)
-    catalogue.updateConsul(after: ids, &core)
+    catalog.updateConsul(after: ids, &core)
     reports.schedule(core)
   }
 
@@ -466,10 +466,10 @@ public struct ClientMachine: Sendable {
         // Servers may have marked this node's allocations as lost in the meantime.
         core.allocations.reportAll()
         reports.schedule(core)
-        catalogue.registerAgain(core)
+        catalog.registerAgain(core)
         // No allocation is fetched while the node is not registered, and no further list may come to ask for it.
         if core.allocations.hasServerAnswered, !poll.asksLeader { pull.follow(&core, &effects) }
-      case .mayHaveBeenDown: catalogue.registerAgain(core)
+      case .mayHaveBeenDown: catalog.registerAgain(core)
       case .answered(let server, let hasMoved):
         poll.follow(to: server, &core, &effects)
         watches.reviewIdentities(core)
@@ -507,7 +507,7 @@ public struct ClientMachine: Sendable {
     case .drain: follow(drain?.finish(answer, core, &effects), &effects)
     case .peerQuery(let id):
       peerQueries.finish(id, answer, migrateToken: poll.migrateTokens["\(id)"] ?? "", &core, &effects)
-    case .service(let id): catalogue.finish(id, answer, &core, &effects)
+    case .service(let id): catalog.finish(id, answer, &core, &effects)
     case .watch(let key):
       watches.finish(key, answer, &core, &effects)
       if answer.isDenial { pull.follow(&core, &effects) }
@@ -518,7 +518,7 @@ public struct ClientMachine: Sendable {
 
   private mutating func follow(_ outcome: AllocationPoll.Outcome, _ effects: inout Effects) {
     if let (digest, isFirst) = poll.digest.take() {
-      catalogue.compare(with: digest, core)
+      catalog.compare(with: digest, core)
       // The first list follows the registration so closely that a follower may not have applied that yet.
       if !isFirst { heartbeats.compareRegistration(with: digest, &core, &effects) }
       if !isFirst { watches.askAgain(&core, &effects) }
@@ -531,7 +531,7 @@ public struct ClientMachine: Sendable {
     case .listed(let isRolledBack):
       if isRolledBack {
         core.allocations.reportAll()
-        catalogue.registerAgain(core)
+        catalog.registerAgain(core)
       }
       pull.follow(&core, &effects)
       settle(&effects)

@@ -89,7 +89,7 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
     field("MachineID", &machineID)
     field("SignedIdentity", &signedIdentity)
     field.converted("Servers", servers.map(\.description)) {
-      servers = Array($0.compactMap { SocketAddress($0) }.prefix(ServerInfo.maximumListCount))
+      servers = Array($0.compactMap { SocketAddress($0) }.prefix(ServerInfo.listCountMax))
     }
     field("ClusterID", &cluster)
     field("RaftClusterID", &raftCluster, .sparse)

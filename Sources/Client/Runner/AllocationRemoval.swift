@@ -23,7 +23,7 @@ final class AllocationRemoval {
   func keepLogs(of id: TaskID) {
     steps.enqueue { [self] in
       loop.submitWork { [settings] in
-        KeptLogs(settings).keep(id)
+        RetainedLogs(settings).keep(id)
       } completion: { [self] _ in
         steps.next()
       }
@@ -56,7 +56,7 @@ final class AllocationRemoval {
 
   func close() { steps.close() }
 
-  /// What the engine does not remove now is left to `EngineSweeper`.
+  /// What the engine does not remove now is left to `DockerGarbageCollector`.
   private func removeContainers(of id: AllocationID, then finish: @escaping () -> Void) {
     let engine = DockerEngine(on: loop, socket: settings.docker.socket)
     let filters = #"{"label":["\#(ContainerRequest.label)=\#(id)"]}"#

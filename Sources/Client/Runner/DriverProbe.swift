@@ -20,7 +20,7 @@ final class DriverProbe {
   private let settings: DockerSettings
   private let store: DockerStore
   private var timer: DelayedCall?
-  private var request: EngineRequest?
+  private var request: EndpointRequest?
   private var isRechecking = false
   private var isClosed = false
 
@@ -119,7 +119,7 @@ final class DriverProbe {
     let before = docker
     switch result {
     case .success(let response):
-      let version = EngineRequest.json(response.body)
+      let version = EndpointRequest.json(response.body)
       var driver = NodeDriver("docker")
       driver.attributes = [
         NodeAttribute("driver.docker.os_type", version?["Os"]?.string ?? "linux"),

@@ -17,19 +17,19 @@ final class HTTPEndpoint {
   private let tls: EndpointTLS
   /// The block of the agent's configuration that errors name.
   private let block: String
-  private let maximumAnswerBytes: Int
+  private let answerBytesMax: Int
   private var context: TLSContext?
-  private var requests: [ObjectIdentifier: EngineRequest] = [:]
+  private var requests: [ObjectIdentifier: EndpointRequest] = [:]
   /// Addresses of the name that have not answered. The others are tried first.
   private var avoided: Set<IPAddress> = []
   private var isClosed = false
 
   /// Call `readCertificates` before the first request.
-  init(_ address: EndpointAddress, _ tls: EndpointTLS, block: String, maximumAnswerBytes: Int, on loop: Loop) {
+  init(_ address: EndpointAddress, _ tls: EndpointTLS, block: String, answerBytesMax: Int, on loop: Loop) {
     self.address = address
     self.tls = tls
     self.block = block
-    self.maximumAnswerBytes = maximumAnswerBytes
+    self.answerBytesMax = answerBytesMax
     self.loop = loop
   }
 
@@ -109,7 +109,7 @@ final class HTTPEndpoint {
     let end = loop.now + limit
     send(bytes, to: peer, at: "\(socket)", within: limit) { [self] result in
       let status = (try? result.get())?.status ?? 0
-      if status == 0 || status == 503, avoided.count < Loop.maximumResolvedAddresses { avoided.insert(socket.host) }
+      if status == 0 || status == 503, avoided.count < Loop.resolvedAddressesMax { avoided.insert(socket.host) }
       // A name such as localhost has several addresses, and the peer may listen at only one.
       guard status == 0, isRepeatable, sockets.count > 1, loop.now < end else { return completion(result) }
       send(bytes, to: peer, atFirstOf: sockets.dropFirst(), isRepeatable: true, within: end - loop.now, completion)
@@ -122,7 +122,7 @@ final class HTTPEndpoint {
   ) {
     guard !isClosed else { return }
     var key: ObjectIdentifier?
-    let request = EngineRequest(on: loop, maximumBodyBytes: maximumAnswerBytes, stream: nil) { [self] result in
+    let request = EndpointRequest(on: loop, bodyBytesMax: answerBytesMax, stream: nil) { [self] result in
       if let key { requests[key] = nil }
       completion(result)
     }

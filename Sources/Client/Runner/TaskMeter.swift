@@ -4,7 +4,7 @@ import Reactor
 /// Measures the resource usage of all running tasks, for metrics, in one pass over the machine's processes.
 public final class TaskMeter {
   /// The usage of one task.
-  public struct Reading: Sendable {
+  public struct UsageSample: Sendable {
     /// Percent of one core since the last measurement.
     public let user: Double
     /// Percent of one core since the last measurement, spent in the kernel.
@@ -17,14 +17,14 @@ public final class TaskMeter {
 
   private var last: [TaskID: TaskUsage] = [:]
   /// Callers that arrive during a measurement share its result.
-  private var waiting: [([TaskID: Reading]) -> Void] = []
+  private var waiting: [([TaskID: UsageSample]) -> Void] = []
 
   public init() {}
 
   /// Measures on the loop's thread pool and calls `completion` on the loop. A call during a measurement starts no
   /// other: it gets the result of that one, for that one's tasks.
   public func measure(
-    _ ids: [TaskID], of runner: TaskRunner, on loop: Loop, completion: @escaping ([TaskID: Reading]) -> Void
+    _ ids: [TaskID], of runner: TaskRunner, on loop: Loop, completion: @escaping ([TaskID: UsageSample]) -> Void
   ) {
     waiting.append(completion)
     guard waiting.count == 1 else { return }
@@ -43,11 +43,11 @@ public final class TaskMeter {
     let callers = waiting
     last = [:]
     waiting = []
-    var readings: [TaskID: Reading] = [:]
+    var readings: [TaskID: UsageSample] = [:]
     for (id, (usage, figures)) in zip(ids, usages) {
       let share = usage.share(of: nil, since: before[id])
       let others = figures.filter { !["memory.rss", "cpu.user_time", "cpu.system_time"].contains($0.name) }
-      readings[id] = Reading(user: share.user, system: share.system, residentBytes: usage.memory, figures: others)
+      readings[id] = UsageSample(user: share.user, system: share.system, residentBytes: usage.memory, figures: others)
       last[id] = usage
     }
     for caller in callers { caller(readings) }

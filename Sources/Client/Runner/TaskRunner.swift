@@ -99,8 +99,8 @@ public final class TaskRunner {
   public let records: AllocationRecords
   /// Allocations that had no readable record when the agent started. Their tasks are looked for by all means.
   public var unclaimed: Set<AllocationID> {
-    get { images.sweeper.spared }
-    set { images.sweeper.spared = newValue }
+    get { images.garbageCollector.spared }
+    set { images.garbageCollector.spared = newValue }
   }
   private let removal: AllocationRemoval
   /// Allocations that are being removed, and what waits for that: a restored backup can bring one back.
@@ -147,7 +147,7 @@ public final class TaskRunner {
     ports = EngineFirewallWatch(settings, on: loop)
     networks = GroupNetworks(settings, on: loop) { report(TaskID(allocation: $0, task: ""), .network($1)) }
     images = ImageStore(settings, on: loop)
-    images.sweeper.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
+    images.garbageCollector.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
     cores.processes = { [weak self] in self?.processes(of: $0) }
   }
 

@@ -165,7 +165,7 @@ struct UsageReply: Record {
     private func whole(_ name: String) -> UInt64 { UInt64(exactly: figures[name] ?? 0) ?? 0 }
   }
 
-  private struct OfTask: Record {
+  private struct TaskUsageRecord: Record {
     /// By process ID; nil for a container.
     var processes: NameMap<Amount>?
     var amount = Amount()
@@ -179,7 +179,7 @@ struct UsageReply: Record {
   }
 
   private var total = Amount(isTotal: true)
-  private var tasks: NameMap<OfTask> = [:]
+  private var tasks: NameMap<TaskUsageRecord> = [:]
   private var time = WallTime(unixNanoseconds: 0)
 
   init() {}
@@ -197,7 +197,7 @@ struct UsageReply: Record {
       }
       let own = amount(of: nil)
       let processes = usage.container == nil ? NameMap(usage.processes.map { ("\($0.id)", amount(of: $0)) }) : nil
-      tasks[usage.task] = OfTask(processes: processes, amount: own, time: now)
+      tasks[usage.task] = TaskUsageRecord(processes: processes, amount: own, time: now)
       (total.user, total.system, total.memory) = (
         total.user + own.user, total.system + own.system, total.memory &+ own.memory
       )

@@ -15,7 +15,7 @@ final class TemplateRenderer {
   private var running: Set<JobKey> = []
 
   /// Half of the pool, which also plans, reads files and looks up names.
-  private static let maximumThreads = 2
+  private static let threadsMax = 2
 
   init(on loop: Loop, report: @escaping (TaskID, HookOutcome) -> Void) {
     self.loop = loop
@@ -39,7 +39,7 @@ final class TemplateRenderer {
   func close() { lanes = [] }
 
   private func startNext() {
-    while running.count < Self.maximumThreads, let index = lanes.firstIndex(where: { !running.contains($0.owner) }) {
+    while running.count < Self.threadsMax, let index = lanes.firstIndex(where: { !running.contains($0.owner) }) {
       var lane = lanes.remove(at: index)
       // The client looks at all its allocations after each turn, so quick work comes back together.
       let items = Array(lane.items.prefix(32))

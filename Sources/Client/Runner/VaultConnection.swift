@@ -16,10 +16,10 @@ public final class VaultConnection {
   private var timer: DelayedCall?
   private var isStarting = false
 
-  private static let maximumRunning = 128
+  private static let runningCountMax = 128
   /// For an answer, and once more for the wait in the queue.
   private static let timeout = Interval.seconds(30)
-  private static let maximumAnswerBytes = 4 << 20
+  private static let answerBytesMax = 4 << 20
 
   /// Throws a sentence if the address, or a file that the settings name, is unusable.
   public init(_ settings: VaultSettings, on loop: Loop) throws(TaskFailure) {
@@ -29,7 +29,7 @@ public final class VaultConnection {
     self.loop = loop
     self.settings = settings
     endpoint = HTTPEndpoint(
-      address, settings.tls, block: "vault", maximumAnswerBytes: Self.maximumAnswerBytes, on: loop)
+      address, settings.tls, block: "vault", answerBytesMax: Self.answerBytesMax, on: loop)
     endpoint.proxies = settings.proxies
     endpoint.headers = [HTTPHeader("X-Vault-Request", "true")]
     if !settings.namespace.isEmpty { endpoint.headers.append(HTTPHeader("X-Vault-Namespace", settings.namespace)) }
@@ -74,7 +74,7 @@ public final class VaultConnection {
     guard !isStarting else { return }
     isStarting = true
     defer { isStarting = false }
-    while running < Self.maximumRunning, !queue.isEmpty {
+    while running < Self.runningCountMax, !queue.isEmpty {
       let (call, since, completion) = queue.removeFirst()
       guard loop.now - since < Self.timeout else {
         completion(VaultReply(failure: "\(settings.address) is too slow for the calls of this client"))

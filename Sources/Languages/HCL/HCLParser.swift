@@ -64,7 +64,7 @@ struct HCLParser {
       case UInt8(ascii: ":"):
         throw source.error("found \":\" after \(key); HCL uses \"=\" here")
       default:
-        guard labels.count < Self.maximumLabels, let label = try word() else {
+        guard labels.count < Self.labelsMax, let label = try word() else {
           throw source.error("found \(source.found) after \(key); write \(key) = value or \(key) { ... }")
         }
         labels.append(Block.Label(text: label, place: here))
@@ -72,7 +72,7 @@ struct HCLParser {
     }
   }
 
-  private static let maximumLabels = 4
+  private static let labelsMax = 4
 
   private mutating func block() throws(ConfigurationError) -> ConfigurationValue {
     let place = source.place
@@ -169,8 +169,8 @@ struct HCLParser {
 
   private mutating func enter() throws(ConfigurationError) {
     depth += 1
-    guard depth <= TextCursor.maximumDepth else {
-      throw source.error("blocks and lists are nested more than \(TextCursor.maximumDepth) levels deep; flatten them")
+    guard depth <= TextCursor.nestingMax else {
+      throw source.error("blocks and lists are nested more than \(TextCursor.nestingMax) levels deep; flatten them")
     }
   }
 

@@ -48,15 +48,15 @@ struct JSONForm {
   }
 
   private mutating func document(named name: String, after end: String) throws(ConfigurationError) -> JSONNode {
-    do throws(JSONMistake) {
-      return try JSONNode(document: source.bytes, maximumDepth: TextCursor.maximumDepth)
+    do throws(JSONSyntaxError) {
+      return try JSONNode(document: source.bytes, nestingMax: TextCursor.nestingMax)
     } catch {
       let key = error.key.isEmpty ? name : source.text(from: error.key.lowerBound, to: error.key.upperBound)
       throw refusal(error, key: key.quoted, after: end)
     }
   }
 
-  private mutating func refusal(_ mistake: JSONMistake, key: String, after end: String) -> ConfigurationError {
+  private mutating func refusal(_ mistake: JSONSyntaxError, key: String, after end: String) -> ConfigurationError {
     func error(at offset: Int, _ message: (_ found: String) -> String) -> ConfigurationError {
       _ = place(offset)
       return source.error(message(source.found))
@@ -89,7 +89,7 @@ struct JSONForm {
     case .hexadecimalDigit: return error(at: offset) { "found \($0) in a character code; write 4 digits after \\u" }
     case .depth:
       return error(at: offset) { _ in
-        "objects and lists are nested more than \(TextCursor.maximumDepth) levels deep; flatten them"
+        "objects and lists are nested more than \(TextCursor.nestingMax) levels deep; flatten them"
       }
     case .end: return error(at: offset) { "found \($0) after \(end)" }
     }

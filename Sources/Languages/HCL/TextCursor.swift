@@ -3,9 +3,9 @@ import Base
 /// A configuration document with a reading position, for both forms.
 struct TextCursor {
   /// Configuration is written by hand. A larger file is a mistake (a log, an image) and is refused unread.
-  static let maximumBytes = 4 << 20
+  static let byteCountMax = 4 << 20
   /// Deepest nesting of blocks and lists; reading recurses once per level.
-  static let maximumDepth = 32
+  static let nestingMax = 32
 
   let path: String
   let bytes: [UInt8]
@@ -17,8 +17,8 @@ struct TextCursor {
   init(_ bytes: [UInt8], path: String) throws(ConfigurationError) {
     self.path = path
     self.bytes = bytes
-    guard bytes.count <= Self.maximumBytes else {
-      throw error("the file has \(bytes.count) bytes, more than the limit of \(Self.maximumBytes); split it")
+    guard bytes.count <= Self.byteCountMax else {
+      throw error("the file has \(bytes.count) bytes, more than the limit of \(Self.byteCountMax); split it")
     }
     if bytes.starts(with: [0xEF, 0xBB, 0xBF]) {
       throw error("the file starts with a byte order mark; save it as UTF-8 without one")

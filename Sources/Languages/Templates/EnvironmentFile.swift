@@ -10,7 +10,7 @@ public enum EnvironmentFile {
       let line = String(bytes: bytes).trimmed()
       guard !line.isEmpty, !line.hasPrefix("#") else { continue }
       do throws(TemplateError) {
-        guard variables.count < maximumCount else { throw TemplateError("more than \(maximumCount) variables") }
+        guard variables.count < countMax else { throw TemplateError("more than \(countMax) variables") }
         let parts = line.utf8.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
           .map { String(bytes: $0).trimmed() }
         guard parts.count == 2 else { throw TemplateError("missing =") }
@@ -22,7 +22,7 @@ public enum EnvironmentFile {
     return variables
   }
 
-  private static let maximumCount = 10_000
+  private static let countMax = 10_000
 
   private static func name(_ text: String) throws(TemplateError) -> String {
     let name = text.trimmingPrefix("export ")

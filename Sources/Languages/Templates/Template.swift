@@ -58,7 +58,7 @@ public struct Template: Sendable {
     public let queries: Set<TemplateQuery>
     /// The queries that the inputs had no answer to yet.
     public let missing: Set<TemplateQuery>
-    /// The work that it took, in the units of `maximumWork`.
+    /// The work that it took, in the units of `workMax`.
     public let work: Int
     /// The first thing that was rendered as nothing. Meaningless unless `missing` is empty.
     public let gap: TemplateGap?
@@ -67,11 +67,11 @@ public struct Template: Sendable {
   let nodes: [Node]
   let definitions: [String: [Node]]
 
-  static let maximumDepth = 32
+  static let nestingMax = 32
   /// For one rendering, in units of roughly five nanoseconds. It also bounds the bytes that a rendering allocates.
-  public static let maximumWork = 64 << 20
+  public static let workMax = 64 << 20
   /// The most that one rendering may produce: 8 MiB.
-  public static let maximumOutputBytes = 8 << 20
+  public static let outputBytesMax = 8 << 20
 
   /// Empty delimiters mean the defaults.
   public init(_ text: String, left: String = "", right: String = "") throws(TemplateError) {
@@ -81,17 +81,17 @@ public struct Template: Sendable {
     definitions = parser.definitions
   }
 
-  /// Runs the template once, within `maximumWork` and `maximumOutputBytes`. Errors are part of the result.
+  /// Runs the template once, within `workMax` and `outputBytesMax`. Errors are part of the result.
   public func render(_ inputs: TemplateInputs) -> Rendering {
-    var run = TemplateRun(self, inputs, budget: Self.maximumWork, maximumBytes: Self.maximumOutputBytes)
+    var run = TemplateRun(self, inputs, budget: Self.workMax, byteCountMax: Self.outputBytesMax)
     let result = Result { () throws(TemplateError) in try run.text(of: .null) }
     return Rendering(
-      result: result, queries: run.queries, missing: run.missing, work: Self.maximumWork - run.budget, gap: run.gap)
+      result: result, queries: run.queries, missing: run.missing, work: Self.workMax - run.budget, gap: run.gap)
   }
 
   /// Formats a value. The limits allow for the lists of a large cluster.
   public func text(_ value: JSONValue) throws(TemplateError) -> String {
-    var run = TemplateRun(self, nil, budget: 8 << 30, maximumBytes: 256 << 20)
+    var run = TemplateRun(self, nil, budget: 8 << 30, byteCountMax: 256 << 20)
     return try run.text(of: TemplateValue(value))
   }
 }

@@ -116,7 +116,7 @@ extension TemplateRun {
   ) throws(TemplateError) -> JSONValue {
     let inputs = try task()
     let parts = text.trimmed().split(separator: "@", omittingEmptySubsequences: false).map(String.init)
-    guard parts.count <= 2, text.utf8.count + choice.utf8.count <= TemplateQuery.maximumBytes else {
+    guard parts.count <= 2, text.utf8.count + choice.utf8.count <= TemplateQuery.byteCountMax else {
       throw TemplateError("invalid format")
     }
     // `app/` lists what is below `app`, and not `apple`.
@@ -131,7 +131,7 @@ extension TemplateRun {
   }
 
   fileprivate mutating func askHost(_ query: TemplateQuery) throws(TemplateError) -> TemplateValue {
-    guard query.name.utf8.count <= TemplateQuery.maximumBytes else { throw TemplateError("the argument is too long") }
+    guard query.name.utf8.count <= TemplateQuery.byteCountMax else { throw TemplateError("the argument is too long") }
     let answer = try ask(query, waits: false)
     if let error = answer["Error"]?.string { throw TemplateError(error) }
     return .string(answer.string ?? "")
@@ -139,8 +139,8 @@ extension TemplateRun {
 
   mutating func ask(_ query: TemplateQuery, waits: Bool) throws(TemplateError) -> JSONValue {
     let inputs = try task()
-    guard queries.contains(query) || queries.count < TemplateQuery.maximumCount else {
-      throw TemplateError("more than \(TemplateQuery.maximumCount) variables and services")
+    guard queries.contains(query) || queries.count < TemplateQuery.countMax else {
+      throw TemplateError("more than \(TemplateQuery.countMax) variables and services")
     }
     queries.insert(query)
     let answer = inputs.answer(query)

@@ -142,7 +142,7 @@ extension TemplateValue {
   /// Creates missing intermediate maps.
   func setting(_ value: TemplateValue, at path: ArraySlice<String>) throws(TemplateError) -> TemplateValue {
     guard let key = path.first else { return value }
-    guard path.count < Template.maximumDepth else { throw TemplateError("too deep") }
+    guard path.count < Template.nestingMax else { throw TemplateError("too deep") }
     var map = try map()
     map[key] = try map[key, default: .map([:])].setting(value, at: path.dropFirst())
     return .map(map)

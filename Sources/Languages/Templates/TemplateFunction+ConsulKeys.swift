@@ -78,7 +78,7 @@ struct ConsulName {
   init(_ argument: String) throws(TemplateError) {
     text = String(argument.drop { $0 == "/" })
     let parts = text.split(separator: "@", omittingEmptySubsequences: false).map(String.init)
-    guard parts.count <= 2, text.utf8.count <= TemplateQuery.maximumBytes else { throw TemplateError("invalid format") }
+    guard parts.count <= 2, text.utf8.count <= TemplateQuery.byteCountMax else { throw TemplateError("invalid format") }
     guard !text.contains("?") else { throw TemplateError("namespaces, partitions and peers are not supported") }
     name = parts[0]
     parameters = parts.dropFirst().map { "dc=" + $0.percentEncoded() }

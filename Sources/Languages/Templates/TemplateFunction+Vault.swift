@@ -63,13 +63,13 @@ extension TemplateValue {
 }
 
 extension TemplateRun {
-  private static let maximumVaultBytes = 64 << 10
+  private static let vaultBytesMax = 64 << 10
 
   /// `given` is a path, and the pairs `key=value` to write there.
   fileprivate mutating func askVault(_ kind: TemplateQuery.Kind, _ given: [String]) throws(TemplateError) -> JSONValue {
     var query = TemplateQuery(kind, given[0].trimmed().trimmed { $0 == "/" })
-    guard !query.name.isEmpty, query.name.utf8.count <= TemplateQuery.maximumBytes,
-      given.reduce(0, { $0 + $1.utf8.count }) <= Self.maximumVaultBytes
+    guard !query.name.isEmpty, query.name.utf8.count <= TemplateQuery.byteCountMax,
+      given.reduce(0, { $0 + $1.utf8.count }) <= Self.vaultBytesMax
     else { throw TemplateError("invalid format") }
     guard query.isWrite else { return try ask(query, waits: false) }
     var body: [String: JSONValue] = [:]

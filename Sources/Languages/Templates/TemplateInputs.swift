@@ -91,8 +91,8 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
   /// A Consul query that ends in this parameter, which Consul ignores, resolves to null if Consul cannot serve it.
   public static let optionalParameter = "optional"
 
-  static let maximumCount = 256
-  static let maximumBytes = 512
+  static let countMax = 256
+  static let byteCountMax = 512
 
   public var description: String {
     if kind == .consul { return label }

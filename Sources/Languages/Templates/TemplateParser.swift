@@ -7,7 +7,7 @@ struct TemplateParser {
   private var loops = 0
   private(set) var definitions: [String: [Template.Node]] = [:]
 
-  private static let maximumVariables = 512
+  private static let variablesMax = 512
 
   init(_ scanner: TemplateScanner) { self.scanner = scanner }
 
@@ -25,7 +25,7 @@ struct TemplateParser {
 
   /// Reads up to the action that ends this part (`end` or `else ...`), which stays in `tokens`.
   private mutating func body(depth: Int) throws(TemplateError) -> [Template.Node] {
-    guard depth < Template.maximumDepth else { throw TemplateError("too deep") }
+    guard depth < Template.nestingMax else { throw TemplateError("too deep") }
     var nodes: [Template.Node] = []
     while true {
       let (text, hasAction) = scanner.text()
@@ -101,7 +101,7 @@ struct TemplateParser {
   // MARK: Pipelines
 
   private mutating func pipeline(depth: Int, isRange: Bool = false) throws(TemplateError) -> Template.Pipeline {
-    guard depth < Template.maximumDepth else { throw TemplateError("too deep") }
+    guard depth < Template.nestingMax else { throw TemplateError("too deep") }
     var result = Template.Pipeline(line: scanner.line)
     if case .word(let second) = tokens.dropFirst().first, [":=", "=", ","].contains(second) {
       repeat {
@@ -113,7 +113,7 @@ struct TemplateParser {
       result.isAssignment = skip("=")
       guard result.isAssignment || skip(":=") else { throw TemplateError("invalid variable declaration") }
       if !result.isAssignment { variables += result.variables }
-      guard variables.count <= Self.maximumVariables else { throw TemplateError("too many variables") }
+      guard variables.count <= Self.variablesMax else { throw TemplateError("too many variables") }
     }
     repeat {
       var command: [Template.Operand] = []

@@ -11,7 +11,7 @@ struct TemplateRun {
   /// Nil outside of a task.
   private let inputs: TemplateInputs?
   private(set) var budget: Int
-  private let maximumBytes: Int
+  private let byteCountMax: Int
   private var output = ""
   private var variables: [(name: String, value: TemplateValue)] = []
   private var line = 1
@@ -27,18 +27,18 @@ struct TemplateRun {
   private var absentKey: String?
 
   static let stepCost = 32
-  private static let maximumDepth = 64
+  private static let nestingMax = 64
   /// Each may hold some megabytes.
-  private static let maximumPatterns = 16
+  private static let patternsMax = 16
   private static let binaryRefusal =
     "a value is not UTF-8 text; pass it through base64Encode, and decode it in the task"
 
-  init(_ template: Template, _ inputs: TemplateInputs?, budget: Int, maximumBytes: Int) {
+  init(_ template: Template, _ inputs: TemplateInputs?, budget: Int, byteCountMax: Int) {
     self.template = template
     self.inputs = inputs
     self.budget = budget
     random = RandomSource(seed: inputs?.seed ?? 0)
-    self.maximumBytes = maximumBytes
+    self.byteCountMax = byteCountMax
   }
 
   mutating func text(of value: TemplateValue) throws(TemplateError) -> String {
@@ -69,15 +69,15 @@ struct TemplateRun {
   }
 
   mutating func charge(for value: TemplateValue, byteCost: Int = 1, depth: Int = 0) throws(TemplateError) {
-    guard depth < Self.maximumDepth else { throw TemplateError("the template exceeds its work limit") }
+    guard depth < Self.nestingMax else { throw TemplateError("the template exceeds its work limit") }
     // Encoders copy and indent each part once for every level above it.
     let cost = byteCost > 1 ? byteCost + 2 * depth : 1
     try charge(Self.stepCost + 4 * (cost - 1))
     switch value {
     case .null, .bool, .integer, .number: break
     case .string(let text):
-      guard text.utf8.count <= maximumBytes else {
-        throw TemplateError("a text is larger than \(maximumBytes >> 20) MiB")
+      guard text.utf8.count <= byteCountMax else {
+        throw TemplateError("a text is larger than \(byteCountMax >> 20) MiB")
       }
       try charge(cost, times: text.utf8.count)
     case .binary(let bytes): try charge(cost, times: bytes.count)
@@ -99,9 +99,9 @@ struct TemplateRun {
     let result = Result { () throws(PatternError) in try Pattern(source) }
     switch result {
     case .success(let pattern): try charge(128, times: pattern.size)
-    case .failure(let error): if error.isTooLarge { try charge(Template.maximumWork / 4) }
+    case .failure(let error): if error.isTooLarge { try charge(Template.workMax / 4) }
     }
-    if patterns.count == Self.maximumPatterns { patterns = [:] }
+    if patterns.count == Self.patternsMax { patterns = [:] }
     patterns[source] = result
     return result
   }
@@ -112,8 +112,8 @@ struct TemplateRun {
   }
 
   private mutating func write(_ text: String) throws(TemplateError) {
-    guard output.utf8.count + text.utf8.count <= maximumBytes else {
-      throw TemplateError("the output is larger than \(maximumBytes >> 20) MiB")
+    guard output.utf8.count + text.utf8.count <= byteCountMax else {
+      throw TemplateError("the output is larger than \(byteCountMax >> 20) MiB")
     }
     output += text
   }
@@ -123,7 +123,7 @@ struct TemplateRun {
   private mutating func walk(_ nodes: [Template.Node], _ dot: TemplateValue) throws(TemplateError) -> Template.Jump? {
     depth += 1
     defer { depth -= 1 }
-    guard depth < Self.maximumDepth else { throw TemplateError("exceeded maximum template depth") }
+    guard depth < Self.nestingMax else { throw TemplateError("exceeded maximum template depth") }
     try charge(Self.stepCost, times: nodes.count + 1)
     for node in nodes {
       let outer = variables.count

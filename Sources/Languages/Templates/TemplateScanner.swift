@@ -15,13 +15,13 @@ struct TemplateScanner {
 
   init(_ text: String, left: String, right: String) {
     rest = ArraySlice(text.utf8)
-    self.left = Array(left.utf8.prefix(Self.maximumWordBytes))
-    self.right = Array(right.utf8.prefix(Self.maximumWordBytes))
+    self.left = Array(left.utf8.prefix(Self.wordBytesMax))
+    self.right = Array(right.utf8.prefix(Self.wordBytesMax))
   }
 
-  private static let maximumWordBytes = 256
+  private static let wordBytesMax = 256
   /// Each takes some hundred bytes once it is parsed.
-  private static let maximumTokens = 250_000
+  private static let tokensMax = 250_000
 
   /// The text up to the next action, and whether there is one.
   mutating func text() -> (text: String, hasAction: Bool) {
@@ -45,8 +45,8 @@ struct TemplateScanner {
     var tokens: [Token] = []
     while !close() {
       guard let byte = rest.first else { throw TemplateError("unclosed action") }
-      guard tokenCount + tokens.count < Self.maximumTokens else {
-        throw TemplateError("the actions have more than \(Self.maximumTokens) words")
+      guard tokenCount + tokens.count < Self.tokensMax else {
+        throw TemplateError("the actions have more than \(Self.tokensMax) words")
       }
       if Self.isWhitespace(byte) {
         take(1)
@@ -73,7 +73,7 @@ struct TemplateScanner {
   private mutating func word() throws(TemplateError) -> String {
     var bytes = Array(take(1))
     while !isAtBoundary { bytes += take(1) }
-    guard bytes.count <= Self.maximumWordBytes else { throw TemplateError("name is too long") }
+    guard bytes.count <= Self.wordBytesMax else { throw TemplateError("name is too long") }
     return String(bytes: bytes)
   }
 

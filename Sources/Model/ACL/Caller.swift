@@ -38,13 +38,13 @@ public struct Caller: Sendable {
   /// The other end of the connection.
   public var address: IPAddress
   /// What the TLS certificate of its connection proves.
-  public var certificate: PeerStanding
+  public var certificate: CertificateRole
   /// Whom the request's credentials stand for.
   public var identity: Identity
   /// Everything while ACLs are off.
   public var rights: Rights
 
-  public init(address: IPAddress, certificate: PeerStanding = .unchecked, identity: Identity, rights: Rights) {
+  public init(address: IPAddress, certificate: CertificateRole = .unchecked, identity: Identity, rights: Rights) {
     self.address = address
     self.certificate = certificate
     self.identity = identity
@@ -55,7 +55,7 @@ public struct Caller: Sendable {
   public static let delegationPrefix = "nomadd-delegation."
 
   /// Servers and clients refuse a longer token, so the audit log need keep no more to find its holder.
-  public static let maximumTokenBytes = 16 << 10
+  public static let tokenBytesMax = 16 << 10
 
   /// The node that the token belongs to.
   public var node: NodeID? { if case .node(let id, _) = identity { id } else { nil } }

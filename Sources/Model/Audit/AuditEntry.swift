@@ -63,7 +63,7 @@ public struct AuditEntry: Hashable, Sendable {
     self.action = Self.prefix(of: action, bytes: Self.nameBytesMax)
     self.method = method
     // A token that is too long must not become a valid one by being cut.
-    self.token = Self.prefix(of: token, bytes: Caller.maximumTokenBytes + 1)
+    self.token = Self.prefix(of: token, bytes: Caller.tokenBytesMax + 1)
     self.address = address
     self.channel = channel
     self.time = time

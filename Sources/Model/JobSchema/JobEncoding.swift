@@ -90,7 +90,7 @@ extension JSONValue: WireValue {
   public static var shape: Shape { .any }
 
   fileprivate init(_ reader: inout MessagePackReader, depth: Int, mayHavePayload: Bool = false) throws(WireError) {
-    guard depth < MessagePack.maximumDepth else { throw .tooDeep }
+    guard depth < MessagePack.nestingMax else { throw .tooDeep }
     switch try reader.peekKind() {
     case .nil:
       _ = try reader.readNil()

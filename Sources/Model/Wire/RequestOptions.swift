@@ -7,9 +7,9 @@ public struct QueryOptions: Record, Hashable, Sendable {
   /// The namespace that the request is about.
   public var namespace = ""
   /// If greater than 0, the query blocks until the result's index is greater than this.
-  public var minimumQueryIndex: UInt64 = 0
+  public var minQueryIndex: UInt64 = 0
   /// Time limit of a blocking query; zero or less means the server's default.
-  public var maximumQueryTime = Interval.zero
+  public var maxQueryTime = Interval.zero
   /// Any server may answer from its own state.
   public var allowStale = false
   /// Lists only what has an ID that begins with this; empty for all.
@@ -39,8 +39,8 @@ public struct QueryOptions: Record, Hashable, Sendable {
     field("AuthToken", &authToken)
     field("Filter", &filter, .sparse)
     field("Forwarded", &forwarded)
-    field("MaxQueryTime", &maximumQueryTime)
-    field("MinQueryIndex", &minimumQueryIndex)
+    field("MaxQueryTime", &maxQueryTime)
+    field("MinQueryIndex", &minQueryIndex)
     field("Namespace", &namespace)
     field("NextToken", &nextToken)
     field("PerPage", &perPage)
@@ -77,7 +77,7 @@ public struct WriteRequest: Record, Hashable, Sendable {
 
 /// The common fields of read replies, flattened into the reply's own map.
 public struct QueryMeta: Record, Hashable, Sendable {
-  /// The log index of the result, which the next blocking query passes as `minimumQueryIndex`.
+  /// The log index of the result, which the next blocking query passes as `minQueryIndex`.
   public var index: UInt64 = 0
   /// Time since the responding server last heard from the leader; zero on the leader.
   public var lastContact = Interval.zero

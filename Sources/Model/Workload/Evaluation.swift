@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// Where an evaluation stands, as its word on the wire.
-public enum EvaluationStatus: String, WireWord, Sendable {
+public enum EvaluationStatus: String, WireEnum, Sendable {
   /// Waiting to be processed, possibly after a delay.
   case pending
   /// A placement failed; it is retried when capacity may have changed.

@@ -30,7 +30,7 @@ struct AgentCertificates {
     let suites = tls.cipherSuites.split(separator: ",").map { String($0.filter { !$0.isWhitespace }) }
     do throws(CryptoError) {
       context = try TLSContext(
-        trusting: authorities, showing: credentials, minimumVersion: .init(rawValue: tls.minVersion) ?? .tls12,
+        trusting: authorities, showing: credentials, versionMin: .init(rawValue: tls.minVersion) ?? .tls12,
         cipherSuites: suites.isEmpty ? TLSContext.defaultCipherSuites : suites)
     } catch {
       throw StartFailure(sentence: "tls: \(error); check tls_cipher_suites and \(tls.certFile)")

@@ -37,16 +37,16 @@ extension AgentShell {
           "the data directory is gone: \(path) was removed or replaced while in use; further writes would "
             + "be lost, so it is shutting down. Restore the directory, or start it as a new server")
       }
-      noteClientDirectory(found.goneFromClient)
+      recordClientDirectory(found.goneFromClient)
       if let free = found.serverFreeBytes, exitStatus == nil {
         agent.serverDiskMeasured(freeBytes: free, at: loop.moment)
       }
-      noteFreeSpace(found.allocationsDisk)
+      recordFreeSpace(found.allocationsDisk)
       checkHost()
     }
   }
 
-  private func noteClientDirectory(_ gone: String?) {
+  private func recordClientDirectory(_ gone: String?) {
     guard (gone != nil) != isClientDirectoryGone else { return }
     isClientDirectoryGone = gone != nil
     if let gone {

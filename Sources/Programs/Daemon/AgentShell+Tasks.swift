@@ -102,7 +102,7 @@ extension AgentShell: FileReceiver {
 
   func sendFile(_ id: FileReaderID, _ payload: [UInt8]) -> Bool { agent.sendFile(id, payload, at: loop.moment) }
 
-  func noteRead(_ count: Int, by id: FileReaderID) { agent.noteRead(count, by: id, at: loop.moment) }
+  func recordRead(_ count: Int, by id: FileReaderID) { agent.recordRead(count, by: id, at: loop.moment) }
 
   func endFile(_ id: FileReaderID, _ failure: FileFailure?) { agent.endFile(id, failure, at: loop.moment) }
 }

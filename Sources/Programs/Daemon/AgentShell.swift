@@ -1,6 +1,7 @@
 import Agent
 import Base
 import Configuration
+import Diagnostics
 import Durable
 import Logging
 import Metrics
@@ -9,7 +10,6 @@ import Reactor
 import Region
 import Runner
 import Server
-import Verdicts
 import Wire
 import Workload
 
@@ -135,7 +135,7 @@ final class AgentShell: LoopDelegate {
   }
 
   /// Takes a measurement of the allocations' file system, and begins one of the host volumes and of Docker's.
-  func noteFreeSpace(_ disk: HostStatistics.Disk?) {
+  func recordFreeSpace(_ disk: HostStatistics.Disk?) {
     guard exitStatus == nil, let volumes = agent.client?.writableVolumes else { return }
     let before = host.pressure.text
     host.note(disk)
@@ -226,7 +226,7 @@ final class AgentShell: LoopDelegate {
       ServerStorage.perform(directives, log: log, snapshots: snapshots)
     } completion: { [unowned self] results in
       isDiskBusy = false
-      trimmer.noteWork(at: loop.now)
+      trimmer.recordWork(at: loop.now)
       agent.storageCompleted(directives, results, at: loop.moment)
     }
   }
@@ -236,7 +236,7 @@ final class AgentShell: LoopDelegate {
 
   private func feedFollowers() {
     guard agent.hasFollowers else { return }
-    for id in agent.takeFedConnections() { agent.noteBacklog(of: id, network.queuedBytes(of: id)) }
+    for id in agent.takeFedConnections() { agent.recordBacklog(of: id, network.queuedBytes(of: id)) }
     if agent.feedFollowers(at: loop.moment) { network.perform(&agent.effects.outbox) }
   }
 
@@ -268,7 +268,7 @@ final class AgentShell: LoopDelegate {
       loop.submitWork {
         work.carryOut()
       } completion: { [unowned self] in
-        trimmer.noteWork(at: loop.now)
+        trimmer.recordWork(at: loop.now)
         agent.finished($0, at: loop.moment)
       }
     case .resolve(let query): resolve(query)

@@ -96,7 +96,7 @@ struct AgentStart {
     HostSystem.returnLargeBlocks()
     // A snapshot, a backup and two long lists may hold five for a minute. Plans, signatures and files get the others.
     loop.startPool(threads: 8)
-    network.maximumStreams = HostSystem.raiseDescriptorLimit()
+    network.streamsMax = HostSystem.raiseDescriptorLimit()
     let resolved = try ResolvedAddresses(configuration)
     // Before the ports: the same command typed twice has both in use, and other ports would not help.
     let directory = try DataDirectory(configuration)
@@ -118,7 +118,7 @@ struct AgentStart {
     let certificates = try AgentCertificates(configuration, at: loop.wall)
     network.tls = certificates?.context
     try listen(network, resolved)
-    var effects = Effects(seed: seed, minimumLogLevel: configuration.log.level ?? .error)
+    var effects = Effects(seed: seed, logLevelMin: configuration.log.level ?? .error)
     for warning in cleared { effects.log.log(.warn, "agent", warning) }
     var opened = configuration.isServer ? try ServerRepair.open(configuration, resolved) : nil
     let storage = opened?.storage

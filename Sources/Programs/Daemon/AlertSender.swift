@@ -1,8 +1,8 @@
 import Base
+import Diagnostics
 import Reactor
 import Server
 import Synchronization
-import Verdicts
 
 /// Delivers a server's notifications, by `curl` or by the operator's command.
 final class AlertSender: AlertReceiver {

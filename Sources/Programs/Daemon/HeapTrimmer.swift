@@ -15,7 +15,7 @@ struct HeapTrimmer {
   /// No thread can allocate during a trim, whose duration grows with the heap.
   private static let heapBytesMax = 128 << 20
 
-  mutating func noteWork(at now: Instant) { deadline = now + Self.rest }
+  mutating func recordWork(at now: Instant) { deadline = now + Self.rest }
 
   mutating func handleTimeout(at now: Instant) {
     guard let due = deadline, due <= now else { return }

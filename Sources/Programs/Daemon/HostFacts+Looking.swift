@@ -27,7 +27,7 @@ extension HostFacts {
     return unsafe String(cString: home)
   }
 
-  /// The facts for an agent that starts. Only its configuration knows where `recalling` must look, and that needs some
+  /// The facts for an agent that starts. Only its configuration knows where `withSavedAddresses` must look, and that needs some
   /// address to be read at all.
   static func forAgent(_ arguments: [String]) -> HostFacts {
     var facts = current
@@ -39,11 +39,11 @@ extension HostFacts {
     guard case .run(let configuration, _) = resolveCommandLine(arguments, host: trial, version: "") else {
       return facts
     }
-    return facts.recalling(from: configuration.clientDirectory)
+    return facts.withSavedAddresses(from: configuration.clientDirectory)
   }
 
   /// A client whose link is down must still start its tasks, so it counts on getting its last addresses back.
-  func recalling(from directory: String?) -> HostFacts {
+  func withSavedAddresses(from directory: String?) -> HostFacts {
     guard let directory, !interfaces.contains(where: \.hasDefaultRoute) else { return self }
     var facts = self
     for line in HostStatistics.read(directory + "/addresses").split(separator: "\n") {
@@ -58,7 +58,7 @@ extension HostFacts {
     return facts
   }
 
-  /// Writes what `recalling` reads, and returns what it gives.
+  /// Writes what `withSavedAddresses` reads, and returns what it gives.
   static func forClient(in directory: String?, _ effects: inout Effects) -> HostFacts {
     let present = current
     let text = present.interfaces.filter(\.hasDefaultRoute).map { "\($0.name) \($0.address) \($0.prefixLength)\n" }
@@ -68,7 +68,7 @@ extension HostFacts {
         effects.log.log(.warn, "client", "cannot save the addresses", ["error": "\(error)"])
       }
     }
-    let facts = present.recalling(from: directory)
+    let facts = present.withSavedAddresses(from: directory)
     if facts.interfaces != present.interfaces {
       effects.log.log(.warn, "client", "the network is down; going on with the addresses of the last start")
     }

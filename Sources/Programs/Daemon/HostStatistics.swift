@@ -1,9 +1,9 @@
 import Base
 import Dashboard
+import Diagnostics
 import Glibc
 import Metrics
 import Reactor
-import Verdicts
 import Wire
 
 /// What this machine is doing, in the fields of Nomad's `HostStats`: read from `/proc` when asked, and every
@@ -181,13 +181,13 @@ struct HostStatistics {
   }
 
   /// File systems of this many devices at most.
-  private static let maximumDisks = 64
+  private static let disksMax = 64
 
   /// Mounted block devices, each once.
   private static func disks() -> [Disk] {
     var seen: Set<Substring> = []
     var result: [Disk] = []
-    for line in read("/proc/self/mounts").split(separator: "\n") where result.count < maximumDisks {
+    for line in read("/proc/self/mounts").split(separator: "\n") where result.count < disksMax {
       let fields = line.split(separator: " ")
       guard fields.count > 1, fields[0].hasPrefix("/dev/"), seen.insert(fields[0]).inserted else { continue }
       if let disk = disk(device: String(fields[0]), mountPoint: String(fields[1])) { result.append(disk) }

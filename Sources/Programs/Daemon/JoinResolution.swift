@@ -36,7 +36,7 @@ final class JoinResolution {
     case .endpoint(.name(let name, let port)):
       loop.resolve(name) { [self] result in
         switch result {
-        case .success(let hosts): settle(position, noteName(hosts, port))
+        case .success(let hosts): settle(position, recordName(hosts, port))
         case .failure(let error): settle(position, [], failure: "\(name): \(error)")
         }
       }
@@ -70,7 +70,7 @@ final class JoinResolution {
     }
   }
 
-  private func noteName(_ hosts: [IPAddress], _ port: UInt16) -> [SocketAddress] {
+  private func recordName(_ hosts: [IPAddress], _ port: UInt16) -> [SocketAddress] {
     let found = hosts.map { SocketAddress($0, port: port) }
     names.append(found)
     return found
@@ -93,7 +93,7 @@ final class JoinResolution {
     var open = targets.count
     for target in targets {
       loop.resolve(target.host) { [self] result in
-        if case .success(let hosts) = result { found += noteName(hosts, target.port) }
+        if case .success(let hosts) = result { found += recordName(hosts, target.port) }
         open -= 1
         if open == 0 { settle(position, found, failure: found.isEmpty ? "no SRV target has an address" : nil) }
       }
@@ -104,7 +104,7 @@ final class JoinResolution {
   private func settleWords(_ text: String, _ port: UInt16, _ position: Int, source: String) {
     var found: [SocketAddress] = []
     var names: [(host: String, port: UInt16)] = []
-    for word in text.split(whereSeparator: \.isWhitespace).prefix(Self.maximumWords) {
+    for word in text.split(whereSeparator: \.isWhitespace).prefix(Self.wordsMax) {
       do throws(EndpointError) {
         switch try HostAndPort(String(word), defaultPort: port) {
         case .address(let address): found.append(address)
@@ -120,7 +120,7 @@ final class JoinResolution {
     for name in names {
       loop.resolve(name.host) { [self] result in
         switch result {
-        case .success(let hosts): found += noteName(hosts, name.port)
+        case .success(let hosts): found += recordName(hosts, name.port)
         case .failure(let error): failures.append("\(source): \(entries[position].redacting(name.host)): \(error)")
         }
         open -= 1
@@ -130,7 +130,7 @@ final class JoinResolution {
   }
 
   /// Of one program or file.
-  static let maximumWords = 1024
+  static let wordsMax = 1024
 
   private func settle(_ position: Int, _ found: [SocketAddress], failure: String? = nil) {
     addresses[position] = found

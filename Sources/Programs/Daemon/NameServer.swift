@@ -6,7 +6,7 @@ import Region
 /// Answers DNS queries for services from the catalogue, and passes others on to the host's name server, so that a task
 /// needs no second one.
 final class NameServer {
-  private struct Asker {
+  private struct Requester {
     let question: DNSQuery
     let socket: DatagramSocket
     let address: SocketAddress
@@ -18,7 +18,7 @@ final class NameServer {
   private struct Lookup {
     let key: [String]
     /// Nil once it has been answered from `lastReplies`.
-    var asker: Asker?
+    var requester: Requester?
     let timer: DelayedCall
   }
 
@@ -35,10 +35,10 @@ final class NameServer {
   private var upstreamIndex = 0
 
   /// For each of the two kinds of queries.
-  private static let maximumWaiting = 128
+  private static let waitingCountMax = 128
   private static let relayTimeout = Interval.seconds(4)
   private static let serverPatience = Interval.milliseconds(500)
-  private static let maximumReplies = 256, maximumReplyBytes = 64 << 10
+  private static let repliesMax = 256, replyBytesMax = 64 << 10
 
   init(on loop: Loop, seed: UInt64, lookUp: @escaping (String, String) -> LocalCallID) {
     random = RandomSource(seed: seed)
@@ -49,7 +49,7 @@ final class NameServer {
   func listen(at address: SocketAddress) throws(LoopError) {
     sockets[address] = try DatagramSocket(at: address, on: loop) { [weak self] socket, bytes, from in
       guard let question = DNSQuery(bytes) else { return }
-      self?.serve(Asker(question: question, socket: socket, address: from), bytes)
+      self?.serve(Requester(question: question, socket: socket, address: from), bytes)
     }
   }
 
@@ -58,16 +58,17 @@ final class NameServer {
     guard let lookup = waiting.removeValue(forKey: call) else { return }
     lookup.timer.cancel()
     if let reply {
-      lastReplies[lookup.key] = reply.count <= Self.maximumReplyBytes ? reply : nil
-      if lastReplies.count > Self.maximumReplies, let evicted = lastReplies.keys.randomElement(using: &random) {
+      lastReplies[lookup.key] = reply.count <= Self.replyBytesMax ? reply : nil
+      if lastReplies.count > Self.repliesMax, let evicted = lastReplies.keys.randomElement(using: &random) {
         lastReplies[evicted] = nil
       }
     }
-    if let asker = lookup.asker { answer(asker, from: reply ?? lastReplies[lookup.key]) }
+    if let requester = lookup.requester { answer(requester, from: reply ?? lastReplies[lookup.key]) }
   }
 
-  private func answer(_ asker: Asker, from reply: [UInt8]?) {
-    asker.send(reply.map { asker.question.answer(from: $0, using: &random) } ?? asker.question.answer(.failure))
+  private func answer(_ requester: Requester, from reply: [UInt8]?) {
+    requester.send(
+      reply.map { requester.question.answer(from: $0, using: &random) } ?? requester.question.answer(.failure))
   }
 
   func close() {
@@ -76,39 +77,39 @@ final class NameServer {
     for relay in relays.values { endRelay(relay.socket) }
   }
 
-  private func serve(_ asker: Asker, _ query: [UInt8]) {
+  private func serve(_ requester: Requester, _ query: [UInt8]) {
     // The sender may be forged, and an open resolver multiplies the traffic of an attack.
-    guard asker.address.host.isLoopback || asker.address.host.isPrivate else {
-      return asker.send(asker.question.answer(.refused))
+    guard requester.address.host.isLoopback || requester.address.host.isPrivate else {
+      return requester.send(requester.question.answer(.refused))
     }
-    switch asker.question.subject {
+    switch requester.question.subject {
     case .service(let name, _, let namespace):
       let key = [name, namespace]
-      guard waiting.count < Self.maximumWaiting else { return answer(asker, from: lastReplies[key]) }
+      guard waiting.count < Self.waitingCountMax else { return answer(requester, from: lastReplies[key]) }
       let call = lookUp(name, namespace)
       let timer = DelayedCall(on: loop, after: Self.serverPatience) { [weak self] in
         guard let self, let reply = lastReplies[key] else { return }
-        waiting[call]?.asker = nil
-        answer(asker, from: reply)
+        waiting[call]?.requester = nil
+        answer(requester, from: reply)
       }
-      waiting[call] = Lookup(key: key, asker: asker, timer: timer)
-    case .local: asker.send(asker.question.localAnswer)
-    case .foreign: relay(query, for: asker)
+      waiting[call] = Lookup(key: key, requester: requester, timer: timer)
+    case .local: requester.send(requester.question.localAnswer)
+    case .foreign: relay(query, for: requester)
     }
   }
 
   /// Each query leaves from a port of its own, which makes answers hard to forge.
-  private func relay(_ query: [UInt8], for asker: Asker) {
+  private func relay(_ query: [UInt8], for requester: Requester) {
     let servers = upstreams
-    guard !servers.isEmpty, relays.count < Self.maximumWaiting else {
-      return asker.send(asker.question.answer(.failure))
+    guard !servers.isEmpty, relays.count < Self.waitingCountMax else {
+      return requester.send(requester.question.answer(.failure))
     }
     let index = upstreamIndex % servers.count
     let local = SocketAddress(servers[index].host.networkBytes.count == 4 ? .any4 : .any6, port: 0)
     do throws(LoopError) {
       let socket = try DatagramSocket(at: local, on: loop) { [weak self] socket, answer, from in
         guard from == servers[index], answer.starts(with: query.prefix(2)) else { return }
-        asker.send(answer)
+        requester.send(answer)
         self?.endRelay(socket)
       }
       let timer = DelayedCall(on: loop, after: Self.relayTimeout) { [weak self] in
@@ -118,7 +119,7 @@ final class NameServer {
       relays[ObjectIdentifier(socket)] = (socket, timer)
       socket.send(query, to: servers[index])
     } catch {
-      asker.send(asker.question.answer(.failure))
+      requester.send(requester.question.answer(.failure))
     }
   }
 

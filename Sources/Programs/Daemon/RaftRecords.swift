@@ -45,10 +45,10 @@ final class StoredLogReader: LogReader {
 
   init(_ store: LogStore) { self.store = store }
 
-  func entries(in range: ClosedRange<LogIndex>, maximumBytes: Int) -> [LogEntry] {
+  func entries(in range: ClosedRange<LogIndex>, byteCountMax: Int) -> [LogEntry] {
     do throws(DurableError) {
       return try store.entries(
-        from: range.lowerBound.value, through: range.upperBound.value, maximumBytes: maximumBytes
+        from: range.lowerBound.value, through: range.upperBound.value, byteCountMax: byteCountMax
       ).map { LogEntry($0) }
     } catch {
       // The contract of `LogReader`: unreadable is empty, and Raft then falls back to a snapshot.

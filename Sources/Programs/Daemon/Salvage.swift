@@ -39,7 +39,7 @@ struct Salvage {
       var state = StateStore()
       var base = try Self.newestSnapshot(in: raft + "/snapshots", into: &state)
       if let base { origin = "the snapshot at index \(base.index) and the log" }
-      let remains = try LogRemains(directory: raft, after: base?.index.value ?? 0)
+      let remains = try SalvagedLog(directory: raft, after: base?.index.value ?? 0)
       var entries = remains.entries(after: base?.index.value ?? 0, term: base?.term.value ?? 0)
       let reach = entries.last?.index ?? base?.index.value ?? 0
       let generation = RecoveryGeneration(of: base?.cluster ?? "")
@@ -147,10 +147,10 @@ private final class EntryList: LogReader {
 
   var bounds: ClosedRange<LogIndex>? { entries.first.flatMap { first in entries.last.map { first.index...$0.index } } }
 
-  func entries(in range: ClosedRange<LogIndex>, maximumBytes: Int) -> [LogEntry] {
+  func entries(in range: ClosedRange<LogIndex>, byteCountMax: Int) -> [LogEntry] {
     guard let bounds, bounds.contains(range.lowerBound) else { return [] }
     return Array(entries.dropFirst(range.lowerBound - bounds.lowerBound).prefix { $0.index <= range.upperBound })
   }
 
-  func term(at index: LogIndex) -> Term? { entries(in: index...index, maximumBytes: .max).first?.term }
+  func term(at index: LogIndex) -> Term? { entries(in: index...index, byteCountMax: .max).first?.term }
 }

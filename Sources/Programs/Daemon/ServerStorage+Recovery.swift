@@ -111,7 +111,7 @@ extension ServerStorage {
     let reader = StoredLogReader(log)
     var index = (restored.region.raft.snapshot?.index ?? 0).next
     while index <= last {
-      let entries = reader.entries(in: index...last, maximumBytes: 4 << 20)
+      let entries = reader.entries(in: index...last, byteCountMax: 4 << 20)
       guard let final = entries.last, entries.first?.index == index else {
         throw StartFailure(
           sentence: "\(directory)/raft: entry \(index) of the log cannot be read, so that the state cannot be "

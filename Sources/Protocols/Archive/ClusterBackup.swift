@@ -66,7 +66,7 @@ public struct ClusterBackup: Sendable {
   private static let snapshotName = "snapshot.snap"
   private static let sumsName = "SHA256SUMS"
   /// The limit for each member besides the snapshot.
-  private static let maximumSmallBytes = 1 << 20
+  private static let smallBytesMax = 1 << 20
 
   // MARK: Writing
 
@@ -125,7 +125,7 @@ public struct ClusterBackup: Sendable {
     var sums = ""
     var offset = 0
     while let member = try Self.member(of: file, at: offset) {
-      guard members.updateValue(member.content, forKey: member.name) == nil, members.count <= Tar.maximumFiles else {
+      guard members.updateValue(member.content, forKey: member.name) == nil, members.count <= Tar.filesMax else {
         throw Failure("it has more than one \(member.name), or too many members")
       }
       offset = member.end
@@ -167,7 +167,7 @@ public struct ClusterBackup: Sendable {
   }
 
   private static func small(_ content: Spool, _ name: String) throws -> [UInt8] {
-    guard content.count <= maximumSmallBytes else { throw Failure("its \(name) is too large") }
+    guard content.count <= smallBytesMax else { throw Failure("its \(name) is too large") }
     return try content.collected()
   }
 

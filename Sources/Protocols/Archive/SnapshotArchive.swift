@@ -7,11 +7,11 @@ import Crypto
 public enum SnapshotArchive {
   /// A real snapshot never compresses better than this, because every record contains random IDs. A file that expands
   /// more is a zip bomb.
-  public static let maximumExpansion = 400
+  public static let expansionMax = 400
   /// Below this size any expansion is harmless.
   static let expansionFreeBytes = 16 << 20
   /// Of the two files besides the state.
-  private static let maximumSmallBytes = 1 << 20
+  private static let smallBytesMax = 1 << 20
 
   /// Why an archive cannot be used.
   public enum Failure: Error, Hashable, Sendable, CustomStringConvertible {
@@ -106,11 +106,11 @@ public enum SnapshotArchive {
     var (tar, small, size) = (TarReader(), [String: [UInt8]](), 0)
     let sum = RunningSHA256()
     do {
-      try Gzip.expand(archive, limit: max(archive.count * maximumExpansion, expansionFreeBytes)) { piece in
+      try Gzip.expand(archive, limit: max(archive.count * expansionMax, expansionFreeBytes)) { piece in
         try tar.feed(piece) { name, content in
           guard name == stateName else {
             small[name, default: []].append(contentsOf: content)
-            guard small[name, default: []].count <= maximumSmallBytes else { throw Gzip.Failure.tooLarge }
+            guard small[name, default: []].count <= smallBytesMax else { throw Gzip.Failure.tooLarge }
             return
           }
           sum.add(content)

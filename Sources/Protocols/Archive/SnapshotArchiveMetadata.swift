@@ -60,7 +60,7 @@ public struct SnapshotArchiveMetadata: Hashable, Sendable {
     guard let size = value["Size"]?.integer, size >= 0 else { throw fail("no Size") }
     var servers: [RaftServer] = []
     let listed = value["Configuration"]?["Servers"]?.array ?? []
-    guard listed.count <= RaftWire.maximumServers else { throw fail("too many servers") }
+    guard listed.count <= RaftWire.serversMax else { throw fail("too many servers") }
     for server in listed {
       guard let id = server["ID"]?.string, let address = server["Address"]?.string,
         let suffrage = RaftServer.Suffrage(rawValue: server["Suffrage"]?.integer ?? 0)

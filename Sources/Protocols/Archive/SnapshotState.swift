@@ -133,7 +133,7 @@ public enum SnapshotState {
   // MARK: Values
 
   private static func value(_ reader: inout MessagePackReader, depth: Int) throws(WireError) -> JSONValue {
-    guard depth < MessagePack.maximumDepth else { throw .malformed }
+    guard depth < MessagePack.nestingMax else { throw .malformed }
     switch try reader.peekKind() {
     case .nil:
       _ = try reader.readNil()

@@ -6,7 +6,7 @@ import Base
 enum Tar {
   static let blockBytes = 512
   /// A snapshot has three files.
-  static let maximumFiles = 16
+  static let filesMax = 16
 
   enum Failure: Error, Hashable {
     case truncated
@@ -157,7 +157,7 @@ struct TarReader {
     padding = Tar.padding(after: size).count
     isFile = type == UInt8(ascii: "0") || type == 0
     if isFile {
-      guard names.count < Tar.maximumFiles else { throw .tooManyFiles }
+      guard names.count < Tar.filesMax else { throw .tooManyFiles }
       names.append(name)
     } else if type != UInt8(ascii: "g"), type != UInt8(ascii: "x") {
       // Extended headers of newer writers contain nothing we need; anything else is not a file.

@@ -45,8 +45,8 @@ public struct BroadcastQueue: Sendable {
   private var places: [Place] = []
   private var taken: [Place] = []
   private var serial: UInt64 = 0
-  private let maximumEntries: Int
-  private let maximumMessageBytes: Int
+  private let entriesMax: Int
+  private let messageBytesMax: Int
   /// Number of messages that were rejected because no packet could hold them.
   public private(set) var oversized: UInt64 = 0
 
@@ -54,13 +54,13 @@ public struct BroadcastQueue: Sendable {
   public private(set) var finished: [Token] = []
 
   /// No message in use is shorter than this.
-  static let minimumMessageBytes = 8
+  static let messageBytesMin = 8
 
-  /// Beyond `maximumEntries` the most transmitted message is dropped. A message longer than `maximumMessageBytes` would
+  /// Beyond `entriesMax` the most transmitted message is dropped. A message longer than `messageBytesMax` would
   /// wait forever, so it is not accepted.
-  public init(maximumEntries: Int, maximumMessageBytes: Int = GossipLimits.packetBudget) {
-    self.maximumEntries = maximumEntries
-    self.maximumMessageBytes = maximumMessageBytes
+  public init(entriesMax: Int, messageBytesMax: Int = GossipLimits.packetBudget) {
+    self.entriesMax = entriesMax
+    self.messageBytesMax = messageBytesMax
   }
 
   /// The number of messages that are still being spread.
@@ -73,7 +73,7 @@ public struct BroadcastQueue: Sendable {
   /// Precondition: `bytes` is not empty.
   public mutating func add(_ bytes: [UInt8], subject: Int? = nil, mayDisplace: Bool = true, token: Token? = nil) {
     precondition(!bytes.isEmpty)
-    guard bytes.count <= maximumMessageBytes else {
+    guard bytes.count <= messageBytesMax else {
       oversized &+= 1
       if let token { finished.append(token) }
       return
@@ -86,14 +86,14 @@ public struct BroadcastQueue: Sendable {
     let slot = free.popLast().map { Int($0) } ?? entries.count
     if slot == entries.count { entries.append(entry) } else { entries[slot] = entry }
     insert(Place(transmits: 0, bytes: bytes.count, serial: serial, slot: slot))
-    if places.count > maximumEntries { finish(places.removeLast()) }
+    if places.count > entriesMax { finish(places.removeLast()) }
   }
 
-  /// Appends messages that fit into `budget`, counting `overhead` more bytes for each, until `parts` has `maximumParts`
+  /// Appends messages that fit into `budget`, counting `overhead` more bytes for each, until `parts` has `partsMax`
   /// elements. Each counts as sent once, and is finished after `limit` times. Returns the bytes used, overhead
   /// included.
   public mutating func take(
-    budget: Int, overhead: Int, limit: Int, maximumParts: Int, into parts: inout [[UInt8]]
+    budget: Int, overhead: Int, limit: Int, partsMax: Int, into parts: inout [[UInt8]]
   ) -> Int {
     // The remaining space only shrinks, so one pass in order gives the same result as repeatedly taking the largest
     // message that fits from the least sent ones.
@@ -101,7 +101,7 @@ public struct BroadcastQueue: Sendable {
     var kept = 0
     var position = 0
     while position < places.count {
-      if parts.count >= maximumParts || budget - used < overhead + Self.minimumMessageBytes { break }
+      if parts.count >= partsMax || budget - used < overhead + Self.messageBytesMin { break }
       let place = places[position]
       let size = entries[Int(place.slot)].bytes.count + overhead
       position += 1

@@ -58,7 +58,7 @@ public struct GossipConfiguration: Sendable {
   public var asksProbers = true
   /// In a large pool, another member's report that a node is dead only starts a suspicion if we had none, so that one
   /// member with packet loss cannot remove a healthy node everywhere. Peers do the same with the lists they exchange.
-  public var doubtsDeaths = true
+  public var verifiesDeaths = true
   /// In a large pool, an expired suspicion waits up to this long for others that are about to expire.
   public var removalHold: Interval = .seconds(5)
   /// In a large pool, a node that died again within `probationMemory` is reported as back only after it has stayed for
@@ -74,7 +74,7 @@ public struct GossipConfiguration: Sendable {
   public var smallPoolMaximum = 32
   /// Corrects outdated news about us at the member that sent it, and asks a suspect that answers us for its state
   /// instead of declaring it dead: where packets are lost, its refutation may have been lost too.
-  public var settlesDoubts = true
+  public var verifiesSuspicions = true
   /// How long a helper waits for an answer to its ping before it sends a nack; nil means `probeTimeout`.
   public var nackTimeout: Interval?
   /// Timing among neighbours; nil means the same as for all others. The layer above decides who is a neighbour.
@@ -110,11 +110,11 @@ public struct GossipConfiguration: Sendable {
   /// victim's address into an unencrypted packet.
   public var verifiesReplyAddresses = true
   /// With this many nodes on record, new ones are refused.
-  public var maximumNodes = 10_000
+  public var nodesMax = 10_000
   /// With this many streams open in either direction, inbound ones are refused.
-  public var maximumStreams = 128
+  public var streamsMax = 128
   /// Inbound streams that one host may have open at once; loopback is exempt.
-  public var maximumStreamsPerHost = 16
+  public var streamsPerHostMax = 16
   /// Streams that one host may open in a burst, and then per second; loopback is exempt.
   public var streamBurst = 64
   /// The rate at which a host's `streamBurst` refills.
@@ -124,12 +124,12 @@ public struct GossipConfiguration: Sendable {
   /// The rate at which a host's `expansionBurstBytes` refills.
   public var expandedBytesPerSecond = 8 << 20
   /// Indirect pings that we carry out for others at the same time.
-  public var maximumRelays = 1024
+  public var relaysMax = 1024
   /// Total bytes of unfinished inbound messages on all streams.
-  public var maximumBufferedBytes = 128 << 20
+  public var bufferedBytesMax = 128 << 20
 
   /// The longest message that fits into a packet of its own, including compound header, label and encryption.
-  public var maximumBroadcastBytes: Int {
+  public var broadcastBytesMax: Int {
     packetBudget - 4 - (label.isEmpty ? 0 : 2 + label.count) - Self.encryptionBytes
   }
 

@@ -10,7 +10,7 @@ public protocol GossipLayer {
   /// True for a node that is not admitted and must not take us for a member of its pool either: we do not answer it.
   func shuns(_ node: AliveMessage) -> Bool
   /// How close the node with these tags is; called when tags are new.
-  func kinship(of metadata: RawSpan) -> Kinship
+  func compatibility(of metadata: RawSpan) -> PeerCompatibility
   /// Decides whether an explicit join may bring in this entry. Returns `nil` to admit it; a reason rejects the whole
   /// exchange.
   func refusal(of entry: PushPullNode) -> String?
@@ -49,14 +49,14 @@ public protocol GossipLayer {
   var hasFreshBroadcasts: Bool { get }
   /// Appends complete user messages (type byte included) that fit into `budget` bytes, counting two more bytes for
   /// each.
-  mutating func takeBroadcasts(budget: Int, maximumParts: Int, into parts: inout [[UInt8]])
+  mutating func takeBroadcasts(budget: Int, partsMax: Int, into parts: inout [[UInt8]])
 }
 
 extension GossipLayer {
   /// By default, no claim counts as a return.
   public func isReturn(of record: NodeRecord, _ claim: AliveMessage) -> Bool { false }
   /// By default, every node is a stranger.
-  public func kinship(of metadata: RawSpan) -> Kinship { .stranger }
+  public func compatibility(of metadata: RawSpan) -> PeerCompatibility { .stranger }
   /// By default, no node is shunned.
   public func shuns(_ node: AliveMessage) -> Bool { false }
   /// By default, round trips and the payloads of acks are ignored.
@@ -66,7 +66,7 @@ extension GossipLayer {
 }
 
 /// Which rules a node and we can follow together. Only rules that peers cannot tell apart on the wire depend on this.
-public enum Kinship: Hashable, Sendable {
+public enum PeerCompatibility: Hashable, Sendable {
   /// Follows memberlist's rules.
   case stranger
   /// Follows our rules, in another network.

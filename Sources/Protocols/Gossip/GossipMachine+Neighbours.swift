@@ -10,7 +10,7 @@ import MessagePack
 // The short timeout is safe because it needs witnesses. A member that does not hear from a majority of its neighbours
 // may itself be cut off or stalled, and waits as long as everyone else.
 extension GossipMachine {
-  subscript(reach: Reach) -> ProbeLane {
+  subscript(reach: ProbeScope) -> ProbeLane {
     get {
       switch reach {
       case .far: far
@@ -25,23 +25,23 @@ extension GossipMachine {
     }
   }
 
-  func isNeighbour(_ id: Int) -> Bool { configuration.near != nil && nodes[id].kinship == .neighbour }
+  func isNeighbour(_ id: Int) -> Bool { configuration.near != nil && nodes[id].compatibility == .neighbour }
 
-  func probeInterval(_ reach: Reach) -> Interval {
+  func probeInterval(_ reach: ProbeScope) -> Interval {
     switch reach {
     case .far: configuration.probeInterval
     case .near: configuration.near?.probeInterval ?? configuration.probeInterval
     }
   }
 
-  func probeTimeout(_ reach: Reach) -> Interval {
+  func probeTimeout(_ reach: ProbeScope) -> Interval {
     switch reach {
     case .far: configuration.probeTimeout
     case .near: configuration.near?.probeTimeout ?? configuration.probeTimeout
     }
   }
 
-  func pings(_ reach: Reach) -> Int {
+  func pings(_ reach: ProbeScope) -> Int {
     switch reach {
     case .far: 1
     case .near: configuration.near?.pings ?? 1
@@ -49,7 +49,7 @@ extension GossipMachine {
   }
 
   /// Time between the direct pings of one probe; the last one is sent when helpers are asked.
-  func pingInterval(_ reach: Reach) -> Interval {
+  func pingInterval(_ reach: ProbeScope) -> Interval {
     let before = pings(reach) - 1
     return before > 0 ? probeTimeout(reach) / before : .seconds(3600)
   }
@@ -65,8 +65,10 @@ extension GossipMachine {
   // MARK: Probing
 
   /// Starts probing neighbours when there is a first one. Call it for a node that is new, back, or has new tags.
-  mutating func noteNeighbour(_ id: Int, at now: Instant, effects: inout Effects) {
-    guard let timing = configuration.near, nodes[id].kinship == .neighbour, near.next == .distantFuture else { return }
+  mutating func recordNeighbour(_ id: Int, at now: Instant, effects: inout Effects) {
+    guard let timing = configuration.near, nodes[id].compatibility == .neighbour, near.next == .distantFuture else {
+      return
+    }
     near.next = now + effects.random.interval(.zero, timing.probeInterval)
   }
 
@@ -84,7 +86,7 @@ extension GossipMachine {
   }
 
   private func isLiveNeighbour(_ id: Int) -> Bool {
-    id != localID && nodes[id].kinship == .neighbour && !nodes[id].state.isGone
+    id != localID && nodes[id].compatibility == .neighbour && !nodes[id].state.isGone
   }
 
   /// Sends the ack together with our belief that the node is dead, which the node will refute in its next packet.
@@ -103,7 +105,7 @@ extension GossipMachine {
   private var neighbourhood: Int { ring.reduce(1) { $0 + (isLiveNeighbour($1) ? 1 : 0) } }
 
   func makeSuspicion(of id: Int, accuser: RawSpan, at now: Instant) -> Suspicion {
-    guard let timing = configuration.near, nodes[id].kinship == .neighbour else {
+    guard let timing = configuration.near, nodes[id].compatibility == .neighbour else {
       let wanted = confirmations(multiplier: configuration.suspicionMultiplier, nodes: poolSize)
       let minimum = farMinimum
       return Suspicion(
@@ -140,7 +142,7 @@ extension GossipMachine {
   /// suspicion began. In any case the suspicion ends after the slow timeout, or after twice that for a node that
   /// answers.
   func mustWait(for id: Int, _ suspicion: Suspicion, at now: Instant) -> Bool {
-    guard configuration.settlesDoubts || suspicion.isNear else { return false }
+    guard configuration.verifiesSuspicions || suspicion.isNear else { return false }
     let minimum = farMinimum
     let limit = GossipTiming.suspicionTimeout(
       minimum: minimum, maximum: minimum * configuration.suspicionMaximumMultiplier,
@@ -151,7 +153,7 @@ extension GossipMachine {
     if hasAnswered, now < nodes[id].lastHeard + suspicion.minimum { return true }
     guard suspicion.isNear else { return false }
     if now - suspicion.deadline >= suspicion.recheckInterval { return true }
-    if !configuration.settlesDoubts, nodes[id].lastHeard > suspicion.start { return true }
+    if !configuration.verifiesSuspicions, nodes[id].lastHeard > suspicion.start { return true }
     var population = 1
     var heard = 1
     for other in ring where isLiveNeighbour(other) {
@@ -164,7 +166,7 @@ extension GossipMachine {
   // MARK: Correcting outdated news
 
   func hasAnswered(_ id: Int, since start: Instant) -> Bool {
-    configuration.settlesDoubts && nodes[id].lastHeard > start
+    configuration.verifiesSuspicions && nodes[id].lastHeard > start
   }
 
   /// Exchanges state with a suspect over TCP, which loses nothing: either its answer refutes the suspicion, or it
@@ -172,14 +174,14 @@ extension GossipMachine {
   mutating func askForState(of id: Int, at now: Instant, effects: inout Effects) {
     let address = nodes[id].address
     let isAsking = streams.contains { $0.peer == address && $0.role != .inbound }
-    guard !isAsking, !hasLeft, streams.count < configuration.maximumStreams else { return }
+    guard !isAsking, !hasLeft, streams.count < configuration.streamsMax else { return }
     exchange(with: address, isJoin: false, token: nil, at: now, effects: &effects)
   }
 
   /// Sends our current state to a peer that still believes something we have refuted, because the refutation never
   /// reached it. Nobody else needs it.
   mutating func correct(_ name: RawSpan, for peer: SocketAddress?, at now: Instant, effects: inout Effects) {
-    guard let peer, configuration.settlesDoubts, !hasLeft, now >= nextCorrection, name.equals(configuration.name),
+    guard let peer, configuration.verifiesSuspicions, !hasLeft, now >= nextCorrection, name.equals(configuration.name),
       !verifiesAddresses || isKnown(peer)
     else { return }
     nextCorrection = now + configuration.urgentGossipSpacing

@@ -32,11 +32,11 @@ extension GossipMachine {
 
   /// A member raises its incarnation by one at a time. A message with a large jump, or with the highest possible value,
   /// may be an attempt to make refutation impossible, so we ask the member itself.
-  static let maximumLeap: UInt32 = 1 << 20
+  static let leapMax: UInt32 = 1 << 20
 
   private func isCredible(_ claimed: UInt32, about id: Int) -> Bool {
     let known = nodes[id].incarnation
-    return claimed <= known || (claimed != .max && claimed - known <= Self.maximumLeap)
+    return claimed <= known || (claimed != .max && claimed - known <= Self.leapMax)
   }
 
   /// True if the accused node could still refute this accusation.
@@ -51,7 +51,7 @@ extension GossipMachine {
   /// Stops answering this address, unless a node that we admit is there: messages from peers must not cut us off from
   /// our own members.
   private mutating func shun(_ address: SocketAddress) {
-    guard shunned.count < Self.maximumShunned, !hasNode(where: { $0 == address }) else { return }
+    guard shunned.count < Self.shunnedMax, !hasNode(where: { $0 == address }) else { return }
     shunned.insert(address)
   }
 
@@ -60,7 +60,7 @@ extension GossipMachine {
     guard let id = nodes.find(name), id != localID else { return }
     let address = nodes[id].address
     endSuspicion(of: id)
-    for reach in Reach.allCases where self[reach].current?.node == id { self[reach].current = nil }
+    for reach in ProbeScope.allCases where self[reach].current?.node == id { self[reach].current = nil }
     ring.removeAll { $0 == id }
     nodes.remove(id)
     shun(address)
@@ -83,10 +83,10 @@ extension GossipMachine {
     _ alive: AliveMessage, from peer: SocketAddress?, isFirstHand: Bool = false, at now: Instant,
     above: inout some GossipLayer, effects: inout Effects
   ) {
-    guard alive.node.byteCount > 0, alive.node.byteCount <= GossipLimits.maximumNameBytes,
-      alive.metadata.byteCount <= GossipLimits.maximumMetadataBytes,
+    guard alive.node.byteCount > 0, alive.node.byteCount <= GossipLimits.nameBytesMax,
+      alive.metadata.byteCount <= GossipLimits.metadataBytesMax,
       let host = IPAddress(network: alive.address), let versions = alive.versions, versions.isPlausible
-    else { return complain(.unusable, from: peer, at: now, effects: &effects) }
+    else { return warnThrottled(.unusable, from: peer, at: now, effects: &effects) }
     let address = SocketAddress(host, port: alive.port == 0 ? configuration.bindPort : alive.port)
     let known = nodes.find(alive.node)
     // Most alive messages are repetitions. They end here, before the tags are examined.
@@ -95,24 +95,24 @@ extension GossipMachine {
     }
     if let refusal = above.refusal(of: alive) {
       if above.shuns(alive) { shun(address) }
-      return complain(.notAdmitted, refusal, from: peer, at: now, effects: &effects)
+      return warnThrottled(.notAdmitted, refusal, from: peer, at: now, effects: &effects)
     }
     shunned.remove(address)
 
     guard let id = known else {
       // Incarnation 0 does not beat the 0 of a fresh record, so such a node would stay unknown anyway.
       guard alive.incarnation > 0 else { return }
-      guard nodes.count < configuration.maximumNodes else {
-        return complain(.limit, from: peer, at: now, effects: &effects)
+      guard nodes.count < configuration.nodesMax else {
+        return warnThrottled(.limit, from: peer, at: now, effects: &effects)
       }
       let id = addNode(
         NodeRecord(
           name: alive.node.copy(), address: address, metadata: alive.metadata.copy(), versions: versions,
           incarnation: alive.incarnation, state: .alive, stateChange: now),
         effects: &effects)
-      nodes[id].kinship = above.kinship(of: alive.metadata)
-      noteNeighbour(id, at: now, effects: &effects)
-      noteStranger(at: now, effects: &effects)
+      nodes[id].compatibility = above.compatibility(of: alive.metadata)
+      recordNeighbour(id, at: now, effects: &effects)
+      recordStranger(at: now, effects: &effects)
       queueAlive(id)
       above.handleJoined(nodes[id], at: now, effects: &effects)
       return
@@ -123,7 +123,7 @@ extension GossipMachine {
     if record.address != address {
       let reclaimTime = configuration.deadNodeReclaimTime
       // The replacement of a lost server need not wait until the dead record is forgotten, which takes a minute more.
-      let isReplacement = record.kinship == .neighbour && above.kinship(of: alive.metadata) == .neighbour
+      let isReplacement = record.compatibility == .neighbour && above.compatibility(of: alive.metadata) == .neighbour
       let isReclaimable = isReplacement || reclaimTime > .zero && now - record.stateChange >= reclaimTime
       // A name stays with its address until that address goes silent. If two live nodes claim it, both must be told.
       let isReturn = id != localID && record.state != .alive && above.isReturn(of: record, alive)
@@ -155,13 +155,13 @@ extension GossipMachine {
     nodes[id].address = address
     if isChanged {
       nodes[id].metadata = alive.metadata.copy()
-      nodes[id].kinship = above.kinship(of: alive.metadata)
+      nodes[id].compatibility = above.compatibility(of: alive.metadata)
     }
     if record.state != .alive {
       nodes[id].state = .alive
       nodes[id].stateChange = now
     }
-    if wasGone || isChanged { noteNeighbour(id, at: now, effects: &effects) }
+    if wasGone || isChanged { recordNeighbour(id, at: now, effects: &effects) }
     queueAlive(id)
     if wasGone {
       if !startProbation(of: id, at: now) { above.handleJoined(nodes[id], at: now, effects: &effects) }
@@ -182,7 +182,7 @@ extension GossipMachine {
     _ message: AccusationMessage, from peer: SocketAddress? = nil, at now: Instant, above: inout some GossipLayer,
     effects: inout Effects
   ) {
-    guard message.from.byteCount <= GossipLimits.maximumNameBytes else { return count(.unusable) }
+    guard message.from.byteCount <= GossipLimits.nameBytesMax else { return count(.unusable) }
     guard let id = nodes.find(message.node) else { return }
     guard message.incarnation >= nodes[id].incarnation else {
       return correct(message.node, for: peer, at: now, effects: &effects)
@@ -212,7 +212,7 @@ extension GossipMachine {
     _ message: AccusationMessage, from peer: SocketAddress? = nil, token: BroadcastQueue.Token? = nil, at now: Instant,
     above: inout some GossipLayer, effects: inout Effects
   ) {
-    guard message.from.byteCount <= GossipLimits.maximumNameBytes else { return count(.unusable) }
+    guard message.from.byteCount <= GossipLimits.nameBytesMax else { return count(.unusable) }
     guard let id = nodes.find(message.node) else { return }
     guard message.incarnation >= nodes[id].incarnation else {
       return correct(message.node, for: peer, at: now, effects: &effects)
@@ -223,14 +223,14 @@ extension GossipMachine {
       return refute(message.incarnation, kind: "a dead", from: message.from.text(), at: now, effects: &effects)
     }
     let isLeft = message.node.equals(message.from)
-    if configuration.doubtsDeaths, isLargePool, nodes[id].state == .alive, !isLeft {
+    if configuration.verifiesDeaths, isLargePool, nodes[id].state == .alive, !isLeft {
       return handleSuspect(message, at: now, above: &above, effects: &effects)
     }
     queueAccusation(.dead, message, about: id, token: token)
     nodes[id].incarnation = message.incarnation
     nodes[id].state = isLeft ? .left : .dead
     nodes[id].stateChange = now
-    if !noteDeath(of: id, at: now) { above.handleDeparted(nodes[id], at: now, effects: &effects) }
+    if !recordDeath(of: id, at: now) { above.handleDeparted(nodes[id], at: now, effects: &effects) }
   }
 
   /// Refutes what others say about us by raising our incarnation, as long as there is a higher one.
@@ -305,8 +305,8 @@ extension GossipMachine {
           name: peer.name, address: peer.address, metadata: [], versions: .nomad, incarnation: 1, state: .alive,
           stateChange: now),
         effects: &effects)
-      nodes[id].kinship = above.kinship(of: RawSpan())
-      noteNeighbour(id, at: now, effects: &effects)
+      nodes[id].compatibility = above.compatibility(of: RawSpan())
+      recordNeighbour(id, at: now, effects: &effects)
       above.handleJoined(nodes[id], at: now, effects: &effects)
     }
   }
@@ -330,8 +330,8 @@ extension GossipMachine {
   ) {
     count(.conflict)
     above.handleConflict(nodes[id], claimedBy: address, at: now, effects: &effects)
-    guard now >= nextComplaint else { return }
-    nextComplaint = now + .seconds(1)
+    guard now >= nextWarningAt else { return }
+    nextWarningAt = now + .seconds(1)
     let record = nodes[id]
     effects.log.log(
       .error, Self.logModule,

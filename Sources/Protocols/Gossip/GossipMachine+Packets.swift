@@ -34,12 +34,12 @@ extension GossipMachine {
       if isOpen {
         handlePlain(plain.bytes, from: peer, at: now, above: &above, effects: &effects)
       } else {
-        complain(
-          .undecryptable, StreamFailure.Complaint.undecryptable.text, from: peer, at: now, effects: &effects)
+        warnThrottled(
+          .undecryptable, StreamFailure.StreamWarning.undecryptable.text, from: peer, at: now, effects: &effects)
       }
       plainScratch = plain
     }
-    noteFreshBroadcasts(at: now, above: above)
+    recordFreshBroadcasts(at: now, above: above)
   }
 
   private mutating func handlePlain(
@@ -98,10 +98,10 @@ extension GossipMachine {
           try CompressedMessage(body), mayContain: mayContain, from: peer, at: now, above: &above,
           effects: &effects)
       case .pushPull, .encrypted, .checked, .error, .label, nil:
-        complain(.unknownKind, from: peer, at: now, effects: &effects)
+        warnThrottled(.unknownKind, from: peer, at: now, effects: &effects)
       }
     } catch {
-      complain(.malformed, from: peer, at: now, effects: &effects)
+      warnThrottled(.malformed, from: peer, at: now, effects: &effects)
     }
   }
 

@@ -9,17 +9,17 @@ extension GossipMachine {
     guard let probation = configuration.probation, isLargePool, nodes[id].deaths > 1, !isNeighbour(id) else {
       return false
     }
-    let doublings = min(nodes[id].deaths - 2, Self.maximumDoublings)
+    let doublings = min(nodes[id].deaths - 2, Self.doublingsMax)
     nodes[id].probationEnd = now + probation * (1 << doublings)
     probationers.append(id)
     return true
   }
 
-  static let maximumDoublings = 4
+  static let doublingsMax = 4
 
   /// Records the death of a node. Returns true if the layer above was never told that the node was back, and so need
   /// not hear of its death.
-  mutating func noteDeath(of id: Int, at now: Instant) -> Bool {
+  mutating func recordDeath(of id: Int, at now: Instant) -> Bool {
     if nodes[id].state == .dead {
       let isAgain = nodes[id].deaths > 0 && now - nodes[id].lastDeath <= configuration.probationMemory
       nodes[id].deaths = isAgain ? nodes[id].deaths + 1 : 1

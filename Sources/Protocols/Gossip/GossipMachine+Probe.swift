@@ -44,7 +44,7 @@ extension GossipMachine {
   // MARK: Our probes
 
   mutating func advanceProbe(
-    _ reach: Reach, at now: Instant, above: inout some GossipLayer, effects: inout Effects
+    _ reach: ProbeScope, at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {
     if let current = self[reach].current, now >= current.deadline {
       switch current.phase {
@@ -61,7 +61,7 @@ extension GossipMachine {
 
   /// Advances the lane's tick. Returns true if this tick may start a probe: also after missed ticks, unless our health
   /// score is poor; then a period without probes comes first.
-  private mutating func passTick(_ reach: Reach, at now: Instant) -> Bool {
+  private mutating func passTick(_ reach: ProbeScope, at now: Instant) -> Bool {
     let interval = probeInterval(reach)
     let isMissed = self[reach].next + interval <= now
     let stretch = periodStretch
@@ -73,7 +73,7 @@ extension GossipMachine {
   /// others could detect a crash instead.
   private var periodStretch: Int { configuration.stretchesPeriods && isLargePool ? awareness + 1 : 1 }
 
-  private mutating func nextTarget(_ reach: Reach, at now: Instant, effects: inout Effects) -> Int? {
+  private mutating func nextTarget(_ reach: ProbeScope, at now: Instant, effects: inout Effects) -> Int? {
     switch reach {
     case .far: nextProbeTarget(at: now, effects: &effects)
     case .near: nextNeighbour(effects: &effects)
@@ -96,7 +96,7 @@ extension GossipMachine {
   }
 
   private mutating func startProbe(
-    of id: Int, _ reach: Reach, at now: Instant, above: inout some GossipLayer, effects: inout Effects
+    of id: Int, _ reach: ProbeScope, at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {
     let sequence = nextSequence()
     let interval = probeInterval(reach) * (awareness + 1)
@@ -109,7 +109,7 @@ extension GossipMachine {
 
   /// Repeats the ping, because with packet loss a single lost ping is no reason for a suspicion.
   private mutating func repeatPing(
-    _ reach: Reach, at now: Instant, above: inout some GossipLayer, effects: inout Effects
+    _ reach: ProbeScope, at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {
     guard var current = self[reach].current else { return }
     current.nextPing = now + pingInterval(reach)
@@ -118,7 +118,7 @@ extension GossipMachine {
     sendPing(reach, above: &above, effects: &effects)
   }
 
-  private mutating func sendPing(_ reach: Reach, above: inout some GossipLayer, effects: inout Effects) {
+  private mutating func sendPing(_ reach: ProbeScope, above: inout some GossipLayer, effects: inout Effects) {
     guard let current = self[reach].current else { return }
     let id = current.node
     let sequence = current.sequence
@@ -141,14 +141,14 @@ extension GossipMachine {
   }
 
   private mutating func probeIndirectly(
-    _ reach: Reach, at now: Instant, above: inout some GossipLayer, effects: inout Effects
+    _ reach: ProbeScope, at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {
     guard var current = self[reach].current else { return }
     current.phase = .indirect
     let target = nodes[current.node]
     // A helper for a neighbour must use the same fast timing.
     let helpers = randomNodes(configuration.indirectChecks, effects: &effects) { id, node in
-      id != current.node && node.state == .alive && (reach == .far || node.kinship == .neighbour)
+      id != current.node && node.state == .alive && (reach == .far || node.compatibility == .neighbour)
     }
     let source = local.address
     let own = configuration.name
@@ -161,7 +161,7 @@ extension GossipMachine {
           source: source, sourceNode: own, into: &out)
       }
     }
-    if target.versions.hasStreamPing, configuration.usesStreamPings, streams.count < configuration.maximumStreams {
+    if target.versions.hasStreamPing, configuration.usesStreamPings, streams.count < configuration.streamsMax {
       openStream(
         to: target.address, role: .probe(sequence: current.sequence, node: current.node),
         deadline: current.finalDeadline, at: now, effects: &effects)
@@ -171,7 +171,7 @@ extension GossipMachine {
   }
 
   private mutating func finishProbe(
-    _ reach: Reach, at now: Instant, above: inout some GossipLayer, effects: inout Effects
+    _ reach: ProbeScope, at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {
     guard let current = self[reach].current else { return }
     self[reach].current = nil
@@ -180,7 +180,7 @@ extension GossipMachine {
       nodes[current.node].lastHeard = now
       count(\.probesSucceeded)
       changeAwareness(by: -1)
-      noteDatagrams(of: current.node, areBlocked: true, effects: &effects)
+      recordDatagrams(of: current.node, areBlocked: true, effects: &effects)
       return
     }
     count(\.probesFailed)
@@ -204,13 +204,13 @@ extension GossipMachine {
   mutating func handleAck(
     _ ack: AckMessage, at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {
-    for reach in Reach.allCases {
+    for reach in ProbeScope.allCases {
       guard let current = self[reach].current, current.sequence == ack.sequence else { continue }
       nodes[current.node].lastHeard = now
       self[reach].current = nil
       count(\.probesSucceeded)
       changeAwareness(by: -1)
-      noteDatagrams(of: current.node, areBlocked: false, effects: &effects)
+      recordDatagrams(of: current.node, areBlocked: false, effects: &effects)
       // Later acks may have come through a helper or belong to an earlier ping, so they say nothing about the
       // round-trip time.
       if current.phase == .direct, current.pings == 1 {
@@ -229,10 +229,10 @@ extension GossipMachine {
 
   /// Logs when blocked UDP is first detected and when it ends. The warning uses memberlist's wording, which operators
   /// know.
-  private mutating func noteDatagrams(of id: Int, areBlocked: Bool, effects: inout Effects) {
+  private mutating func recordDatagrams(of id: Int, areBlocked: Bool, effects: inout Effects) {
     guard nodes[id].areDatagramsBlocked != areBlocked else { return }
     nodes[id].areDatagramsBlocked = areBlocked
-    count(\.datagramVerdicts)
+    count(\.datagramConclusions)
     let name = nodes[id].displayName
     if areBlocked {
       effects.log.log(
@@ -245,14 +245,14 @@ extension GossipMachine {
   }
 
   mutating func handleNack(_ nack: NackMessage) {
-    for reach in Reach.allCases where self[reach].current?.sequence == nack.sequence {
+    for reach in ProbeScope.allCases where self[reach].current?.sequence == nack.sequence {
       self[reach].current?.receivedNacks += 1
     }
   }
 
   /// The node answered the probe's stream.
   mutating func handleStreamAck(sequence: UInt32) {
-    for reach in Reach.allCases where self[reach].current?.sequence == sequence {
+    for reach in ProbeScope.allCases where self[reach].current?.sequence == sequence {
       self[reach].current?.hasStreamAnswer = true
     }
   }
@@ -302,12 +302,12 @@ extension GossipMachine {
     effects: inout Effects
   ) {
     guard let host = IPAddress(network: request.target) else {
-      return complain(.malformed, from: peer, at: now, effects: &effects)
+      return warnThrottled(.malformed, from: peer, at: now, effects: &effects)
     }
-    guard request.node.byteCount <= GossipLimits.maximumNameBytes else { return count(.unusable) }
+    guard request.node.byteCount <= GossipLimits.nameBytesMax else { return count(.unusable) }
     let target = SocketAddress(host, port: request.port == 0 ? configuration.bindPort : request.port)
     guard !verifiesAddresses || isKnown(target) else { return count(.unusable) }
-    guard relays.count < configuration.maximumRelays else { return count(.limit) }
+    guard relays.count < configuration.relaysMax else { return count(.limit) }
     let sequence = nextSequence()
     relays.append(
       IndirectProbe(

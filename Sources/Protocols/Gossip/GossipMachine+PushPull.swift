@@ -14,14 +14,14 @@ extension GossipMachine {
   }
 
   mutating func exchangeWithRandomNode(at now: Instant, effects: inout Effects) {
-    guard !hasLeft, streams.count < configuration.maximumStreams else { return }
+    guard !hasLeft, streams.count < configuration.streamsMax else { return }
     let chosen = randomNodes(1, effects: &effects) { _, node in node.state == .alive }
     for id in chosen { exchange(with: nodes[id].address, isJoin: false, token: nil, at: now, effects: &effects) }
   }
 
   /// Schedules a state exchange when many new nodes appear at once. A gossip packet carries a dozen nodes, and each is
   /// repeated many times, so by gossip alone a large pool takes minutes to form. One exchange carries them all.
-  mutating func noteStranger(at now: Instant, effects: inout Effects) {
+  mutating func recordStranger(at now: Instant, effects: inout Effects) {
     strangers += 1
     guard let interval = configuration.catchUpInterval, strangers >= configuration.catchUpStrangers, nextCatchUp == nil
     else { return }
@@ -93,14 +93,14 @@ extension GossipMachine {
         mergeNode(entry, from: peer, at: now, above: &above, effects: &effects)
       }
     } catch {
-      complain(.malformed, from: peer, at: now, effects: &effects)
+      warnThrottled(.malformed, from: peer, at: now, effects: &effects)
       return .refused("malformed node list")
     }
     if state.byteCount > 0 {
       above.mergeRemoteState(state, isOurJoin: isOurs && header.isJoin, at: now, effects: &effects)
     }
     count(\.exchangesMerged)
-    noteFreshBroadcasts(at: now, above: above)
+    recordFreshBroadcasts(at: now, above: above)
     return isOnlyUs ? .reachedOurselves : .merged(nodes: header.nodes)
   }
 

@@ -123,10 +123,10 @@ extension GossipMachine {
     budget: Int, above: inout some GossipLayer, into parts: inout [[UInt8]]
   ) {
     let used = queue.take(
-      budget: budget, overhead: 2, limit: retransmitLimit, maximumParts: GossipLimits.maximumCompoundParts,
+      budget: budget, overhead: 2, limit: retransmitLimit, partsMax: GossipLimits.compoundPartsMax,
       into: &parts)
     guard budget - used > 3, above.hasBroadcasts else { return }
-    above.takeBroadcasts(budget: budget - used, maximumParts: GossipLimits.maximumCompoundParts, into: &parts)
+    above.takeBroadcasts(budget: budget - used, partsMax: GossipLimits.compoundPartsMax, into: &parts)
   }
 
   /// Writes the label and returns the offset where the encrypted part begins. Static, because a call on `self` inside

@@ -28,11 +28,11 @@ extension GossipMachine {
   ) {
     let perHost = streams.reduce(0) { $0 + ($1.role == .inbound && $1.peer.host == peer.host ? 1 : 0) }
     // All servers of a test pool on one machine share the loopback address.
-    let isHostFull = perHost >= configuration.maximumStreamsPerHost && !peer.host.isLoopback
+    let isHostFull = perHost >= configuration.streamsPerHostMax && !peer.host.isLoopback
     let isOften = !peer.host.isLoopback && !streamLimiter.take(1, from: peer.host, at: now)
     // A host whose streams have expanded to more than its share must wait too.
     let isCostly = !expansionLimiter.take(0, from: peer.host, at: now)
-    guard streams.count < configuration.maximumStreams, !isHostFull, !isOften, !isCostly else {
+    guard streams.count < configuration.streamsMax, !isHostFull, !isOften, !isCostly else {
       count(.limit)
       return effects.outbox.abort(id)
     }
@@ -73,7 +73,7 @@ extension GossipMachine {
     }
     do throws(StreamFailure) {
       let buffered = streams.reduce(0) { $0 + $1.reader.buffer.count }
-      guard buffered + bytes.byteCount <= configuration.maximumBufferedBytes else { throw .envelope(.tooLarge) }
+      guard buffered + bytes.byteCount <= configuration.bufferedBytesMax else { throw .envelope(.tooLarge) }
       try streams[index].reader.append(bytes)
       guard
         let message = try streams[index].reader.next(
@@ -88,7 +88,7 @@ extension GossipMachine {
       let stream = streams.remove(at: index)
       fail(stream, error, at: now, above: &above, effects: &effects)
     }
-    noteFreshBroadcasts(at: now, above: above)
+    recordFreshBroadcasts(at: now, above: above)
   }
 
   /// A stream ended before its message was complete, so its exchange or ping has failed. Ignores unknown streams.
@@ -152,7 +152,7 @@ extension GossipMachine {
       if answered { handleStreamAck(sequence: sequence) } else { count(.malformed) }
     case (.inbound, _), (.exchange, _), (.probe, _):
       effects.outbox.close(stream.id)
-      complain(.unknownKind, from: stream.peer, at: now, effects: &effects)
+      warnThrottled(.unknownKind, from: stream.peer, at: now, effects: &effects)
       finish(stream, .refused("unexpected message"), at: now, above: &above, effects: &effects)
     }
   }
@@ -188,7 +188,7 @@ extension GossipMachine {
   ) {
     switch failure {
     case .envelope(let reason):
-      complain(
+      warnThrottled(
         reason == .undecryptable ? .undecryptable : .malformed, reason.text, from: stream.peer, at: now,
         effects: &effects)
       if stream.role == .inbound {
@@ -198,7 +198,7 @@ extension GossipMachine {
       }
       finish(stream, .refused(reason.text), at: now, above: &above, effects: &effects)
     case .body:
-      complain(.malformed, from: stream.peer, at: now, effects: &effects)
+      warnThrottled(.malformed, from: stream.peer, at: now, effects: &effects)
       effects.outbox.close(stream.id)
       finish(stream, .refused("malformed message"), at: now, above: &above, effects: &effects)
     }

@@ -38,7 +38,7 @@ public struct GossipMachine {
   public internal(set) var awareness = 0
   /// Addresses of nodes that we do not answer.
   var shunned: Set<SocketAddress> = []
-  static let maximumShunned = 256
+  static let shunnedMax = 256
   /// Whether this member has announced that it leaves the pool.
   public internal(set) var hasLeft = false
   /// Set before a leave: the gossip interval becomes `leaveGossipInterval`, so that the last messages go out soon.
@@ -67,7 +67,7 @@ public struct GossipMachine {
   var lastUrgentGossip: Instant?
   var urgentCredit: Int
   var nextUrgentCredit: Instant
-  var nextComplaint: Instant
+  var nextWarningAt: Instant
   var nextRefutationLine: Instant
   /// When outdated news about us may be corrected again.
   var nextCorrection: Instant
@@ -92,17 +92,17 @@ public struct GossipMachine {
   public init(
     configuration: GossipConfiguration, cipher: (any PacketCipher)? = nil, at now: Instant, effects: inout Effects
   ) {
-    precondition(configuration.metadata.count <= GossipLimits.maximumMetadataBytes)
-    precondition(!configuration.name.isEmpty && configuration.name.count <= GossipLimits.maximumNameBytes)
+    precondition(configuration.metadata.count <= GossipLimits.metadataBytesMax)
+    precondition(!configuration.name.isEmpty && configuration.name.count <= GossipLimits.nameBytesMax)
     self.configuration = configuration
     self.cipher = cipher
     isEncrypted = cipher != nil
     queue = BroadcastQueue(
-      maximumEntries: configuration.maximumNodes, maximumMessageBytes: configuration.maximumBroadcastBytes)
+      entriesMax: configuration.nodesMax, messageBytesMax: configuration.broadcastBytesMax)
     far = ProbeLane(next: now + effects.random.interval(.zero, configuration.probeInterval))
     nextGossip = now + effects.random.interval(.zero, configuration.gossipInterval)
     nextPushPull = now + effects.random.interval(.zero, configuration.pushPullInterval)
-    nextComplaint = now
+    nextWarningAt = now
     nextRefutationLine = now
     nextCorrection = now
     nextRejoin = now
@@ -166,7 +166,7 @@ public struct GossipMachine {
     }
     if !paused.contains(.exchanging) { exchangeWhenDue(at: now, effects: &effects) }
     if !paused.contains(.gossiping) { gossipWhenDue(at: now, above: &above, effects: &effects) }
-    noteFreshBroadcasts(at: now, above: above)
+    recordFreshBroadcasts(at: now, above: above)
   }
 
   private mutating func exchangeWhenDue(at now: Instant, effects: inout Effects) {
@@ -197,10 +197,10 @@ public struct GossipMachine {
   public mutating func setMetadata(
     _ metadata: [UInt8], at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {
-    precondition(metadata.count <= GossipLimits.maximumMetadataBytes)
+    precondition(metadata.count <= GossipLimits.metadataBytesMax)
     guard !hasLeft else { return }
     announce(metadata: metadata, at: now, above: &above, effects: &effects)
-    noteFreshBroadcasts(at: now, above: above)
+    recordFreshBroadcasts(at: now, above: above)
   }
 
   /// Announces that we leave. Returns true if there is nobody to tell; otherwise `hasSpreadLeave` becomes true once the
@@ -216,7 +216,7 @@ public struct GossipMachine {
       AccusationMessage(incarnation: local.incarnation, node: name.bytes, from: name.bytes), token: token, at: now,
       above: &above, effects: &effects)
     nextGossip = min(nextGossip, now + configuration.leaveGossipInterval)
-    noteFreshBroadcasts(at: now, above: above)
+    recordFreshBroadcasts(at: now, above: above)
     return leaveToken == nil
   }
 
@@ -234,7 +234,7 @@ public struct GossipMachine {
 
   /// Schedules an urgent gossip round if there are messages that were never sent. Call it after filling the layer's
   /// queues outside of a `handle...` call.
-  public mutating func noteFreshBroadcasts(at now: Instant, above: some GossipLayer) {
+  public mutating func recordFreshBroadcasts(at now: Instant, above: some GossipLayer) {
     guard urgentGossip == nil, queue.hasFresh || above.hasFreshBroadcasts, hasLivePeer else { return }
     while urgentCredit < configuration.urgentGossipBurst, nextUrgentCredit <= now {
       urgentCredit += 1
@@ -275,12 +275,12 @@ public struct GossipMachine {
   }
 
   /// Counts a dropped message. Logs at most one per second.
-  mutating func complain(
+  mutating func warnThrottled(
     _ cause: DropCause, _ words: String? = nil, from peer: SocketAddress?, at now: Instant, effects: inout Effects
   ) {
     statistics.count(cause)
-    guard now >= nextComplaint else { return }
-    nextComplaint = now + .seconds(1)
+    guard now >= nextWarningAt else { return }
+    nextWarningAt = now + .seconds(1)
     effects.log.log(
       .warn, Self.logModule, "memberlist: dropped a message: \(words ?? cause.words)",
       ["from": peer.map { $0.description } ?? "unknown"])

@@ -17,7 +17,7 @@ public struct NodeRecord: NameTableRecord, Sendable {
   /// When `state` last changed.
   public internal(set) var stateChange: Instant
   /// Closeness of the node to us, as reported by the layer above.
-  var kinship = Kinship.stranger
+  var compatibility = PeerCompatibility.stranger
   /// When the node last answered one of our probes, by any route, or pinged us.
   var lastHeard = Instant(nanoseconds: .min)
   /// Number of deaths in a row, each within `GossipConfiguration.probationMemory` of the previous one.

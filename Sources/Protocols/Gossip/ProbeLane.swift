@@ -1,7 +1,7 @@
 import Base
 
 /// The two probing loops. Neighbours have their own, with the timing of `GossipConfiguration.near`.
-enum Reach: CaseIterable {
+enum ProbeScope: CaseIterable {
   case far, near
 }
 

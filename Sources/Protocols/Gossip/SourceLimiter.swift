@@ -15,12 +15,12 @@ struct SourceLimiter: Sendable {
   private let perSecond: Int
 
   /// Number of hosts remembered. A new host replaces the one not seen for longest, and starts with a full bucket.
-  static let maximumHosts = 256
+  static let hostsMax = 256
 
   init(burst: Int, perSecond: Int) {
     self.burst = burst
     self.perSecond = perSecond
-    buckets.reserveCapacity(Self.maximumHosts)
+    buckets.reserveCapacity(Self.hostsMax)
   }
 
   /// Takes `amount` from the host's bucket if it is not empty. The amount is often known only afterwards, so the bucket
@@ -42,7 +42,7 @@ struct SourceLimiter: Sendable {
       return index
     }
     let fresh = Bucket(host: host, level: burst, filled: now)
-    if buckets.count < Self.maximumHosts {
+    if buckets.count < Self.hostsMax {
       buckets.append(fresh)
       return buckets.count - 1
     }

@@ -4,11 +4,11 @@ import MessagePack
 /// Why a stream cannot be used.
 enum StreamFailure: Error, Hashable {
   /// The envelope is wrong; a listener reports that to the dialer.
-  case envelope(Complaint)
+  case envelope(StreamWarning)
   /// The message inside is wrong; the peer is not told.
   case body
 
-  enum Complaint: Hashable {
+  enum StreamWarning: Hashable {
     case label, encryptedWithoutKey, notEncrypted, undecryptable, tooLarge, compression, empty
     /// Too short to be encrypted: fewer bytes than a cipher adds.
     case tooShort(bytes: Int)
@@ -46,7 +46,7 @@ enum StreamMessage: Hashable {
 /// Collects a stream's bytes until they hold one message, and removes its envelopes.
 ///
 /// The work per received byte is bounded: announced lengths are waited for without scanning again, and a single value
-/// of unannounced length must fit into `maximumValueBytes`.
+/// of unannounced length must fit into `valueBytesMax`.
 struct StreamReader {
   private(set) var buffer: [UInt8] = []
   private let expectsLabel: Bool
@@ -61,15 +61,15 @@ struct StreamReader {
 
   private enum Stage { case label, envelope, message }
 
-  static let maximumValueBytes = 8192
+  static let valueBytesMax = 8192
   /// Highest encryption version, which is the first byte of encrypted data.
-  private static let maximumCipherVersion: UInt8 = 1
+  private static let cipherVersionMax: UInt8 = 1
 
   /// Only the dialer sends a label, so only the listener expects one.
   init(expectsLabel: Bool) { self.expectsLabel = expectsLabel }
 
   mutating func append(_ chunk: RawSpan) throws(StreamFailure) {
-    guard buffer.count + chunk.byteCount <= GossipLimits.maximumStreamBytes else { throw .envelope(.tooLarge) }
+    guard buffer.count + chunk.byteCount <= GossipLimits.streamBytesMax else { throw .envelope(.tooLarge) }
     buffer.append(contentsOf: chunk)
   }
 
@@ -114,11 +114,11 @@ struct StreamReader {
         guard cipher != nil else { throw .envelope(.encryptedWithoutKey) }
         guard buffer.count >= 5 else { return wait(for: 5) }
         let length = Int(buffer.bytes.uint32(at: 1))
-        guard length <= GossipLimits.maximumEncryptedMessageBytes else {
+        guard length <= GossipLimits.encryptedMessageBytesMax else {
           throw .envelope(.tooLargeSealed(bytes: length))
         }
         guard buffer.count >= 5 + length else { return wait(for: 5 + length) }
-        if length > 0, buffer[5] > Self.maximumCipherVersion { throw .envelope(.unknownVersion(buffer[5])) }
+        if length > 0, buffer[5] > Self.cipherVersionMax { throw .envelope(.unknownVersion(buffer[5])) }
         if length < cipher?.overhead ?? 0 { throw .envelope(.tooShort(bytes: length)) }
         var plain: [UInt8] = []
         let isOpen =
@@ -145,14 +145,14 @@ struct StreamReader {
       if !isComplete {
         let extent: Int
         do throws(WireError) { extent = try CompressedMessage.extent(body) } catch {
-          guard error == .truncated, buffer.count <= Self.maximumValueBytes else { throw error }
+          guard error == .truncated, buffer.count <= Self.valueBytesMax else { throw error }
           return false
         }
-        guard extent <= GossipLimits.maximumStreamBytes else { throw .tooLarge }
+        guard extent <= GossipLimits.streamBytesMax else { throw .tooLarge }
         if extent > body.byteCount { return wait(for: 1 + extent) }
       }
       try CompressedMessage(body).expand(
-        into: &expanded, limit: GossipLimits.maximumDecompressedStreamBytes, using: &expander)
+        into: &expanded, limit: GossipLimits.decompressedStreamBytesMax, using: &expander)
     } catch {
       throw .envelope(error == .tooLarge ? .tooLarge : .compression)
     }
@@ -182,7 +182,7 @@ struct StreamReader {
       default: return .unsupported(buffer[0])
       }
     } catch {
-      if error == .truncated, !isComplete, buffer.count - scanned <= Self.maximumValueBytes { return nil }
+      if error == .truncated, !isComplete, buffer.count - scanned <= Self.valueBytesMax { return nil }
       throw .body
     }
   }

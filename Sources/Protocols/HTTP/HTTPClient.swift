@@ -15,10 +15,10 @@ public struct HTTPClient {
     case truncated
   }
 
-  /// `maximumBodyBytes` limits the body of one response; the default is 256 MiB.
-  public init(maximumBodyBytes: Int = 256 << 20) {
+  /// `bodyBytesMax` limits the body of one response; the default is 256 MiB.
+  public init(bodyBytesMax: Int = 256 << 20) {
     var limits = HTTPBodyLimits()
-    limits.ordinaryBytes = maximumBodyBytes
+    limits.ordinaryBytes = bodyBytesMax
     parser = HTTPMessageParser(response: true, limits: limits)
   }
 

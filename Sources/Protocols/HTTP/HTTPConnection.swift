@@ -64,10 +64,10 @@ struct HTTPConnection {
   }
 
   /// Maximum number of requests dispatched at the same time.
-  static let maximumPipelined = 16
+  static let pipelinedMax = 16
   /// Bytes kept after a waiting request before reading is paused. While it is paused we do not notice the end of the
   /// stream, so this is more than well-behaved clients pipeline.
-  static let maximumWaitingBytes = 256 << 10
+  static let waitingBytesMax = 256 << 10
 
   /// A snapshot of more bytes is dispatched as a partial request, and reading is paused while as many wait.
   static let partialBytes = 1 << 20
@@ -230,7 +230,7 @@ struct HTTPConnection {
       waiting.removeFirst(waitingOffset)
       waitingOffset = 0
       waiting.append(contentsOf: bytes)
-      if waiting.count > Self.maximumWaitingBytes, !isPaused {
+      if waiting.count > Self.waitingBytesMax, !isPaused {
         isPaused = true
         effects.outbox.pauseReading(id)
       }
@@ -359,7 +359,7 @@ struct HTTPConnection {
 
   private func mayDispatch(_ request: HTTPRequest) -> Bool {
     if exchanges.isEmpty { return true }
-    return request.method == .get && exchanges.count < Self.maximumPipelined && exchanges.allSatisfy(\.isGet)
+    return request.method == .get && exchanges.count < Self.pipelinedMax && exchanges.allSatisfy(\.isGet)
   }
 
   private mutating func dispatch(

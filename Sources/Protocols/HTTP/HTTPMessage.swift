@@ -94,7 +94,7 @@ struct HTTPMessage {
     }
     // Trailers of a chunked body are dropped, because nothing here uses them.
     guard !name.isEmpty, !isHeadComplete else { return }
-    guard headers.count < HTTPMessageParser.maximumHeaders else {
+    guard headers.count < HTTPMessageParser.headersMax else {
       error = .headTooLarge
       return
     }

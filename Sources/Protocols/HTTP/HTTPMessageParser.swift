@@ -9,8 +9,8 @@ import CHTTPParser
   private var parser = unsafe http_parser()
 
   /// Maximum size of a request line with its headers. Go reads 4 KiB more than its nominal limit.
-  static let maximumHeadBytes = (1 << 20) + 4096
-  static let maximumHeaders = 1024
+  static let headBytesMax = (1 << 20) + 4096
+  static let headersMax = 1024
 
   enum Step: Hashable {
     /// All bytes were used, and the message is not complete.
@@ -84,7 +84,7 @@ import CHTTPParser
   }
 
   private static let headLimitIsSet: Bool = {
-    http_parser_set_max_header_size(UInt32(maximumHeadBytes))
+    http_parser_set_max_header_size(UInt32(headBytesMax))
     return true
   }()
 

@@ -45,12 +45,12 @@ public struct HTTPQuery: Hashable, Sendable {
   public let text: String
 
   /// Parameters beyond this number are ignored.
-  static let maximumItems = 256
+  static let itemsMax = 256
 
   /// Pairs with an invalid escape are dropped, as in Go.
   public init(_ text: String = "") {
     self.text = text
-    for pair in text.utf8.split(separator: UInt8(ascii: "&")).prefix(Self.maximumItems) {
+    for pair in text.utf8.split(separator: UInt8(ascii: "&")).prefix(Self.itemsMax) {
       let halves = pair.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
       guard let name = percentDecoded(Substring(halves[0]), plusIsSpace: true),
         let value = percentDecoded(halves.count > 1 ? Substring(halves[1]) : "", plusIsSpace: true)

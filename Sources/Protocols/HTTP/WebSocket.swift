@@ -38,7 +38,7 @@ public struct WebSocket: Sendable {
   public struct Malformed: Error {}
 
   /// The longest message that is accepted: what a program prints may be longer than what a person types.
-  public var maximumMessageBytes: Int { side == .server ? 1 << 20 : 16 << 20 }
+  public var messageBytesMax: Int { side == .server ? 1 << 20 : 16 << 20 }
 
   private let side: Side
   private var buffer: [UInt8] = []
@@ -92,7 +92,7 @@ public struct WebSocket: Sendable {
       start = end
     }
     let isMasked = second & 0x80 != 0
-    let room = first & 0x08 == 0 ? maximumMessageBytes - fragments.count : 125
+    let room = first & 0x08 == 0 ? messageBytesMax - fragments.count : 125
     guard isMasked == (side == .server), length <= room else { throw Malformed() }
     let mask = start..<(start + (isMasked ? 4 : 0))
     let end = mask.upperBound + Int(length)

@@ -73,7 +73,7 @@ public struct CertificateRenewal: Sendable {
   /// `servers` are the RPC addresses that a client knows. A call before `deadline` only looks whether the clock was
   /// set.
   public mutating func handleTimeout(servers: [SocketAddress], at now: Moment, effects: inout Effects) {
-    noteClock(now)
+    recordClock(now)
     guard deadline <= now.instant else { return }
     guard dialer == nil else {
       return drive(at: now, &effects) { $0.handleTimeout(at: now.instant, effects: &$1) }
@@ -161,7 +161,7 @@ public struct CertificateRenewal: Sendable {
 
   // MARK: Steps
 
-  private mutating func noteClock(_ now: Moment) {
+  private mutating func recordClock(_ now: Moment) {
     defer { lastSeen = now }
     guard let lastSeen else { return }
     let step = Interval.seconds(now.wall.unixSeconds - lastSeen.wall.unixSeconds) - (now.instant - lastSeen.instant)

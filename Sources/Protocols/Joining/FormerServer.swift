@@ -13,7 +13,7 @@ public struct FormerServer: Hashable, Sendable {
   }
 
   /// What becomes of the data.
-  public enum Fate: Hashable, Sendable {
+  public enum Disposition: Hashable, Sendable {
     case keep
     /// The machine joins as a new server. The reason completes "because".
     case setAside(String)
@@ -36,8 +36,8 @@ public struct FormerServer: Hashable, Sendable {
   }
 
   /// Decides by what a server of the cluster has said; `region` is nil if it has said nothing.
-  public func fate(in region: RegionDetails?) -> Fate {
-    let foreign = Fate.setAside("it belongs to another cluster")
+  public func disposition(in region: RegionDetails?) -> Disposition {
+    let foreign = Disposition.setAside("it belongs to another cluster")
     if isCopy { return .setAside("it is a copy of a server that is running") }
     guard let region else { return hasOtherAuthority && (id != nil || log != .empty) ? foreign : .keep }
     let isMember = region.members.contains { $0.id == id }

@@ -30,7 +30,7 @@ extension NetworkCoordinate {
     }
     for index in vector.indices { vector[index] += force * direction[index] }
     if magnitude > Self.zero {
-      height = max(Self.minimumHeight, height + (height + other.height) * force / magnitude)
+      height = max(Self.heightMin, height + (height + other.height) * force / magnitude)
     }
   }
 

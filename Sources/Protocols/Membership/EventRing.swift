@@ -11,14 +11,14 @@ struct EventRing {
   }
 
   private var slots: [Slot?]
-  private let maximumItems: Int
-  private let maximumBytes: Int
+  private let itemsMax: Int
+  private let byteCountMax: Int
   private(set) var byteCount = 0
 
   init(configuration: MembershipConfiguration) {
     slots = Array(repeating: nil, count: max(1, configuration.bufferSlots))
-    maximumItems = configuration.maximumEntriesPerSlot
-    maximumBytes = configuration.maximumRememberedEventBytes
+    itemsMax = configuration.entriesPerSlotMax
+    byteCountMax = configuration.rememberedEventBytesMax
   }
 
   var capacity: UInt64 { UInt64(slots.count) }
@@ -28,10 +28,10 @@ struct EventRing {
     let index = Int(time % capacity)
     let size = name.byteCount + payload.byteCount
     let replaced = slots[index].map { $0.time == time ? 0 : $0.byteCount } ?? 0
-    guard byteCount - replaced + size <= maximumBytes else { return false }
+    guard byteCount - replaced + size <= byteCountMax else { return false }
     if let slot = slots[index], slot.time == time {
       for item in slot.items where name.equals(item.name) && payload.equals(item.payload) { return false }
-      guard slot.items.count < maximumItems else { return false }
+      guard slot.items.count < itemsMax else { return false }
       slots[index]?.items.append((name.copy(), payload.copy()))
     } else {
       slots[index] = Slot(time: time, items: [(name.copy(), payload.copy())])
@@ -54,11 +54,11 @@ struct QueryRing {
   }
 
   private var slots: [Slot?]
-  private let maximumIDs: Int
+  private let idsMax: Int
 
   init(configuration: MembershipConfiguration) {
     slots = Array(repeating: nil, count: max(1, configuration.bufferSlots))
-    maximumIDs = configuration.maximumEntriesPerSlot
+    idsMax = configuration.entriesPerSlotMax
   }
 
   var capacity: UInt64 { UInt64(slots.count) }
@@ -67,7 +67,7 @@ struct QueryRing {
   mutating func insert(_ id: UInt32, at time: UInt64) -> Bool {
     let index = Int(time % capacity)
     if let slot = slots[index], slot.time == time {
-      guard !slot.ids.contains(id), slot.ids.count < maximumIDs else { return false }
+      guard !slot.ids.contains(id), slot.ids.count < idsMax else { return false }
       slots[index]?.ids.append(id)
     } else {
       slots[index] = Slot(time: time, ids: [id])

@@ -14,7 +14,7 @@ struct IntentBuffer {
 
   private var table = NameTable<Intent>()
 
-  static let maximumIntents = 10_000
+  static let intentsMax = 10_000
 
   /// Returns true if the intent is newer than the one in the buffer. A full buffer drops its oldest eighth.
   mutating func store(_ name: RawSpan, lamportTime: UInt64, isLeave: Bool, at now: Instant) -> Bool {
@@ -25,10 +25,10 @@ struct IntentBuffer {
       table[id].received = now
       return true
     }
-    if table.count >= Self.maximumIntents {
+    if table.count >= Self.intentsMax {
       // Drops many at once, so that a flood of names does not sort the whole buffer for each.
       let byAge = table.ids.sorted { table[$0].received < table[$1].received }
-      for id in byAge.prefix(Self.maximumIntents / 8) { table.remove(id) }
+      for id in byAge.prefix(Self.intentsMax / 8) { table.remove(id) }
     }
     table.insert(Intent(name: name.copy(), lamportTime: lamportTime, isLeave: isLeave, received: now))
     return true

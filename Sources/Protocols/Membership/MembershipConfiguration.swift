@@ -48,26 +48,26 @@ public struct MembershipConfiguration: Sendable {
   /// Number of Lamport times for which events and queries are remembered.
   public var bufferSlots = 512
   /// Number of different events or queries remembered for one Lamport time.
-  public var maximumEntriesPerSlot = 64
+  public var entriesPerSlotMax = 64
   /// The most messages that a broadcast queue holds.
-  public var maximumQueuedBroadcasts = 4096
+  public var queuedBroadcastsMax = 4096
   /// Members in any status. More than memberlist's nodes, because failed members and those that left are remembered for
   /// days.
-  public var maximumMembers = 20_000
+  public var membersMax = 20_000
   /// Total size of the names and payloads of all remembered user events.
-  public var maximumRememberedEventBytes = 8 << 20
+  public var rememberedEventBytesMax = 8 << 20
   /// How often the Lamport clocks are noted in the snapshot.
   public var snapshotClockInterval: Interval = .milliseconds(500)
   /// Concurrent dials of all joins together.
-  public var maximumConcurrentDials = 32
+  public var concurrentDialsMax = 32
   /// Delays between rounds of rejoining the members of the snapshot; the last one repeats.
   public var rejoinDelays: [Interval] = [
     .milliseconds(200), .milliseconds(500), .seconds(1), .seconds(2), .seconds(4), .seconds(8), .seconds(15),
   ]
   /// After this many rounds, rejoining the members of the snapshot is given up.
-  public var maximumRejoinRounds = 20
+  public var rejoinRoundsMax = 20
   /// Members of the snapshot to dial in one round.
-  public var maximumRejoinMembers = 16
+  public var rejoinMembersMax = 16
 
   public init(gossip: GossipConfiguration, tags: [String: String]) {
     self.gossip = gossip

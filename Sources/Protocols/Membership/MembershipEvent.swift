@@ -63,7 +63,7 @@ public enum MembershipEvent: Hashable, Sendable {
   case nameConflict(Member, claimedBy: SocketAddress)
   /// Another address claims our own name, and the pool was asked who owns it. The owner of the machine decides what to
   /// do.
-  case nameJudged(NameVerdict)
+  case nameJudged(NameConflictResult)
   case userEvent(name: String, payload: [UInt8], lamportTime: UInt64)
   /// A member sent a query; answer it with `MembershipMachine.respond`.
   case queryReceived(ReceivedQuery)

@@ -64,7 +64,7 @@ extension MembershipMachine {
     _ tags: [String: String], at now: Instant, effects: inout Effects
   ) throws(TagError) {
     let metadata = SerfTags(tags).metadata
-    guard metadata.count <= GossipLimits.maximumMetadataBytes else { throw .tooLarge(bytes: metadata.count) }
+    guard metadata.count <= GossipLimits.metadataBytesMax else { throw .tooLarge(bytes: metadata.count) }
     guard serf.lifecycle == .alive else { throw .leaving }
     serf.configuration.tags = tags
     withGossip { gossip, serf in gossip.setMetadata(metadata, at: now, above: &serf, effects: &effects) }
@@ -75,7 +75,7 @@ extension MembershipMachine {
   public mutating func sendUserEvent(
     name: String, payload: [UInt8], mayCoalesce: Bool, at now: Instant, effects: inout Effects
   ) -> Bool {
-    guard name.utf8.count + payload.count <= Self.maximumUserEventBytes else { return false }
+    guard name.utf8.count + payload.count <= Self.userEventBytesMax else { return false }
     let time = serf.eventClock.time
     serf.eventClock.increment()
     let bytes = Array(name.utf8)
@@ -87,7 +87,7 @@ extension MembershipMachine {
     return true
   }
 
-  static let maximumUserEventBytes = 512
+  static let userEventBytesMax = 512
 
   func isOwn(_ address: SocketAddress) -> Bool {
     address == configuration.gossip.address || configuration.localAddresses.contains(address)
@@ -128,7 +128,7 @@ extension MembershipMachine {
       let name = Array(entry.name.utf8)
       return serf.members.find(name.bytes).map { serf.members[$0].member.status == .alive } ?? false
     }
-    guard !rejoin.members.isEmpty, rejoin.round < configuration.maximumRejoinRounds else {
+    guard !rejoin.members.isEmpty, rejoin.round < configuration.rejoinRoundsMax else {
       rejoin.due = nil
       if !rejoin.members.isEmpty {
         effects.log.log(.warn, SerfLayer.logModule, "serf: Failed to re-join any previously known node")
@@ -137,7 +137,7 @@ extension MembershipMachine {
       return
     }
     rejoin.members.shuffle(using: &effects.random)
-    for entry in rejoin.members.prefix(configuration.maximumRejoinMembers) where !isOwn(entry.address) {
+    for entry in rejoin.members.prefix(configuration.rejoinMembersMax) where !isOwn(entry.address) {
       if rejoin.round == 0 {
         effects.log.log(
           .info, SerfLayer.logModule,

@@ -43,7 +43,7 @@ extension MembershipMachine {
       if response.result, operation.kind != .list {
         serf.events.append(.keyringChanged)
         if configuration.awaitsKeyringStorage {
-          guard unstored.count < Self.maximumUnstored else { continue }
+          guard unstored.count < Self.unstoredMax else { continue }
           unstored.append(operation.answer)
           continue
         }
@@ -52,9 +52,9 @@ extension MembershipMachine {
       response.encode(into: &payload)
       let total = response.keys?.count ?? 0
       while let shown = response.keys?.count, shown > 0,
-        serf.answerBytes(payload, to: operation.answer) > SerfLimits.maximumResponseBytes
+        serf.answerBytes(payload, to: operation.answer) > SerfLimits.responseBytesMax
       {
-        response.keys = Array((response.keys ?? []).prefix(min(shown - 1, Self.maximumListedKeys)))
+        response.keys = Array((response.keys ?? []).prefix(min(shown - 1, Self.listedKeysMax)))
         response.message = "truncated key list response, showing first \(response.keys?.count ?? 0) of \(total) keys"
         payload = []
         response.encode(into: &payload)
@@ -64,7 +64,7 @@ extension MembershipMachine {
   }
 
   /// Maximum number of changes waiting for the disk. More can only come from a flood, which needs no answers.
-  static let maximumUnstored = 64
+  static let unstoredMax = 64
 
   /// Call this once the keys of the last `.keyringChanged` are stored, or with the reason in `failure` if that is
   /// impossible. Reports the result to everyone who asked for a change since the last call. Even a change that was not
@@ -84,7 +84,7 @@ extension MembershipMachine {
   }
 
   /// The most that can fit into one response of 1024 bytes, with 25 bytes for each key.
-  static let maximumListedKeys = 40
+  static let listedKeysMax = 40
 
   private static func perform(
     _ operation: KeyOperation, on cipher: inout (any PacketCipher)?

@@ -47,7 +47,7 @@ public struct MembershipMachine {
   ) {
     var configuration = configuration
     let metadata = SerfTags(configuration.tags).metadata
-    precondition(metadata.count <= GossipLimits.maximumMetadataBytes)
+    precondition(metadata.count <= GossipLimits.metadataBytesMax)
     configuration.gossip.metadata = metadata
     self.configuration = configuration
     let restored = Snapshot(lines: snapshot, rejoinAfterLeave: configuration.rejoinAfterLeave)
@@ -71,7 +71,7 @@ public struct MembershipMachine {
 
   /// Whether tags fit into the 512 bytes that a node may announce.
   public static func fits(_ tags: [String: String]) -> Bool {
-    SerfTags(tags).metadata.count <= GossipLimits.maximumMetadataBytes
+    SerfTags(tags).metadata.count <= GossipLimits.metadataBytesMax
   }
 
   // MARK: State
@@ -218,7 +218,7 @@ public struct MembershipMachine {
       gossip.ackPayload = serf.coordinates.own.payload
     }
     advanceDeparture(at: now, effects: &effects)
-    gossip.noteFreshBroadcasts(at: now, above: serf)
+    gossip.recordFreshBroadcasts(at: now, above: serf)
   }
 
   /// A member that was pruned before gossip took it for dead is no newcomer to gossip when it returns, so only its join
@@ -236,7 +236,7 @@ public struct MembershipMachine {
   private mutating func startExchanges(at now: Instant, effects: inout Effects) {
     var running = serf.exchanges.reduce(0) { $0 + ($1.isStarted ? 1 : 0) }
     for index in serf.exchanges.indices where !serf.exchanges[index].isStarted {
-      guard running < configuration.maximumConcurrentDials else { return }
+      guard running < configuration.concurrentDialsMax else { return }
       serf.exchanges[index].isStarted = true
       running += 1
       gossip.exchange(

@@ -26,7 +26,7 @@ struct PendingQuery {
 
 extension SerfLayer {
   /// Maximum number of our queries in progress; a new one replaces the one that ends first.
-  static let maximumQueries = 128
+  static let queriesMax = 128
 
   /// Sends a query to all members, including ourselves. Returns `nil` if it is too long.
   mutating func startQuery(
@@ -46,11 +46,11 @@ extension SerfLayer {
       filters: query.filters, flags: query.wantsAcknowledgements ? SerfQuery.wantsAck : 0,
       relayFactor: query.relayFactor, timeout: timeout, name: Array(query.name.utf8), payload: query.payload,
       into: &message)
-    guard message.count <= SerfLimits.maximumQueryBytes, query.filters.count <= SerfLimits.maximumFilters else {
+    guard message.count <= SerfLimits.queryBytesMax, query.filters.count <= SerfLimits.filtersMax else {
       return nil
     }
     let id = QueryID(number: takeNumber())
-    if queries.count >= Self.maximumQueries,
+    if queries.count >= Self.queriesMax,
       let first = queries.indices.min(by: { queries[$0].deadline < queries[$1].deadline })
     {
       finishQuery(first)
@@ -113,7 +113,7 @@ extension SerfLayer {
     case .keyring: events.append(.keyringOperationFinished(query.id, query.result))
     case .ownName(let claimant):
       events.append(
-        .nameJudged(NameVerdict(claimant: claimant, answers: query.responders.count, agreeing: query.agreeing)))
+        .nameJudged(NameConflictResult(claimant: claimant, answers: query.responders.count, agreeing: query.agreeing)))
     case .application:
       events.append(
         .queryFinished(
@@ -123,12 +123,12 @@ extension SerfLayer {
   }
 
   /// Maximum number of different keys counted; more than all members of a healthy pool have together.
-  static let maximumTallies = 1024
+  static let talliesMax = 1024
 
   private static func tally(_ key: String, in list: inout [KeyringResult.Tally]) {
     if let known = list.firstIndex(where: { $0.key == key }) {
       list[known].members += 1
-    } else if list.count < Self.maximumTallies {
+    } else if list.count < Self.talliesMax {
       list.append(KeyringResult.Tally(key: key, members: 1))
     }
   }

@@ -83,7 +83,7 @@ extension MembershipMachine {
   public mutating func respond(
     to query: ReceivedQuery, _ payload: [UInt8], at now: Instant, effects: inout Effects
   ) -> Bool {
-    guard now < query.deadline, serf.answerBytes(payload, to: query.answer) <= SerfLimits.maximumResponseBytes else {
+    guard now < query.deadline, serf.answerBytes(payload, to: query.answer) <= SerfLimits.responseBytesMax else {
       return false
     }
     serf.send(payload, flags: 0, to: query.answer, effects: &effects)

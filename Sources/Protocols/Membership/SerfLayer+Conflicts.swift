@@ -3,7 +3,7 @@ import Gossip
 import MessagePack
 
 /// The pool's decision on who owns our name when another address claims it too.
-public struct NameVerdict: Hashable, Sendable {
+public struct NameConflictResult: Hashable, Sendable {
   /// The other address.
   public let claimant: SocketAddress
   /// Number of members that responded.
@@ -36,17 +36,17 @@ struct NameClaimant {
 extension SerfLayer {
   /// Minimum time between two queries about our own name.
   static let conflictQueryInterval = Interval.minutes(1)
-  static let maximumClaimants = 16
+  static let claimantsMax = 16
   static let claimantMemory = Interval.minutes(2)
   static let claimantAnswerInterval = Interval.seconds(5)
 
-  mutating func noteClaim(of address: SocketAddress, at now: Instant) {
+  mutating func recordClaim(of address: SocketAddress, at now: Instant) {
     if let index = claimants.firstIndex(where: { $0.address == address }) {
       claimants[index].seen = now
       return
     }
     claimants.removeAll { now - $0.seen > Self.claimantMemory }
-    if claimants.count >= Self.maximumClaimants { claimants.removeFirst() }
+    if claimants.count >= Self.claimantsMax { claimants.removeFirst() }
     claimants.append(NameClaimant(address: address, seen: now, nextAnswer: now))
   }
 

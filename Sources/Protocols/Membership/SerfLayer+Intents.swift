@@ -133,6 +133,6 @@ extension SerfLayer {
   }
 
   private func isUsable(_ name: RawSpan) -> Bool {
-    name.byteCount > 0 && name.byteCount <= GossipLimits.maximumNameBytes
+    name.byteCount > 0 && name.byteCount <= GossipLimits.nameBytesMax
   }
 }

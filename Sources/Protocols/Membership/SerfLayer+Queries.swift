@@ -54,7 +54,7 @@ extension SerfLayer {
           let (tag, pattern) = try SerfFilter.tag(body)
           // Anyone who can gossip has them compiled on the loop, so the limit of one also holds for all together.
           patternBytes += pattern.utf8.count
-          isForUs = isForUs && patternBytes <= SerfLimits.maximumPatternBytes && matches(tag, pattern)
+          isForUs = isForUs && patternBytes <= SerfLimits.patternBytesMax && matches(tag, pattern)
         default: isForUs = false
         }
       } catch {
@@ -80,7 +80,7 @@ extension SerfLayer {
   mutating func relay(_ relay: SerfRelay) {
     guard let destination = relay.destination, relay.message.byteCount > 0,
       relay.message.byte(at: 0) == SerfMessageKind.queryResponse.rawValue,
-      relay.message.byteCount <= SerfLimits.maximumResponseBytes, isMemberAddress(destination)
+      relay.message.byteCount <= SerfLimits.responseBytesMax, isMemberAddress(destination)
     else { return }
     outgoing.append((destination, relay.message.copy()))
   }
@@ -102,15 +102,15 @@ extension SerfLayer {
   ) {
     guard isMemberAddress(answer.destination) || isClaimant else { return }
     let message = encode(payload, flags: flags, to: answer)
-    guard message.count <= SerfLimits.maximumResponseBytes else { return }
+    guard message.count <= SerfLimits.responseBytesMax else { return }
     outgoing.append((answer.destination, message))
 
-    let copies = min(Int(answer.relayFactor), Self.maximumRelays)
+    let copies = min(Int(answer.relayFactor), Self.relaysMax)
     guard copies > 0, members.count > copies else { return }
     var wrapped: [UInt8] = []
     SerfRelay.encodeHeader(destination: answer.destination, name: answer.destinationName, into: &wrapped)
     wrapped.append(contentsOf: message)
-    guard wrapped.count <= SerfLimits.maximumResponseBytes else { return }
+    guard wrapped.count <= SerfLimits.responseBytesMax else { return }
     var helpers = members.ids.filter { id in
       let record = members[id]
       return record.member.status == .alive && record.name != localName && record.member.versions.hasChecksum
@@ -119,7 +119,7 @@ extension SerfLayer {
     for id in helpers.prefix(copies) { outgoing.append((members[id].member.address, wrapped)) }
   }
 
-  static let maximumRelays = 5
+  static let relaysMax = 5
 
   static let longestTimeout = Interval.minutes(5)
   private static let internalPrefix = Array("_serf_".utf8)

@@ -4,14 +4,14 @@ import MessagePack
 
 // User events, and Serf's part of a state exchange.
 extension SerfLayer {
-  static let maximumEventBytes = 9 * 1024
+  static let eventBytesMax = 9 * 1024
   /// Serf agents raise the time of a departed member by one in every exchange, so others may hold later times than the
   /// one we receive. When we come back, our join intent must beat them all, or they will see us as leaving forever.
   static let returnMargin: UInt64 = 64
 
   /// Delivers an event the first time it arrives. Returns true if it must be passed on.
   mutating func remember(_ name: RawSpan, _ payload: RawSpan, at time: UInt64) -> Bool {
-    guard LamportClock.isPlausible(time), name.byteCount + payload.byteCount <= Self.maximumEventBytes else {
+    guard LamportClock.isPlausible(time), name.byteCount + payload.byteCount <= Self.eventBytesMax else {
       return false
     }
     eventClock.witness(time)

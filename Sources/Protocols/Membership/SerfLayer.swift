@@ -58,8 +58,8 @@ struct SerfLayer {
     eventRing = EventRing(configuration: configuration)
     queryRing = QueryRing(configuration: configuration)
     let empty = BroadcastQueue(
-      maximumEntries: configuration.maximumQueuedBroadcasts,
-      maximumMessageBytes: configuration.gossip.maximumBroadcastBytes)
+      entriesMax: configuration.queuedBroadcastsMax,
+      messageBytesMax: configuration.gossip.broadcastBytesMax)
     intentQueue = empty
     queryQueue = empty
     eventQueue = empty
@@ -131,7 +131,7 @@ extension SerfLayer: GossipLayer {
   }
 
   /// Recognises nomadd servers by their tags, and those of our own region as neighbours.
-  func kinship(of metadata: RawSpan) -> Kinship {
+  func compatibility(of metadata: RawSpan) -> PeerCompatibility {
     let own = configuration.tags
     guard own["nomadd"] != nil else { return .stranger }
     let tags = SerfTags(metadata: metadata)
@@ -144,7 +144,7 @@ extension SerfLayer: GossipLayer {
     guard entry.address.byteCount == 4 || entry.address.byteCount == 16 else {
       return "Member '\(entry.name.text())' has an invalid address"
     }
-    guard entry.metadata.byteCount <= GossipLimits.maximumMetadataBytes else {
+    guard entry.metadata.byteCount <= GossipLimits.metadataBytesMax else {
       return "Member '\(entry.name.text())' has too many tags"
     }
     return refusal(of: AliveMessage(entry))
@@ -238,7 +238,7 @@ extension SerfLayer: GossipLayer {
   ) {
     guard let id = members.find(node.name.bytes) else { return }
     events.append(.nameConflict(members[id].member, claimedBy: address))
-    noteClaim(of: address, at: now)
+    recordClaim(of: address, at: now)
     if node.name == localName { askWhoseName(claimedBy: address, at: now, effects: &effects) }
   }
 
@@ -261,13 +261,13 @@ extension SerfLayer: GossipLayer {
   var hasBroadcasts: Bool { !intentQueue.isEmpty || !queryQueue.isEmpty || !eventQueue.isEmpty }
   var hasFreshBroadcasts: Bool { intentQueue.hasFresh || queryQueue.hasFresh || eventQueue.hasFresh }
 
-  mutating func takeBroadcasts(budget: Int, maximumParts: Int, into parts: inout [[UInt8]]) {
+  mutating func takeBroadcasts(budget: Int, partsMax: Int, into parts: inout [[UInt8]]) {
     let limit = GossipTiming.retransmitLimit(
       multiplier: configuration.gossip.retransmitMultiplier, nodes: members.count)
     var left = budget
-    left -= intentQueue.take(budget: left, overhead: 2, limit: limit, maximumParts: maximumParts, into: &parts)
-    left -= queryQueue.take(budget: left, overhead: 2, limit: limit, maximumParts: maximumParts, into: &parts)
-    _ = eventQueue.take(budget: left, overhead: 2, limit: limit, maximumParts: maximumParts, into: &parts)
+    left -= intentQueue.take(budget: left, overhead: 2, limit: limit, partsMax: partsMax, into: &parts)
+    left -= queryQueue.take(budget: left, overhead: 2, limit: limit, partsMax: partsMax, into: &parts)
+    _ = eventQueue.take(budget: left, overhead: 2, limit: limit, partsMax: partsMax, into: &parts)
   }
 
   mutating func handleUserMessage(_ bytes: RawSpan, at now: Instant, effects: inout Effects) {
@@ -302,7 +302,7 @@ extension SerfLayer: GossipLayer {
   /// If the table is full, forgets the member that left first, or else the one that failed last. A peer that floods the
   /// pool with names then pushes out its own, and not servers that failed before.
   private mutating func makeRoom(effects: inout Effects) {
-    guard members.count >= configuration.maximumMembers else { return }
+    guard members.count >= configuration.membersMax else { return }
     var left: (id: Int, time: Instant)?
     var failed: (id: Int, time: Instant)?
     for position in 0..<members.count {

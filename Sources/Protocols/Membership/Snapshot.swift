@@ -9,7 +9,7 @@ struct Snapshot {
   private(set) var queryClock: UInt64 = 0
   private(set) var detachments = Detachments()
 
-  static let maximumMembers = 10_000
+  static let membersMax = 10_000
 
   /// Replays lines in order, skipping unknown and damaged ones. A `leave` line discards everything before it, unless
   /// `rejoinAfterLeave` is set.
@@ -29,7 +29,7 @@ struct Snapshot {
         else { continue }
         let name = String(rest[..<space])
         if let old = positions[name] { entries[old] = nil }
-        guard positions.count < Self.maximumMembers else { continue }
+        guard positions.count < Self.membersMax else { continue }
         positions[name] = entries.count
         entries.append((name, address))
       } else if let rest = Self.rest(of: line, after: "not-alive: ") {

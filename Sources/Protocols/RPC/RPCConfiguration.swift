@@ -11,14 +11,14 @@ public struct RPCConfiguration: Hashable, Sendable {
   /// Of these, the maximum number that carry one streaming RPC (first byte 05).
   public var streamingConnectionsPerAddress = 80
   /// Accepted and dialed connections together.
-  public var maximumConnections = 100_000
+  public var connectionsMax = 100_000
   /// Size of one request or response, header and body together.
-  public var maximumMessageBytes = 64 << 20
+  public var messageBytesMax = 64 << 20
   /// Bytes of one connection that were received and not yet handed out, or written and not yet allowed by the peer's
   /// window.
-  public var maximumBufferedBytes = 80 << 20
+  public var bufferedBytesMax = 80 << 20
   /// The same for all connections together. Above it, the address that holds most loses its largest connection.
-  public var maximumTotalBufferedBytes = 512 << 20
+  public var totalBufferedBytesMax = 512 << 20
   /// Time for a message to arrive completely after its first byte.
   public var messageTimeout = Interval.seconds(30)
   /// Time for a peer that opens a streaming RPC to name the method.
@@ -37,7 +37,7 @@ public struct RPCConfiguration: Hashable, Sendable {
     didSet { streamsPerSession = Self.callsPerSession + 2 * streams.total }
   }
   /// Unanswered calls on all connections together.
-  public var maximumCalls = 200_000
+  public var callsMax = 200_000
   /// Accept connections and streams that start a streaming RPC.
   public var servesStreaming = true
   /// Nil without TLS.

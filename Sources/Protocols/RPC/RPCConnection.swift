@@ -23,7 +23,7 @@ struct RPCConnection: Sendable {
   var stage: Stage
   /// Nil without TLS.
   var certificate: TLSPeer?
-  var standing = PeerStanding.unchecked
+  var certificateRole = CertificateRole.unchecked
   /// Streams start with a mode byte: first byte 06, not 03.
   var hasModes = true
   /// Counted against the streaming limit of its address.
@@ -61,7 +61,7 @@ struct RPCConnection: Sendable {
     self.peer = peer
     self.isDialer = isDialer
     self.stage = stage
-    session = YamuxSession(isDialer: isDialer, maximumStreams: streams, at: now)
+    session = YamuxSession(isDialer: isDialer, streamsMax: streams, at: now)
     lastUsed = now
   }
 }

@@ -17,14 +17,14 @@ extension RPCMachine {
     named name: String, to address: SocketAddress, deadline: Instant, at now: Instant, effects: inout Effects,
     body: (inout [UInt8]) -> Void
   ) -> CallID {
-    guard calls.count < configuration.maximumCalls else { return failedCall(.tooManyCalls) }
+    guard calls.count < configuration.callsMax else { return failedCall(.tooManyCalls) }
     var slot = pool[address] ?? -1
     if slot >= 0, connections[slot].stage == .multiplexed, connections[slot].session.isDraining {
       retire(slot)
       slot = -1
     }
     if slot < 0 {
-      guard connections.count < configuration.maximumConnections else { return failedCall(.dial(.local)) }
+      guard connections.count < configuration.connectionsMax else { return failedCall(.dial(.local)) }
       slot = dial(address, at: now, effects: &effects)
     }
     return start(name, on: slot, deadline: deadline, at: now, effects: &effects, body: body)
@@ -40,12 +40,12 @@ extension RPCMachine {
   }
 
   /// Calls a method over an existing session; `body` appends the encoded request. Never dials: the call fails with
-  /// `.noStream` if the session is gone or draining, and with `.tooManyCalls` at `maximumCalls`.
+  /// `.noStream` if the session is gone or draining, and with `.tooManyCalls` at `callsMax`.
   public mutating func call(
     named name: String, overSession session: SessionID, deadline: Instant, at now: Instant, effects: inout Effects,
     body: (inout [UInt8]) -> Void
   ) -> CallID {
-    guard calls.count < configuration.maximumCalls else { return failedCall(.tooManyCalls) }
+    guard calls.count < configuration.callsMax else { return failedCall(.tooManyCalls) }
     guard let slot = connections.find(session.slot), connections[slot].stage == .multiplexed,
       !connections[slot].session.isDraining
     else { return failedCall(.noStream) }
@@ -147,7 +147,7 @@ extension RPCMachine {
     guard !left.isEmpty else { return }
     connections[slot].waiting = []
     retire(slot)
-    guard connections[slot].isDialer, connections.count < configuration.maximumConnections else {
+    guard connections[slot].isDialer, connections.count < configuration.connectionsMax else {
       for call in left { finishCall(Int(call), .failure(.noStream)) }
       return
     }

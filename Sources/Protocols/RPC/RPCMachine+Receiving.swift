@@ -4,7 +4,7 @@ import Wire
 /// Turns received bytes into messages.
 extension RPCMachine {
   /// Streams opened by the peer in one session that may lack their mode byte; equal to Go's accept backlog.
-  static let maximumModelessStreams = 256
+  static let modelessStreamsMax = 256
 
   /// The result of parsing a message.
   enum Parsed {
@@ -79,7 +79,7 @@ extension RPCMachine {
       connections[slot].session.setTag(stream, of: id)
       guard phase == .mode else { return }
       connections[slot].modeless += 1
-      if connections[slot].modeless > Self.maximumModelessStreams {
+      if connections[slot].modeless > Self.modelessStreamsMax {
         resetStream(stream, failure: .ended, effects: &effects)
       }
     case .data(let tag, let range):
@@ -171,7 +171,7 @@ extension RPCMachine {
     var scanner = streams[stream].scanner ?? MessagePackScanner(values: streams[stream].valuesPerMessage)
     do throws(WireError) {
       let message = buffer.bytes(start..<buffer.count)
-      if try scanner.advance(over: message, limit: configuration.maximumMessageBytes) {
+      if try scanner.advance(over: message, limit: configuration.messageBytesMax) {
         parsed = parse(stream, message.extracting(0..<scanner.offset))
         if case .incomplete = parsed { parsed = .malformed(position: scanner.offset, hasHeader: false) }
       }
@@ -290,7 +290,7 @@ extension RPCMachine {
     _ bytes: RawSpan, to stream: Int, at now: Instant, effects: inout Effects
   ) -> Bool {
     let slot = Int(streams[stream].connection)
-    guard connections[slot].buffered + bytes.byteCount <= configuration.maximumBufferedBytes else {
+    guard connections[slot].buffered + bytes.byteCount <= configuration.bufferedBytesMax else {
       let peer = connections[slot].peer
       effects.log.logSparingly(
         .error, Self.logModule, "too many buffered bytes, closing connection", ["from": "\(peer)"], at: now)

@@ -27,9 +27,9 @@ public struct RPCSecurity: Hashable, Sendable {
 /// TLS is the shell's work. This machine says when, and keeps what it has proved.
 extension RPCMachine {
   /// `.other` if the session is over and roles are checked.
-  public func standing(of session: SessionID) -> PeerStanding {
+  public func certificateRole(of session: SessionID) -> CertificateRole {
     guard configuration.tls?.verifiesNames == true else { return .unchecked }
-    return connections.find(session.slot).map { connections[$0].standing } ?? .other
+    return connections.find(session.slot).map { connections[$0].certificateRole } ?? .other
   }
 
   /// Nil if the session is plain or over.
@@ -69,10 +69,10 @@ extension RPCMachine {
 
   /// Stored, because every request asks.
   mutating func judge(_ slot: Int) {
-    connections[slot].standing = standing(of: connections[slot].certificate?.identity)
+    connections[slot].certificateRole = certificateRole(of: connections[slot].certificate?.identity)
   }
 
-  private func standing(of identity: PeerIdentity?) -> PeerStanding {
+  private func certificateRole(of identity: PeerIdentity?) -> CertificateRole {
     guard let tls = configuration.tls else { return .unchecked }
     guard let identity else { return tls.isUpgrading ? .unchecked : .other }
     guard tls.verifiesNames else { return .unchecked }
@@ -114,7 +114,7 @@ extension RPCMachine {
       return refuse(
         "non-TLS connection attempted with RequireTLS set",
         "give that agent a certificate and tls.rpc, or set tls.rpc_upgrade_mode here until it has them")
-    case FirstByte.raft.rawValue where ![.server, .unchecked].contains(connections[slot].standing):
+    case FirstByte.raft.rawValue where ![.server, .unchecked].contains(connections[slot].certificateRole):
       let wanted = PeerIdentity.Role.server.name(in: configuration.tls?.region ?? "")
       return refuse(
         "refusing Raft to a peer that is not a server of this region",

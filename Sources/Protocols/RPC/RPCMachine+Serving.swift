@@ -85,7 +85,7 @@ extension RPCMachine {
     }
     streams[stream].methodName = []
     streams[stream].phase = .request
-    guard connections[slot].session.pendingCount <= configuration.maximumBufferedBytes else {
+    guard connections[slot].session.pendingCount <= configuration.bufferedBytesMax else {
       effects.log.logSparingly(
         .error, Self.logModule, "peer stopped reading, closing connection", ["peer": "\(connections[slot].peer)"],
         at: now)

@@ -17,7 +17,7 @@ extension RPCMachine {
       slot = -1
     }
     if slot < 0 {
-      guard connections.count < configuration.maximumConnections else { return nil }
+      guard connections.count < configuration.connectionsMax else { return nil }
       slot = dial(address, at: now, effects: &effects)
     }
     return queueStream(named: name, on: slot)

@@ -73,7 +73,7 @@ public struct RPCMachine: Sendable {
   ) {
     let limit = configuration.connectionsPerAddress
     let count = accepted[peer.host, default: AddressCount()].connections
-    guard connections.count < configuration.maximumConnections, limit == 0 || count < limit else {
+    guard connections.count < configuration.connectionsMax, limit == 0 || count < limit else {
       effects.log.logSparingly(
         .warn, Self.logModule, "rejecting client: too many concurrent connections",
         ["from": "\(peer)", "limits.rpc_max_conns_per_client": "\(limit)"], at: now)
@@ -93,7 +93,7 @@ public struct RPCMachine: Sendable {
     guard let slot = slots[id], connections[slot].stage == .dialing else { return }
     connections[slot].stage = .multiplexed
     connections[slot].session = YamuxSession(
-      isDialer: true, maximumStreams: configuration.streamsPerSession, at: now)
+      isDialer: true, streamsMax: configuration.streamsPerSession, at: now)
     connections[slot].lastUsed = now
     withControl(slot, effects: &effects) { output, _ in output.append(FirstByte.multiplexed2.rawValue) }
     pending.events.append(.sessionStarted(sessionID(slot), peer: connections[slot].peer, isDialer: true))
@@ -175,7 +175,7 @@ public struct RPCMachine: Sendable {
       connections[slot].hasModes = bytes.byte(at: 0) == FirstByte.multiplexed2.rawValue
       connections[slot].stage = .multiplexed
       connections[slot].session = YamuxSession(
-        isDialer: false, maximumStreams: configuration.streamsPerSession, at: now)
+        isDialer: false, streamsMax: configuration.streamsPerSession, at: now)
     case .raft:
       let leftover = pending.append(bytes.extracting(1..<bytes.byteCount))
       pending.events.append(.raftConnection(connections[slot].id, from: peer, leftover: leftover))
@@ -238,7 +238,7 @@ public struct RPCMachine: Sendable {
     guard held != connections[slot].counted else { return }
     heldBytes += held - connections[slot].counted
     connections[slot].counted = held
-    while heldBytes > configuration.maximumTotalBufferedBytes {
+    while heldBytes > configuration.totalBufferedBytesMax {
       var holdings: [(id: Int, host: IPAddress, amount: Int)] = []
       for slot in 0..<connections.capacity where connections.isUsed(slot) && connections[slot].counted > 0 {
         holdings.append((slot, connections[slot].peer.host, connections[slot].counted))

@@ -11,13 +11,13 @@ public struct YamuxSession: Sendable {
   /// Bytes that each side may send on a new stream. Both ends use this value; nothing is negotiated.
   public static let initialWindow = 262_144
   /// Maximum number of our streams that the peer has not acknowledged; the same as in Go.
-  public static let maximumUnacknowledged = 256
+  public static let unacknowledgedMax = 256
   /// A ping is sent after this long without receiving anything.
   public static let keepaliveInterval = Interval.seconds(30)
   /// The session fails if a ping is not answered within this time.
   public static let keepaliveTimeout = Interval.seconds(10)
   /// Streams that may exist at once in one session, opened by either side. Further ones from the peer are reset.
-  public let maximumStreams: Int
+  public let streamsMax: Int
 
   /// Sorted by ID, so that a lookup is a short binary search.
   private var streams: [YamuxStream] = []
@@ -41,9 +41,9 @@ public struct YamuxSession: Sendable {
   private var lastReceived: Instant
 
   /// `isDialer` means that our side dialed the connection and therefore uses odd stream IDs.
-  public init(isDialer: Bool, maximumStreams: Int = 4096, at now: Instant) {
+  public init(isDialer: Bool, streamsMax: Int = 4096, at now: Instant) {
     nextStream = isDialer ? 1 : 2
-    self.maximumStreams = maximumStreams
+    self.streamsMax = streamsMax
     keepaliveAt = now + Self.keepaliveInterval
     lastReceived = now
   }
@@ -54,7 +54,7 @@ public struct YamuxSession: Sendable {
   public var deadline: Instant { pingDeadline ?? keepaliveAt }
   /// False while the peer has not acknowledged too many of our streams, and permanently after its go-away.
   public var canOpen: Bool {
-    !peerRefusesStreams && unacknowledged < Self.maximumUnacknowledged && streams.count < maximumStreams
+    !peerRefusesStreams && unacknowledged < Self.unacknowledgedMax && streams.count < streamsMax
       && nextStream < UInt32.max - 2
   }
   /// The peer accepts no more streams in this session.
@@ -148,7 +148,7 @@ public struct YamuxSession: Sendable {
     var event: YamuxEvent?
     if header.flags.contains(.synchronize) {
       guard find(header.stream) == nil else { throw fail(.duplicateStream, output: &output) }
-      guard streams.count < maximumStreams else {
+      guard streams.count < streamsMax else {
         YamuxHeader(.windowUpdate, flags: .reset, stream: header.stream).encode(into: &output)
         discardsPayload = true
         return nil

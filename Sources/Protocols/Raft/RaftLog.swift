@@ -71,7 +71,7 @@ struct RaftLog {
     let end = min(last, lastIndex, index + (count - 1))
     guard let first = cache.first, index >= first.index else {
       let stored = cache.first.map { min(end, $0.index.previous) } ?? end
-      return reader.entries(in: index...stored, maximumBytes: bytes)
+      return reader.entries(in: index...stored, byteCountMax: bytes)
     }
     var position = index - first.index
     let stop = end - first.index

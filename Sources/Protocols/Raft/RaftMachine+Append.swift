@@ -89,7 +89,7 @@ extension RaftMachine {
     if cluster == nil, verified > 0 { cluster = request.header.cluster ?? request.entries.first?.foundedCluster }
     // Only a request that reaches our last committed entry shows that we agree with the leader.
     if verified >= commitIndex {
-      disputes = Disputes()
+      logConflicts = LogConflicts()
       rollbackTerm = nil
     }
     // Commit only what this request has verified: entries beyond it may still be replaced.

@@ -126,7 +126,7 @@ extension LogEntry {
   /// The ID that its founders gave a cluster. It is in the extensions of the first entry, which leaders of every
   /// implementation pass on unchanged.
   var foundedCluster: String? {
-    index == 1 && (1...RaftWire.maximumNameBytes).contains(extensions.count)
+    index == 1 && (1...RaftWire.nameBytesMax).contains(extensions.count)
       ? String(decoding: extensions, as: UTF8.self) : nil
   }
 }

@@ -118,7 +118,7 @@ extension RaftMachine {
     write(LogWrite(truncateFrom: 1), through: index)
   }
 
-  mutating func makeTicket(_ meaning: StorageOperation.Meaning) -> StorageTicket {
+  mutating func makeTicket(_ meaning: StorageOperation.StoragePurpose) -> StorageTicket {
     defer { nextTicket += 1 }
     let ticket = StorageTicket(number: nextTicket)
     operations.append(StorageOperation(ticket: ticket, meaning: meaning))
@@ -258,7 +258,7 @@ extension RaftMachine {
 
 /// A disk directive in progress, and what its completion means.
 struct StorageOperation {
-  enum Meaning {
+  enum StoragePurpose {
     /// Entries up to here are durable. Lowered if a later operation truncates the log.
     case write(through: LogIndex)
     case ownSnapshot(SnapshotMetadata)
@@ -276,5 +276,5 @@ struct StorageOperation {
   }
 
   var ticket: StorageTicket
-  var meaning: Meaning
+  var meaning: StoragePurpose
 }

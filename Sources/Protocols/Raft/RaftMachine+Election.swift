@@ -231,7 +231,7 @@ extension RaftMachine {
   /// An older server without pre-votes stands for election and cannot get our vote in this term. But it has no leader
   /// any more, so we can get its vote in the next one. Otherwise it would keep failing every second or two, and each
   /// time its higher term would interrupt us.
-  mutating func notePeerWithoutLeader(_ address: String, at now: Instant, effects: inout Effects) {
+  mutating func recordPeerWithoutLeader(_ address: String, at now: Instant, effects: inout Effects) {
     // With a leader, this is the winner's own request, which its first entries have overtaken.
     guard leader == nil, withoutPreVote.contains(address), mayCampaign else { return }
     withoutLeader.insert(address)

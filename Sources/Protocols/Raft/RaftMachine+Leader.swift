@@ -95,7 +95,7 @@ extension RaftMachine {
     let wasAway = now - leadership.peers[position].lastContact >= timings.stallTimeout
     // Any answer counts as contact; success says nothing about the log.
     leadership.peers[position].lastContact = now
-    pace.noteRoundTrip(now - leadership.peers[position].heartbeatSentAt, at: now)
+    pace.recordRoundTrip(now - leadership.peers[position].heartbeatSentAt, at: now)
     if response.success {
       leadership.peers[position].followedAt =
         flaw == .leaseFromArrival ? now : leadership.peers[position].heartbeatSentAt

@@ -2,7 +2,7 @@ import Base
 import MessagePack
 
 /// Whether a server may answer a consistent read from its own state.
-public enum ReadStanding: Hashable, Sendable {
+public enum ReadReadiness: Hashable, Sendable {
   /// Answer now.
   case ready
   /// The server leads, but has not heard from a majority recently enough, or has not applied everything yet. Ask again
@@ -28,7 +28,7 @@ extension RaftMachine {
   /// a server that finds nothing listening at the leader's address assumes at once that it is dead. So the lease could
   /// break if something on the network path ended the connections of a live leader and then refused new ones in its
   /// name.
-  func readStanding(at now: Instant, since asked: Instant) -> ReadStanding {
+  func readReadiness(at now: Instant, since asked: Instant) -> ReadReadiness {
     guard role == .leader, !isHalted else { return .notLeader }
     // Everything that earlier leaders acknowledged, or that we ever reported as committed, must be applied.
     guard commitIndex >= leadership.firstIndex, deliveredIndex == commitIndex else { return .unconfirmed }

@@ -11,7 +11,7 @@ extension RaftMachine {
     if isFromReplacement(reply, of: id) {
       return handleFailure(of: exchange, with: id, closed: false, at: now, effects: &effects)
     }
-    noteIdentity(reply.response?.header)
+    recordIdentity(reply.response?.header)
     switch exchange {
     case .heartbeat(let asked):
       handleHeartbeatReply(reply, from: id, term: asked, at: now, effects: &effects)
@@ -63,9 +63,9 @@ extension RaftMachine {
   }
 
   /// Remembers which servers send their ID, as newer versions do; limited by the size of the configuration.
-  mutating func noteIdentity(_ header: RaftHeader?) {
+  mutating func recordIdentity(_ header: RaftHeader?) {
     guard let id = header?.identity?.id, !peersWithIdentity.contains(id), history.latest.server(id: id) != nil,
-      peersWithIdentity.count < RaftWire.maximumServers
+      peersWithIdentity.count < RaftWire.serversMax
     else { return }
     peersWithIdentity.insert(id)
     // It was upgraded, or it had closed the connection for another reason than not supporting pre-votes.

@@ -56,16 +56,18 @@ extension RaftMachine {
   /// if the leader insists and sends none. A single message may come from anywhere or be a late duplicate, and only a
   /// server in our own configuration can make us halt.
   mutating func dispute(_ index: LogIndex, _ reason: String, _ token: ReplyToken, effects: inout Effects) {
-    if disputes.leader != leader || disputes.term != term { disputes = Disputes(leader: leader, term: term) }
-    disputes.count += 1
+    if logConflicts.leader != leader || logConflicts.term != term {
+      logConflicts = LogConflicts(leader: leader, term: term)
+    }
+    logConflicts.count += 1
     var response = AppendEntriesResponse(header: header, term: term, lastIndex: log.lastIndex, success: false)
     response.needsSnapshot = mayRollBack(index)
     if response.needsSnapshot {
       rollbackTerm = term
-    } else if disputes.count == 1 {
+    } else if logConflicts.count == 1 {
       effects.log.log(.error, "nomad.raft", "rejecting entries", ["from": leader?.address ?? "", "reason": reason])
     }
-    if disputes.count >= Disputes.limit, let leader, history.latest.server(address: leader.address) != nil {
+    if logConflicts.count >= LogConflicts.limit, let leader, history.latest.server(address: leader.address) != nil {
       isContradicted = true
       halt(reason, effects: &effects)
     }
@@ -91,7 +93,7 @@ extension RaftMachine {
 }
 
 /// Repeated requests of a leader that contradict our committed entries.
-struct Disputes: Hashable {
+struct LogConflicts: Hashable {
   static let limit = 16
   var leader: RaftLeader?
   var term: Term = 0

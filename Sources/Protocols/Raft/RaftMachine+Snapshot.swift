@@ -165,7 +165,7 @@ extension RaftMachine {
     let isRollback =
       request.lastIndex <= commitIndex && (rollbackTerm == term || !isSame && mayRollBack(request.lastIndex))
     if isRollback {
-      disputes = Disputes()
+      logConflicts = LogConflicts()
     } else if request.lastIndex <= commitIndex {
       guard isUnfit, isSame, request.lastIndex >= log.snapshotIndex else { return answerSnapshot(isSame, token) }
       // A snapshot of our wrong state that is being saved must not be written after this one.

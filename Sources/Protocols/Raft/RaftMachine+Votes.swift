@@ -8,8 +8,9 @@ extension RaftMachine {
     _ request: RequestVoteRequest, _ token: ReplyToken, at now: Instant, effects: inout Effects
   ) {
     let candidate = address(of: request.header, or: request.candidate)
-    let standing = standing(of: request.header, address: candidate, request.lastIndex, request.lastTerm)
-    if standing == .unknown { return refuseVote(token) }
+    let candidateSuffrage = candidateSuffrage(
+      of: request.header, address: candidate, request.lastIndex, request.lastTerm)
+    if candidateSuffrage == .unknown { return refuseVote(token) }
     if let leader = followedLeader(at: now), leader.address != candidate, !request.leadershipTransfer {
       effects.log.log(
         .warn, "nomad.raft", "rejecting vote request since we have a leader",
@@ -22,19 +23,19 @@ extension RaftMachine {
     }
     let isOursNewer = (log.lastTerm, log.lastIndex) >= (request.lastTerm, request.lastIndex)
     if request.term < term {
-      if isOursNewer { notePeerWithoutLeader(candidate, at: now, effects: &effects) }
+      if isOursNewer { recordPeerWithoutLeader(candidate, at: now, effects: &effects) }
       return refuseVote(token)
     }
     if request.term > term { becomeFollower(term: request.term, at: now, effects: &effects) }
-    if standing == .nonvoter { return refuseVote(token) }
+    if candidateSuffrage == .nonvoter { return refuseVote(token) }
     if let vote = hardState.vote {
       if vote == configuration.address, isOursNewer {
-        notePeerWithoutLeader(candidate, at: now, effects: &effects)
+        recordPeerWithoutLeader(candidate, at: now, effects: &effects)
       }
       return vote == candidate ? grantVote(token) : refuseVote(token)
     }
     guard isUpToDate(request.lastIndex, request.lastTerm) else {
-      notePeerWithoutLeader(candidate, at: now, effects: &effects)
+      recordPeerWithoutLeader(candidate, at: now, effects: &effects)
       return refuseVote(token)
     }
     persist(HardState(term: term, vote: candidate))
@@ -46,10 +47,11 @@ extension RaftMachine {
   /// Changes nothing, so asking has no side effects.
   mutating func handleRequestPreVote(_ request: RequestPreVoteRequest, _ token: ReplyToken, at now: Instant) {
     let candidate = address(of: request.header, or: "")
-    let standing = standing(of: request.header, address: candidate, request.lastIndex, request.lastTerm)
+    let candidateSuffrage = candidateSuffrage(
+      of: request.header, address: candidate, request.lastIndex, request.lastTerm)
     let hasOtherLeader = followedLeader(at: now).map { $0.address != candidate } ?? false
     let granted =
-      standing == .voter && !hasOtherLeader && request.term >= term && promisedUntil.map { now >= $0 } ?? true
+      candidateSuffrage == .voter && !hasOtherLeader && request.term >= term && promisedUntil.map { now >= $0 } ?? true
       && isUpToDate(request.lastIndex, request.lastTerm)
     let response = RequestPreVoteResponse(header: header, term: max(request.term, term), granted: granted)
     outputs.append(.reply(RaftReply(.requestPreVote(response)), token))
@@ -79,7 +81,7 @@ extension RaftMachine {
     return now - lastContact < pace.heartbeatTimeout ? leader : nil
   }
 
-  private enum Standing { case voter, nonvoter, unknown }
+  private enum CandidateSuffrage { case voter, nonvoter, unknown }
 
   /// What our own configuration says about a candidate.
   ///
@@ -87,9 +89,9 @@ extension RaftMachine {
   /// voter with an older configuration than the candidate's would reject it forever, although its vote is needed. So a
   /// candidate whose log is strictly newer than ours counts as a voter: our configuration may be outdated, but its
   /// cannot.
-  private func standing(
+  private func candidateSuffrage(
     of header: RaftHeader, address: String, _ lastIndex: LogIndex, _ lastTerm: Term
-  ) -> Standing {
+  ) -> CandidateSuffrage {
     guard let id = header.identity?.id, !id.isEmpty, !history.latest.isEmpty else { return .voter }
     if (lastTerm, lastIndex) > (log.lastTerm, log.lastIndex) { return .voter }
     let server = history.latest.servers.first { $0.id == id || ($0.address == address && $0.id == $0.address) }

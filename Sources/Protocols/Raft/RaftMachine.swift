@@ -36,7 +36,7 @@ struct RaftMachine {
   /// When a leader last reached us successfully.
   var lastContact: Instant?
   /// The timeouts currently in effect on this server.
-  var pace: RaftPace
+  var pace: AdaptiveTiming
   /// Votes of the current round, while role is candidate or pre-candidate.
   var ballot = VoteTally()
   /// Replication state, while role is leader.
@@ -82,7 +82,7 @@ struct RaftMachine {
   /// Halted because the leader's log contradicts what is committed here.
   var isContradicted = false
   /// Consecutive requests from the leader that contradict what is committed here.
-  var disputes = Disputes()
+  var logConflicts = LogConflicts()
   /// The term of the last leader that sent us a snapshot.
   var snapshotSenderTerm: Term = 0
   /// The term of the leader that was asked for a snapshot to roll this server back with.
@@ -113,7 +113,7 @@ struct RaftMachine {
     history = ConfigurationHistory(
       state.snapshot?.configuration ?? RaftConfiguration(), at: state.snapshot?.configurationIndex ?? 0)
     electionDeadline = now
-    pace = RaftPace(configuration.timings)
+    pace = AdaptiveTiming(configuration.timings)
     diskProgress = DiskProgress(at: now)
     voteFloor = state.snapshot?.voteFloor ?? 0
     discardLogBehindSnapshot()

@@ -191,9 +191,9 @@ public struct RaftNode {
   // MARK: Reads
 
   /// Whether a read that arrived at `asked` may be answered from the applied state now, so that it sees everything
-  /// acknowledged before it arrived (linearizable). Sends no message; see `ReadStanding`.
-  public func readStanding(at now: Instant, since asked: Instant) -> ReadStanding {
-    machine.readStanding(at: now, since: asked)
+  /// acknowledged before it arrived (linearizable). Sends no message; see `ReadReadiness`.
+  public func readReadiness(at now: Instant, since asked: Instant) -> ReadReadiness {
+    machine.readReadiness(at: now, since: asked)
   }
 
   // MARK: Outputs
@@ -309,7 +309,7 @@ public struct RaftNode {
 
   /// The timeouts currently in effect, which may be longer than the configured ones.
   public var heartbeatTimeout: Interval { machine.pace.heartbeatTimeout }
-  /// The current value, which grows if peers or the disk are slow; see `RaftPace`.
+  /// The current value, which grows if peers or the disk are slow; see `AdaptiveTiming`.
   public var electionTimeout: Interval { machine.pace.electionTimeout }
 
   /// Time since we last heard from the leader; zero on the leader itself, `nil` if there never was one.
@@ -363,9 +363,9 @@ public struct RaftNode {
       }
       if let fault = fault(of: request, token) { return refuse(token.connection, fault, at: now, effects: &effects) }
       transport.accepted[token.connection]?.sender = machine.address(of: request.header, or: request.legacyAddress)
-      machine.noteIdentity(request.header)
+      machine.recordIdentity(request.header)
       machine.handleRequest(request, token, at: now, effects: &effects)
-      noteLeaderConnection(request, token)
+      recordLeaderConnection(request, token)
     case .reply(let reply, let id, let exchange):
       if machine.role != .leader { contacts[id, default: RaftContact()].answeredAt = now }
       machine.handleReply(reply, from: id, to: exchange, at: now, effects: &effects)
@@ -378,7 +378,7 @@ public struct RaftNode {
   }
 
   /// Remembers which connections the leader uses, because their end is the first sign of its death.
-  private mutating func noteLeaderConnection(_ request: RaftRequest, _ token: ReplyToken) {
+  private mutating func recordLeaderConnection(_ request: RaftRequest, _ token: ReplyToken) {
     guard case .appendEntries(let append) = request, let leader = machine.leader,
       leader.address == machine.address(of: append.header, or: append.leader),
       transport.accepted[token.connection]?.leader != leader.address

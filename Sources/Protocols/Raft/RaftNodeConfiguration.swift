@@ -44,7 +44,7 @@ public struct RaftNodeConfiguration: Hashable, Sendable {
 }
 
 /// Timers, all multiplied by the operator's `raft_multiplier`. If peers or the disk are slow, the first three and the
-/// time to wait for a vote grow; see `RaftPace`.
+/// time to wait for a vote grow; see `AdaptiveTiming`.
 public struct RaftTimings: Hashable, Sendable {
   /// A follower that hears nothing for a random one to two times this long asks for votes.
   public var heartbeatTimeout = Interval.seconds(1)
@@ -116,7 +116,7 @@ public struct RaftLimits: Hashable, Sendable {
   /// Size to which the entries in memory are trimmed once they reach twice as much.
   public var cachedBytes = 1 << 20
   /// Largest snapshot accepted from a leader, in bytes.
-  public var snapshotBytes = RaftWire.maximumSnapshotBytes
+  public var snapshotBytes = RaftWire.snapshotBytesMax
 
   public init() {}
 }

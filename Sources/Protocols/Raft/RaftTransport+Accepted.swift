@@ -20,8 +20,8 @@ struct AcceptedConnection {
 extension RaftTransport {
   /// Accepts a stream whose first byte 02 was already read by the listener.
   mutating func handleAccepted(_ id: ConnectionID, from peer: SocketAddress, at now: Instant, effects: inout Effects) {
-    if accepted.count >= Self.maximumAccepted { evict(effects: &effects) }
-    let decoder = RaftRequestDecoder(maximumSnapshotBytes: limits.snapshotBytes, makeSpool: effects.makeSpool)
+    if accepted.count >= Self.acceptedMax { evict(effects: &effects) }
+    let decoder = RaftRequestDecoder(snapshotBytesMax: limits.snapshotBytes, makeSpool: effects.makeSpool)
     accepted[id] = AcceptedConnection(peer: peer, decoder: decoder, lastReceived: now)
   }
 
@@ -59,7 +59,7 @@ extension RaftTransport {
 
   private mutating func decodeRequests(_ id: ConnectionID, effects: inout Effects) {
     // Changes the connection in place instead of copying it, because its buffer may be large.
-    while let count = accepted[id]?.slots.count, count < Self.maximumUnanswered {
+    while let count = accepted[id]?.slots.count, count < Self.unansweredMax {
       do throws(WireError) {
         guard let request = try accepted[id]?.decoder.next() else { return }
         let sequence = (accepted[id]?.firstSequence ?? 0) + UInt64(count)
@@ -95,7 +95,7 @@ extension RaftTransport {
     }
     accepted[token.connection]?.slots.removeFirst(sent)
     accepted[token.connection]?.firstSequence += UInt64(sent)
-    if connection.isPaused, connection.slots.count - sent <= Self.maximumUnanswered / 2 {
+    if connection.isPaused, connection.slots.count - sent <= Self.unansweredMax / 2 {
       accepted[token.connection]?.isPaused = false
       effects.outbox.resumeReading(token.connection)
       decodeRequests(token.connection, effects: &effects)

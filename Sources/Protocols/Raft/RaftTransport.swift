@@ -31,9 +31,9 @@ struct RaftTransport {
   var probe: (connection: ConnectionID, address: String)?
 
   /// Maximum number of accepted connections; each peer opens about three.
-  static let maximumAccepted = 1024
+  static let acceptedMax = 1024
   /// Unanswered requests from one accepted connection before we pause reading.
-  static let maximumUnanswered = 256
+  static let unansweredMax = 256
 
   init(timings: RaftTimings, limits: RaftLimits) {
     self.timings = timings

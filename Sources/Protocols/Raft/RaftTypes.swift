@@ -264,9 +264,9 @@ public enum RaftConfigurationChange: Hashable, Sendable {
 
 /// Reads durable entries. Implemented by the log store and by the simulator's disk.
 public protocol LogReader: AnyObject {
-  /// Entries from `range.lowerBound` on, in order: at least one, at most those in `range`, and about `maximumBytes`.
+  /// Entries from `range.lowerBound` on, in order: at least one, at most those in `range`, and about `byteCountMax`.
   /// Empty if the first one is missing or unreadable.
-  func entries(in range: ClosedRange<LogIndex>, maximumBytes: Int) -> [LogEntry]
+  func entries(in range: ClosedRange<LogIndex>, byteCountMax: Int) -> [LogEntry]
   /// `nil` if the entry is missing or unreadable.
   func term(at index: LogIndex) -> Term?
 }

@@ -89,7 +89,7 @@ struct ConfigurationQuery {
   static let timeout = Interval.seconds(2)
   /// A change that was refuted is not considered again for this long.
   static let refusalMemory = Interval.seconds(30)
-  static let maximumRefusals = 64
+  static let refusalsMax = 64
 
   var step: ConfigurationPlan.Step
   var waiting: Set<IdentityClaim>
@@ -201,7 +201,7 @@ extension RegionMachine {
     if configurationQuery.isRefuted {
       duties?.configurationQuery = nil
       duties?.refuse(configurationQuery.step, at: now.instant)
-      complain(
+      warnThrottled(
         "gossip asks for a Raft configuration change that the servers themselves do not confirm: "
           + configurationQuery.step.reason, &effects)
     }

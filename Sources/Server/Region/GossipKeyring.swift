@@ -5,7 +5,7 @@ import Gossip
 /// The keys of gossip encryption, primary first, and Nomad's packet form around them.
 public struct GossipKeyring: PacketCipher {
   /// Keys tried for every packet that cannot be read; a ring of more is a mistake.
-  public static let maximumKeys = 16
+  public static let keysMax = 16
   /// What we write: plaintext is not padded.
   private static let version: UInt8 = 1
   private static let prefixBytes = 1 + AESGCM.nonceBytes
@@ -16,7 +16,7 @@ public struct GossipKeyring: PacketCipher {
 
   /// Nil when there is no key, too many, or one that has not 16, 24 or 32 bytes. Of equal keys the first counts.
   public init?(keys: [[UInt8]]) {
-    guard !keys.isEmpty, keys.count <= Self.maximumKeys else { return nil }
+    guard !keys.isEmpty, keys.count <= Self.keysMax else { return nil }
     ring = []
     for key in keys {
       guard let cipher = AESGCM(key: key) else { return nil }
@@ -71,7 +71,7 @@ public struct GossipKeyring: PacketCipher {
   public mutating func install(_ key: [UInt8]) throws(KeyringError) {
     guard let cipher = AESGCM(key: key) else { throw .badKeyLength }
     guard !ring.contains(cipher) else { return }
-    guard ring.count < Self.maximumKeys else { throw .full }
+    guard ring.count < Self.keysMax else { throw .full }
     ring.append(cipher)
   }
 

@@ -9,7 +9,7 @@ struct JoinAddresses: Sendable {
   /// How long the first dial of an address is waited for; enough for one lost packet.
   static let firstDialPatience = Interval.seconds(3)
   /// Addresses kept from one round of names.
-  static let maximumCount = 256
+  static let countMax = 256
 
   enum Contact: Hashable {
     /// The first dial has not ended.
@@ -33,7 +33,7 @@ struct JoinAddresses: Sendable {
 
   mutating func replace(with addresses: [SocketAddress], names: [[SocketAddress]], at now: Instant) {
     var seen = own
-    all = Array(addresses.filter { seen.insert($0).inserted }.prefix(Self.maximumCount))
+    all = Array(addresses.filter { seen.insert($0).inserted }.prefix(Self.countMax))
     self.names = names.filter { $0.count > 1 }
     contacts = Dictionary(uniqueKeysWithValues: all.map { ($0, contacts[$0] ?? .awaited(since: now)) })
   }

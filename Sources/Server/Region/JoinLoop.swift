@@ -145,7 +145,7 @@ public struct JoinLoop: Sendable {
     let next = startRound(
       isRegionComplete: isRegionComplete, present: present, missing: missing, at: now, random: &random)
     // A round in which no name resolves has failed like one in which no address answers.
-    return next ?? (failure != nil && answer.isEmpty ? verdict(at: now) : nil)
+    return next ?? (failure != nil && answer.isEmpty ? conclude(at: now) : nil)
   }
 
   /// The end of one dial of a `.join`.
@@ -173,7 +173,7 @@ public struct JoinLoop: Sendable {
   }
 
   /// A new member appeared. Until we have read a peer's view, it may be a join target that refused us earlier.
-  public mutating func noteNewcomer(at now: Instant) {
+  public mutating func recordNewcomer(at now: Instant) {
     guard needsEntry else { return }
     if case .waiting = state { state = .waiting(until: now) } else { isCalled = true }
   }
@@ -188,11 +188,11 @@ public struct JoinLoop: Sendable {
   ) -> Directive? {
     attempts += 1
     wait(isRegionComplete: isRegionComplete, at: now, random: &random)
-    return verdict(at: now)
+    return conclude(at: now)
   }
 
   /// Ends the agent if the configuration allows no further attempt.
-  private mutating func verdict(at now: Instant) -> Directive? {
+  private mutating func conclude(at now: Instant) -> Directive? {
     guard !hasSucceeded else { return nil }
     if configuration.firstRoundIsFatal {
       state = .stopped

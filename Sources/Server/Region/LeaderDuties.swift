@@ -45,7 +45,7 @@ struct LeaderDuties: Sendable {
 
   mutating func refuse(_ step: ConfigurationPlan.Step, at now: Instant) {
     refusals = refusals.filter { now - $0.value < ConfigurationQuery.refusalMemory }
-    if refusals.count < ConfigurationQuery.maximumRefusals { refusals[step] = now }
+    if refusals.count < ConfigurationQuery.refusalsMax { refusals[step] = now }
   }
 
   mutating func stepAsideLater(at now: Instant) { stepAsideAt = now + stepAsideWait }
@@ -61,7 +61,7 @@ extension RegionMachine {
   /// This server leads, and has applied everything that earlier leaders committed.
   public mutating func leadershipEstablished() {
     duties = LeaderDuties(at: now.instant)
-    updateStanding()
+    updateLeaderFitness()
   }
 
   /// True between `leadershipEstablished` and the loss of leadership.
@@ -104,11 +104,11 @@ extension RegionMachine {
       } else {
         joins.loop.retrySoon(at: now.instant)
       }
-      updateStanding()
+      updateLeaderFitness()
       continueLeaving(&effects)
     case .configurationChanged:
       checkIdentities(&effects)
-      updateStanding()
+      updateLeaderFitness()
       duties?.reconcileAt = now.instant
       updateBootstrapView(&effects)
       continueLeaving(&effects)
@@ -135,6 +135,6 @@ extension RegionMachine {
     guard facts != self.facts else { return }
     self.facts = facts
     checkIdentities(&effects)
-    updateStanding()
+    updateLeaderFitness()
   }
 }

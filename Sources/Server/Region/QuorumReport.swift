@@ -74,7 +74,7 @@ extension RegionMachine {
     } else if configuration.isEmpty {
       let opening = self.configuration.hasFormed ? "This server lacks its cluster's data" : "There is no cluster yet"
       report.summary = "\(opening): \(bootstrapText)."
-      if let failure = joinFailure(orSilence: bootstrap.standing == .notJoined) {
+      if let failure = joinFailure(orSilence: bootstrap.bootstrapStatus == .notJoined) {
         report.summary += " Joining fails: \(failure)."
       }
       report.remedy = firstRemedy
@@ -140,7 +140,7 @@ extension RegionMachine {
   }
 
   private var firstRemedy: String {
-    switch bootstrap.standing {
+    switch bootstrap.bootstrapStatus {
     case .tooFew: "Start the other servers, and let one of them join one of these: retry_join or nomad server join."
     case .conflicting: "Give all servers of the region the same bootstrap_expect and restart those that differ."
     case .tooManyOutside, .notJoined:
@@ -200,9 +200,9 @@ extension RegionMachine {
 
   /// Making the text costs more than serving a heartbeat, so it is made only when something behind it changed.
   public mutating func reportStatus() {
-    let verdicts = membership.gossip.statistics.datagramVerdicts
-    guard status.isStale || verdicts != status.datagramVerdicts else { return }
-    status.datagramVerdicts = verdicts
+    let conclusions = membership.gossip.statistics.datagramConclusions
+    guard status.isStale || conclusions != status.datagramConclusions else { return }
+    status.datagramConclusions = conclusions
     status.isStale = false
     let text = statusText
     guard text != status.text else { return }
@@ -216,7 +216,7 @@ struct Status: Sendable {
   var text = ""
   /// Something that the text depends on has changed.
   var isStale = true
-  var bootstrap: BootstrapMachine.Standing?
+  var bootstrap: BootstrapMachine.BootstrapStatus?
   /// Count of gossip's verdicts about UDP when the text was made.
-  var datagramVerdicts: UInt64 = 0
+  var datagramConclusions: UInt64 = 0
 }

@@ -29,7 +29,7 @@ extension RegionMachine {
   /// `nomad server bootstrap`: the operator declares that no server runs where nothing answers. Returns why that does
   /// not help, in which case nothing has changed.
   public mutating func forceBootstrap(effects: inout Effects) -> String? {
-    switch bootstrap.standing {
+    switch bootstrap.bootstrapStatus {
     case .ready, .notJoined, .tooManyOutside: break
     case .finished: return "this server belongs to a cluster already"
     case .waitsForLeader, .tooFew, .conflicting, .leftToPeer, .joinsCluster: return bootstrapText
@@ -44,11 +44,11 @@ extension RegionMachine {
   public mutating func updateBootstrapView(_ effects: inout Effects) {
     guard !bootstrap.isFinished else { return }
     bootstrap.update(view: bootstrapView, at: now.instant, random: &effects.random)
-    let standing = bootstrap.standing
-    guard standing != status.bootstrap else { return }
-    status.bootstrap = standing
+    let bootstrapStatus = bootstrap.bootstrapStatus
+    guard bootstrapStatus != status.bootstrap else { return }
+    status.bootstrap = bootstrapStatus
     status.isStale = true
-    switch standing {
+    switch bootstrapStatus {
     case .conflicting(let names):
       effects.log.log(
         .error, "nomad", "peer has a conflicting expect value. All nodes should expect the same number",
@@ -146,7 +146,7 @@ extension RegionMachine {
 
   var bootstrapText: String {
     let expect = configuration.bootstrapExpect
-    switch bootstrap.standing {
+    switch bootstrap.bootstrapStatus {
     case .ready: return "all expected servers are present, agreeing on the first configuration"
     case .waitsForLeader where configuration.hasFormed:
       return "this server has no log, but its cluster has formed before; waiting to be added by a leader"

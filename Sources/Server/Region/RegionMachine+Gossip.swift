@@ -27,15 +27,15 @@ extension RegionMachine {
       case .leaveFinished: leaving.gossipFinished(at: now.instant)
       case .snapshotLine(let line): events.append(.gossipSnapshotLine(line))
       case .nameConflict(let member, let claimant):
-        if !bootstrap.isFinished, rivals.count < Self.maximumRivals { rivals.insert(claimant) }
-        if member.name != configuration.gossipName, nameClaimants.count < Self.maximumRivals {
+        if !bootstrap.isFinished, rivals.count < Self.rivalsMax { rivals.insert(claimant) }
+        if member.name != configuration.gossipName, nameClaimants.count < Self.rivalsMax {
           nameClaimants[member.name] = claimant
         }
         trackNameConflict(over: member.name, claimedBy: claimant.host)
         let text = "Name conflict for '\(member.name)' both \(member.address) and \(claimant) are claiming"
-        guard complaints.names.count(text, at: now.instant) != nil else { continue }
+        guard throttledWarnings.names.count(text, at: now.instant) != nil else { continue }
         effects.log.log(.error, "nomad.serf", text)
-      case .nameJudged(let verdict): note(verdict, &effects)
+      case .nameJudged(let resolution): note(resolution, &effects)
       case .keyringChanged: events.append(.keyringChanged(membership.gossip.cipher?.keys ?? []))
       case .keyringOperationFinished(let id, let result):
         guard let command = joins.keyringCommands.removeValue(forKey: id) else { continue }
@@ -63,7 +63,7 @@ extension RegionMachine {
     do throws(ServerEntry.Refusal) {
       entry = try ServerEntry(name: member.name, gossipAddress: member.address, tags: member.tags, status: status)
     } catch {
-      if complaints.refusedMembers.insert(member.name).inserted {
+      if throttledWarnings.refusedMembers.insert(member.name).inserted {
         effects.log.log(.warn, "nomad", "non-server in gossip pool", ["member": member.name, "reason": "\(error)"])
       }
       return directory.remove(member.name)
@@ -84,7 +84,7 @@ extension RegionMachine {
     case .failed: joins.loop.retrySoon(at: now.instant)
     case .alive:
       departed[entry.gossipName] = departed[entry.gossipName].flatMap { $0.raftID == entry.raftID ? nil : $0 }
-      if previous == nil, entry.gossipName != configuration.gossipName { joins.loop.noteNewcomer(at: now.instant) }
+      if previous == nil, entry.gossipName != configuration.gossipName { joins.loop.recordNewcomer(at: now.instant) }
     case .leaving: break
     }
     return true
@@ -94,7 +94,7 @@ extension RegionMachine {
   mutating func directoryChanged(_ effects: inout Effects) {
     status.isStale = true
     checkIdentities(&effects)
-    updateStanding()
+    updateLeaderFitness()
     updateBootstrapView(&effects)
     duties?.reconcileAt = now.instant
     performDuties(&effects)

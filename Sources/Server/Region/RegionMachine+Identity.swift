@@ -6,7 +6,7 @@ import Wire
 /// Identity: a server is its ID, wherever it runs; a cluster is its ID, whoever is in it.
 extension RegionMachine {
   /// Conflicts of identity logged in the life of a process.
-  static let maximumIdentityConflicts = 64
+  static let identityConflictsMax = 64
 
   /// The build that this server announces: see `ServerDirectory.build`.
   public var build: String { announcement.build }
@@ -24,7 +24,7 @@ extension RegionMachine {
     let wanted = Announcement(
       cluster: cluster ?? announcement.cluster, build: build,
       isFounder: announcement.isFounder || configuration.isFounder(of: raft.configuration), expiries: expiries,
-      trouble: trouble)
+      replicationProblem: replicationProblem)
     guard wanted != announcement else { return }
     if build != self.build {
       effects.log.log(.info, "nomad", "announcing the build of the region's Nomad servers", ["build": build])
@@ -57,8 +57,8 @@ extension RegionMachine {
     listServersForClients()
     announce(&effects)
     retireFormerNames(&effects)
-    complainAboutCopies(alive, &effects)
-    complainAboutClusters(&effects)
+    warnAboutCopies(alive, &effects)
+    warnAboutClusters(&effects)
   }
 
   // MARK: Clusters
@@ -125,9 +125,9 @@ extension RegionMachine {
     .map(\.clientAddress)
   }
 
-  private mutating func complainAboutClusters(_ effects: inout Effects) {
+  private mutating func warnAboutClusters(_ effects: inout Effects) {
     for entry in directory.foreign where entry.status == .alive {
-      complain(
+      warnThrottled(
         "server \(entry.gossipName) (\(entry.address)) belongs to another cluster of region \"\(configuration.name)\" "
           + "and is kept out of this one; both go on unchanged. If it was meant to join, check on it that 'nomad job "
           + "status' lists nothing that you need, and start it with a new data directory and the bootstrap_expect of "
@@ -141,7 +141,7 @@ extension RegionMachine {
     let names = clusters.map { cluster in
       "\(cluster) (\(established.filter { $0.cluster == cluster }.map(\.gossipName).joined(separator: ", ")))"
     }
-    complain(
+    warnThrottled(
       "region \"\(configuration.name)\" has more than one established cluster: \(names.joined(separator: " and ")); "
         + "this server waits until only one is left: name servers of one of them only in retry_join", &effects)
   }
@@ -205,13 +205,13 @@ extension RegionMachine {
     }
   }
 
-  private mutating func complainAboutCopies(_ alive: [ServerEntry], _ effects: inout Effects) {
+  private mutating func warnAboutCopies(_ alive: [ServerEntry], _ effects: inout Effects) {
     var byID: [String: ServerEntry] = [:]
     for entry in alive where entry.id != "unknown" {
       guard let other = byID.updateValue(entry, forKey: entry.id), other.gossipAddress != entry.gossipAddress else {
         continue
       }
-      complain(
+      warnThrottled(
         "two servers have the node ID \(entry.id): \(other.gossipName) (\(other.gossipAddress)) and "
           + "\(entry.gossipName) (\(entry.gossipAddress)). If the machine has a new name and address, nothing needs to "
           + "be done. If both are running, a data directory was copied: start the copy, which 'nomad operator raft "
@@ -219,9 +219,10 @@ extension RegionMachine {
     }
   }
 
-  mutating func complain(_ text: String, _ effects: inout Effects) {
+  mutating func warnThrottled(_ text: String, _ effects: inout Effects) {
     // Names of other members are part of the text, so the number is limited.
-    guard complaints.identities.count < Self.maximumIdentityConflicts, complaints.identities.insert(text).inserted
+    guard throttledWarnings.identities.count < Self.identityConflictsMax,
+      throttledWarnings.identities.insert(text).inserted
     else { return }
     effects.log.log(.error, "nomad", text)
   }
@@ -246,7 +247,7 @@ extension PeerAnswer {
   /// The servers in a reply of `Operator.RaftGetConfiguration`; nil if there is no readable list.
   var raftServers: [RaftServer]? {
     guard case .reply(let bytes) = self, let reply = try? RaftConfigurationReply(decoding: bytes.bytes),
-      (1...RaftWire.maximumServers).contains(reply.servers.count)
+      (1...RaftWire.serversMax).contains(reply.servers.count)
     else { return nil }
     return reply.servers.map {
       RaftServer(id: $0.peer.id, address: $0.peer.address, suffrage: $0.isVoter ? .voter : .nonvoter)

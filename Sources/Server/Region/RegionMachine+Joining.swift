@@ -62,7 +62,7 @@ extension RegionMachine {
       failures.isEmpty ? nil : failures.sorted().joined(separator: ", ") + "; correct the entry, or the name service"
     if failure != joins.nameFailure { status.isStale = true }
     joins.nameFailure = failure
-    if let failure { complainAboutJoin("failed to resolve a join entry", failure, at: nil, &effects) }
+    if let failure { warnAboutJoin("failed to resolve a join entry", failure, at: nil, &effects) }
     let directive = joins.loop.resolved(
       addresses, names: configuration.deviations.flaw == .addressesCountAsMachines ? [] : names, failure: failure,
       isRegionComplete: isRegionComplete, present: presentAddresses, missing: missingPeers, at: now.instant,
@@ -119,23 +119,25 @@ extension RegionMachine {
     let directive = joins.loop.joined(
       outcome, isRegionComplete: isRegionComplete, at: now.instant, random: &effects.random)
     let failed = outcome.isSuccess || outcome.result == .ownAddress ? nil : outcome
-    if joins.failures.count > JoinAddresses.maximumCount {
+    if joins.failures.count > JoinAddresses.countMax {
       joins.failures = [:]
-      complaints.joins = [:]
+      throttledWarnings.joins = [:]
     }
     if joins.failures[outcome.address] != failed { status.isStale = true }
     joins.failures[outcome.address] = failed
     // Lists often name machines that run no server, which is only worth a line while servers are missing.
     if let failure = failed?.failure, outcome.isMistake || !isRegionComplete {
-      complainAboutJoin("join failed", failure, at: outcome.address, &effects)
+      warnAboutJoin("join failed", failure, at: outcome.address, &effects)
     }
     carryOut(directive, &effects)
   }
 
-  private mutating func complainAboutJoin(
+  private mutating func warnAboutJoin(
     _ message: String, _ failure: String, at address: SocketAddress?, _ effects: inout Effects
   ) {
-    guard let count = complaints.joins[address, default: LogThrottle()].count(failure, at: now.instant) else { return }
+    guard let count = throttledWarnings.joins[address, default: LogThrottle()].count(failure, at: now.instant) else {
+      return
+    }
     effects.log.log(.warn, "agent.joiner", message, ["error": failure, "attempts": "\(count)"])
   }
 

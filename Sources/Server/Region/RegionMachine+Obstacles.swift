@@ -4,7 +4,7 @@ import Raft
 
 /// What one server knows of Raft's troubles and the others cannot see. It travels in gossip tags, which need neither a
 /// leader, nor a disk, nor the RPC port.
-struct ReplicationTrouble: Hashable, Sendable {
+struct ReplicationProblem: Hashable, Sendable {
   var isDiskHanging = false
   var isDiskNearlyFull = false
   /// As `ServerEntry.silentServers`.
@@ -17,12 +17,12 @@ struct ReplicationTrouble: Hashable, Sendable {
 /// servers have.
 extension RegionMachine {
   /// The name conflict query repeats every minute while the conflict lasts.
-  static let verdictMemory = Interval.minutes(3)
+  static let nameConflictRetention = Interval.minutes(3)
 
-  private var currentVerdict: NameVerdict? {
-    guard let nameVerdict, now.instant - nameVerdict.at < Self.verdictMemory else { return nil }
-    let verdict = nameVerdict.verdict
-    return verdict.isDecided && !verdict.isOurs && hasMoved(from: verdict.claimant) ? nil : verdict
+  private var currentNameConflict: NameConflictResult? {
+    guard let nameConflictResult, now.instant - nameConflictResult.at < Self.nameConflictRetention else { return nil }
+    let resolution = nameConflictResult.resolution
+    return resolution.isDecided && !resolution.isOurs && hasMoved(from: resolution.claimant) ? nil : resolution
   }
 
   /// A server with a new address loses its name to the old one at first. That is over once Raft has the new one.
@@ -50,16 +50,16 @@ extension RegionMachine {
     return storing < raft.configuration.quorum ? "no majority of the servers stores the leader's writes" : nil
   }
 
-  mutating func announceTrouble(_ effects: inout Effects) {
-    var current = ReplicationTrouble(isDiskHanging: raft.diskStall(at: now.instant) != nil)
-    current.isDiskNearlyFull = trouble.isDiskNearlyFull
+  mutating func announceProblem(_ effects: inout Effects) {
+    var current = ReplicationProblem(isDiskHanging: raft.diskStall(at: now.instant) != nil)
+    current.isDiskNearlyFull = replicationProblem.isDiskNearlyFull
     let silent = raft.silentServers(at: now.instant)
     if !silent.isEmpty {
       let alive = directory.localAlive.filter { silent.contains($0.raftID) }
-      current.silentServers = alive.prefix(ReplicationTrouble.silentServersMax).map(\.shortID)
+      current.silentServers = alive.prefix(ReplicationProblem.silentServersMax).map(\.shortID)
     }
-    guard current != trouble else { return }
-    trouble = current
+    guard current != replicationProblem else { return }
+    replicationProblem = current
     announce(&effects)
   }
 
@@ -67,11 +67,11 @@ extension RegionMachine {
   private static let freeBytesMin = 256 << 20
 
   /// Tells the other servers when the disk of the data directory is nearly full, and when it has room again.
-  public mutating func noteFreeDisk(bytes: Int, effects: inout Effects) {
+  public mutating func recordFreeDisk(bytes: Int, effects: inout Effects) {
     // The margin keeps each snapshot from ending the warning.
-    let isNearlyFull = bytes < (trouble.isDiskNearlyFull ? Self.freeBytesMin / 4 * 5 : Self.freeBytesMin)
-    guard isNearlyFull != trouble.isDiskNearlyFull else { return }
-    trouble.isDiskNearlyFull = isNearlyFull
+    let isNearlyFull = bytes < (replicationProblem.isDiskNearlyFull ? Self.freeBytesMin / 4 * 5 : Self.freeBytesMin)
+    guard isNearlyFull != replicationProblem.isDiskNearlyFull else { return }
+    replicationProblem.isDiskNearlyFull = isNearlyFull
     if isNearlyFull {
       effects.log.log(.warn, "nomad", "the disk is nearly full; a full one stops this server", ["free": "\(bytes)"])
     }
@@ -146,10 +146,10 @@ extension RegionMachine {
       report.add(
         remedy: "Allow UDP on port \(configuration.gossipAdvertise.port) between the servers, in both directions.")
     }
-    if let verdict = currentVerdict, verdict.isDecided, !verdict.isOurs {
+    if let resolution = currentNameConflict, resolution.isDecided, !resolution.isOurs {
       report.summary +=
         " This server is not in the pool: its name '\(configuration.gossipName)' belongs to the server "
-        + "at \(verdict.claimant), say \(verdict.answers - verdict.agreeing) of \(verdict.answers) members."
+        + "at \(resolution.claimant), say \(resolution.answers - resolution.agreeing) of \(resolution.answers) members."
       report.add(remedy: "Give this server a name of its own (name in its configuration) and start it again.")
     }
   }
@@ -157,8 +157,8 @@ extension RegionMachine {
   /// What stands in the way of one server.
   func note(about entry: ServerEntry) -> String {
     if entry.raftID == configuration.raftID {
-      guard let verdict = currentVerdict else { return entry.isWitness ? "witness" : "" }
-      return "its name is also claimed by the server at \(verdict.claimant)"
+      guard let resolution = currentNameConflict else { return entry.isWitness ? "witness" : "" }
+      return "its name is also claimed by the server at \(resolution.claimant)"
     }
     let isBlocked = datagramBlocked.contains(entry.gossipName)
     let hangs = entry.isDiskHanging && entry.status == .alive
@@ -169,14 +169,14 @@ extension RegionMachine {
     return notes.filter { !$0.isEmpty }.joined(separator: "; ")
   }
 
-  mutating func note(_ verdict: NameVerdict, _ effects: inout Effects) {
-    nameVerdict = (verdict, now.instant)
+  mutating func note(_ resolution: NameConflictResult, _ effects: inout Effects) {
+    nameConflictResult = (resolution, now.instant)
     status.isStale = true
     let words =
-      "Name conflict for '\(configuration.gossipName)': \(verdict.agreeing) of \(verdict.answers) members that "
+      "Name conflict for '\(configuration.gossipName)': \(resolution.agreeing) of \(resolution.answers) members that "
       + "answered know it at this server"
     let remedy: String
-    switch (verdict.isDecided, verdict.isOurs) {
+    switch (resolution.isDecided, resolution.isOurs) {
     case (false, _): remedy = "no members to query; give one of the two servers another name"
     case (true, true): remedy = "this server keeps it; give the other one another name"
     case (true, false):
@@ -185,7 +185,7 @@ extension RegionMachine {
         + "former address: then nothing needs to be done"
     }
     effects.log.log(
-      .error, "nomad.serf", words, ["claimed_by": "\(verdict.claimant)", "remedy": remedy])
+      .error, "nomad.serf", words, ["claimed_by": "\(resolution.claimant)", "remedy": remedy])
   }
 }
 

@@ -140,6 +140,6 @@ extension RegionMachine {
     probes[address] = probe
     guard probe.identity != before.identity || probe.isAnswering != before.isAnswering else { return }
     checkIdentities(&effects)
-    updateStanding()
+    updateLeaderFitness()
   }
 }

@@ -52,13 +52,13 @@ public struct RegionMachine {
   var probedAt = Instant.start
   /// Other servers that claim a name which is taken.
   var rivals: Set<SocketAddress> = []
-  static let maximumRivals = 64
-  /// For a member's name, the other address that has last claimed it in vain. At most `maximumRivals` are kept.
+  static let rivalsMax = 64
+  /// For a member's name, the other address that has last claimed it in vain. At most `rivalsMax` are kept.
   var nameClaimants: [String: SocketAddress] = [:]
   /// By the gossip name that is claimed twice, which may be this server's own.
   var nameConflicts: [String: NameConflict] = [:]
   /// The pool's latest verdict about our own name, which another server claims as well.
-  var nameVerdict: (verdict: NameVerdict, at: Instant)?
+  var nameConflictResult: (resolution: NameConflictResult, at: Instant)?
   /// Address of the leader that was known last.
   var lastLeader: String?
   /// Address of the other leader that was known before that one.
@@ -66,8 +66,8 @@ public struct RegionMachine {
   var announcement: Announcement
   /// What `announce(expiries:)` was last given.
   var expiries = ""
-  var trouble = ReplicationTrouble()
-  var complaints = Complaints()
+  var replicationProblem = ReplicationProblem()
+  var throttledWarnings = ThrottledWarnings()
   var activity = RegionActivity()
 
   /// Every alive server of the region as clients are told about it.
@@ -84,7 +84,7 @@ public struct RegionMachine {
     var build: String
     var isFounder: Bool
     var expiries = ""
-    var trouble = ReplicationTrouble()
+    var replicationProblem = ReplicationProblem()
   }
 
   /// `facts` come from the restored state.
@@ -199,7 +199,7 @@ public struct RegionMachine {
     if isBetweenClusters { return effects.outbox.abort(id) }
     guard raft.admits(peer.host) else {
       let text = "\(peer.host) is not a server of this region"
-      if let count = complaints.strangers.count(text, at: now.instant) {
+      if let count = throttledWarnings.strangers.count(text, at: now.instant) {
         effects.log.log(
           .warn, "nomad.raft", "refusing a Raft connection",
           [
@@ -224,7 +224,7 @@ public struct RegionMachine {
     if joins.loop.deadline.isDue(at: instant) { pollJoining(&effects) }
     continueLeaving(&effects)
     performDuties(&effects)
-    announceTrouble(&effects)
+    announceProblem(&effects)
     probeNameClaimants()
     if instant - probedAt >= ServerProbe.intervalMin / 4 { probeServers() }
     // Without a leader, who is reachable over Raft changes without any other sign.
@@ -270,7 +270,7 @@ public struct RegionMachine {
 }
 
 /// Messages that would repeat.
-struct Complaints: Sendable {
+struct ThrottledWarnings: Sendable {
   /// By address, and under nil for names that do not resolve.
   var joins: [SocketAddress?: LogThrottle] = [:]
   var names = LogThrottle()

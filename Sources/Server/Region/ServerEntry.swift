@@ -130,9 +130,11 @@ public struct ServerEntry: Hashable, Sendable {
     if !configuration.revision.isEmpty { tags["revision"] = configuration.revision }
     if configuration.bootstrapExpect != 0 { tags["expect"] = "\(configuration.bootstrapExpect)" }
     if !said.expiries.isEmpty { tags["expires"] = said.expiries }
-    if said.trouble.isDiskHanging { tags["disk_hangs"] = "1" }
-    if said.trouble.isDiskNearlyFull { tags["disk_full"] = "1" }
-    if !said.trouble.silentServers.isEmpty { tags["silent"] = said.trouble.silentServers.joined(separator: ",") }
+    if said.replicationProblem.isDiskHanging { tags["disk_hangs"] = "1" }
+    if said.replicationProblem.isDiskNearlyFull { tags["disk_full"] = "1" }
+    if !said.replicationProblem.silentServers.isEmpty {
+      tags["silent"] = said.replicationProblem.silentServers.joined(separator: ",")
+    }
     if said.isFounder { tags["bootstrap"] = "1" }
     if !configuration.isVoter { tags["nonvoter"] = "1" }
     if configuration.isWitness { tags["witness"] = "1" }

@@ -1,6 +1,6 @@
 import Base
+import Diagnostics
 import Region
-import Verdicts
 import Wire
 import Workload
 

@@ -38,10 +38,10 @@ struct ServerCore: ~Copyable {
   var parsedLeader: (text: String, address: SocketAddress?)?
   /// The writes that have arrived at the RPC port, until they are answered.
   var audits = AuditLedger<AuditKey>()
-  var keyOrders = KeyOrders()
+  var keyringRequests = KeyringRequests()
   var backupReports = BackupReports()
   var clients = ClientSessions()
-  var surveys = ConnectionSurveys()
+  var connectionLookups = ConnectionLookups()
   var forwardedReads = ForwardedReads()
   var pending = PendingWrites()
   var requests = RequestTable()
@@ -223,7 +223,7 @@ struct ServerCore: ~Copyable {
     let waiting = postponed
     postponed = []
     for data in waiting { proposeOwn(data, &effects) }
-    if !waiting.isEmpty { noteChange(to: [.anything]) }
+    if !waiting.isEmpty { recordChange(to: [.anything]) }
   }
 
   mutating func leadershipLost() {

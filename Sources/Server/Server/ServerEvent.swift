@@ -10,7 +10,7 @@ public indirect enum ServerEvent: Sendable {
   case region(RegionEvent)
   /// The answer to `ServerMachine.call`.
   case answered(LocalCallID, Result<[UInt8], RPCErrorMessage>)
-  /// In place of `answered`: the list comes as this stream, in the form of `ListInPieces`.
+  /// In place of `answered`: the list comes as this stream, in the form of `ChunkedList`.
   case answeredInPieces(LocalCallID, LocalStreamID)
   /// A machine wants to join, and its handshake is done. The connection is no longer this server's.
   case joiner(ConnectionID, from: SocketAddress, TLSPeer)

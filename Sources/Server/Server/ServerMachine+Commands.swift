@@ -127,7 +127,8 @@ extension ServerMachine {
   public var tableSizes: [(name: String, count: Int)] {
     [
       ("requests held", core.requests.held.count), ("blocking queries", core.requests.blocked.count),
-      ("proposals", core.requests.proposals.count), ("calls", core.calls.count), ("surveys", core.surveys.count),
+      ("proposals", core.requests.proposals.count), ("calls", core.calls.count),
+      ("surveys", core.connectionLookups.count),
       ("waiting workers", evaluations.waitingCount), ("pending writes", core.pending.count),
       ("dry runs", planning.dryRunCount), ("watches", core.replica.watches.count),
       ("heartbeat timers", nodes.watch.timers.entryCount), ("registrations", nodes.clones.registering.count),

@@ -18,7 +18,7 @@ extension ServerMachine {
     alerts.measure(core, into: &metrics)
     if isLeader { locks.report(core.replica.state, into: &metrics) }
     let work = WorkMetrics(state: state, planning: core.activity.planning.map { ($0.id, $0.type) }, now: core.now.wall)
-    let health = HealthSurvey(core)
+    let health = HealthScan(core)
     if health == nil { scrapedHealth = HealthLedger.Shared() }
     let scraped = scrapedHealth
     return { metrics in

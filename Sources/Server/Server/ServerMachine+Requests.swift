@@ -10,7 +10,7 @@ import Workload
 /// Request dispatch: the method table decides whether a request is served, forwarded or held.
 extension ServerMachine {
   /// Queries must be small: their bodies are retained while they wait.
-  private static let maximumReadBytes = 64 << 10
+  private static let readBytesMax = 64 << 10
 
   mutating func serve(_ request: Request, _ effects: inout Effects) {
     var request = request
@@ -85,9 +85,9 @@ extension ServerMachine {
   }
 
   private mutating func read(_ row: ReadRow, _ request: inout Request, _ effects: inout Effects) throws {
-    guard request.body.byteCount <= Self.maximumReadBytes else {
+    guard request.body.byteCount <= Self.readBytesMax else {
       throw RequestError.refused(
-        "the request has \(request.body.byteCount) bytes, the limit is \(Self.maximumReadBytes)")
+        "the request has \(request.body.byteCount) bytes, the limit is \(Self.readBytesMax)")
     }
     if row.traits.contains(.needsRootKey), core.replica.state.lacksRootKey {
       guard leads(request, &effects) else { return }
@@ -129,7 +129,7 @@ extension ServerMachine {
   private func checkWrite(_ request: borrowing Request) throws(RequestError) {
     if request.method.changesWork, core.leavesSchedulingToNomad { throw .unsupported }
     if !MessagePackReader(request.body).isShallow, !core.hasFlaw(.nestingUnchecked) {
-      throw .invalid("the request is nested more than \(MessagePack.maximumWrittenDepth) levels deep; flatten it")
+      throw .invalid("the request is nested more than \(MessagePack.writtenDepthMax) levels deep; flatten it")
     }
   }
 
@@ -205,7 +205,7 @@ extension ServerMachine {
       return
     }
     let kept = core.keep(request.received, until: core.now.instant + Self.clientCallTimeout)
-    let isAsking = core.survey(id, for: .newest, &effects) { server, found, effects in
+    let isAsking = core.connectionLookup(id, for: .newest, &effects) { server, found, effects in
       guard let address = found?.server else { return server.core.fail(caller, ServerCore.noPathToNode, &effects) }
       server.core.forward(Request(caller, kept.method, kept.name, kept.body.bytes), to: address, &effects)
     }
@@ -231,12 +231,12 @@ extension ServerMachine {
   ) {
     switch outcome {
     case .reply(let range):
-      core.clients.noteAnswer(to: relay, error: nil)
+      core.clients.recordAnswer(to: relay, error: nil)
       if acl.holds(batch.bytes(range), to: relay, core) { return }
       core.respond(relay.caller, &effects) { $0.append(contentsOf: batch.bytes(range)) }
     case .remoteError(let range):
       let text = batch.bytes(range).text()
-      core.clients.noteAnswer(to: relay, error: text)
+      core.clients.recordAnswer(to: relay, error: text)
       core.fail(relay.caller, RPCErrorText.relayed(text), &effects)
     case .failure(let failure):
       if let kept = core.relayFailed(relay, failure, &effects) { queue(kept, .held, &effects) }

@@ -7,7 +7,7 @@ struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
   private typealias Place = (chunk: Int, offset: Int)
 
   /// A chunk of this length is split in half.
-  static var maximumChunk: Int { 256 }
+  static var chunkMax: Int { 256 }
 
   /// No chunk is empty.
   private var chunks: [[Entry]] = []
@@ -60,7 +60,7 @@ struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
       chunks[place.chunk].insert((key, initial()), at: place.offset)
       resize(place.chunk, by: 1)
     }
-    defer { if chunks[place.chunk].count == Self.maximumChunk { split(place.chunk) } }
+    defer { if chunks[place.chunk].count == Self.chunkMax { split(place.chunk) } }
     return change(&chunks[place.chunk][place.offset].value)
   }
 
@@ -81,7 +81,7 @@ struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
 
   private mutating func split(_ chunk: Int) {
     let whole = chunks[chunk]
-    let half = Self.maximumChunk / 2
+    let half = Self.chunkMax / 2
     chunks.replaceSubrange(chunk...chunk, with: [Array(whole[..<half]), Array(whole[half...])])
     bounds.insert(whole[half].key, at: chunk)
     starts.insert(start(of: chunk) + half, at: chunk)

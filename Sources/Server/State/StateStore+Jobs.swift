@@ -111,7 +111,7 @@ extension StateStore {
     work.summaries.remove(key)
     work.launches.remove(key)
     catalog.scalingEvents.remove(key)
-    noteChild(job, from: JobStatus(rawValue: job.status), to: nil, change.index)
+    recordChild(job, from: JobStatus(rawValue: job.status), to: nil, change.index)
     indexes[TableIndexes.jobs] = change.index
     indexes[TableIndexes.jobSummary] = change.index
     change.touch(key)
@@ -367,7 +367,7 @@ extension StateStore {
       // A finished job whose evaluations are deleted would look new, and never be collected.
       let wasFinished = job.status == JobStatus.dead.rawValue && job.jobModifyIndex != change.index
       if wasFinished, status == .pending, work.evaluationsOfJob[key].isEmpty { continue }
-      noteChild(job, from: JobStatus(rawValue: job.status), to: status, change.index)
+      recordChild(job, from: JobStatus(rawValue: job.status), to: status, change.index)
       job.status = status.rawValue
       job.modifyIndex = change.index
       work.store(job)
@@ -379,9 +379,9 @@ extension StateStore {
     }
   }
 
-  private mutating func noteChild(_ job: Job, from old: JobStatus?, to new: JobStatus?, _ index: UInt64) {
+  private mutating func recordChild(_ job: Job, from old: JobStatus?, to new: JobStatus?, _ index: UInt64) {
     guard let parent = job.parentKey, var summary = work.summaries[parent] else { return }
-    summary.noteChild(new, replacing: old, at: index)
+    summary.recordChild(new, replacing: old, at: index)
     work.summaries.store(summary)
     indexes[TableIndexes.jobSummary] = index
   }

@@ -75,7 +75,7 @@ extension StateStore {
     for (text, events) in try NodeEventBatch(entry: body).events {
       // Unknown nodes and invalid IDs are ignored.
       guard var node = nodes[text] else { continue }
-      for event in events.suffix(Node.maximumEvents) { try node.append(event, index: change.index) }
+      for event in events.suffix(Node.eventsMax) { try node.append(event, index: change.index) }
       changed.append(node)
     }
     for node in changed { store(node, &change) }

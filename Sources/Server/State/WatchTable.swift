@@ -40,7 +40,7 @@ public enum WatchTopic: Hashable, Sendable {
 /// woken waiters, run their queries again, and watch again where the index is still too low. A waiter is woken once.
 public struct WatchTable: Sendable {
   /// Maximum number of waiters; beyond it `watch` returns false and the query is answered immediately.
-  public static let maximumWaiters = 1 << 20
+  public static let waitersMax = 1 << 20
 
   private var waiters: [WatchTopic: Set<WaiterID>] = [:]
   private var topics: [WaiterID: WatchTopic] = [:]
@@ -58,7 +58,7 @@ public struct WatchTable: Sendable {
   /// False when the table is full. Precondition: the waiter is not in the table.
   public mutating func watch(_ topic: WatchTopic, _ waiter: WaiterID) -> Bool {
     precondition(topics[waiter] == nil)
-    guard topics.count < Self.maximumWaiters else { return false }
+    guard topics.count < Self.waitersMax else { return false }
     topics[waiter] = topic
     waiters[topic, default: []].insert(waiter)
     return true

@@ -13,9 +13,9 @@ public struct Effects: Sendable {
   /// Makes an empty spool, without input or output. A shell with a disk sets it.
   public var makeSpool: @Sendable () -> Spool = { Spool() }
 
-  /// Equal seeds give equal random numbers. Lines below `minimumLogLevel` are not recorded.
-  public init(seed: UInt64, minimumLogLevel: LogLevel = .info) {
+  /// Equal seeds give equal random numbers. Lines below `logLevelMin` are not recorded.
+  public init(seed: UInt64, logLevelMin: LogLevel = .info) {
     random = RandomSource(seed: seed)
-    log = LogSink(minimum: minimumLogLevel)
+    log = LogSink(minimum: logLevelMin)
   }
 }

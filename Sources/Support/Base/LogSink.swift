@@ -32,10 +32,10 @@ public struct LogSink: Sendable {
   public var minimum: LogLevel
   /// The lines since the last `drain`, oldest first.
   public private(set) var lines: [LogLine] = []
-  /// Lines lost because one turn produced more than `maximumLines`; the shell reports the number.
+  /// Lines lost because one turn produced more than `linesMax`; the shell reports the number.
   public private(set) var dropped = 0
 
-  static let maximumLines = 4096
+  static let linesMax = 4096
 
   /// Keyed by message; the program has a few dozen.
   private var repeated: [String: (leftOut: Int, quietUntil: Instant)] = [:]
@@ -43,13 +43,13 @@ public struct LogSink: Sendable {
 
   public init(minimum: LogLevel = .info) { self.minimum = minimum }
 
-  /// Records a line if its level is enabled. Beyond `maximumLines` it is only counted in `dropped`.
+  /// Records a line if its level is enabled. Beyond `linesMax` it is only counted in `dropped`.
   public mutating func log(
     _ level: LogLevel, _ module: @autoclosure () -> String, _ message: @autoclosure () -> String,
     _ fields: @autoclosure () -> KeyValuePairs<String, String> = [:]
   ) {
     guard level >= minimum else { return }
-    guard lines.count < Self.maximumLines else {
+    guard lines.count < Self.linesMax else {
       dropped += 1
       return
     }

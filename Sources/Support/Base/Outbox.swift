@@ -146,5 +146,5 @@ public struct Outbox: Sendable {
   static let keptArenaBytes = 1 << 20
   private static let largeBytes = 4 << 20
   /// A stream is ended when more than this waits for its peer. `sendLarge` does not count.
-  public static let maximumQueuedBytes = 64 << 20
+  public static let queuedBytesMax = 64 << 20
 }

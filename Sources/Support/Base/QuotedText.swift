@@ -1,10 +1,10 @@
 extension String {
-  /// In double quotes, on one line, and cut after `maximumQuotedCharacters`, so that error messages never carry a whole
+  /// In double quotes, on one line, and cut after `quotedCharactersMax`, so that error messages never carry a whole
   /// file.
   public var quoted: String {
     var result = "\""
     for (count, scalar) in unicodeScalars.enumerated() {
-      guard count < Self.maximumQuotedCharacters else { return result + "...\"" }
+      guard count < Self.quotedCharactersMax else { return result + "...\"" }
       switch scalar {
       case "\n": result += "\\n"
       case "\r": result += "\\r"
@@ -22,5 +22,5 @@ extension String {
     return result + "\""
   }
 
-  private static let maximumQuotedCharacters = 120
+  private static let quotedCharactersMax = 120
 }

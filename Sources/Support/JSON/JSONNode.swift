@@ -34,8 +34,8 @@ public struct JSONNode: Sendable {
 
 extension JSONNode: JSONTree {
   /// Reads the one value that is in `bytes` from `start` on. Anything but white space after it is a mistake.
-  public init(document bytes: [UInt8], from start: Int = 0, maximumDepth: Int = 64) throws(JSONMistake) {
-    var reader = JSONReader<JSONNode>(bytes.bytes, maximumDepth: maximumDepth)
+  public init(document bytes: [UInt8], from start: Int = 0, nestingMax: Int = 64) throws(JSONSyntaxError) {
+    var reader = JSONReader<JSONNode>(bytes.bytes, nestingMax: nestingMax)
     reader.offset = start
     self = try reader.value(depth: 0)
     reader.skipWhitespace()
@@ -54,7 +54,7 @@ extension JSONNode: JSONTree {
 }
 
 /// Where a text stops being JSON. Each kind of file puts this into the words that its users know.
-public struct JSONMistake: Error, Hashable, Sendable {
+public struct JSONSyntaxError: Error, Hashable, Sendable {
   /// What should have come. `opening` is the offset of the bracket or the quote that is still open.
   public enum Expected: Hashable, Sendable {
     case value

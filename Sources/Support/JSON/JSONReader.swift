@@ -35,7 +35,7 @@ public enum JSONError: Error, Hashable, Sendable {
 }
 
 extension JSONError {
-  fileprivate init(_ mistake: JSONMistake, in bytes: RawSpan) {
+  fileprivate init(_ mistake: JSONSyntaxError, in bytes: RawSpan) {
     let context =
       switch mistake.expected {
       case .value, .depth: "looking for beginning of value"
@@ -61,10 +61,10 @@ extension JSONError {
 extension JSONValue: JSONTree {
   /// Reads the first value and ignores the rest, as Go's stream decoder does.
   public init(parsing bytes: RawSpan) throws(JSONError) {
-    var reader = JSONReader<JSONValue>(bytes, maximumDepth: 64)
+    var reader = JSONReader<JSONValue>(bytes, nestingMax: 64)
     reader.skipWhitespace()
     guard reader.peek != nil else { throw .empty }
-    do throws(JSONMistake) { self = try reader.value(depth: 0) } catch { throw JSONError(error, in: bytes) }
+    do throws(JSONSyntaxError) { self = try reader.value(depth: 0) } catch { throw JSONError(error, in: bytes) }
   }
 
   /// The same for an array.
@@ -107,22 +107,22 @@ protocol JSONTree {
 /// The one JSON parser: recursive descent with a depth limit. Every index is checked, because the input is untrusted.
 struct JSONReader<Tree: JSONTree>: ~Escapable {
   let bytes: RawSpan
-  private let maximumDepth: Int
+  private let nestingMax: Int
   var offset = 0
-  /// For `JSONMistake`.
+  /// For `JSONSyntaxError`.
   private var valueStart = 0
   private var key = 0..<0
 
   @_lifetime(copy bytes)
-  init(_ bytes: RawSpan, maximumDepth: Int) {
+  init(_ bytes: RawSpan, nestingMax: Int) {
     self.bytes = bytes
-    self.maximumDepth = maximumDepth
+    self.nestingMax = nestingMax
   }
 
   var peek: UInt8? { offset < bytes.byteCount ? bytes.byte(at: offset) : nil }
 
-  func mistake(_ expected: JSONMistake.Expected) -> JSONMistake {
-    JSONMistake(expected: expected, offset: offset, valueStart: valueStart, key: key)
+  func mistake(_ expected: JSONSyntaxError.Expected) -> JSONSyntaxError {
+    JSONSyntaxError(expected: expected, offset: offset, valueStart: valueStart, key: key)
   }
 
   mutating func skipWhitespace() {
@@ -135,9 +135,9 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
     return true
   }
 
-  mutating func value(depth: Int) throws(JSONMistake) -> Tree {
+  mutating func value(depth: Int) throws(JSONSyntaxError) -> Tree {
     skipWhitespace()
-    guard depth < maximumDepth else { throw mistake(.depth) }
+    guard depth < nestingMax else { throw mistake(.depth) }
     let start = offset
     valueStart = start
     switch peek ?? 0 {
@@ -152,7 +152,7 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
     }
   }
 
-  private mutating func members(depth: Int) throws(JSONMistake) -> [Tree.Member] {
+  private mutating func members(depth: Int) throws(JSONSyntaxError) -> [Tree.Member] {
     let opening = offset
     let outerKey = key
     var members: [Tree.Member] = []
@@ -176,7 +176,7 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
     return members
   }
 
-  private mutating func elements(depth: Int) throws(JSONMistake) -> [Tree] {
+  private mutating func elements(depth: Int) throws(JSONSyntaxError) -> [Tree] {
     let opening = offset
     var elements: [Tree] = []
     offset += 1
@@ -191,7 +191,7 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
   }
 
   /// At the opening quote.
-  private mutating func string() throws(JSONMistake) -> String {
+  private mutating func string() throws(JSONSyntaxError) -> String {
     offset += 1
     let start = offset
     while let byte = peek, byte != 0x22, byte != 0x5C, byte >= 0x20 { offset += 1 }
@@ -206,7 +206,7 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
   }
 
   /// After the backslash.
-  private mutating func escape(into text: inout [UInt8]) throws(JSONMistake) {
+  private mutating func escape(into text: inout [UInt8]) throws(JSONSyntaxError) {
     if take(0x75) { return text.append(contentsOf: String(try scalar()).utf8) }
     switch peek ?? 0 {
     case let byte where byte == 0x22 || byte == 0x5C || byte == 0x2F: text.append(byte)
@@ -221,7 +221,7 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
   }
 
   /// After `\u`. As in Go, half a surrogate pair is the replacement character.
-  private mutating func scalar() throws(JSONMistake) -> Unicode.Scalar {
+  private mutating func scalar() throws(JSONSyntaxError) -> Unicode.Scalar {
     let code = try hexadecimal()
     let mark = offset
     if (0xD800..<0xDC00).contains(code), take(0x5C), take(0x75) {
@@ -234,7 +234,7 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
     return Unicode.Scalar(code) ?? "\u{FFFD}"
   }
 
-  private mutating func hexadecimal() throws(JSONMistake) -> UInt32 {
+  private mutating func hexadecimal() throws(JSONSyntaxError) -> UInt32 {
     var code: UInt32 = 0
     for _ in 0..<4 {
       guard let digit = peek.flatMap(hexadecimalValue) else { throw mistake(.hexadecimalDigit) }
@@ -244,7 +244,7 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
     return code
   }
 
-  private mutating func number() throws(JSONMistake) -> Tree {
+  private mutating func number() throws(JSONSyntaxError) -> Tree {
     let start = offset
     _ = take(0x2D)
     if !take(0x30) { try digits(context: "in numeric literal") }
@@ -258,13 +258,13 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
   }
 
   /// At least one.
-  private mutating func digits(context: String) throws(JSONMistake) {
+  private mutating func digits(context: String) throws(JSONSyntaxError) {
     let start = offset
     while let byte = peek, byte >= 0x30, byte <= 0x39 { offset += 1 }
     if offset == start { throw mistake(.digit(context: context)) }
   }
 
-  private mutating func literal(_ word: String, _ value: Bool?) throws(JSONMistake) -> Tree {
+  private mutating func literal(_ word: String, _ value: Bool?) throws(JSONSyntaxError) -> Tree {
     let start = offset
     for letter in word.utf8 where !take(letter) { throw mistake(.letter(letter, of: word)) }
     return Tree(literal: value, at: start..<offset)

@@ -7,7 +7,7 @@ public struct MessagePackPatch: Hashable, Sendable {
   private var values: [Range<Int>] = []
   private var arena: [UInt8] = []
 
-  static let maximumFields = 64
+  static let fieldsMax = 64
 
   /// `Forwarded = true`, which every hop sets.
   public static let forwarded: MessagePackPatch = {
@@ -26,7 +26,7 @@ public struct MessagePackPatch: Hashable, Sendable {
     if let index = keys.firstIndex(of: name) {
       values[index] = start..<arena.count
     } else {
-      precondition(keys.count < Self.maximumFields)
+      precondition(keys.count < Self.fieldsMax)
       keys.append(name)
       values.append(start..<arena.count)
     }

@@ -44,7 +44,7 @@ extension MessagePackReader {
     }
   }
 
-  /// Precondition: `depthMax` is at most `MessagePack.maximumDepth`.
+  /// Precondition: `depthMax` is at most `MessagePack.nestingMax`.
   mutating func skipValue(depthMax: Int) throws(WireError) {
     let bytes = input.bytes
     var offset = input.offset

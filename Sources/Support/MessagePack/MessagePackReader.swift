@@ -3,10 +3,10 @@ import Base
 /// Limits on the MessagePack we accept.
 public enum MessagePack {
   /// Maximum nesting in a value that is skipped or decoded generically.
-  public static let maximumDepth = 64
+  public static let nestingMax = 64
   /// Maximum nesting of a request that may enter the log. Snapshots, lists and events put layers around what is stored,
   /// so readers must accept much more than writers.
-  public static let maximumWrittenDepth = 24
+  public static let writtenDepthMax = 24
 }
 
 /// Pull decoder over borrowed bytes that is as tolerant as Go's codec: any integer width, str8 and bin for strings, nil
@@ -186,7 +186,7 @@ public struct MessagePackReader: ~Escapable {
     if lead & 0xE0 == 0xA0 { return try span(1 + Int(lead & 0x1F)) }
     let start = input
     do throws(WireError) {
-      try skipValue(depthMax: MessagePack.maximumDepth)
+      try skipValue(depthMax: MessagePack.nestingMax)
     } catch {
       input = start
       throw error
@@ -196,10 +196,10 @@ public struct MessagePackReader: ~Escapable {
     return try span(count)
   }
 
-  /// Whether the next value is complete and has at most `MessagePack.maximumWrittenDepth` levels. Consumes nothing.
+  /// Whether the next value is complete and has at most `MessagePack.writtenDepthMax` levels. Consumes nothing.
   public var isShallow: Bool {
     var reader = self
-    return (try? reader.skipValue(depthMax: MessagePack.maximumWrittenDepth + 1)) != nil
+    return (try? reader.skipValue(depthMax: MessagePack.writtenDepthMax + 1)) != nil
   }
 
   /// The kind of the next value, without consuming it.

@@ -3,7 +3,7 @@ import Base
 /// Snappy's block format, in which servers keep the payloads of dispatched jobs.
 public enum Snappy {
   /// The largest payload is far smaller; a longer claim is a mistake or an attack.
-  static let maximumBytes = 1 << 20
+  static let byteCountMax = 1 << 20
 
   /// The bytes as literals: payloads are too small to be worth compressing.
   public static func wrap(_ bytes: [UInt8]) -> [UInt8] {
@@ -47,7 +47,7 @@ public enum Snappy {
       if byte < 0x80 { break }
       if shift == 28 { return nil }
     }
-    guard size <= maximumBytes else { return nil }
+    guard size <= byteCountMax else { return nil }
     var output: [UInt8] = []
     output.reserveCapacity(size)
     while offset < input.byteCount {

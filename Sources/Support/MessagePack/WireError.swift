@@ -9,7 +9,7 @@ public enum WireError: Error, Hashable, Sendable {
   case typeMismatch
   /// A number that does not fit its field.
   case outOfRange
-  /// Deeper nesting than `MessagePack.maximumDepth`.
+  /// Deeper nesting than `MessagePack.nestingMax`.
   case tooDeep
   /// A declared size above the caller's limit.
   case tooLarge

@@ -5,7 +5,7 @@ import Base
 public struct Series: Sendable {
   /// Length of the intervals that Nomad's JSON format reports.
   public static let interval = Interval.seconds(10)
-  private static let maximumRecent = 128
+  private static let recentMax = 128
   private static let recency = Interval.minutes(1)
 
   /// Number of values recorded since the start.
@@ -35,10 +35,10 @@ public struct Series: Sendable {
 
   /// Records a measurement.
   public mutating func record(value: Double, at now: Instant) {
-    if recent.count < Self.maximumRecent {
+    if recent.count < Self.recentMax {
       recent.append((value, now))
     } else {
-      recent[count % Self.maximumRecent] = (value, now)
+      recent[count % Self.recentMax] = (value, now)
     }
     add(value, at: now)
   }

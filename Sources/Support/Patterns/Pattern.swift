@@ -3,7 +3,7 @@ import CPatterns
 /// A regular expression in Go and RE2 syntax. Matching takes linear time, so patterns and input may be untrusted.
 public final class Pattern: Sendable {
   /// A pattern longer than this is an error.
-  public static let maximumBytes = 64 << 10
+  public static let byteCountMax = 64 << 10
 
   private let handle: Handle
   /// The number of capture groups.
@@ -12,7 +12,7 @@ public final class Pattern: Sendable {
   /// Throws the reason worded as in Go's `regexp`, as in ``error parsing regexp: missing closing ): `(` ``.
   /// Compiling is given up when the program would take more than `memoryMax` bytes, which also bounds its time.
   public init(_ text: String, memoryMax: Int = 8 << 20) throws(PatternError) {
-    guard text.utf8.count <= Self.maximumBytes else { throw PatternError(reason: "expression too large", part: "") }
+    guard text.utf8.count <= Self.byteCountMax else { throw PatternError(reason: "expression too large", part: "") }
     let bytes = Array(text.utf8)
     let handle = unsafe Handle(cpatterns_compile(bytes, bytes.count, Int64(memoryMax)))
     self.handle = handle

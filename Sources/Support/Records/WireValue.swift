@@ -77,9 +77,9 @@ extension WireValue {
 }
 
 /// An enumeration that travels as its raw value. An unknown word is malformed; the empty one counts as absent.
-public protocol WireWord: WireValue, RawRepresentable<String> {}
+public protocol WireEnum: WireValue, RawRepresentable<String> {}
 
-extension WireWord {
+extension WireEnum {
   /// Throws `.malformed` unless the text is the raw value of a case.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     guard let word = try Self.readIfPresent(&reader) else { throw .malformed }

@@ -29,7 +29,7 @@ final class DatabaseFile {
   private static let pageHeaderBytes = 16
   private static let nodeHeaderBytes = 8
   private static let metaBytes = 152
-  private static let maximumDepth = 32
+  private static let nestingMax = 32
   /// Pages that were freed before they were ever written may lie behind the end of the file.
   private static let unwrittenBytesMax = 1 << 30
 
@@ -118,7 +118,7 @@ final class DatabaseFile {
         depth: page.native16(start + 6), records: page.native64(start + 32), root: page.native64(start + 40),
         isOfFreePages: start == 40)
     }
-    guard trees.allSatisfy({ $0.depth <= Self.maximumDepth && ($0.depth == 0) == ($0.root == .max) }) else {
+    guard trees.allSatisfy({ $0.depth <= Self.nestingMax && ($0.depth == 0) == ($0.root == .max) }) else {
       return nil
     }
     return Meta(pageBytes: size, trees: trees, lastPage: page.native64(136), transaction: page.native64(144))

@@ -95,11 +95,11 @@ struct RecentBatches: Sendable {
   func term(at index: UInt64) -> UInt64? { position(of: index).map { entries[$0].term } }
 
   /// Like `LogStore.entries`; empty if the first entry is not here.
-  func entries(from first: UInt64, through last: UInt64, maximumBytes: Int) -> [StoredEntry] {
+  func entries(from first: UInt64, through last: UInt64, byteCountMax: Int) -> [StoredEntry] {
     guard let start = position(of: first) else { return [] }
     var end = start
     var bytes = 0
-    while end < entries.count, entries[end].index <= last, bytes < maximumBytes || end == start {
+    while end < entries.count, entries[end].index <= last, bytes < byteCountMax || end == start {
       bytes += entries[end].costBytes
       end += 1
     }

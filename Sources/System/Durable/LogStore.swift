@@ -14,7 +14,7 @@ public final class LogStore: Sendable {
     /// The size of LMDB's memory map at first; it doubles when it is full.
     public var initialMapBytes = 64 << 20
     /// The map does not grow beyond this; writes then fail with `.full`.
-    public var maximumMapBytes = 16 << 30
+    public var mapBytesMax = 16 << 30
     /// 0 disables the journal, so that every batch goes into the database.
     public var journalBytes = 4 << 20
     public init() {}
@@ -92,8 +92,8 @@ public final class LogStore: Sendable {
       journal?.close()
       throw .damaged(path: directory + "/" + Journal.name, what: defect)
     }
-    noteInode(of: DatabaseFile.name)
-    if journal != nil { noteInode(of: Journal.name) }
+    recordInode(of: DatabaseFile.name)
+    if journal != nil { recordInode(of: Journal.name) }
     let transaction = database.transaction
     recent.withLock { $0 = batches }
     writer.withLock { state in
@@ -114,7 +114,7 @@ public final class LogStore: Sendable {
     inodes.withLock { $0 }.sorted { $0.key < $1.key }.first { Files.inode(of: $0.key) != $0.value }?.key
   }
 
-  private func noteInode(of name: String) {
+  private func recordInode(of name: String) {
     let path = directory + "/" + name
     let inode = Files.inode(of: path)
     inodes.withLock { $0[path] = inode }
@@ -235,11 +235,11 @@ public final class LogStore: Sendable {
     let bytes = batch.byteCount
     guard state.isSigned, bytes <= limits.journalBytes / 2 else { return false }
     // Everything in the journal must later fit into the database, including the extra pages.
-    guard database.usedBytes + 2 * limits.journalBytes < limits.maximumMapBytes else { return false }
+    guard database.usedBytes + 2 * limits.journalBytes < limits.mapBytesMax else { return false }
     if state.journal == nil {
       state.journal = try Journal.create(
         in: directory, fileBytes: Journal.headerBytes + limits.journalBytes, after: state.sequence ?? 0)
-      noteInode(of: Journal.name)
+      recordInode(of: Journal.name)
     }
     // The database records that there is a journal before any batch depends on it, so that its loss is noticed.
     if state.sequence == nil { try commit([], &state) }
@@ -261,10 +261,10 @@ public final class LogStore: Sendable {
         state.lastIndex = try database.read { (reader) throws(DurableError) in try reader.entryBounds()?.upperBound }
         return
       case .mapFull:
-        guard state.mapBytes < limits.maximumMapBytes else {
-          throw .full(path: directory, reason: "the log has reached its maximum of \(limits.maximumMapBytes) bytes")
+        guard state.mapBytes < limits.mapBytesMax else {
+          throw .full(path: directory, reason: "the log has reached its maximum of \(limits.mapBytesMax) bytes")
         }
-        state.mapBytes = min(state.mapBytes * 2, limits.maximumMapBytes)
+        state.mapBytes = min(state.mapBytes * 2, limits.mapBytesMax)
         try database.resize(to: state.mapBytes)
       case .failed(let error):
         throw error
@@ -350,17 +350,17 @@ public final class LogStore: Sendable {
     }
   }
 
-  /// Entries from `first` to at most `last`, in order, stopping after about `maximumBytes`. At least one if `first` is
+  /// Entries from `first` to at most `last`, in order, stopping after about `byteCountMax`. At least one if `first` is
   /// stored, otherwise none.
-  public func entries(from first: UInt64, through last: UInt64, maximumBytes: Int) throws(DurableError) -> [StoredEntry]
+  public func entries(from first: UInt64, through last: UInt64, byteCountMax: Int) throws(DurableError) -> [StoredEntry]
   {
     var result: [StoredEntry] = []
     var bytes = 0
     var index = first
-    while index <= last, bytes < maximumBytes || result.isEmpty {
+    while index <= last, bytes < byteCountMax || result.isEmpty {
       // Check the journal's entries first: they leave memory only once they are in the database.
-      var part = recent.withLock { $0.entries(from: index, through: last, maximumBytes: maximumBytes - bytes) }
-      if part.isEmpty { part = try storedEntries(from: index, through: last, maximumBytes: maximumBytes - bytes) }
+      var part = recent.withLock { $0.entries(from: index, through: last, byteCountMax: byteCountMax - bytes) }
+      if part.isEmpty { part = try storedEntries(from: index, through: last, byteCountMax: byteCountMax - bytes) }
       guard let end = part.last?.index else { break }
       for entry in part { bytes += entry.costBytes }
       if result.isEmpty { result = part } else { result += part }
@@ -371,13 +371,13 @@ public final class LogStore: Sendable {
   }
 
   private func storedEntries(
-    from first: UInt64, through last: UInt64, maximumBytes: Int
+    from first: UInt64, through last: UInt64, byteCountMax: Int
   ) throws(DurableError) -> [StoredEntry] {
     try database.read { (reader) throws(DurableError) -> [StoredEntry] in
       var result: [StoredEntry] = []
       var bytes = 0
       var index = first
-      while index <= last, bytes < maximumBytes || result.isEmpty, let entry = try entry(index, reader) {
+      while index <= last, bytes < byteCountMax || result.isEmpty, let entry = try entry(index, reader) {
         bytes += entry.costBytes
         result.append(entry)
         guard index < .max else { break }

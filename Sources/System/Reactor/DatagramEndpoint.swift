@@ -9,8 +9,8 @@ import Glibc
   /// Batches to read per readiness event, before other sockets get their turn.
   static let batchesPerTurn = 4
   /// Datagrams that may wait while the socket is full. Gossip repeats itself, so any more are dropped.
-  static let maximumQueuedDatagrams = 512
-  static let maximumQueuedBytes = 1 << 20
+  static let queuedDatagramsMax = 512
+  static let queuedBytesMax = 1 << 20
   static let receiveBufferBytes: Int32 = 2 << 20
 
   let address: SocketAddress
@@ -98,7 +98,7 @@ import Glibc
 
   /// Keeps a datagram until the socket has room. Separate from the sending code, so that tests can fill the queue.
   func enqueue(to destination: csystem_address, _ bytes: [UInt8]) {
-    let hasRoom = queue.count < Self.maximumQueuedDatagrams && queuedBytes + bytes.count <= Self.maximumQueuedBytes
+    let hasRoom = queue.count < Self.queuedDatagramsMax && queuedBytes + bytes.count <= Self.queuedBytesMax
     guard !isClosed, hasRoom else {
       shell.counters.datagramsDropped += 1
       return

@@ -10,7 +10,7 @@ import Glibc
   private let receive: (DatagramSocket, [UInt8], SocketAddress) -> Void
   private var isClosed = false
 
-  private static let maximumBytes = 4096
+  private static let byteCountMax = 4096
 
   /// The address need not exist yet, like that of a bridge before its first allocation.
   public init(
@@ -63,10 +63,10 @@ import Glibc
   }
 
   private func read() {
-    var buffer = [UInt8](repeating: 0, count: Self.maximumBytes)
+    var buffer = [UInt8](repeating: 0, count: Self.byteCountMax)
     var found = csystem_received()
     for _ in 0..<csystem_batch_maximum {
-      guard !isClosed, unsafe csystem_receive_batch(descriptor, &buffer, Self.maximumBytes, 1, &found) > 0 else {
+      guard !isClosed, unsafe csystem_receive_batch(descriptor, &buffer, Self.byteCountMax, 1, &found) > 0 else {
         return
       }
       if found.is_truncated == 0 { receive(self, Array(buffer.prefix(Int(found.length))), SocketAddress(found.from)) }

@@ -50,7 +50,7 @@ public enum ResolveError: Error, Hashable, Sendable, CustomStringConvertible {
   private static func addresses(_ list: UnsafeMutablePointer<addrinfo>?) -> [IPAddress] {
     var result: [IPAddress] = []
     var entry = unsafe list
-    while let current = unsafe entry, result.count < Loop.maximumResolvedAddresses {
+    while let current = unsafe entry, result.count < Loop.resolvedAddressesMax {
       if let address = unsafe SocketAddress(current.pointee.ai_addr), !result.contains(address.host) {
         result.append(address.host)
       }
@@ -62,7 +62,7 @@ public enum ResolveError: Error, Hashable, Sendable, CustomStringConvertible {
 
 extension Loop {
   /// Maximum number of addresses used for one name.
-  public static let maximumResolvedAddresses = 64
+  public static let resolvedAddressesMax = 64
 
   /// Looks up all IPv4 and IPv6 addresses of a name, in the system's order of preference, without duplicates. A numeric
   /// address resolves to itself. `completion` runs later on the loop.

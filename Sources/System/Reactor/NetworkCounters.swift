@@ -17,11 +17,11 @@ public struct NetworkCounters: Hashable, Sendable {
   public var streamsAccepted = 0
   /// Connections that this side dialled.
   public var streamsDialled = 0
-  /// Accepted and closed at once, because of `outOfDescriptors` or `maximumStreams`.
+  /// Accepted and closed at once, because of `outOfDescriptors` or `streamsMax`.
   public var streamsShed = 0
   /// How often the process had no descriptor left for a peer.
   public var outOfDescriptors = 0
-  /// Streams closed because the peer did not read: `NetworkShell.maximumQueuedBytes`.
+  /// Streams closed because the peer did not read: `NetworkShell.queuedBytesMax`.
   public var streamsOverflowed = 0
 
   /// Bytes read from streams.

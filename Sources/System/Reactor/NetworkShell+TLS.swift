@@ -6,7 +6,7 @@ struct HandshakeQueue {
   /// The time that handshakes get in one turn of the loop.
   static let budget = Interval.milliseconds(5)
   /// Accepted streams in their handshake. Above this, only addresses that have less than their share get more.
-  static let maximumCount = 4096
+  static let countMax = 4096
 
   var underWay = AddressTally()
   /// Our own dials and preferred hosts, so that Raft never waits behind a crowd of clients.
@@ -69,7 +69,7 @@ extension NetworkShell {
     guard let host = stream.acceptedFrom else { return }
     handshakes.underWay.add(1, to: host)
     let count = handshakes.underWay.total
-    let maximum = HandshakeQueue.maximumCount
+    let maximum = HandshakeQueue.countMax
     guard
       count <= maximum || preferredHosts.contains(host)
         || handshakes.underWay[host] <= handshakes.underWay.share(of: maximum, atLeast: 1)

@@ -21,12 +21,12 @@ import Glibc
   /// Running totals since the start.
   public internal(set) var counters = NetworkCounters()
   /// A stream is ended (`.local`) if its peer does not read and more than this is queued for it.
-  public var maximumQueuedBytes = Outbox.maximumQueuedBytes
+  public var queuedBytesMax = Outbox.queuedBytesMax
   /// Maximum queue for all peers together. Above it, the address that holds most loses its largest stream.
-  public var maximumTotalQueuedBytes = 512 << 20
+  public var totalQueuedBytesMax = 512 << 20
   /// Maximum number of streams, accepted and dialed together. When all are in use, the address with the most makes
   /// room.
-  public var maximumStreams = 16_384
+  public var streamsMax = 16_384
   /// Hosts that outsiders cannot lock out: they may use the reserved streams and need not make room for others.
   public var preferredHosts: Set<IPAddress> = []
   /// Streams reserved for dials and preferred hosts, unless that is more than a quarter.
@@ -136,7 +136,7 @@ import Glibc
 
   private func hasRoom(for host: IPAddress) -> Bool {
     let isPreferred = preferredHosts.contains(host)
-    let limit = maximumStreams - (isPreferred ? 0 : min(Self.reservedStreams, maximumStreams / 4))
+    let limit = streamsMax - (isPreferred ? 0 : min(Self.reservedStreams, streamsMax / 4))
     if streams.count + closing.count < limit { return true }
     guard isPreferred || tally[host] < tally.share(of: limit, atLeast: 1) else { return false }
     let holdings = streams.values.compactMap { stream -> (id: ConnectionID, host: IPAddress, amount: Int)? in
@@ -156,7 +156,7 @@ import Glibc
 
   /// Too much is queued for peers that do not read: the address that holds most loses its largest stream.
   func relieveQueues() {
-    guard totalQueuedBytes > maximumTotalQueuedBytes else { return }
+    guard totalQueuedBytes > totalQueuedBytesMax else { return }
     let holdings = streams.values.map {
       (id: $0.id, host: $0.acceptedFrom ?? .any4, amount: $0.acceptedFrom == nil ? 0 : $0.heldBytes)
     }
@@ -169,7 +169,7 @@ import Glibc
     let stream = StreamEndpoint(id, peer: address, acceptedOn: nil, shell: self)
     precondition(streams[id] == nil, "connection IDs must not be reused")
     streams[id] = stream
-    guard !isClosed, streams.count + closing.count <= maximumStreams else { return stream.endLater(.local) }
+    guard !isClosed, streams.count + closing.count <= streamsMax else { return stream.endLater(.local) }
     counters.streamsDialled += 1
     let descriptor = dialSocket(for: address)
     guard descriptor >= 0 else { return stream.endLater(StreamEnd(code: descriptor)) }

@@ -72,7 +72,7 @@ import CLibUV
 
 /// A loop's spare blocks.
 struct SendBlockPool {
-  static let maximumSpare = 32
+  static let spareMax = 32
 
   private var spare: [SendBlock] = []
 
@@ -82,7 +82,7 @@ struct SendBlockPool {
   }
 
   mutating func give(_ block: SendBlock) {
-    guard block.capacity == SendBlock.pooledBytes, spare.count < Self.maximumSpare else { return }
+    guard block.capacity == SendBlock.pooledBytes, spare.count < Self.spareMax else { return }
     block.reset()
     spare.append(block)
   }

@@ -18,15 +18,15 @@ public enum ServiceLookup {
     public var text: String
   }
 
-  static let maximumTargets = 64
+  static let targetsMax = 64
 
   /// Targets in the order of the response. `query` is the full name: `_nomad._tcp.example.com`.
   public static func addresses(of query: String) -> Result<[Target], Failure> {
-    var names = [CChar](repeating: 0, count: Int(CSYSTEM_SRV_NAME_BYTES) * maximumTargets)
-    var ports = [UInt16](repeating: 0, count: maximumTargets)
+    var names = [CChar](repeating: 0, count: Int(CSYSTEM_SRV_NAME_BYTES) * targetsMax)
+    var ports = [UInt16](repeating: 0, count: targetsMax)
     let count = unsafe names.withUnsafeMutableBufferPointer { names in
       unsafe ports.withUnsafeMutableBufferPointer { ports in
-        unsafe csystem_lookup_srv(query, names.baseAddress, ports.baseAddress, Int32(maximumTargets))
+        unsafe csystem_lookup_srv(query, names.baseAddress, ports.baseAddress, Int32(targetsMax))
       }
     }
     guard count >= 0 else { return .failure(Failure(text: "the name server did not answer")) }

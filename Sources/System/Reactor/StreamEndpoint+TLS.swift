@@ -32,7 +32,7 @@ final class SecureLayer {
 /// Stands between the socket and the owner, who sees only plain bytes.
 extension StreamEndpoint {
   /// While more than this waits for a turn of the handshake, we do not read.
-  private static let maximumUnreadBytes = 16 << 10
+  private static let unreadBytesMax = 16 << 10
 
   var isShakingHands: Bool { tls.map { !$0.isEstablished } ?? false }
 
@@ -43,7 +43,7 @@ extension StreamEndpoint {
     guard ciphertext.byteCount > 0 else { return }
     tls.hasHeardPeer = true
     tls.unread.append(contentsOf: ciphertext)
-    if tls.unread.count > Self.maximumUnreadBytes { stopReading() }
+    if tls.unread.count > Self.unreadBytesMax { stopReading() }
     shell.queueHandshake(of: self, tls)
   }
 
@@ -55,7 +55,7 @@ extension StreamEndpoint {
     }
     let bytes = tls.unread
     tls.unread = []
-    if bytes.count > Self.maximumUnreadBytes { startReading() }
+    if bytes.count > Self.unreadBytesMax { startReading() }
     decrypt(bytes.bytes, tls)
     if let end = tls.end { endLater(end) }
   }

@@ -288,7 +288,7 @@ import CSystem
   }
 
   func startWriting() {
-    guard queuedBytes <= shell.maximumQueuedBytes else {
+    guard queuedBytes <= shell.queuedBytesMax else {
       shell.counters.streamsOverflowed += 1
       return endLater(.local)
     }

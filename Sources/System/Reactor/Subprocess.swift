@@ -79,7 +79,7 @@ public struct ProgramCall: Sendable {
   /// Its standard error, or why it did not run to its end.
   public private(set) var errors = ""
 
-  private static let maximumBytes = 64 << 10
+  private static let byteCountMax = 64 << 10
   private static let pause = Interval.milliseconds(50)
 
   /// The program is killed after `limit`, or when it prints too much. The other arguments are `Subprocess`'s.
@@ -138,14 +138,14 @@ public struct ProgramCall: Sendable {
         return
       }
       isSuccess = exitCode == 0
-      let start = max(0, lseek(file, 0, SEEK_END) - Self.maximumBytes)
+      let start = max(0, lseek(file, 0, SEEK_END) - Self.byteCountMax)
       errors = String(decoding: Self.content(file, from: start), as: UTF8.self)
     } catch {
       errors = "\(error)"
     }
   }
 
-  private static func content(_ file: Int32, from offset: Int = 0, count: Int = maximumBytes) -> [UInt8] {
+  private static func content(_ file: Int32, from offset: Int = 0, count: Int = byteCountMax) -> [UInt8] {
     var bytes = [UInt8](repeating: 0, count: count)
     let read = unsafe pread(file, &bytes, count, offset)
     return Array(bytes.prefix(max(0, read)))

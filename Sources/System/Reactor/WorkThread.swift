@@ -6,15 +6,15 @@ import Synchronization
 ///
 /// Everything except the work itself happens on the loop's thread. Ends with the loop; see `Loop.shutDown`.
 @safe public final class WorkThread {
-  private let line: WorkLine
+  private let line: WorkChannel
   private var thread = uv_thread_t()
   private var completions: [() -> Void] = []
 
   /// Starts the thread.
   public init(on loop: Loop) throws(LoopError) {
-    line = unsafe WorkLine(on: loop.raw)
+    line = unsafe WorkChannel(on: loop.raw)
     let code = unsafe uv_thread_create(
-      &thread, { unsafe Unmanaged<WorkLine>.fromOpaque($0!).takeRetainedValue().work() },
+      &thread, { unsafe Unmanaged<WorkChannel>.fromOpaque($0!).takeRetainedValue().work() },
       Unmanaged.passRetained(line).toOpaque())
     guard code == 0 else {
       unsafe Unmanaged.passUnretained(line).release()
@@ -59,7 +59,7 @@ private final class WorkResult<Value: Sendable>: Sendable {
 }
 
 /// State shared by the thread and the loop. The handle that wakes the loop retains it until the thread has ended.
-@safe private final class WorkLine: @unchecked Sendable {
+@safe private final class WorkChannel: @unchecked Sendable {
   private struct State {
     var waiting: [@Sendable () -> Void] = []
     var finished = 0

@@ -110,8 +110,8 @@ extension HostileMessage {
   /// Returns one session with many streams, each with a waiting query.
   private static func blockingQueries(_ region: String) -> [UInt8] {
     var options = QueryOptions(region: region, allowStale: true)
-    options.minimumQueryIndex = 999_999_999
-    options.maximumQueryTime = .seconds(300)
+    options.minQueryIndex = 999_999_999
+    options.maxQueryTime = .seconds(300)
     var question: [UInt8] = [1]
     RPCRequestHeader.encode(method: "Node.List", sequence: 1, into: &question)
     options.pack(into: &question)

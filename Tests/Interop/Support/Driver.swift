@@ -52,7 +52,7 @@ final class Driver<Machine: DrivenMachine>: LoopDelegate {
   /// Listens on `address` and creates the machine.
   init(at address: SocketAddress, _ make: (Instant, inout Effects) throws -> Machine) throws {
     loop = try Loop()
-    var effects = Effects(seed: try Loop.randomSeed(), minimumLogLevel: .error)
+    var effects = Effects(seed: try Loop.randomSeed(), logLevelMin: .error)
     do {
       shell = try NetworkShell(loop: loop)
       try shell.listen(Machine.tag, at: [address])

@@ -29,13 +29,13 @@ final class MemoryLog: LogReader {
     }
   }
 
-  func entries(in range: ClosedRange<LogIndex>, maximumBytes: Int) -> [LogEntry] {
+  func entries(in range: ClosedRange<LogIndex>, byteCountMax: Int) -> [LogEntry] {
     guard entries.contains(where: { $0.index == range.lowerBound }) else { return [] }
     var bytes = 0
     return Array(
       entries.drop { $0.index < range.lowerBound }.prefix { entry in
         defer { bytes += entry.wireBytes }
-        return entry.index <= range.upperBound && (bytes == 0 || bytes + entry.wireBytes <= maximumBytes)
+        return entry.index <= range.upperBound && (bytes == 0 || bytes + entry.wireBytes <= byteCountMax)
       })
   }
 

@@ -92,7 +92,7 @@ import Testing
 
   @Test func `a snapshot above the limit is consumed and not kept`() throws {
     let (bytes, expected) = stream()
-    var decoder = RaftRequestDecoder(maximumSnapshotBytes: 999)
+    var decoder = RaftRequestDecoder(snapshotBytesMax: 999)
     decoder.append(bytes.bytes)
     var requests: [RaftRequest] = []
     while let request = try decoder.next() { requests.append(request) }
@@ -121,7 +121,7 @@ import Testing
     for _ in 0..<3000 {
       var damaged = bytes
       for _ in 0..<(1 + random.below(4)) { damaged[random.below(damaged.count)] = UInt8(random.below(256)) }
-      var decoder = RaftRequestDecoder(maximumSnapshotBytes: 1 << 16)
+      var decoder = RaftRequestDecoder(snapshotBytesMax: 1 << 16)
       decoder.append(damaged.bytes)
       do throws(WireError) { while try decoder.next() != nil {} } catch {}
     }

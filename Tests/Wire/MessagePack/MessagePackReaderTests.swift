@@ -108,7 +108,7 @@ import Wire
   }
 
   @Test func `skip rejects nesting beyond the limit and bytes that start no value`() throws {
-    for (depth, fits) in [(MessagePack.maximumDepth - 1, true), (MessagePack.maximumDepth, false), (100_000, false)] {
+    for (depth, fits) in [(MessagePack.nestingMax - 1, true), (MessagePack.nestingMax, false), (100_000, false)] {
       let bytes = [UInt8](repeating: 0x91, count: depth) + [0]
       #expect(skipFailure(bytes) == (fits ? nil : .tooDeep))
     }

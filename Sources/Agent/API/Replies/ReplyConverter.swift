@@ -39,7 +39,7 @@ struct ReplyConverter: ~Copyable {
   private mutating func write(
     _ bytes: RawSpan, at offset: Int, as shape: Shape, depth: Int
   ) throws(WireError) -> Int {
-    guard depth < MessagePack.maximumDepth else { throw .tooDeep }
+    guard depth < MessagePack.nestingMax else { throw .tooDeep }
     var reader = MessagePackReader(bytes, at: offset)
     if try bytes.isNil(at: offset) {
       writeZero(shape)

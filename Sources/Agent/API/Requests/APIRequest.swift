@@ -51,7 +51,7 @@ struct APIRequest: Sendable {
   let ownNode: String?
 
   var query: HTTPQuery { http.query }
-  var method: RPCMethod { route.answerer.method ?? .unrecognized }
+  var method: RPCMethod { route.responder.method ?? .unrecognized }
 
   /// What `:name` or `*name` matched; empty if the route has no such name.
   subscript(name: String) -> String { captures.first { $0.name == name }?.value ?? "" }
@@ -137,7 +137,7 @@ struct APIRequest: Sendable {
     let own = request.packed
     do { return try options.packed(over: own.bytes) } catch {
       throw APIFailure(
-        "the request is nested more than \(MessagePack.maximumWrittenDepth) levels deep; flatten it", status: 400)
+        "the request is nested more than \(MessagePack.writtenDepthMax) levels deep; flatten it", status: 400)
     }
   }
 }

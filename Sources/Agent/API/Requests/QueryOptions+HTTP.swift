@@ -8,11 +8,11 @@ extension QueryOptions {
     self.init()
     if let text = query.first("wait") {
       guard let wait = GoDuration.parse(text) else { throw APIFailure("Invalid wait time", status: 400) }
-      maximumQueryTime = wait
+      maxQueryTime = wait
     }
     if let text = query.first("index") {
       guard let index = UInt64(text), text.utf8.first != 0x2B else { throw APIFailure("Invalid index", status: 400) }
-      minimumQueryIndex = index
+      minQueryIndex = index
     }
     if let text = query.first("stale") {
       guard let flag = text.isEmpty ? true : Bool(word: text) else {

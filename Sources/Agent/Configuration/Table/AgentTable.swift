@@ -149,7 +149,7 @@ extension SettingBlock {
       "A snapshot that is restored."),
     Setting(
       "rpc_max_buffer_size", .size.within(83_886_080...8_589_934_592, "between 80MiB and 8GiB"),
-      \.server.rpc.maximumTotalBufferedBytes, "What a server holds for all RPC connections together."),
+      \.server.rpc.totalBufferedBytesMax, "What a server holds for all RPC connections together."),
   ])
 
   private static let autopilot = SettingBlock([

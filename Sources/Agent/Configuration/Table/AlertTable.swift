@@ -1,6 +1,6 @@
 import Base
+import Diagnostics
 import Server
-import Verdicts
 
 extension SettingBlock {
   /// No refusal quotes the value of a secret.
@@ -47,7 +47,7 @@ extension AlertSettings {
 
   fileprivate var severityName: String {
     get { policy.severity.rawValue }
-    set { policy.severity = Verdict.Severity(rawValue: newValue) ?? policy.severity }
+    set { policy.severity = Diagnostic.Severity(rawValue: newValue) ?? policy.severity }
   }
 
   /// Refuses settings that would have no effect.

@@ -44,11 +44,11 @@ extension AllocationMachine {
           out.append(.moveData(from: holder, to: id, tasks: tasks.map(\.task.name)))
         }
         if context.isDiskMissing, let holder = context.diskHolders.first {
-          noteDisk("The ephemeral disk may be empty: this node does not have allocation \(holder)", at: now)
+          recordDisk("The ephemeral disk may be empty: this node does not have allocation \(holder)", at: now)
         }
       } else if group.disk.migrates {
         disk = .awaitingEnd
-        noteDisk("Waiting for the ephemeral disk of allocation \(previous)", at: now)
+        recordDisk("Waiting for the ephemeral disk of allocation \(previous)", at: now)
       } else {
         finishDisk(failure: "allocation \(previous) is not on this node, and migrate is not set", at: now)
       }
@@ -63,10 +63,10 @@ extension AllocationMachine {
   mutating func finishDisk(failure: String?, at now: Moment) {
     disk = .done
     isChanged = true
-    if let failure { noteDisk("Starting with an empty ephemeral disk: \(failure)", at: now) }
+    if let failure { recordDisk("Starting with an empty ephemeral disk: \(failure)", at: now) }
   }
 
-  private mutating func noteDisk(_ text: String, at now: Moment) {
+  private mutating func recordDisk(_ text: String, at now: Moment) {
     isChanged = true
     for index in tasks.indices { tasks[index].note(TaskEventType.taskSetup, text, ["message": text], at: now) }
   }

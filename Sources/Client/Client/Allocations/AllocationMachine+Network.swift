@@ -117,15 +117,15 @@ extension AllocationMachine {
     case .container(let address): network.containers[task] = address
     case .portsLost:
       let reason = "The firewall has lost Podman's rules for the container"
-      noteUnreachable(task, reason: reason, remedy: "podman network reload --all", at: now)
+      recordUnreachable(task, reason: reason, remedy: "podman network reload --all", at: now)
     case .detached:
       let reason = "The container's device on the host is down or has left its bridge"
-      noteUnreachable(task, reason: reason, remedy: nil, at: now)
+      recordUnreachable(task, reason: reason, remedy: nil, at: now)
     case .disconnected:
       let reason = "The container was disconnected from its network"
-      noteUnreachable(task, reason: reason, remedy: "docker network connect", at: now)
+      recordUnreachable(task, reason: reason, remedy: "docker network connect", at: now)
     case .ready(let ready):
-      if let former = network.group { noteChange(from: former, to: ready, at: now) }
+      if let former = network.group { recordChange(from: former, to: ready, at: now) }
       network.phase = .answered
       network.group = ready
       network.failure = nil
@@ -141,7 +141,7 @@ extension AllocationMachine {
       .setup, "failed to setup alloc: pre-run hook \"network\" failed: \(failure.text)", isFinal: failure.isFinal)
   }
 
-  private mutating func noteChange(from former: GroupNetwork, to ready: GroupNetwork, at now: Moment) {
+  private mutating func recordChange(from former: GroupNetwork, to ready: GroupNetwork, at now: Moment) {
     let members = tasks.indices.filter { tasks[$0].isHeld && tasks[$0].joinsGroupNetwork }
     if former.generation != ready.generation {
       network.strandedTasks = members.map { tasks[$0].task.name }
@@ -152,7 +152,7 @@ extension AllocationMachine {
   }
 
   /// Only a new container gets new rules. Work that runs once would lose its progress that way, so it is only told.
-  private mutating func noteUnreachable(_ name: String, reason: String, remedy: String?, at now: Moment) {
+  private mutating func recordUnreachable(_ name: String, reason: String, remedy: String?, at now: Moment) {
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), tasks[index].phase == .running else { return }
     guard !tasks[index].repeats(in: job.type) else {
       network.unreachableTasks[name] = reason

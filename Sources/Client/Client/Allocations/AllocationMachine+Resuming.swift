@@ -14,7 +14,7 @@ extension AllocationMachine {
   }
 
   /// A short task can start and exit while the agent is down. Its logs are served only if it has a start.
-  mutating func noteUnseenStart(of index: Int, before report: TaskReport, at now: Moment) {
+  mutating func recordUnseenStart(of index: Int, before report: TaskReport, at now: Moment) {
     guard case .exited = report, tasks[index].phase == .recovering, tasks[index].state.startedAt.isZero else { return }
     tasks[index].state.startedAt = GoTime(now.wall)
     tasks[index].note(TaskEventType.started, "Task started by client", at: now)
@@ -54,7 +54,7 @@ extension AllocationMachine {
     if ending == nil { ending = Ending(cause: .stopped, startsAt: now.instant) }
   }
 
-  mutating func noteLoss(of index: Int, at now: Moment) {
+  mutating func recordLoss(of index: Int, at now: Moment) {
     tasks[index].phase = .lost
     tasks[index].state.state = .pending
     resumesAt = resumesAt ?? now.instant + Self.resumeDelay

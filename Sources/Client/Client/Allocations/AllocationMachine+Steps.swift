@@ -11,10 +11,10 @@ extension AllocationMachine {
       logEvents(to: &effects.log)
     }
     isPostponed = false
-    let needsAnswer = context.isIdentityInDoubt || (hasRebooted && job.type.ends)
+    let needsAnswer = context.isIdentityUnconfirmed || (hasRebooted && job.type.ends)
     isAwaitingServers = isForeign || context.isHostShuttingDown || (needsAnswer && !context.hasServerAnswered)
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
-    chooseCatalogue(context.host)
+    chooseCatalog(context.host)
     defineServices(context.host)
     abandonedAt = group.disconnect?.stopOnClientAfter.map { max(context.lastContact + $0, context.nextContact) }
     rules = context.host.rules
@@ -44,7 +44,7 @@ extension AllocationMachine {
     followConsul(at: now)
     cancelFetches(into: &out)
     followTurn(at: now)
-    noteEnd(at: now)
+    recordEnd(at: now)
     watchHealth(at: now)
     if services.isStale { isPostponed = true }
   }
@@ -292,7 +292,7 @@ extension AllocationMachine {
   }
 
   /// Servers compute the reschedule time from `FinishedAt`, so it is set for tasks that lack it.
-  private mutating func noteEnd(at now: Moment) {
+  private mutating func recordEnd(at now: Moment) {
     guard status.0.hasEnded else { return }
     for index in tasks.indices where tasks[index].state.finishedAt.isZero {
       tasks[index].state.finishedAt = GoTime(now.wall)

@@ -19,11 +19,11 @@ struct AllocationMachine: Sendable {
     /// The previous allocation ran on this node.
     var isPreviousHere = true
     /// Servers may still list one of its services.
-    var isInCatalogue = false
+    var isInCatalog = false
     /// Until then, silence is only the pause between two heartbeats.
     var nextContact = Instant.start
     /// As in `AllocationTable`.
-    var isIdentityInDoubt = false
+    var isIdentityUnconfirmed = false
     var isDisplaced = false
     var isHostShuttingDown = false
     /// Another allocation holds a port that this one has yet to take.
@@ -110,15 +110,15 @@ struct AllocationMachine: Sendable {
   var abandonedAt: Instant?
 
   /// Many steps compare every task with every other.
-  static let maximumTasks = 256
+  static let tasksMax = 256
 
   /// Throws when the allocation cannot run at all.
   init(_ allocation: Allocation, at now: Moment) throws(TaskFailure) {
     guard let job = allocation.job, let group = job.specification.group(allocation.groupName) else {
       throw TaskFailure(.setup, "failed to lookup task group \"\(allocation.groupName)\"")
     }
-    guard group.tasks.count <= Self.maximumTasks else {
-      throw TaskFailure(.setup, "a group can have at most \(Self.maximumTasks) tasks; split it")
+    guard group.tasks.count <= Self.tasksMax else {
+      throw TaskFailure(.setup, "a group can have at most \(Self.tasksMax) tasks; split it")
     }
     if let network = group.networks.first, !network.hostname.isEmpty, ["", "host"].contains(network.mode) {
       throw TaskFailure(
@@ -199,7 +199,7 @@ struct AllocationMachine: Sendable {
     (report.status, report.description) = status
     report.tasks = NameMap(tasks.map { (name: $0.task.name, value: $0.state) })
     // Servers drop the events of such a report, and refuse one that is much larger.
-    if tasks.reduce(0, { $0 + $1.state.events.bytes.count }) > AllocationReports.maximumBytes {
+    if tasks.reduce(0, { $0 + $1.state.events.bytes.count }) > AllocationReports.byteCountMax {
       for name in report.tasks.names { report.tasks[name]?.events = Encoded() }
     }
     if allocation.health?.isHealthy != nil { report.health = allocation.health }
@@ -270,7 +270,7 @@ struct AllocationMachine: Sendable {
     guard !tasks[index].isDead else { return }
     if case .hook(let outcome) = report { return finishHook(outcome, of: index, at: now, &effects) }
     isChanged = true
-    noteUnseenStart(of: index, before: report, at: now)
+    recordUnseenStart(of: index, before: report, at: now)
     switch wasKilledByReboot(report, tasks[index]) ? .lost : report {
     case .hook: break
     case .message(let text, let details): tasks[index].note(TaskEventType.driver, text, details, at: now)
@@ -283,8 +283,8 @@ struct AllocationMachine: Sendable {
     case .started:
       pausedTasks.remove(name)
       renewGrace(at: now.instant)
-      noteStartForChecks(of: name, at: now.instant)
-      noteUnusedConsulKeys(of: index, at: now)
+      recordStartForChecks(of: name, at: now.instant)
+      recordUnusedConsulKeys(of: index, at: now)
       tasks[index].written = Set(tasks[index].rendered.keys)
       // Its templates may have defined variables.
       services.isStale = true
@@ -302,7 +302,7 @@ struct AllocationMachine: Sendable {
       }
     case .lost:
       if tasks[index].stop != nil || tasks[index].state.hasFailed { return tasks[index].end(at: now) }
-      noteLoss(of: index, at: now)
+      recordLoss(of: index, at: now)
     case .exited(let exit):
       tasks[index].note(TaskEventType.terminated, exit.text, exit.details, at: now)
       if tasks[index].stop != nil, !tasks[index].isRestartWanted {

@@ -12,13 +12,13 @@ struct AllocationPull: Sendable {
   /// When the next one starts, if anything is missing by then.
   private(set) var nextAt: Instant?
   private var backoff = Backoff(minimum: .seconds(1), maximum: .seconds(30))
-  private var batches = BatchSplitter(maximumCount: 256)
+  private var batches = BatchSplitter(countMax: 256)
   var failure = FetchFailure()
 
   static let timeout = Interval.seconds(60)
   /// Each allocation carries its whole job. nomadd's servers end an answer after this much, and the rest follow in the
   /// next request.
-  static let maximumBytes = 4 << 20
+  static let byteCountMax = 4 << 20
   /// An allocation whose answer cannot be read this often fails.
   static let attemptsMax = 3
 
@@ -32,14 +32,14 @@ struct AllocationPull: Sendable {
     }
     var query = core.queryOptions(allowStale: true)
     // A lagging server blocks until it has them.
-    query.minimumQueryIndex = index - 1
-    query.maximumQueryTime = .seconds(30)
+    query.minQueryIndex = index - 1
+    query.maxQueryTime = .seconds(30)
     server = address
     self.ids = ids
     call = core.call(RPCMethod.allocationGetAllocations.name, to: address, for: .pull, within: Self.timeout, &effects) {
       bytes in
       var request = EncodedFields("AllocIDs", Array(ids), .neverNil)
-      request.append("MaxBytes", Self.maximumBytes)
+      request.append("MaxBytes", Self.byteCountMax)
       request.pack(with: query, into: &bytes)
     }
   }
@@ -58,7 +58,7 @@ struct AllocationPull: Sendable {
       // Allocations that were deleted in the meantime drop off the list shortly.
       split(&core, &effects)
     } else {
-      batches.succeeded(fetched, fitting: Self.maximumBytes * fetched.count / bytes.count)
+      batches.succeeded(fetched, fitting: Self.byteCountMax * fetched.count / bytes.count)
       backoff.reset()
       nextAt = core.now
     }
@@ -94,7 +94,7 @@ struct AllocationPull: Sendable {
     split(&core, &effects)
     guard isUnreadable, ids.count == 1, batches.failures(of: ids[0]) >= Self.attemptsMax
     else { return }
-    let limit = core.configuration.rpc.maximumMessageBytes >> 20
+    let limit = core.configuration.rpc.messageBytesMax >> 20
     core.allocations.refuse(ids[0], "the client cannot decode it, or it is larger than \(limit) MiB", &effects)
   }
 

@@ -9,7 +9,7 @@ struct AllocationReports: Sendable {
   /// The allocations in the pending request.
   private var ids: [AllocationID] = []
   private(set) var nextAt: Instant?
-  private var batches = BatchSplitter(maximumCount: 512)
+  private var batches = BatchSplitter(countMax: 512)
   /// Nothing is sent until then, because no server took the last request.
   private var heldUntil = Instant.start
   /// Reports that have failed alone are not sent until then.
@@ -19,7 +19,7 @@ struct AllocationReports: Sendable {
   static let retryDelay = Interval.seconds(5)
   static let timeout = Interval.seconds(30)
   /// A request ends with the report that passes this size. The rest follow in the next one.
-  static let maximumBytes = 1 << 20
+  static let byteCountMax = 1 << 20
 
   /// Nothing is reported before the first allocation list shows what the servers still want.
   mutating func schedule(_ core: ClientCore) {
@@ -37,7 +37,7 @@ struct AllocationReports: Sendable {
     var packed = [UInt8]()
     var later = [AllocationID]()
     for report in all {
-      if chosen.contains(report.id), packed.count < Self.maximumBytes {
+      if chosen.contains(report.id), packed.count < Self.byteCountMax {
         report.pack(into: &packed)
         ids.append(report.id)
       } else {

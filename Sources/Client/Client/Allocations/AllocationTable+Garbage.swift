@@ -43,7 +43,7 @@ extension AllocationTable {
   }
 
   /// Users read the logs of allocations that have just finished.
-  static let minimumRetention = Interval.minutes(1)
+  static let retentionMin = Interval.minutes(1)
 
   /// Allocations eligible for garbage collection, oldest first.
   func garbage(at now: Moment) -> [(end: WallTime, id: AllocationID)] {
@@ -73,7 +73,7 @@ extension AllocationTable {
     let rules = host.rules
     if collectsAt == nil, machines.values.contains(where: \.hasEnded) { collectsAt = now.instant + rules.gcInterval }
     guard isDiskFull || now.instant >= collectsAt ?? .distantFuture else { return [] }
-    let retention = min(Self.minimumRetention, rules.gcInterval)
+    let retention = min(Self.retentionMin, rules.gcInterval)
     let old = garbage(at: now).filter { $0.end + retention <= now.wall || $0.end.isAhead(of: now.wall) }
       .filter { machines[$0.id]?.keepsDiskForReplacement(endedAt: $0.end, at: now.wall) != true }.map(\.id)
     let excess = max(isDiskFull ? 1 : 0, machines.count - rules.gcCount)

@@ -33,9 +33,9 @@ extension AllocationTable {
   }
 
   /// A piece of the allocation's disk has been sent. Even the last one may not arrive, and be asked for again.
-  mutating func noteDiskSent(of allocation: String, isComplete: Bool, at now: Instant) {
+  mutating func recordDiskSent(of allocation: String, isComplete: Bool, at now: Instant) {
     guard let id = AllocationID(allocation), machines[id]?.hasEnded == true else { return }
-    machines[id]?.diskKeptUntil = now + (isComplete ? Self.minimumRetention : Self.migrationPatience)
+    machines[id]?.diskKeptUntil = now + (isComplete ? Self.retentionMin : Self.migrationPatience)
     machines[id]?.diskServedUntil = now + (isComplete ? Self.diskFlushTime : Self.shutdownPatience)
   }
 
@@ -85,7 +85,7 @@ extension AllocationMachine {
     }
     guard hasStickyDisk, !mustStop, status.0 == .failed, let policy = group.reschedulePolicy, policy.isEnabled
     else { return false }
-    return now < end + max(policy.delay, policy.maxDelay).bounded + AllocationTable.minimumRetention
+    return now < end + max(policy.delay, policy.maxDelay).bounded + AllocationTable.retentionMin
   }
 
   /// Whether a task has got beyond the point at which an allocation takes its disk.

@@ -26,7 +26,7 @@ struct AllocationTable: Sendable {
   /// When the next heartbeat is overdue.
   var nextContact = Instant.start
   /// Allocations that may have a service registered with the servers.
-  var inCatalogue: Set<AllocationID> = []
+  var inCatalog: Set<AllocationID> = []
   /// Changes not yet reported to the servers.
   private(set) var unreported: Set<AllocationID> = []
 
@@ -41,7 +41,7 @@ struct AllocationTable: Sendable {
   /// Allocations that are fetched again although their index has not changed.
   private var outdated: Set<AllocationID> = []
   /// Another agent may be this node, so no task starts until the servers have accepted this one.
-  var isIdentityInDoubt = false
+  var isIdentityUnconfirmed = false
   /// Another agent has become this node, so the tasks here are stopped.
   var isDisplaced = false
   /// The host shuts down, so all tasks are stopped and none starts.
@@ -62,7 +62,7 @@ struct AllocationTable: Sendable {
   /// Some template needs other queries than the client follows.
   var haveQueriesChanged = false
 
-  static let maximumCount = 10_000
+  static let countMax = 10_000
   static let restoreTime = Interval.minutes(10)
 
   // MARK: Lists
@@ -155,7 +155,7 @@ struct AllocationTable: Sendable {
       unreported.insert(fresh.id)
       return
     }
-    guard machines.count < Self.maximumCount else { return }
+    guard machines.count < Self.countMax else { return }
     do throws(TaskFailure) { machines[fresh.id] = try AllocationMachine(fresh, at: now) } catch {
       refuse(fresh.id, error.text, version: fresh.allocModifyIndex, &effects)
     }
@@ -328,8 +328,8 @@ struct AllocationTable: Sendable {
       isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine)
         && !awaitsReturnedDisk(machine),
       isPreviousHere: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
-      isInCatalogue: inCatalogue.contains(machine.id), nextContact: nextContact,
-      isIdentityInDoubt: isIdentityInDoubt, isDisplaced: isDisplaced, isHostShuttingDown: isHostShuttingDown,
+      isInCatalog: inCatalog.contains(machine.id), nextContact: nextContact,
+      isIdentityUnconfirmed: isIdentityUnconfirmed, isDisplaced: isDisplaced, isHostShuttingDown: isHostShuttingDown,
       portConflict: portConflict(of: machine), diskHolders: holders, isDiskMissing: isDiskMissing(among: holders))
   }
 
@@ -404,7 +404,7 @@ struct AllocationTable: Sendable {
   /// have finished any allocation by then.
   mutating func suspend(stoppingTasks: Bool) {
     hasServerAnswered = false
-    isIdentityInDoubt = true
+    isIdentityUnconfirmed = true
     isDisplaced = stoppingTasks
     restored.unconfirmed.formUnion(machines.filter { !$0.value.hasEnded }.keys)
     unreported = []

@@ -3,14 +3,14 @@ import Workload
 /// Chooses the allocations of the next request. A request that fails is split, until the one that causes it is alone
 /// and holds up no other.
 struct BatchSplitter: Sendable {
-  private let maximumCount: Int
+  private let countMax: Int
   private var count: Int
   /// How often an allocation has failed alone.
   private var failures: [AllocationID: Int] = [:]
 
-  init(maximumCount: Int) {
-    self.maximumCount = maximumCount
-    count = maximumCount
+  init(countMax: Int) {
+    self.countMax = countMax
+    count = countMax
   }
 
   func failures(of id: AllocationID) -> Int { failures[id] ?? 0 }
@@ -30,7 +30,7 @@ struct BatchSplitter: Sendable {
   /// `fitting`: how many of this size a request has room for.
   mutating func succeeded(_ ids: [AllocationID], fitting: Int = .max) {
     for id in ids where !failures.isEmpty { failures[id] = nil }
-    count = max(1, min(count * 2, fitting, maximumCount))
+    count = max(1, min(count * 2, fitting, countMax))
   }
 
   mutating func failed(_ ids: [AllocationID]) {
@@ -39,5 +39,5 @@ struct BatchSplitter: Sendable {
   }
 
   /// Nothing is pending any more.
-  mutating func reset() { self = BatchSplitter(maximumCount: maximumCount) }
+  mutating func reset() { self = BatchSplitter(countMax: countMax) }
 }

@@ -12,7 +12,7 @@ struct FinishedAllocations: Record, Hashable, Sendable {
   private var completedWork: [UInt64] = []
 
   /// Of each kind. The lists are written with the client's identity, which takes up to 47 bytes for each allocation.
-  static let maximumCount = 2048
+  static let countMax = 2048
 
   mutating func declare(_ field: inout Fields) {
     field("Complete", &complete)
@@ -42,11 +42,11 @@ struct FinishedAllocations: Record, Hashable, Sendable {
   mutating func add(_ machine: AllocationMachine) {
     guard machine.isFinished, status(of: machine.id) == nil else { return }
     if machine.status.0 == .failed {
-      failed = failed.suffix(Self.maximumCount - 1) + [machine.id]
+      failed = failed.suffix(Self.countMax - 1) + [machine.id]
     } else {
-      complete = complete.suffix(Self.maximumCount - 1) + [machine.id]
+      complete = complete.suffix(Self.countMax - 1) + [machine.id]
       if let digest = Self.workDigest(machine.allocation.name, of: machine.job) {
-        completedWork = completedWork.suffix(Self.maximumCount - 1) + [digest]
+        completedWork = completedWork.suffix(Self.countMax - 1) + [digest]
       }
     }
   }

@@ -26,7 +26,7 @@ struct PeerQueries: Sendable {
   private static let wait = Interval.seconds(5)
   private static let spacing = Interval.milliseconds(250)
   /// Calls in flight; further queries wait for their turn.
-  static let maximumCalls = 512
+  static let callsMax = 512
 
   var deadline: Instant? { entries.values.reduce(nil) { earliest($0, $1.query.nextAt) } }
 
@@ -47,7 +47,7 @@ struct PeerQueries: Sendable {
       let backoff = Backoff(minimum: .seconds(1), maximum: .seconds(15))
       entries[id] = (subject, BlockingQuery(backoff: backoff, nextAt: core.now))
     }
-    var room = Self.maximumCalls - entries.values.count { $0.query.call != nil }
+    var room = Self.callsMax - entries.values.count { $0.query.call != nil }
     for id in entries.keys.sorted() where entries[id]?.query.isDue(at: core.now) == true {
       if room > 0 { start(id, &core, &effects) } else { entries[id]?.query.nextAt = core.now + .seconds(1) }
       room -= 1

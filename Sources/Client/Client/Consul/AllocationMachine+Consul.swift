@@ -12,11 +12,11 @@ struct AllocationConsul: Sendable {
   /// By the IDs of its services.
   var statuses: [String: ConsulStatus] = [:]
   /// What is wrong with its services in Consul, as the servers are told.
-  var trouble: String?
-  /// The checks that were critical when `trouble` last changed.
+  var syncProblem: String?
+  /// The checks that were critical when `syncProblem` last changed.
   var criticalChecks: [FailingCheck] = []
-  /// When a change of `trouble` is reported, unless it is undone first.
-  var troubleChangesAt: Instant?
+  /// When a change of `syncProblem` is reported, unless it is undone first.
+  var problemChangesAt: Instant?
 
   /// A check that flaps, or a Consul that restarts, is not worth a report each time.
   static let patience = Interval.seconds(5)
@@ -69,13 +69,13 @@ extension AllocationServices {
 
   /// What keeps Consul from sending traffic to the allocation, and the service that it concerns. While the
   /// allocation `isStarting`, failing checks are expected, and its deployment says what it waits for.
-  fileprivate func currentTrouble(isStarting: Bool) -> (service: OfferedService, text: String)? {
+  fileprivate func currentProblem(isStarting: Bool) -> (service: OfferedService, text: String)? {
     if let refusal { return (refusal.service, refusal.text) }
     for service in inConsul {
       if case .unavailable = consul.state(of: service) { return (service, "Consul is not available on its node") }
     }
-    for run in checks where !isStarting && run.check.countsForHealth && run.verdict?.status == "critical" {
-      guard run.verdict?.isPending == false, let service = inConsul.first(where: { $0.checks.contains(run.check) })
+    for run in checks where !isStarting && run.check.countsForHealth && run.consulResult?.status == "critical" {
+      guard run.consulResult?.isPending == false, let service = inConsul.first(where: { $0.checks.contains(run.check) })
       else { continue }
       let isUnnamed = run.check.name == "service: \"\(service.name)\" check"
       let check = isUnnamed ? "the check" : "the check \(run.check.name.quoted)"
@@ -89,14 +89,14 @@ extension AllocationServices {
 
   /// Whether Consul has spoken about every service, so that a lack of trouble is good news.
   fileprivate var isJudged: Bool {
-    registrationProblem == nil && checks.allSatisfy { !$0.isJudgedByConsul || $0.verdict?.isPending == false }
+    registrationProblem == nil && checks.allSatisfy { !$0.isJudgedByConsul || $0.consulResult?.isPending == false }
   }
 }
 
 /// Where a service goes to Consul, Consul runs its checks, and only Consul's word counts.
 extension AllocationMachine {
   /// Call it before services and templates take their steps.
-  mutating func chooseCatalogue(_ host: TaskHost) {
+  mutating func chooseCatalog(_ host: TaskHost) {
     let isDescribed = host.attributes[ConsulMachine.datacenterAttribute] != nil
     if isDescribed != services.consul.isDescribed { services.isStale = true }
     services.consul.isDescribed = isDescribed
@@ -113,32 +113,32 @@ extension AllocationMachine {
   /// Passes Consul's verdicts to the checks, and tells the servers of trouble. Call it after `offerServices`.
   mutating func followConsul(at now: Moment) {
     guard services.consul.isUsed else { return }
-    var verdicts: [String: ConsulCheck] = [:]
+    var consulResults: [String: ConsulCheck] = [:]
     for service in services.offered {
       guard case .registered(let checks) = services.consul.state(of: service) else { continue }
-      for (id, check) in checks { verdicts[ConsulService.formerID(ofCheck: id)] = check }
+      for (id, check) in checks { consulResults[ConsulService.formerID(ofCheck: id)] = check }
     }
     for (index, run) in services.checks.enumerated() where run.isJudgedByConsul {
       let isCurrent = run.number <= services.consul.statuses[run.check.serviceID]?.lastRunNumber ?? 0
-      services.checks[index].take(isCurrent ? verdicts[ConsulService.checkPrefix + run.check.id] : nil, at: now)
+      services.checks[index].take(isCurrent ? consulResults[ConsulService.checkPrefix + run.check.id] : nil, at: now)
     }
-    reportTrouble(at: now)
+    reportProblem(at: now)
   }
 
-  private mutating func reportTrouble(at now: Moment) {
-    let found = services.currentTrouble(isStarting: health != nil)
+  private mutating func reportProblem(at now: Moment) {
+    let found = services.currentProblem(isStarting: health != nil)
     let text = found.map { redactedForAllTasks($0.text) }
-    guard text != services.consul.trouble, text != nil || services.isJudged else {
-      services.consul.troubleChangesAt = nil
+    guard text != services.consul.syncProblem, text != nil || services.isJudged else {
+      services.consul.problemChangesAt = nil
       return
     }
-    let due = services.consul.troubleChangesAt ?? now.instant + AllocationConsul.patience
-    services.consul.troubleChangesAt = due
+    let due = services.consul.problemChangesAt ?? now.instant + AllocationConsul.patience
+    services.consul.problemChangesAt = due
     guard now.instant >= due || services.refusal != nil else { return }
-    services.consul.troubleChangesAt = nil
-    services.consul.trouble = text
+    services.consul.problemChangesAt = nil
+    services.consul.syncProblem = text
     let critical = services.checks.filter { text != nil && $0.check.countsForHealth && $0.isCriticalInConsul }
-    services.consul.criticalChecks = critical.prefix(FailingCheck.maximumCount).map { run in
+    services.consul.criticalChecks = critical.prefix(FailingCheck.countMax).map { run in
       var failure = describe(run.check, problem: "Consul says critical")
       failure.since = now.wall
       return failure
@@ -149,7 +149,7 @@ extension AllocationMachine {
   }
 
   /// A task event about keys that would do nothing, because this node has no Consul. Call it when a task first starts.
-  mutating func noteUnusedConsulKeys(of index: Int, at now: Moment) {
+  mutating func recordUnusedConsulKeys(of index: Int, at now: Moment) {
     guard !services.consul.isUsed, tasks[index].state.restarts == 0 else { return }
     let blocks = tasks[index].task.services + (index == firstMainTask ? group.services : [])
     let keys = Set(blocks.filter { $0.provider != "nomad" }.flatMap(\.consulOnlyKeys)).sorted()
@@ -175,15 +175,15 @@ extension AllocationMachine {
 }
 
 extension CheckRun {
-  fileprivate var isCriticalInConsul: Bool { verdict?.status == "critical" && verdict?.isPending == false }
+  fileprivate var isCriticalInConsul: Bool { consulResult?.status == "critical" && consulResult?.isPending == false }
 
   /// Takes what Consul says now; nil if it says nothing.
   ///
   /// Consul does not tell when it probes. For `check_restart`, a verdict therefore counts as one more failure for each
   /// interval that it lasts. The first repetition waits until Consul's next probe must have been seen.
   fileprivate mutating func take(_ fresh: ConsulCheck?, at now: Moment) {
-    let isNews = fresh?.status != verdict?.status || fresh?.isPending != verdict?.isPending
-    verdict = fresh
+    let isNews = fresh?.status != consulResult?.status || fresh?.isPending != consulResult?.isPending
+    consulResult = fresh
     if fresh != nil, problem == nil { hasPassed = true }
     guard !isRunByClient else { return }
     if isNews { finishedAt = now.wall }

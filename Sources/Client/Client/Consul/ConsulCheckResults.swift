@@ -61,9 +61,9 @@ struct ConsulCheckResults: Sendable {
   /// What counts of an entry of `/v1/agent/checks`; nil if nothing does.
   ///
   /// A job's `initial_status` is no result. Nomad 1.11.3 counts it, and can thus deploy a version that never passes.
-  func verdict(on id: String, listed: JSONValue?) -> ConsulCheck? {
+  func consulResult(on id: String, listed: JSONValue?) -> ConsulCheck? {
     guard let status = listed?["Status"]?.string else { return nil }
-    let output = String((listed?["Output"]?.string ?? "").prefix(CheckRequest.maximumOutputBytes))
+    let output = String((listed?["Output"]?.string ?? "").prefix(CheckRequest.outputBytesMax))
     guard output.isEmpty else { return ConsulCheck(status: status, output: output) }
     if silent[id]?.hasResult == true {
       return ConsulCheck(status: status, output: status == "critical" ? Self.missingOutput : "")

@@ -483,7 +483,7 @@ public struct ConsulMachine: Sendable {
     guard isRegistered(entry), !withdrawn.contains(entry.service.id) else { return entry.refusal }
     var states: [String: ConsulCheck] = [:]
     for id in entry.service.checks.names {
-      states[id] = results.verdict(on: id, listed: checks[id])
+      states[id] = results.consulResult(on: id, listed: checks[id])
     }
     return .registered(checks: states)
   }

@@ -22,7 +22,7 @@ public struct ExecInput: Record, Hashable, Sendable {
   /// The terminal's width, in characters.
   public var columns: UInt16 = 0
 
-  static let maximumBytes = 1 << 20
+  static let byteCountMax = 1 << 20
 
   /// No input.
   public init() {}

@@ -5,15 +5,15 @@ import Workload
 
 /// Identifies a reader of an allocation's files, or of this agent's log.
 public struct FileReaderID: Hashable, Sendable {
-  enum Asker: Hashable {
+  enum Requester: Hashable {
     case server(StreamHandle)
     /// This agent's HTTP API.
     case own(ForwardID)
   }
 
-  let asker: Asker
+  let requester: Requester
 
-  init(_ asker: Asker) { self.asker = asker }
+  init(_ requester: Requester) { self.requester = requester }
 }
 
 /// Identifies a server's query about an allocation.
@@ -31,7 +31,7 @@ public enum FileDirective: Hashable, Sendable {
   case snapshot(FileReaderID, AllocationID, tasks: [String])
   /// Run a program in a task; its output is sent like file content.
   case execute(FileReaderID, ExecRequest)
-  /// `noteRead` as the program takes it; until then the sender is held back.
+  /// `recordRead` as the program takes it; until then the sender is held back.
   case input(FileReaderID, ExecInput)
   /// The reader has caught up after `sendFile` returned false.
   case resume(FileReaderID)

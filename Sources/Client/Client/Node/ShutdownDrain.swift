@@ -93,7 +93,7 @@ struct DrainProgress: Sendable {
       if core.allocations.machines.values.contains(where: { $0.tasks.contains(where: \.isHeld) }) {
         return core.now < endsAt ? .underWay : .over(failure: "some tasks have not exited after their kill_timeout")
       }
-      return core.allocations.inCatalogue.isEmpty || core.now >= deregisteredBy ? .over(failure: nil) : .underWay
+      return core.allocations.inCatalog.isEmpty || core.now >= deregisteredBy ? .over(failure: nil) : .underWay
     }
     guard core.now < endsAt else {
       return .over(

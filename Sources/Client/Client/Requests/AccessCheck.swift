@@ -9,7 +9,7 @@ import Workload
 /// With ACLs, a client checks each request itself, whether a server or its own HTTP API brings it. Only it knows how a
 /// task is isolated, and it goes on serving its own allocations while the servers are away.
 struct AccessCheck: Sendable {
-  enum Verdict: Equatable {
+  enum AccessDecision: Equatable {
     case allowed
     case refused(Denial)
     /// An element of `tokens.outcomes` follows.
@@ -31,7 +31,7 @@ struct AccessCheck: Sendable {
   /// The one check.
   mutating func check(
     _ method: RPCMethod, _ request: AllocationRequest, _ core: inout ClientCore, _ effects: inout Effects
-  ) -> Verdict {
+  ) -> AccessDecision {
     guard core.configuration.acl.isEnabled else { return .allowed }
     // A disk is only for the client that takes the allocation over, with the token that the servers gave it.
     if request.wantsDisk(method) {
@@ -56,10 +56,10 @@ struct AccessCheck: Sendable {
 
   /// Whether the call is to be served now. If not, it has been refused, or comes back from `release`.
   mutating func admit(_ call: Call, _ core: inout ClientCore, _ effects: inout Effects) -> Bool {
-    let verdict = check(call.method, call.request, &core, &effects)
-    if verdict == .pending { waiting.append(call) }
-    if case .refused(let denial) = verdict { core.answer(call.id, .error(denial.text), &effects) }
-    return verdict == .allowed
+    let decision = check(call.method, call.request, &core, &effects)
+    if decision == .pending { waiting.append(call) }
+    if case .refused(let denial) = decision { core.answer(call.id, .error(denial.text), &effects) }
+    return decision == .allowed
   }
 
   /// The calls that have waited for this token.

@@ -10,7 +10,7 @@ struct HostRequest: Record {
   var node: String { request.nodeID }
 
   /// Half of the servers' size limit for a registration, so that the node cannot lock itself out.
-  private static let maximumMetaBytes = 128 << 10
+  private static let metaBytesMax = 128 << 10
 
   mutating func declare(_ field: inout Fields) { field.embed(&request) }
 
@@ -61,8 +61,8 @@ struct HostRequest: Record {
       }
       applied[name] = value == nil && configured[name] == nil ? .none : .some(value)
     }
-    guard applied.reduce(0, { $0 + $1.name.utf8.count + ($1.value?.utf8.count ?? 0) }) <= Self.maximumMetaBytes else {
-      throw FileFailure(400, "the metadata of a node is limited to \(Self.maximumMetaBytes >> 10) KiB")
+    guard applied.reduce(0, { $0 + $1.name.utf8.count + ($1.value?.utf8.count ?? 0) }) <= Self.metaBytesMax else {
+      throw FileFailure(400, "the metadata of a node is limited to \(Self.metaBytesMax >> 10) KiB")
     }
     guard applied != core.persisted.appliedMeta else { return }
     core.persisted.appliedMeta = applied

@@ -20,8 +20,8 @@ struct PendingRestart: Sendable {
   /// the next allocation from leaving the catalogue before this one has returned.
   static let grace = Interval.seconds(2)
   /// For one allocation, and for all.
-  static let maximumCountOfAllocation = 32
-  static let maximumCount = 1024
+  static let countOfAllocationMax = 32
+  static let countMax = 1024
 }
 
 /// The restarts that users have asked for.
@@ -48,8 +48,8 @@ struct RestartRequests: Sendable {
     guard !named.isEmpty else { throw FileFailure(500, "Could not find task runner for task: \(task)") }
     let running = named.filter { machine.tasks[$0].takesChanges || machine.tasks[$0].isRestartWanted }
     guard task.isEmpty || !running.isEmpty else { throw FileFailure(500, "Task not running") }
-    guard pending.count < PendingRestart.maximumCount,
-      pending.count(where: { $0.allocation == machine.id }) < PendingRestart.maximumCountOfAllocation
+    guard pending.count < PendingRestart.countMax,
+      pending.count(where: { $0.allocation == machine.id }) < PendingRestart.countOfAllocationMax
     else { throw FileFailure(429, "too many requests are waiting for a restart; try again when it has finished") }
     var directives: [TaskDirective] = []
     let moment = core.clock

@@ -43,8 +43,8 @@ struct ServedStreams: Sendable {
   private(set) var checkAt: Instant?
 
   private static let checkInterval = Interval.seconds(1)
-  private static let maximumRequestBytes = 64 << 10
-  private static let maximumBacklog = 256 << 10
+  private static let requestBytesMax = 64 << 10
+  private static let backlogMax = 256 << 10
 
   var count: Int { readers.count }
 
@@ -69,7 +69,7 @@ struct ServedStreams: Sendable {
     let received = readers[position].bytes
     var reader = MessagePackReader(received.bytes)
     do throws(WireError) { readers[position].request = try AllocationRequest(&reader) } catch {
-      if error == .truncated, received.count <= Self.maximumRequestBytes { return }
+      if error == .truncated, received.count <= Self.requestBytesMax { return }
       return end(id, FileFailure(400, "msgpack decode error: \(error)"), &core, &effects)
     }
     readers[position].bytes = Array(received[reader.offset...])
@@ -105,7 +105,7 @@ struct ServedStreams: Sendable {
       let id = FileReaderID(.server(handle))
       if let position = position(of: id) { readers[position].owed += range.count }
       receive(batch.bytes(range), from: id, &access, &core, &effects)
-      noteRead(0, by: id, &core, &effects)
+      recordRead(0, by: id, &core, &effects)
     case .streamFinished(let handle): core.rpc.finishStream(handle, at: core.now, effects: &effects)
     case .streamDrained(let handle): pause(FileReaderID(.server(handle)), false, &core)
     case .streamEnded(let handle): forget(FileReaderID(.server(handle)), &core)
@@ -116,11 +116,11 @@ struct ServedStreams: Sendable {
   func unsentInput(of id: FileReaderID) -> Int { position(of: id).map { readers[$0].waitingInput } ?? 0 }
 
   /// A program has read `count` bytes. A server may send more only while little is waiting.
-  mutating func noteRead(_ count: Int, by id: FileReaderID, _ core: inout ClientCore, _ effects: inout Effects) {
+  mutating func recordRead(_ count: Int, by id: FileReaderID, _ core: inout ClientCore, _ effects: inout Effects) {
     guard let position = position(of: id) else { return }
     readers[position].unread = max(0, readers[position].unread - count)
-    guard case .server(let handle) = id.asker, case let reader = readers[position], reader.owed > 0,
-      reader.waitingInput < Self.maximumBacklog
+    guard case .server(let handle) = id.requester, case let reader = readers[position], reader.owed > 0,
+      reader.waitingInput < Self.backlogMax
     else { return }
     readers[position].owed = 0
     core.rpc.creditStream(handle, reader.owed, at: core.now, effects: &effects)
@@ -143,7 +143,7 @@ struct ServedStreams: Sendable {
       }
       offset = reader.offset
     }
-    guard bytes.count - offset <= ExecInput.maximumBytes else {
+    guard bytes.count - offset <= ExecInput.byteCountMax else {
       return interrupt(id, 400, "too much input for a program that cannot take it yet", &core, &effects)
     }
     readers[position].bytes.removeFirst(offset)
@@ -169,7 +169,7 @@ struct ServedStreams: Sendable {
       }
       readers[position].stage = .serving
       takeInput(position, &core, &effects)
-      noteRead(0, by: id, &core, &effects)
+      recordRead(0, by: id, &core, &effects)
     case .allowed, .pending: break
     }
   }
@@ -201,17 +201,21 @@ struct ServedStreams: Sendable {
     -> Bool
   {
     guard let position = position(of: id), case let reader = readers[position], reader.stage == .serving,
-      reader.method != .agentMonitor || backlog(of: reader, core) < Self.maximumBacklog
+      reader.method != .agentMonitor || backlog(of: reader, core) < Self.backlogMax
     else { return false }
     if reader.request.wantsDisk(reader.method) {
-      core.allocations.noteDiskSent(of: reader.request.allocation, isComplete: false, at: core.now)
+      core.allocations.recordDiskSent(of: reader.request.allocation, isComplete: false, at: core.now)
     }
     send(StreamPiece(payload: payload), to: id, &core, &effects)
     return backlog(of: reader, core) == 0
   }
 
   private func backlog(of reader: Reader, _ core: ClientCore) -> Int {
-    if case .server(let handle) = reader.id.asker { core.rpc.streamBacklog(handle) } else { reader.isPaused ? .max : 0 }
+    if case .server(let handle) = reader.id.requester {
+      core.rpc.streamBacklog(handle)
+    } else {
+      reader.isPaused ? .max : 0
+    }
   }
 
   /// Ends a stream with an error, which says so if its command may already have run.
@@ -226,14 +230,14 @@ struct ServedStreams: Sendable {
   mutating func end(_ id: FileReaderID, _ failure: FileFailure?, _ core: inout ClientCore, _ effects: inout Effects) {
     guard let position = position(of: id), readers[position].stage != .ended else { return }
     if failure == nil, case let reader = readers[position], reader.request.wantsDisk(reader.method) {
-      core.allocations.noteDiskSent(of: reader.request.allocation, isComplete: true, at: core.now)
+      core.allocations.recordDiskSent(of: reader.request.allocation, isComplete: true, at: core.now)
     }
     stopServing(position, &core)
     if let failure {
       send(StreamPiece(error: .init(text: failure.text, code: Int64(failure.status))), to: id, &core, &effects)
     }
-    noteRead(0, by: id, &core, &effects)
-    switch id.asker {
+    recordRead(0, by: id, &core, &effects)
+    switch id.requester {
     case .server(let handle): core.rpc.finishStream(handle, at: core.now, effects: &effects)
     case .own(let stream):
       readers.remove(at: position)
@@ -242,7 +246,7 @@ struct ServedStreams: Sendable {
   }
 
   mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
-    for case .server(let handle) in readers.map(\.id.asker) {
+    for case .server(let handle) in readers.map(\.id.requester) {
       core.rpc.resetStream(handle, at: core.now, effects: &effects)
     }
     self = ServedStreams()
@@ -257,7 +261,7 @@ struct ServedStreams: Sendable {
 
   private func send(_ piece: StreamPiece, to id: FileReaderID, _ core: inout ClientCore, _ effects: inout Effects) {
     if core.audits.contains(.stream(id)) { core.changeAudits { $0.observe(piece.packed, of: .stream(id)) } }
-    switch id.asker {
+    switch id.requester {
     case .server(let handle): core.rpc.sendStream(handle, at: core.now, effects: &effects) { piece.pack(into: &$0) }
     case .own(let stream): core.emit(.streamBytes(stream, piece.packed))
     }

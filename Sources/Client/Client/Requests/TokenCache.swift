@@ -42,16 +42,16 @@ struct TokenCache: Sendable {
   /// Lookups that have ended; without an error, `caller` now knows the token.
   var outcomes: [(token: String, error: String?)] = []
 
-  static let maximumEntries = 1024
+  static let entriesMax = 1024
   /// Of unknown tokens. Known ones are always looked up again, or a flood could keep a revoked one alive.
-  static let maximumLookups = 256
+  static let lookupsMax = 256
   private static let callTime = Interval.seconds(5)
   /// The end of a token holds at once at a server's HTTP port, and so it must for what the agent's client serves there.
   private static let ttlBesideServer = Interval.seconds(1)
 
   /// The holder of `token`. If that is nil, an element of `outcomes` follows.
   mutating func caller(_ token: String, _ core: inout ClientCore, _ effects: inout Effects) -> Caller? {
-    guard token.utf8.count <= Caller.maximumTokenBytes else {
+    guard token.utf8.count <= Caller.tokenBytesMax else {
       refuse(token)
       return nil
     }
@@ -60,7 +60,7 @@ struct TokenCache: Sendable {
       return Caller(address: .any4, identity: entry.identity, rights: entry.rights)
     }
     guard lookups[token] == nil else { return nil }
-    if entries[token] == nil, lookups.count >= Self.maximumLookups {
+    if entries[token] == nil, lookups.count >= Self.lookupsMax {
       outcomes.append((token, RPCErrorText.coded(429, "this client agent is checking too many tokens; try again")))
     } else {
       lookups[token] = Lookup(entry: Entry(ttl: core.configuration.acl.tokenTTL), servers: core.servers.addresses)
@@ -185,7 +185,7 @@ struct TokenCache: Sendable {
   }
 
   private mutating func store(_ entry: Entry, _ token: String, at now: Instant) {
-    if entries[token] == nil, entries.count >= Self.maximumEntries,
+    if entries[token] == nil, entries.count >= Self.entriesMax,
       let oldest = entries.min(by: { ($0.value.validUntil, $0.key) < ($1.value.validUntil, $1.key) })
     {
       entries[oldest.key] = nil

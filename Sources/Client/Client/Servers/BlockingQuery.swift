@@ -33,8 +33,8 @@ struct BlockingQuery: Sendable {
     var options = options
     var limit = ClientTiming.callTimeout
     if let wait, index > 0 {
-      options.minimumQueryIndex = index
-      options.maximumQueryTime = wait
+      options.minQueryIndex = index
+      options.maxQueryTime = wait
       limit = limit + wait + wait / 16
     }
     nextAt = nil

@@ -21,7 +21,7 @@ struct ForwardedStreams: Sendable {
   private var streams: [ForwardID: Stream] = [:]
   private var owners: [StreamHandle: ForwardID] = [:]
 
-  private static let maximumBacklog = 256 << 10
+  private static let backlogMax = 256 << 10
   private static let pieceBytes = 64 << 10
 
   var count: Int { streams.count }
@@ -112,7 +112,7 @@ struct ForwardedStreams: Sendable {
   private mutating func pump(_ id: ForwardID, _ core: inout ClientCore, _ effects: inout Effects) {
     guard let stream = streams[id], stream.isOpen, let handle = stream.handle else { return }
     var rest = stream.input[stream.offset...]
-    while !rest.isEmpty, core.rpc.streamBacklog(handle) < Self.maximumBacklog {
+    while !rest.isEmpty, core.rpc.streamBacklog(handle) < Self.backlogMax {
       core.rpc.sendStream(handle, at: core.now, effects: &effects) { $0 += rest.prefix(Self.pieceBytes) }
       rest = rest.dropFirst(Self.pieceBytes)
     }

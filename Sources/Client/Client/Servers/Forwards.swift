@@ -18,15 +18,15 @@ struct Forwards: Sendable {
   private var tally = AddressTally()
 
   /// In flight; further ones get an error.
-  static let maximumCount = 2048
+  static let countMax = 2048
   private static let leastShare = 64
 
   /// Once half of the places are taken, an address gets a further one only while it has less than its share. The last
   /// sixteenth is kept for tasks, which no number of addresses can then keep from their sockets.
   private func hasRoom(for host: IPAddress?) -> Bool {
-    guard let host, forwards.count >= Self.maximumCount / 2 else { return forwards.count < Self.maximumCount }
-    return forwards.count < (host.isTaskSocket ? Self.maximumCount : Self.maximumCount / 16 * 15)
-      && tally[host] < tally.share(of: Self.maximumCount / 2, atLeast: Self.leastShare)
+    guard let host, forwards.count >= Self.countMax / 2 else { return forwards.count < Self.countMax }
+    return forwards.count < (host.isTaskSocket ? Self.countMax : Self.countMax / 16 * 15)
+      && tally[host] < tally.share(of: Self.countMax / 2, atLeast: Self.leastShare)
   }
 
   /// `host` is the caller's address; nil if the call is not on behalf of one.

@@ -30,7 +30,7 @@ extension Heartbeats {
   }
 
   /// A server has accepted the node. It may not say which cluster it belongs to, as Nomad's do not.
-  mutating func noteCluster(of response: NodeUpdateResponse, _ core: inout ClientCore) {
+  mutating func recordCluster(of response: NodeUpdateResponse, _ core: inout ClientCore) {
     let known = core.persisted
     core.persisted.cluster = response.cluster.isEmpty ? wantedCluster(core) : response.cluster
     if !response.raftCluster.isEmpty || core.persisted.cluster != known.cluster {

@@ -57,7 +57,7 @@ extension Heartbeats {
     _ message: String, _ failure: ServerFailure, remedy: String? = nil, _ core: inout ClientCore,
     _ effects: inout Effects
   ) {
-    if warned.count >= ServerInfo.maximumListCount { warned = [] }
+    if warned.count >= ServerInfo.listCountMax { warned = [] }
     guard warned.insert(failure.address).inserted else { return }
     effects.log.log(
       .warn, ClientCore.serverLogModule, message,

@@ -4,7 +4,7 @@ import Wire
 import Workload
 
 /// A source of node attributes beside the host: another program, the agent's certificates, or what is nearly full.
-public enum Neighbour: CaseIterable, Sendable {
+public enum AttributeSource: CaseIterable, Sendable {
   case consul, vault, certificates, pressure
 }
 
@@ -94,7 +94,7 @@ extension Heartbeats {
   mutating func takeSecretRefusal(_ core: inout ClientCore, _ effects: inout Effects) {
     secretRefusals += 1
     // The newer secret may be that of a copy, which runs this node's allocations.
-    if !core.hasChangedMachine { core.allocations.isIdentityInDoubt = true }
+    if !core.hasChangedMachine { core.allocations.isIdentityUnconfirmed = true }
     // Twice more than there are secrets, because a refusal may be overtaken by a leader that has stored the secret.
     if secretRefusals > core.persisted.formerSecrets.count + 2, core.status.refusal.isEmpty {
       if core.hasChangedMachine { return takeRefusal(&core, &effects) }

@@ -25,7 +25,7 @@ struct Round: Sendable {
   var queue: [SocketAddress]
   /// Servers asked in this round, for the fallback.
   var asked: [SocketAddress] = []
-  /// Requests in flight. At most `ClientTiming.maximumParallel` are at servers; the others are still connecting.
+  /// Requests in flight. At most `ClientTiming.parallelMax` are at servers; the others are still connecting.
   var attempts: [Attempt] = []
   /// When the next server is asked in parallel.
   var hedgeAt: Instant?
@@ -59,7 +59,7 @@ extension Heartbeats {
   /// Asks the next server; ends the round when none is left and no answer is pending.
   mutating func askNext(_ core: inout ClientCore, _ effects: inout Effects) {
     guard let attempts = round?.attempts,
-      attempts.count(where: { core.isConnected(to: $0.address) }) < ClientTiming.maximumParallel
+      attempts.count(where: { core.isConnected(to: $0.address) }) < ClientTiming.parallelMax
     else { return }
     if round?.queue.isEmpty == true { fallBack(&core) }
     guard var current = round, let address = current.queue.first else {
@@ -106,7 +106,7 @@ extension Heartbeats {
 
   func node(status: String, _ core: ClientCore) -> NodeDescription {
     var node = core.configuration.node
-    let found = Neighbour.allCases.flatMap { fingerprints[$0] ?? [] }
+    let found = AttributeSource.allCases.flatMap { fingerprints[$0] ?? [] }
     node.attributes.removeAll { own in found.contains { $0.name == own.name } }
     node.attributes += found
     node.attributes += core.volumePlugins
@@ -155,7 +155,7 @@ extension Heartbeats {
       var reader = MessagePackReader(bytes.bytes)
       do throws(WireError) {
         let response = try NodeUpdateResponse(&reader)
-        noteCluster(of: response, &core)
+        recordCluster(of: response, &core)
         return succeed(kind, address, response, &core, &effects)
       } catch {
         failure = ServerFailure(address: address, cause: .call(.malformed))

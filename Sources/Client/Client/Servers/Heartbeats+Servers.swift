@@ -90,7 +90,7 @@ extension Heartbeats {
     core.emit(.resolve(core.configuration.serverNames))
   }
 
-  mutating func noteResolved(
+  mutating func recordResolved(
     _ name: String, _ addresses: [SocketAddress], _ core: inout ClientCore, _ effects: inout Effects
   ) {
     guard !core.isStopped, !addresses.isEmpty, core.configuration.serverNames.contains(name) else { return }

@@ -10,7 +10,7 @@ import Workload
 /// names. When all have failed, the next round is delayed (100 ms, doubling to 15 s).
 struct Heartbeats: Sendable {
   /// What other parts of the client act on.
-  enum News {
+  enum HeartbeatEvent {
     case registered
     /// The servers may have taken the node for down since the last heartbeat.
     case mayHaveBeenDown
@@ -23,7 +23,7 @@ struct Heartbeats: Sendable {
   }
 
   /// The owner empties it.
-  var news: [News] = []
+  var news: [HeartbeatEvent] = []
   var round: Round?
   /// When the next round starts; `nil` while one is running.
   var nextRound: Instant?
@@ -41,7 +41,7 @@ struct Heartbeats: Sendable {
 
   /// What is registered besides the configuration.
   var drivers: [NodeDriver]
-  var fingerprints: [Neighbour: [NodeAttribute]] = [:]
+  var fingerprints: [AttributeSource: [NodeAttribute]] = [:]
   /// Counts the changes of the node's description.
   private(set) var nodeRevision = 0
   /// The revision that the servers have.

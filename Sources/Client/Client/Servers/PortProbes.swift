@@ -34,8 +34,8 @@ struct PortProbes: Sendable {
   var concluded: [SocketAddress] = []
 
   private static let timeout = Interval.seconds(3)
-  private static let maximumCount = 8
-  private static let maximumAnswerBytes = 4096
+  private static let countMax = 8
+  private static let answerBytesMax = 4096
 
   var deadline: Instant? { probes.values.map(\.deadline).min() }
 
@@ -44,10 +44,10 @@ struct PortProbes: Sendable {
   /// Does nothing if the address is being examined, or has been. If it refuses connections, only the agent's HTTP port
   /// beside it can tell why.
   mutating func examine(_ address: SocketAddress, refuses: Bool, at now: Instant, effects: inout Effects) {
-    guard findings[address] == nil, probes.count < Self.maximumCount,
-      !probes.values.contains(where: { $0.subject == address }), !refuses || address.port == UsualPort.rpc
+    guard findings[address] == nil, probes.count < Self.countMax,
+      !probes.values.contains(where: { $0.subject == address }), !refuses || address.port == StandardPort.rpc
     else { return }
-    let target = refuses ? SocketAddress(address.host, port: UsualPort.http) : address
+    let target = refuses ? SocketAddress(address.host, port: StandardPort.http) : address
     let greetings = refuses ? [.http] : Greeting.allCases
     dial(Probe(subject: address, target: target, greetings: greetings[...], deadline: now), at: now, &effects)
   }
@@ -64,7 +64,7 @@ struct PortProbes: Sendable {
     probes[id]?.received.append(contentsOf: bytes)
     guard let received = probes[id]?.received else { return }
     // An HTTP server closes the connection after its body.
-    if received.starts(with: "HTTP/".utf8), received.count < Self.maximumAnswerBytes { return }
+    if received.starts(with: "HTTP/".utf8), received.count < Self.answerBytesMax { return }
     effects.outbox.close(id)
     handleDisconnected(id, at: now, effects: &effects)
   }
@@ -123,7 +123,7 @@ struct PortProbes: Sendable {
 }
 
 /// The ports that agents use unless they are configured otherwise.
-enum UsualPort {
+enum StandardPort {
   static let http: UInt16 = 4646
   static let rpc: UInt16 = 4647
 }

@@ -44,7 +44,7 @@ struct ServerFailure: Hashable, Sendable {
 
   /// Empty if the cause says it all.
   func remedy(region: String) -> String {
-    let usual = SocketAddress(address.host, port: UsualPort.rpc)
+    let usual = SocketAddress(address.host, port: StandardPort.rpc)
     let usePort =
       address == usual
       ? "name the port that the server has as ports.rpc" : "name the server's RPC port, usually \(usual)"

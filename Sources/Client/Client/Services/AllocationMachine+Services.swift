@@ -34,7 +34,7 @@ struct AllocationServices: Sendable {
   static let promotionOverlap = Interval.seconds(2)
 
   /// Of services, and of checks.
-  static let maximumCount = 1024
+  static let countMax = 1024
 
   /// Tasks must stop even if no server confirms that their services are deregistered.
   static let deregistrationTimeout = Interval.seconds(2)
@@ -80,7 +80,7 @@ struct AllocationServices: Sendable {
 
   /// The checks that the client runs have `nextCheckAt` instead.
   var deadline: Instant? {
-    let due = earliest(consul.troubleChangesAt, overlapEndsAt)
+    let due = earliest(consul.problemChangesAt, overlapEndsAt)
     return checks.reduce(due) { earliest($0, $1.isRunByClient ? nil : $1.nextAt) }
   }
 
@@ -103,7 +103,7 @@ struct AllocationServices: Sendable {
   /// Whether a failure still keeps the check's service out of DNS, or its last success predates a restart.
   func isRecovering(_ run: CheckRun) -> Bool {
     guard run.isJudgedByConsul else { return run.awaitedTask != nil || histories[run.check.id]?.failure != nil }
-    return consul.troubleChangesAt != nil && consul.criticalChecks.contains { $0.serviceID == run.check.serviceID }
+    return consul.problemChangesAt != nil && consul.criticalChecks.contains { $0.serviceID == run.check.serviceID }
   }
 }
 
@@ -123,9 +123,9 @@ extension AllocationMachine {
         let task = index.map { tasks[$0].task }
         for block in task?.services ?? group.services {
           counts = (counts.services + 1, counts.checks + block.checks.count)
-          guard max(counts.services, counts.checks) <= AllocationServices.maximumCount else {
+          guard max(counts.services, counts.checks) <= AllocationServices.countMax else {
             throw TaskFailure(
-              .validation, "a group can have at most \(AllocationServices.maximumCount) services, and as many checks")
+              .validation, "a group can have at most \(AllocationServices.countMax) services, and as many checks")
           }
           // A group service is prepared with the task that it names, or else the first task.
           let name = block.task
@@ -237,7 +237,7 @@ extension AllocationMachine {
   mutating func awaitDeregistration(_ context: Context, at now: Instant) {
     guard var ending, !ending.isDeregistered else { return }
     let since = ending.deregisteringSince ?? now
-    let isListed = context.isInCatalogue || services.consul.statuses.values.contains(where: \.isRegistered)
+    let isListed = context.isInCatalog || services.consul.statuses.values.contains(where: \.isRegistered)
     if isListed, now < since + AllocationServices.deregistrationTimeout {
       ending.deregisteringSince = since
     } else {

@@ -29,8 +29,8 @@ struct CheckHistory: Record, Sendable {
   static let startGrace = Interval.seconds(30), shortestStartGrace = Interval.seconds(3)
   /// A failure this soon after the end of the last one is a relapse.
   static let relapseWindow = Interval.minutes(1)
-  static let minimumHoldTime = Interval.seconds(5)
-  static let maximumHoldTime = Interval.minutes(2)
+  static let holdTimeMin = Interval.seconds(5)
+  static let holdTimeMax = Interval.minutes(2)
   /// While a check fails, a new reason is reported at most this often.
   static let rewordingPause = Interval.minutes(1)
 
@@ -43,7 +43,7 @@ struct CheckHistory: Record, Sendable {
   /// Whether the check has not passed since its task started, and still has time to.
   func isInGrace(at now: Instant) -> Bool { graceEndsAt.map { now < $0 } ?? false }
 
-  mutating func noteStart(grace: Interval, at now: Instant) {
+  mutating func recordStart(grace: Interval, at now: Instant) {
     let usual = startupTime.map { min(max($0 * 2, Self.shortestStartGrace), Self.startGrace) }
     graceEndsAt = now + max(grace, usual ?? Self.startGrace)
     startedAt = now
@@ -51,7 +51,7 @@ struct CheckHistory: Record, Sendable {
     passingSince = nil
   }
 
-  mutating func noteSuccess(at now: Instant) {
+  mutating func recordSuccess(at now: Instant) {
     let since = passingSince ?? now
     let isConfirmed = passingSince != nil && now >= since + holdTime
     passingSince = since
@@ -66,7 +66,7 @@ struct CheckHistory: Record, Sendable {
   }
 
   /// `describe` is called only if the servers may have to be told.
-  mutating func noteFailure(as kind: FailingCheck.Kind, at now: Moment, describe: () -> FailingCheck) {
+  mutating func recordFailure(as kind: FailingCheck.Kind, at now: Moment, describe: () -> FailingCheck) {
     passingSince = nil
     recent = (recent << 1 | 1) & 0b1111
     let quietTime = changedAt.map { now.instant - $0 }
@@ -79,7 +79,7 @@ struct CheckHistory: Record, Sendable {
     } else {
       guard recent.nonzeroBitCount >= 2 else { return }
       let isRelapse = quietTime.map { $0 < Self.relapseWindow } ?? false
-      holdTime = isRelapse ? min(max(holdTime * 2, Self.minimumHoldTime), Self.maximumHoldTime) : .zero
+      holdTime = isRelapse ? min(max(holdTime * 2, Self.holdTimeMin), Self.holdTimeMax) : .zero
     }
     var fresh = describe()
     fresh.kind = kind == .starting ? failure?.kind ?? kind : kind
@@ -103,7 +103,7 @@ extension AllocationMachine {
     var seen: Set<String> = []
     let worst = all.sorted { ($0.kind.rank, $0.serviceID, $0.check) < ($1.kind.rank, $1.serviceID, $1.check) }
       .filter { seen.insert($0.serviceID).inserted }
-    return Array(worst.prefix(FailingCheck.maximumCount))
+    return Array(worst.prefix(FailingCheck.countMax))
   }
 
   /// The description of a running allocation. Unlike `failingChecks`, Nomad's servers keep it and its command shows it.
@@ -111,12 +111,12 @@ extension AllocationMachine {
     if let paused = tasks.first(where: { $0.state.state == .running && pausedTasks.contains($0.task.name) }) {
       return Allocation.pausedContainerPrefix + paused.task.name
     }
-    if let trouble = services.consul.trouble { return Allocation.serviceTroublePrefix + trouble }
+    if let syncProblem = services.consul.syncProblem { return Allocation.serviceProblemPrefix + syncProblem }
     let gap = templateGap
     guard let worst = failingChecks.first, worst.kind == .unhealthy else {
-      return gap.map { Allocation.templateTroublePrefix + $0 } ?? "Tasks are running"
+      return gap.map { Allocation.templateProblemPrefix + $0 } ?? "Tasks are running"
     }
-    return Allocation.checkTroublePrefix + "\(worst.check.quoted) of the service \(worst.service.quoted): "
+    return Allocation.checkProblemPrefix + "\(worst.check.quoted) of the service \(worst.service.quoted): "
       + worst.problem + (gap.map { "; " + $0 } ?? "")
   }
 
@@ -130,9 +130,9 @@ extension AllocationMachine {
       let isRestarting = services.isAwaitedOnRequest(run.check.id) && tasks.contains { isBetweenRuns($0.task.name) }
       let isStarting = isAwaited || isRestarting || history.isInGrace(at: now.instant)
       let kind: FailingCheck.Kind = !run.check.countsForHealth ? .unready : isStarting ? .starting : .unhealthy
-      history.noteFailure(as: kind, at: now) { describe(run.check, problem: problem) }
+      history.recordFailure(as: kind, at: now) { describe(run.check, problem: problem) }
     } else {
-      history.noteSuccess(at: now.instant)
+      history.recordSuccess(at: now.instant)
     }
     services.histories[run.check.id] = history
     if history.failure != before { isChanged = true }
@@ -141,7 +141,7 @@ extension AllocationMachine {
   /// Names and errors may have been made of a template's secrets.
   func describe(_ check: ServiceCheck, problem: String) -> FailingCheck {
     func safe(_ text: String) -> String {
-      String(decoding: redactedForAllTasks(text).utf8.prefix(FailingCheck.maximumTextBytes), as: UTF8.self)
+      String(decoding: redactedForAllTasks(text).utf8.prefix(FailingCheck.textBytesMax), as: UTF8.self)
     }
     var failure = FailingCheck()
     failure.serviceID = check.serviceID
@@ -153,13 +153,13 @@ extension AllocationMachine {
   }
 
   /// Gives the checks of a task that has just started, and those of its group, time to pass.
-  mutating func noteStartForChecks(of task: String, at now: Instant) {
+  mutating func recordStartForChecks(of task: String, at now: Instant) {
     for service in services.defined where service.owner.task.isEmpty || service.owner.task == task {
       for check in service.checks {
         var history = services.histories[check.id] ?? CheckHistory()
         // No traffic reaches an instance that a user restarts, so a start that is slower than the last is no alarm.
         let least = services.isAwaitedOnRequest(check.id) ? CheckHistory.startGrace : .zero
-        history.noteStart(grace: max(check.grace, least), at: now)
+        history.recordStart(grace: max(check.grace, least), at: now)
         services.histories[check.id] = history
       }
     }

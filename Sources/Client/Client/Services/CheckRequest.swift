@@ -36,7 +36,7 @@ public struct CheckRequest: Hashable, Sendable {
   public var command: [String] = []
 
   /// Only this much of a response body or of a script's output is kept.
-  public static let maximumOutputBytes = 3 << 10
+  public static let outputBytesMax = 3 << 10
 
   /// `host:port`, with an IPv6 host in brackets.
   public var address: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }

@@ -36,7 +36,7 @@ public struct DNSQuery: Sendable {
   private let kind: Kind?
 
   /// The UDP size that every resolver accepts. If not all instances fit, each answer has a random subset.
-  static let maximumBytes = 512
+  static let byteCountMax = 512
   private static let headerBytes = 12
   /// A pointer to the name in the question.
   private static let askedName: [UInt8] = [0xC0, 12]
@@ -107,7 +107,7 @@ public struct DNSQuery: Sendable {
     guard !instances.isEmpty else { return answer(.noSuchName) }
     var records = [[UInt8]]()
     var extras = [[UInt8]]()
-    var room = Self.maximumBytes - head.count
+    var room = Self.byteCountMax - head.count
     func add(_ record: [UInt8], to list: inout [[UInt8]]) {
       guard record.count <= room, !list.contains(record) else { return }
       room -= record.count

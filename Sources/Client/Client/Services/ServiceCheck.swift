@@ -71,13 +71,13 @@ struct CheckRun: Sendable {
   let check: ServiceCheck
   /// Distinguishes its outcomes from those of an earlier run of the task.
   let number: Int
-  /// Then only `verdict` says whether it passes.
+  /// Then only `consulResult` says whether it passes.
   let isJudgedByConsul: Bool
   var graceEndsAt: Instant
   /// When the client runs it, and nil while it does. For a check that Consul runs: when a lasting failure counts again.
   var nextAt: Instant?
   var outcome: CheckOutcome?
-  var verdict: ConsulCheck?
+  var consulResult: ConsulCheck?
   var finishedAt: WallTime?
   /// Whether it has ever passed for long enough that its `CheckHistory` held no failure.
   var hasPassed = false
@@ -87,14 +87,14 @@ struct CheckRun: Sendable {
 
   /// Consul cannot run a script in a task, so it is told the results.
   var isRunByClient: Bool { !isJudgedByConsul || check.request.kind == .script }
-  var hasResult: Bool { isJudgedByConsul ? verdict?.isPending == false : outcome != nil }
+  var hasResult: Bool { isJudgedByConsul ? consulResult?.isPending == false : outcome != nil }
 
   var problem: String? {
     let ignoresWarnings = check.onUpdate == "ignore_warnings"
     if isJudgedByConsul {
-      guard let verdict, !verdict.isPending else { return "Consul has no passing result yet" }
-      let passes = verdict.status == "passing" || (verdict.status == "warning" && ignoresWarnings)
-      return passes ? nil : "Consul says \(verdict.status)"
+      guard let consulResult, !consulResult.isPending else { return "Consul has no passing result yet" }
+      let passes = consulResult.status == "passing" || (consulResult.status == "warning" && ignoresWarnings)
+      return passes ? nil : "Consul says \(consulResult.status)"
     }
     guard let outcome else { return "no result yet" }
     return outcome.isWarning && ignoresWarnings ? nil : outcome.problem
@@ -121,7 +121,7 @@ struct CheckResult: Record {
     service = run.check.service
     task = run.check.task
     mode = run.check.countsForHealth ? "healthiness" : "readiness"
-    output = run.verdict?.output ?? run.outcome?.output(of: run.check.request.kind) ?? "nomad: waiting to run"
+    output = run.consulResult?.output ?? run.outcome?.output(of: run.check.request.kind) ?? "nomad: waiting to run"
     status = !run.hasResult ? "pending" : run.problem == nil ? "success" : "failure"
     if case .answered(let code, _) = run.outcome { statusCode = Int(code) }
     unixSeconds = (run.finishedAt ?? now).unixSeconds

@@ -22,7 +22,7 @@ struct RestartTracker: Hashable, Sendable {
 
   static let withinPolicy = "Restart within policy"
   /// Whatever the policy says, so that a task that fails at once cannot keep the client busy.
-  static let minimumDelay = Interval.milliseconds(100)
+  static let delayMin = Interval.milliseconds(100)
 
   init(at now: Instant) { windowStart = now }
 
@@ -52,13 +52,13 @@ struct RestartTracker: Hashable, Sendable {
     if isDone { return .done }
     if attempts <= policy.attempts {
       // Up to 25% jitter, so that tasks that failed together do not restart together.
-      let least = max(policy.delay, Self.minimumDelay)
+      let least = max(policy.delay, Self.delayMin)
       let delay = least + random.interval(.zero, least / 4)
       return .restart(after: delay, reason: Self.withinPolicy)
     }
     if policy.mode == "delay" {
       return .restart(
-        after: max(windowStart + policy.interval - now, Self.minimumDelay),
+        after: max(windowStart + policy.interval - now, Self.delayMin),
         reason: "Exceeded allowed attempts, applying a delay")
     }
     return .fail(

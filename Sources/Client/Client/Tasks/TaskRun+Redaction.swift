@@ -32,14 +32,14 @@ extension TaskRun {
 
   /// Call it for a text that is no event, and before the text of an event is cut or compared.
   func redacted(_ whole: String) -> String {
-    guard holdsSecrets else { return whole.withoutWebTokens }
-    var text = String(decoding: whole.utf8.prefix(TemplateSecrets.longestBytes), as: UTF8.self).withoutWebTokens
+    guard holdsSecrets else { return whole.withoutJWTs }
+    var text = String(decoding: whole.utf8.prefix(TemplateSecrets.longestBytes), as: UTF8.self).withoutJWTs
     let runs = Set(alphanumericRuns(in: text.utf8))
     let candidates = (templateSecrets.values + interpolatedSecrets).filter { value in
       value.utf8.count >= TemplateSecrets.shortestBytes
         && alphanumericRuns(in: value.utf8.prefix(String.recognizedPrefixCount)).allSatisfy(runs.contains)
     }
-    let words = Set(templateSecrets.stored.flatMap(SecretWord.all)).filter { word in
+    let words = Set(templateSecrets.stored.flatMap(SecretFragment.all)).filter { word in
       alphanumericRuns(in: word.beginning).allSatisfy(runs.contains)
     }
     guard !candidates.isEmpty || !words.isEmpty else { return text }
@@ -56,7 +56,7 @@ extension TaskRun {
       for form in value.quotedForms { text = text.replacing(form, with: "[redacted]") }
     }
     text = values.reduce(text) { $0.withoutBeginnings(of: $1) }
-    return SecretWord.redact(words.filter { !known.contains(String(decoding: $0.bytes, as: UTF8.self)) }, in: text)
+    return SecretFragment.redact(words.filter { !known.contains(String(decoding: $0.bytes, as: UTF8.self)) }, in: text)
   }
 
   /// The values that `${...}` can put into the task's options.
@@ -116,7 +116,7 @@ extension String {
   }
 
   /// Without anything in the form of a JWT, such as a task's identities, which need no template to be interpolated.
-  var withoutWebTokens: String {
+  var withoutJWTs: String {
     // Every header begins with `{"`, which is this in Base64.
     let start = "eyJ"
     guard contains(start) else { return self }

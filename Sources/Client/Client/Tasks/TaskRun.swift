@@ -61,7 +61,7 @@ struct TaskRun: Hashable, Sendable {
   var unlogged: [TaskEvent] = []
 
   /// For each text of an event, which may quote the job or a driver. Every report repeats the last ten events.
-  private static let maximumEventBytes = 4096
+  private static let eventBytesMax = 4096
 
   init(_ task: JobTask, at now: Instant) {
     self.task = task
@@ -115,8 +115,8 @@ struct TaskRun: Hashable, Sendable {
   }
 
   private static func clipped(_ text: String) -> String {
-    guard text.utf8.count > maximumEventBytes else { return text }
-    return String(decoding: text.utf8.prefix(maximumEventBytes), as: UTF8.self) + "..."
+    guard text.utf8.count > eventBytesMax else { return text }
+    return String(decoding: text.utf8.prefix(eventBytesMax), as: UTF8.self) + "..."
   }
 
   mutating func end(failed: Bool = false, at now: Moment) {

@@ -47,8 +47,8 @@ extension AllocationMachine {
           state.changed = []
           out.append(hook(.render(work), of: index))
         }
-        noteMissing(&state, of: index, at: now)
-        noteGap(&state, of: index, at: now.instant)
+        recordMissing(&state, of: index, at: now)
+        recordGap(&state, of: index, at: now.instant)
         try limitWaiting(&state, of: index, at: now.instant)
         if tasks[index].takesChanges { try applyChanges(&state, of: index, host, at: now, &effects, into: &out) }
         templates[name] = state
@@ -143,7 +143,7 @@ extension AllocationMachine {
     if state.collectQueries() { haveQueriesChanged = true }
   }
 
-  private mutating func noteMissing(_ state: inout TaskTemplates, of index: Int, at now: Moment) {
+  private mutating func recordMissing(_ state: inout TaskTemplates, of index: Int, at now: Moment) {
     let text = state.missingText
     if !text.isEmpty, text != state.notice {
       let due = state.noticeAt ?? now.instant + TaskTemplates.noticeDelay
@@ -163,7 +163,7 @@ extension AllocationMachine {
   /// What a template of a running task names in vain, for the allocation's description.
   var templateGap: String? {
     for run in tasks where run.state.state == .running {
-      guard let text = templates[run.task.name]?.redactedGap?.utf8.prefix(FailingCheck.maximumTextBytes) else {
+      guard let text = templates[run.task.name]?.redactedGap?.utf8.prefix(FailingCheck.textBytesMax) else {
         continue
       }
       return "a template of task \(run.task.name) \(String(decoding: text, as: UTF8.self))"
@@ -172,7 +172,7 @@ extension AllocationMachine {
   }
 
   /// A service that is away for a moment causes no report.
-  private mutating func noteGap(_ state: inout TaskTemplates, of index: Int, at now: Instant) {
+  private mutating func recordGap(_ state: inout TaskTemplates, of index: Int, at now: Instant) {
     let gap = tasks[index].state.startedAt.isZero ? nil : state.gap
     if gap != nil, gap != state.reportedGap {
       let due = state.gapDueAt ?? now + TaskTemplates.noticeDelay

@@ -45,7 +45,7 @@ struct TaskTemplate: Sendable {
   private(set) var gap: TemplateGap?
   var change: Change?
 
-  /// For each byte, in the units of `Template.maximumWork`.
+  /// For each byte, in the units of `Template.workMax`.
   private static let parsingCost = 8
 
   init(_ definition: TemplateDefinition) throws(TaskFailure) {

@@ -58,12 +58,12 @@ struct TaskTemplates: Sendable {
   static let refreshTimeout = Interval.seconds(10)
   /// Changes that are this close together count as one.
   static let closeness = Interval.seconds(1)
-  static let maximumCount = 256
+  static let countMax = 256
 
   init(_ run: TaskRun, _ rules: TemplateRules) throws(TaskFailure) {
     let blocks = TemplateDefinition.all(of: run.task)
-    guard blocks.count <= Self.maximumCount else {
-      throw TaskFailure(.setup, "a task can have at most \(Self.maximumCount) templates")
+    guard blocks.count <= Self.countMax else {
+      throw TaskFailure(.setup, "a task can have at most \(Self.countMax) templates")
     }
     list = try blocks.map(TaskTemplate.init)
     rendersAtRestart = !blocks.isEmpty && run.task.restartPolicy?.rendersTemplates == true
@@ -78,14 +78,14 @@ struct TaskTemplates: Sendable {
   }
 
   /// The first variable that is missing for a known reason. A forbidden one comes first, since creating it cannot help.
-  var need: TemplateNeed? {
+  var need: TemplateDependency? {
     let variables = missing.filter { $0.kind == .variable || $0.kind == .variables }
     if let query = variables.first(where: denied.contains) {
-      let reason: TemplateNeed.Reason = query.kind == .variable ? .deniedVariable : .deniedList
-      return TemplateNeed(reason, path: query.name, namespace: query.namespace)
+      let reason: TemplateDependency.Reason = query.kind == .variable ? .deniedVariable : .deniedList
+      return TemplateDependency(reason, path: query.name, namespace: query.namespace)
     }
     return variables.first { $0.kind == .variable && answers[$0] != nil && errors[$0] == nil }
-      .map { TemplateNeed(.absentVariable, path: $0.name, namespace: $0.namespace) }
+      .map { TemplateDependency(.absentVariable, path: $0.name, namespace: $0.namespace) }
   }
 
   /// What a template names in vain although the task may be running, as the predicate of a sentence.

@@ -35,10 +35,10 @@ struct TemplateWatch: Sendable {
   static let renewal = Interval.minutes(1)
   static let spacing = Interval.milliseconds(100)
   /// Jobs get equal shares of the blocking calls. Their other watches poll, so that no watch is ever left out.
-  static let maximumBlocking = 384
+  static let blockingMax = 384
   /// Calls that are answered at once, of all jobs and of one.
-  static let maximumBrief = 96
-  static let maximumBriefOfJob = 16
+  static let briefMax = 96
+  static let briefOfJobMax = 16
 
   /// A job polls at most a hundred times a second.
   static func pollInterval(watches: Int) -> Interval { max(.seconds(2), .milliseconds(10) * watches) }
@@ -111,14 +111,14 @@ struct TemplateWatches: Sendable {
       jobs[watch.owner, default: WatchUse()].add(watch)
       total.add(watch)
     }
-    let share = max(1, TemplateWatch.maximumBlocking / (jobs.count + 1))
+    let share = max(1, TemplateWatch.blockingMax / (jobs.count + 1))
     let registering = registering()
     for (_, _, key) in due.sorted(by: { ($0.since, $0.number) < ($1.since, $1.number) }) {
       guard var watch = watches[key], let own = jobs[watch.owner] else { continue }
       let isFirst = watch.query.index == 0 || key.query.kind == .identity
       let wasHeld = watch.isHeld
-      watch.isBlocking = !isFirst && own.blocking < share && total.blocking < TemplateWatch.maximumBlocking
-      let hasRoom = own.brief < TemplateWatch.maximumBriefOfJob && total.brief < TemplateWatch.maximumBrief
+      watch.isBlocking = !isFirst && own.blocking < share && total.blocking < TemplateWatch.blockingMax
+      let hasRoom = own.brief < TemplateWatch.briefOfJobMax && total.brief < TemplateWatch.briefMax
       // Of members that start together and look for each other, at least the later one then finds the earlier one.
       let awaitsOwn =
         isFirst && [.service, .services].contains(key.query.kind) && registering.contains(key.task.allocation)

@@ -22,9 +22,9 @@ public struct TemplateWork: Hashable, Sendable {
   let time: WallTime
 
   /// For all templates of the task together.
-  static let maximumWork = 4 * Template.maximumWork
+  static let workMax = 4 * Template.workMax
   /// How far a change spreads through templates that read each other's files.
-  private static let maximumPasses = 8
+  private static let passesMax = 8
 
   /// Whose work this is; the children of a job count as that job.
   public var owner: JobKey { machine.owner }
@@ -48,7 +48,7 @@ public struct TemplateWork: Hashable, Sendable {
 
   private func render() throws(TaskFailure) -> [Int: TaskTemplate.Output] {
     let run = machine.tasks[index]
-    let meter = WorkMeter(limit: Self.maximumWork)
+    let meter = WorkMeter(limit: Self.workMax)
     var task = try TaskPreparation(machine, run.task, host, meter)
     var (list, answers) = (state.list, answers(task))
     var texts = list.indices.map { list[$0].change?.text ?? run.rendered[$0] }
@@ -81,7 +81,7 @@ public struct TemplateWork: Hashable, Sendable {
     for (query, text) in zip(destinations, texts) { if let text { answers[query] = .string(text) } }
     // It is no error that a file does not exist while its template waits for data.
     for query in destinations where answers[query]?.string == nil { answers[query] = nil }
-    for _ in 0..<Self.maximumPasses {
+    for _ in 0..<Self.passesMax {
       for position in list.indices where due.remove(position) != nil {
         let written = run.rendered[position]
         if written != nil, list[position].isOnce, !state.stale.contains(position) { continue }

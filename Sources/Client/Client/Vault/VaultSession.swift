@@ -10,7 +10,7 @@ import Workload
 /// After the last two, `answers` may have changed.
 struct VaultSession: Hashable, Sendable {
   /// What a reply means for the task.
-  struct News: Hashable {
+  struct SessionUpdate: Hashable {
     /// There is something new to store.
     var isChanged = false
     /// A secret has been replaced, and the task should have its successor by then.
@@ -28,12 +28,12 @@ struct VaultSession: Hashable, Sendable {
 
   static let tokenQuery = TemplateQuery(.vaultToken, "")
   /// Calls for secrets that are under way, so that no task crowds out the others.
-  private static let maximumCalls = 4
+  private static let callsMax = 4
   /// Beyond this number, secrets that no template wants are dropped at once.
-  private static let maximumKept = 256
+  private static let keptMax = 256
 
   private var ownToken: String? { token == nil ? "" : token?.usable }
-  private var room: Int { ownToken == nil ? 0 : Self.maximumCalls - secrets.count { $0.schedule.call != nil } }
+  private var room: Int { ownToken == nil ? 0 : Self.callsMax - secrets.count { $0.schedule.call != nil } }
 
   var deadline: Instant? {
     room > 0 ? secrets.reduce(token?.deadline) { earliest($0, $1.schedule.dueAt) } : token?.deadline
@@ -59,7 +59,7 @@ struct VaultSession: Hashable, Sendable {
 
   /// Templates that lack data have not shown all their queries, so unless `isComplete`, no secret is given up.
   mutating func want(_ queries: Set<TemplateQuery>, isComplete: Bool, _ settings: VaultSettings) {
-    let keepsAll = !isComplete && secrets.count <= Self.maximumKept
+    let keepsAll = !isComplete && secrets.count <= Self.keptMax
     secrets.removeAll { !queries.contains($0.query) && !(keepsAll && $0.value != nil) }
     let new = queries.filter { $0.isVault && $0 != Self.tokenQuery }.subtracting(secrets.map(\.query))
     if !new.isEmpty { secrets = (secrets + new.map { VaultSecret($0, settings) }).sorted { $0.query < $1.query } }
@@ -92,23 +92,23 @@ struct VaultSession: Hashable, Sendable {
   /// A reply that is no longer awaited changes nothing.
   mutating func handle(
     _ reply: VaultReply, to call: UInt64, _ settings: VaultSettings, at now: Moment, using random: inout RandomSource
-  ) -> News {
+  ) -> SessionUpdate {
     if token?.schedule.call == call {
       switch token?.handle(reply, at: now, using: &random) {
-      case nil, .nothing: return News()
-      case .delayed(let text): return News(notice: "Vault: \(text)")
-      case .refused(let text): return News(failure: "Vault: failed to derive vault token: \(text)")
+      case nil, .nothing: return SessionUpdate()
+      case .delayed(let text): return SessionUpdate(notice: "Vault: \(text)")
+      case .refused(let text): return SessionUpdate(failure: "Vault: failed to derive vault token: \(text)")
       case .loggedIn:
         refetchSecrets(at: now.instant)
-        return News(isChanged: true, dueBy: now.instant)
+        return SessionUpdate(isChanged: true, dueBy: now.instant)
       }
     }
-    guard let index = secrets.firstIndex(where: { $0.schedule.call == call }) else { return News() }
+    guard let index = secrets.firstIndex(where: { $0.schedule.call == call }) else { return SessionUpdate() }
     let before = secrets[index]
     let problem = secrets[index].handle(reply, at: now, using: &random)
     let secret = secrets[index]
     if reply.status == 403 { token?.check(at: now.instant) }
-    var news = News(isChanged: secret.value != before.value)
+    var news = SessionUpdate(isChanged: secret.value != before.value)
     if before.value != nil {
       // The other half of what is left is for the task, to restart in.
       if news.isChanged { news.dueBy = before.endsAt.map { now.instant + max(.zero, $0 - now.wall) / 2 } }

@@ -32,7 +32,7 @@ final class CheckProbe {
   /// The further addresses of a name, which are tried until one takes the connection.
   private var otherHosts: ArraySlice<IPAddress> = []
 
-  private static let maximumAnswerBytes = 64 << 10
+  private static let answerBytesMax = 64 << 10
 
   init(_ request: CheckRequest, on loop: Loop, contexts: CheckContexts, completion: @escaping (CheckOutcome) -> Void) {
     self.request = request
@@ -156,7 +156,7 @@ final class CheckProbe {
     case .failed(let failure): return end("tls: \(failure)")
     case nil: break
     }
-    if answer.count > Self.maximumAnswerBytes { end("the answer is not valid HTTP") }
+    if answer.count > Self.answerBytesMax { end("the answer is not valid HTTP") }
   }
 
   /// The first status that is not an interim one.
@@ -173,7 +173,7 @@ final class CheckProbe {
     var (parser, offset) = (HTTPClient(), 0)
     var response = try? parser.parse(answer.bytes, from: &offset)
     if response == nil { response = try? parser.finish() }
-    return String(decoding: (response?.body ?? []).prefix(CheckRequest.maximumOutputBytes), as: UTF8.self)
+    return String(decoding: (response?.body ?? []).prefix(CheckRequest.outputBytesMax), as: UTF8.self)
   }
 
   private func end(_ reason: String) {

@@ -13,9 +13,9 @@ extension ExecSession {
     var output: [UInt8] = []
     var code = 0
     let session = try ExecSession(command, hasTerminal: false, record: record, supervisor, on: loop) { bytes in
-      let frame = EngineRequest.json(bytes)
+      let frame = EndpointRequest.json(bytes)
       if let text = (frame?["stdout"] ?? frame?["stderr"])?["data"]?.string, let piece = try? Base64.decode(text) {
-        output += piece.prefix(CheckRequest.maximumOutputBytes - output.count)
+        output += piece.prefix(CheckRequest.outputBytesMax - output.count)
       }
       if let number = frame?["result"]?["exit_code"]?.integer { code = Int(number) }
       return true
@@ -36,18 +36,18 @@ extension DockerEngine {
   func check(_ words: [String], in container: String, records: String, completion: @escaping (CheckOutcome) -> Void)
     -> () -> Void
   {
-    var request: EngineRequest?
+    var request: EndpointRequest?
     var frames: [UInt8] = []
     var running: String?
     func step(
       _ method: String, _ path: String, _ body: JSONValue?, isOutput: Bool = false,
       then next: @escaping (JSONValue?) -> Void
     ) {
-      let keep = { (bytes: [UInt8]) in frames += bytes.prefix(CheckRequest.maximumOutputBytes - frames.count) }
+      let keep = { (bytes: [UInt8]) in frames += bytes.prefix(CheckRequest.outputBytesMax - frames.count) }
       request = ask(method, path, body, within: nil, stream: isOutput ? keep : nil) {
         request = nil
         switch $0 {
-        case .success(let response): next(EngineRequest.json(response.body))
+        case .success(let response): next(EndpointRequest.json(response.body))
         case .failure(let failure): completion(.failed(failure.text))
         }
       }

@@ -27,7 +27,7 @@ public final class ConsulAgent {
     self.loop = loop
     self.settings = settings
     self.notify = notify
-    endpoint = HTTPEndpoint(address, settings.tls, block: "consul", maximumAnswerBytes: 64 << 20, on: loop)
+    endpoint = HTTPEndpoint(address, settings.tls, block: "consul", answerBytesMax: 64 << 20, on: loop)
     endpoint.proxies = settings.proxies
     reader = ConsulReader(endpoint, on: loop)
     machine = ConsulMachine(isNamed: settings.isNamed)

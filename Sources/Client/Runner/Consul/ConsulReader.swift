@@ -31,7 +31,7 @@ final class ConsulReader {
   /// Consul accepts 200 connections per address. Further queries are polled.
   private static let blockingMax = 100
   private static let pause = Interval.seconds(5)
-  private static let maximumBytes = 4 << 20
+  private static let byteCountMax = 4 << 20
 
   init(_ endpoint: HTTPEndpoint, on loop: Loop) {
     self.loop = loop
@@ -98,8 +98,8 @@ final class ConsulReader {
     case .success(let response) where response.status != 200:
       problem = "returned \(response.status): \(String(decoding: response.body.prefix(100), as: UTF8.self))"
     case .success(let response):
-      if response.body.count <= maximumBytes, let value = result.json { return .success(value) }
-      problem = "did not return JSON of at most \(maximumBytes >> 20) MiB"
+      if response.body.count <= byteCountMax, let value = result.json { return .success(value) }
+      problem = "did not return JSON of at most \(byteCountMax >> 20) MiB"
     }
     return .failure(TaskFailure(.setup, "Consul \(problem)"))
   }

@@ -13,7 +13,7 @@ final class ContainerExitWatch {
   private let engine: DockerEngine
   private let loop: Loop
   private var machine: ContainerMachine
-  private var request: EngineRequest?
+  private var request: EndpointRequest?
   private var timer: DelayedCall?
 
   /// Nil unless the file `name` in `directory` is the record of a container that may be running.
@@ -64,7 +64,7 @@ final class ContainerExitWatch {
   private func ask(_ call: ContainerMachine.Call, _ method: String, _ path: String, within limit: Interval?) {
     request = engine.ask(method, "/containers/\(machine.container)/\(path)", within: limit) { [weak self] result in
       guard let self else { return }
-      machine.handle(result.map { EngineRequest.json($0.body) ?? .null }, to: call, at: loop.moment.instant)
+      machine.handle(result.map { EndpointRequest.json($0.body) ?? .null }, to: call, at: loop.moment.instant)
       advance()
     }
   }

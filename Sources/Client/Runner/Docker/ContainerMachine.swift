@@ -36,7 +36,7 @@ struct ContainerMachine {
     /// The engine names this as the container's first process: `handleProcessEnd`.
     case watchProcess(Int32)
     /// The running container is in a network of the engine.
-    case watchFirewall(EngineRules.Need)
+    case watchFirewall(EngineRules.FirewallRequirement)
     /// The names of the volumes that the container has.
     case noteVolumes([String])
     /// `handleLogsDrained`
@@ -423,7 +423,9 @@ struct ContainerMachine {
     if report == .started, let log = description["HostConfig"]?["LogConfig"], let driver = log["Type"]?.string {
       directives.append(.checkLogs(driver: driver, dropsWhenFull: log["Config"]?["mode"]?.string == "non-blocking"))
     }
-    if report != nil, let need = EngineRules.Need(description) { directives.append(.watchFirewall(need)) }
+    if report != nil, let need = EngineRules.FirewallRequirement(description) {
+      directives.append(.watchFirewall(need))
+    }
     let volumes = (description["Mounts"]?.array ?? []).filter { $0["Type"]?.string == "volume" }
     if !volumes.isEmpty { directives.append(.noteVolumes(volumes.compactMap { $0["Name"]?.string })) }
     enter(.running)

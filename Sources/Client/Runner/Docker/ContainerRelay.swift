@@ -160,7 +160,7 @@ public struct ContainerRelay {
       var offset = 0
       guard !piece.isEmpty else { throw EngineFailure(status: 0, text: "no valid response from the engine") }
       guard let response = try? parser.parse(piece.bytes, from: &offset) else { continue }
-      let answer = EngineRequest.json(response.body)
+      let answer = EndpointRequest.json(response.body)
       guard response.status >= 400 else { return answer }
       throw EngineFailure(
         status: response.status, text: "Error response from daemon: \(answer?["message"]?.string ?? "")")

@@ -49,7 +49,7 @@ extension ContainerRequest {
   }
 
   private func requireUsualTargets() throws(TaskFailure) {
-    let isUnusual = { (target: String) in !UsualValues.has(mountTarget: target, isPodman: isPodman) }
+    let isUnusual = { (target: String) in !AllowedValues.has(mountTarget: target, isPodman: isPodman) }
     let own =
       config.volumes.map { (key: "volumes", target: $0.fields(separatedBy: ":")[1]) }
       + config.mounts.filter { $0.type == "bind" }.map { (key: "mount", target: $0.target) }

@@ -17,7 +17,7 @@ extension DockerConfig {
         throw .withoutConsent("the device \(device.hostPath.quoted) is not allowed", key: "devices")
       }
       let target = device.containerPath
-      guard target.isEmpty || target == device.hostPath || UsualValues.has(deviceTarget: target) else {
+      guard target.isEmpty || target == device.hostPath || AllowedValues.has(deviceTarget: target) else {
         throw TaskFailure(
           .driver,
           "a device may not be at \(target.quoted); in devices, a container_path outside /dev needs allow_privileged "
@@ -25,7 +25,7 @@ extension DockerConfig {
       }
     }
     for option in securityOptions
-    where !UsualValues.securityOptions.contains(option)
+    where !AllowedValues.securityOptions.contains(option)
       && !DockerSettings.matches(option, settings.allowedSecurityOptions)
     {
       throw .withoutConsent("the security option \(option.quoted) is not allowed", key: "security_opt")
@@ -33,14 +33,14 @@ extension DockerConfig {
     if let score = numbers["oom_score_adj"], score < 0 {
       throw .withoutConsent("the score \(score) is not allowed", key: "oom_score_adj")
     }
-    for (name, text) in limits where !UsualValues.has(limit: name, text) {
+    for (name, text) in limits where !AllowedValues.has(limit: name, text) {
       throw .withoutConsent("the limit \(name.quoted) is not allowed", key: "ulimit")
     }
-    for name in sysctls.names where !UsualValues.has(sysctl: name, mode: { texts[$0] ?? "" }) {
-      let place = UsualValues.has(sysctl: name, mode: { _ in "" }) ? " in a namespace that may be the host's" : ""
+    for name in sysctls.names where !AllowedValues.has(sysctl: name, mode: { texts[$0] ?? "" }) {
+      let place = AllowedValues.has(sysctl: name, mode: { _ in "" }) ? " in a namespace that may be the host's" : ""
       throw .withoutConsent("the parameter \(name.quoted) is not allowed\(place)", key: "sysctl")
     }
-    for name in groups where !UsualValues.has(group: name) {
+    for name in groups where !AllowedValues.has(group: name) {
       throw .withoutConsent("the group \(name.quoted) is not allowed", key: "group_add")
     }
     try requireConsentToNamespaces(of: settings, in: allocation)
@@ -51,7 +51,7 @@ extension DockerConfig {
     if let mode = texts["cgroupns"], !["", "private"].contains(mode), !settings.allows(mode: mode, of: "cgroupns") {
       throw .withoutConsent("the control groups of \(mode.quoted) are not allowed", key: "cgroupns")
     }
-    if let mode = texts["network_mode"], !UsualValues.has(networkMode: mode, in: "\(allocation)"),
+    if let mode = texts["network_mode"], !AllowedValues.has(networkMode: mode, in: "\(allocation)"),
       !settings.allows(mode: mode, of: "network")
     {
       throw .withoutConsent("the network \(mode.quoted) is not allowed", key: "network_mode")
@@ -68,18 +68,18 @@ extension DockerConfig {
     if hostArchive.isAbsolutePath, AllocationPath(host: hostArchive, allocation: directory.allocation) == nil {
       throw .withoutConsent("the archive \(hostArchive.quoted) is not allowed", key: "image", driver: "podman")
     }
-    if let logType, !UsualValues.logDrivers.contains(logType) {
+    if let logType, !AllowedValues.logDrivers.contains(logType) {
       throw .withoutConsent("the log driver \(logType.quoted) is not allowed", key: "logging")
     }
-    for (name, value) in logOptions where !UsualValues.has(logOption: name, value) {
+    for (name, value) in logOptions where !AllowedValues.has(logOption: name, value) {
       throw .withoutConsent("the option \(name.quoted) is not allowed", key: "logging")
     }
-    for name in storageOptions.names where !UsualValues.storageOptions.contains(name) {
+    for name in storageOptions.names where !AllowedValues.storageOptions.contains(name) {
       throw .withoutConsent("the option \(name.quoted) is not allowed", key: "storage_opt")
     }
     // With SELinux, `z` and `Z` have the engine label a whole tree by paths. `selinuxlabel` is consent to that.
     let mayRelabel = !settings.hasSELinux || !settings.selinuxLabel.isEmpty
-    let usual = UsualValues.volumeOptions + (mayRelabel ? ["z", "Z"] : [])
+    let usual = AllowedValues.volumeOptions + (mayRelabel ? ["z", "Z"] : [])
     for volume in volumes {
       let options = volume.fields(separatedBy: ":").dropFirst(2).flatMap { $0.fields(separatedBy: ",") }
       guard let unusual = options.first(where: { !usual.contains($0) }) else { continue }
@@ -89,7 +89,7 @@ extension DockerConfig {
     for text in mounts.flatMap({ [$0.source, $0.target, $0.propagation] }) where text.utf8.contains(UInt8(ascii: ",")) {
       throw .withoutConsent("the comma in \(text.quoted) is not allowed", key: "mount")
     }
-    for mount in mounts where !UsualValues.propagations.contains(mount.propagation) {
+    for mount in mounts where !AllowedValues.propagations.contains(mount.propagation) {
       throw .withoutConsent("the propagation \(mount.propagation.quoted) is not allowed", key: "mount")
     }
   }
@@ -109,7 +109,7 @@ extension DockerSettings {
   /// Refuses a `volume_mount` through which a container's other mounts would cover files of the host.
   func requireConsent(to mounts: [TaskMount]) throws(TaskFailure) {
     guard !allowsVolumes else { return }
-    for mount in mounts where !UsualValues.propagations.contains(mount.propagation) {
+    for mount in mounts where !AllowedValues.propagations.contains(mount.propagation) {
       throw TaskFailure(
         .driver,
         "the volume at \(mount.destination.quoted) may not be bidirectional; in volume_mount, that propagation_mode "

@@ -39,7 +39,7 @@ final class DockerEngine {
     _ method: String, _ path: String, _ body: JSONValue? = nil, archive: [UInt8] = [], headers: [HTTPHeader] = [],
     within limit: Interval? = DockerEngine.limit, stream: (([UInt8]) -> Void)? = nil,
     completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
-  ) -> EngineRequest {
+  ) -> EndpointRequest {
     var headers = [HTTPHeader("Connection", "close")] + headers
     var content = archive
     if !archive.isEmpty { headers.append(HTTPHeader("Content-Type", "application/x-tar")) }
@@ -47,7 +47,7 @@ final class DockerEngine {
       content = body.serialized
       headers.append(HTTPHeader("Content-Type", "application/json"))
     }
-    let request = EngineRequest(on: loop, stream: stream, completion: completion)
+    let request = EndpointRequest(on: loop, stream: stream, completion: completion)
     request.connectionErrorPrefix = connectionErrorPrefix
     request.begin(
       socket, HTTPClient.request(method, path, host: "docker", headers: headers, body: content), within: limit)
@@ -67,7 +67,7 @@ final class DockerEngine {
     let size = file.size
     let headers = ["Host: docker", "Connection: close", "Content-Type: application/x-tar", "Content-Length: \(size)"]
     let head = (["POST \(path) HTTP/1.1"] + headers + ["", ""]).joined(separator: "\r\n")
-    let request = EngineRequest(on: loop, stream: nil, completion: completion)
+    let request = EndpointRequest(on: loop, stream: nil, completion: completion)
     request.connectionErrorPrefix = connectionErrorPrefix
     // A second for each megabyte is enough for a memory card.
     request.begin(socket, Array(head.utf8), within: Self.limit + .seconds(min(size >> 20, 86_400)))
@@ -76,7 +76,7 @@ final class DockerEngine {
 }
 
 /// One request to the engine, to Consul or to Vault. Kept alive by its connection until it ends.
-final class EngineRequest {
+final class EndpointRequest {
   /// For callers that need the headers of an error.
   var acceptsAnyStatus = false
   /// Names the peer, which the words of the system for a failed connection do not.
@@ -96,10 +96,10 @@ final class EngineRequest {
   private var timer: DelayedCall?
 
   init(
-    on loop: Loop, maximumBodyBytes: Int = 64 << 20, stream: (([UInt8]) -> Void)?,
+    on loop: Loop, bodyBytesMax: Int = 64 << 20, stream: (([UInt8]) -> Void)?,
     completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
   ) {
-    parser = HTTPClient(maximumBodyBytes: maximumBodyBytes)
+    parser = HTTPClient(bodyBytesMax: bodyBytesMax)
     self.loop = loop
     self.stream = stream
     self.completion = completion
@@ -240,7 +240,7 @@ extension JSONValue {
 
 extension Result<HTTPResponse, EngineFailure> {
   /// The body of a successful response.
-  var json: JSONValue? { if case .success(let response) = self { EngineRequest.json(response.body) } else { .none } }
+  var json: JSONValue? { if case .success(let response) = self { EndpointRequest.json(response.body) } else { .none } }
   /// Podman's major version, if a successful response is Podman's.
   var podmanVersion: Int? {
     guard case .success(let response) = self else { return nil }

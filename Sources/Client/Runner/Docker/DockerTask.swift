@@ -32,7 +32,7 @@ final class DockerTask: DriverTask {
   private var isPerforming = false
   /// What `prepare` has found, and the image.
   private var prepared: (request: ContainerRequest, image: ImageStore.Found)?
-  private var wait: EngineRequest?
+  private var wait: EndpointRequest?
   /// Known once the engine has answered.
   private var isPodman = false
   private var timer: DelayedCall?
@@ -74,7 +74,7 @@ final class DockerTask: DriverTask {
 
   func recover() {
     // An earlier version may have started it.
-    if let config = try? DockerConfig(of: specification) { directory.noteMounts(of: config.hostSources) }
+    if let config = try? DockerConfig(of: specification) { directory.recordMounts(of: config.hostSources) }
     if let process = record.process { watch(process) }
     if record.container != nil { standby.watch(specification.id) }
     direct.resume()
@@ -111,7 +111,7 @@ final class DockerTask: DriverTask {
     wait?.cancel()
     ports.remove(machine.container)
     ports.bridges.remove(machine.container)
-    images.sweeper.disconnections[machine.container] = nil
+    images.garbageCollector.disconnections[machine.container] = nil
     processWatch?.close()
     monitorWatch?.close()
     freezeWatch?.close()
@@ -152,14 +152,14 @@ final class DockerTask: DriverTask {
       freezeWatch = ContainerFreezeWatch(process, on: loop) { [report] in report(.paused($0)) }
       if isPodman { watchMonitor(of: process) }
     case .watchFirewall(let need): watchFirewall(for: need)
-    case .noteVolumes(let names): images.sweeper.adopt(volumes: names.filter(isAnonymous(volume:)))
+    case .noteVolumes(let names): images.garbageCollector.adopt(volumes: names.filter(isAnonymous(volume:)))
     case .drainLogs where direct.isActive: direct.drain { [self] in step { $0.handleLogsDrained() } }
     case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
     case .store(let exit): machine.handleExitStored(record.store(exit))
     case .report(let news): report(news)
     case .end(let outcome):
       leave()
-      images.sweeper.heldImages[specification.id] = nil
+      images.garbageCollector.heldImages[specification.id] = nil
       standby.remove(specification.id)
       pins.release()
       // `docker cp` needs the mounts of a container that is kept.
@@ -188,10 +188,10 @@ final class DockerTask: DriverTask {
     monitorWatch = ContainerProcessWatch(ContainerProcess(id: parent, start: start), on: loop, ended: ended)
   }
 
-  private func watchFirewall(for need: EngineRules.Need) {
+  private func watchFirewall(for need: EngineRules.FirewallRequirement) {
     // On Podman, a container that is disconnected loses its rules.
     if !isPodman {
-      images.sweeper.disconnections[machine.container] = { [weak self] in
+      images.garbageCollector.disconnections[machine.container] = { [weak self] in
         if let self, machine.isRunning { report(.network(.disconnected)) }
       }
     }
@@ -203,14 +203,14 @@ final class DockerTask: DriverTask {
     ports.add(machine.container, need: need, wasMapped: record.wasMapped) { [weak self] finding in
       guard let self, machine.isRunning else { return }
       switch finding {
-      case .mapped: record.noteMapped()
+      case .mapped: record.recordMapped()
       case .lost: report(isPodman ? .network(.portsLost) : .message(ports.dockerLoss, details: [:]))
       }
     }
   }
 
   /// A new container gets a new device. Podman also makes a missing bridge for it, but Docker does not.
-  private func watchBridges(for need: EngineRules.Need) {
+  private func watchBridges(for need: EngineRules.FirewallRequirement) {
     let container = EngineBridges.Container(need: need, process: processWatch?.process)
     ports.bridges.add(machine.container, container) { [weak self] fault in
       guard let self, machine.isRunning else { return }
@@ -243,7 +243,7 @@ final class DockerTask: DriverTask {
       if result.podmanVersion != nil { isPodman = true }
       if result.failure?.isUnanswered == true { engineIsAway() }
       reportOutage(after: call, failure: result.failure)
-      step { $0.handle(result.map { EngineRequest.json($0.body) ?? .null }, to: call, at: now) }
+      step { $0.handle(result.map { EndpointRequest.json($0.body) ?? .null }, to: call, at: now) }
     }
     switch call {
     case .create:
@@ -376,7 +376,7 @@ final class DockerTask: DriverTask {
           reachesStore: store.directory != nil, imageUser: image.user,
           needsPingSysctl: images.podmanVersion != nil && PingSysctl.suitsPodman(at: settings.socket))
         prepared = (request, image)
-        if machine.isPreparing { images.sweeper.heldImages[specification.id] = image.id }
+        if machine.isPreparing { images.garbageCollector.heldImages[specification.id] = image.id }
         if machine.isPreparing, let warning = request.warning { report(.message(warning, details: [:])) }
         if machine.isPreparing, let warning = request.resolverWarning { report(.message(warning, details: [:])) }
         step { $0.handleImage(isPodman: request.isPodman) }
@@ -392,7 +392,7 @@ final class DockerTask: DriverTask {
       let body = try request.body()
       if let hosts = try request.hosts() { try directory.share(hosts) }
       if let resolver = request.resolverFile() { try directory.write(resolver) }
-      directory.noteMounts(of: request.config.hostSources)
+      directory.recordMounts(of: request.config.hostSources)
       let pinned = try pins.pinSources(
         in: body, allowsVolumes: settings.allowsVolumes, hostVolumes: specification.mounts.map(\.source))
       try request.requirePlainMounts(in: pinned)

@@ -9,7 +9,7 @@ import Reactor
 struct EngineBridges: Equatable, Sendable {
   /// A running container in networks of the engine.
   struct Container: Sendable {
-    let need: EngineRules.Need
+    let need: EngineRules.FirewallRequirement
     let process: ContainerProcess?
   }
 
@@ -30,7 +30,7 @@ struct EngineBridges: Equatable, Sendable {
   /// The most recently found one is last.
   private var bridges: [Bridge] = []
 
-  private static let maximumCount = 256
+  private static let countMax = 256
 
   /// Reads `saved`. The devices of an earlier boot are forgotten.
   init(saved text: String) {
@@ -84,7 +84,7 @@ struct EngineBridges: Equatable, Sendable {
     let bridge = Bridge(address: address, index: device.index)
     guard !bridges.contains(bridge) else { return }
     bridges.removeAll { $0.address.host == address.host }
-    bridges = Array(bridges.suffix(Self.maximumCount - 1)) + [bridge]
+    bridges = Array(bridges.suffix(Self.countMax - 1)) + [bridge]
   }
 
   /// Returns what is still wrong with the bridge; nil if nothing is.

@@ -16,10 +16,10 @@ final class EngineFirewallWatch {
     case lost
   }
 
-  private typealias Reading = (tool: EngineRules.Tool, result: Result<EngineRules, TaskFailure>)
+  private typealias RulesResult = (tool: EngineRules.Tool, result: Result<EngineRules, TaskFailure>)
 
   private struct Entry {
-    let need: EngineRules.Need
+    let need: EngineRules.FirewallRequirement
     var wasMapped: Bool
     var isMissing = false
     var isReported = false
@@ -75,7 +75,9 @@ final class EngineFirewallWatch {
 
   /// Unless the running container `wasMapped`, it is dropped if it has no rules now: an engine needs none for a
   /// rootless container, or in a network such as `macvlan`.
-  func add(_ container: String, need: EngineRules.Need, wasMapped: Bool, notify: @escaping (Finding) -> Void) {
+  func add(
+    _ container: String, need: EngineRules.FirewallRequirement, wasMapped: Bool, notify: @escaping (Finding) -> Void
+  ) {
     entries[container] = Entry(need: need, wasMapped: wasMapped, notify: notify)
     begin()
   }
@@ -88,9 +90,9 @@ final class EngineFirewallWatch {
     // The rules of a container that is added meanwhile may be younger than what is read.
     let containers = entries.keys.sorted()
     let tools = entries.values.allSatisfy(\.need.isDocker) ? [.iptables] : EngineRules.Tool.allCases
-    loop.submitWork { () -> [Reading] in
+    loop.submitWork { () -> [RulesResult] in
       tools.map { tool in (tool, Result { () throws(TaskFailure) in try tool.read() }) }
-    } completion: { [self] (readings: [Reading]) in
+    } completion: { [self] (readings: [RulesResult]) in
       guard !isClosed else { return }
       finishComparison(of: containers, readings)
       bridges.dockerSubnets = repair.subnets
@@ -133,13 +135,13 @@ final class EngineFirewallWatch {
     }
   }
 
-  private func isRepairable(_ need: EngineRules.Need) -> Bool {
+  private func isRepairable(_ need: EngineRules.FirewallRequirement) -> Bool {
     guard need.isDocker, let address = need.address else { return false }
     return repair.subnets.contains { $0.contains(address) }
   }
 
   /// A host need not have both tools. But while one fails that has shown a container's rules, nothing counts as lost.
-  private func finishComparison(of containers: [String], _ readings: [Reading]) {
+  private func finishComparison(of containers: [String], _ readings: [RulesResult]) {
     var served: Set<String> = []
     var failures: [(tool: EngineRules.Tool, text: String)] = []
     for (tool, result) in readings {

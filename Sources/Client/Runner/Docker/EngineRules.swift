@@ -22,7 +22,7 @@ struct EngineRules: Sendable {
   }
 
   /// What a container needs the firewall for.
-  struct Need: Hashable, Sendable {
+  struct FirewallRequirement: Hashable, Sendable {
     /// In a network of the engine; nil if it has none.
     let address: IPAddress?
     let hasPorts: Bool
@@ -76,7 +76,7 @@ struct EngineRules: Sendable {
   }
 
   /// A container of Podman with ports is judged by those, and any other by its way out.
-  func meet(_ need: Need, of container: String) -> Bool {
+  func meet(_ need: FirewallRequirement, of container: String) -> Bool {
     if need.hasPorts, targets.contains(container) { return true }
     guard let address = need.address else { return false }
     if need.isDocker { return dockerSubnets.contains { $0.contains(address) } }
@@ -88,7 +88,7 @@ struct EngineRules: Sendable {
   }
 }
 
-extension EngineRules.Need {
+extension EngineRules.FirewallRequirement {
   /// From the engine's description of a container. Nil if that is in no network of the engine, or in that of another
   /// container: the client itself repairs the network of a group.
   init?(_ description: JSONValue) {

@@ -16,12 +16,12 @@ final class ImagePull {
   private let startedAt: Instant
   private var lastActivity: Instant
   private var reportsAt: Instant
-  private var request: EngineRequest?
+  private var request: EndpointRequest?
   private var timer: DelayedCall?
 
   /// A task keeps only ten events, so progress is reported early and then at doubling intervals.
   private static let firstReport = Interval.seconds(10)
-  private static let maximumReportInterval = Interval.minutes(2)
+  private static let reportIntervalMax = Interval.minutes(2)
 
   init(on loop: Loop) {
     self.loop = loop
@@ -61,7 +61,7 @@ final class ImagePull {
         return completion("context canceled")
       }
       if loop.now >= reportsAt {
-        reportsAt = loop.now + min(loop.now - startedAt, Self.maximumReportInterval)
+        reportsAt = loop.now + min(loop.now - startedAt, Self.reportIntervalMax)
         for waiter in waiters { waiter.note(progress.text(after: loop.now - startedAt)) }
       }
       watch(silence, completion)

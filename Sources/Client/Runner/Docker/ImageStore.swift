@@ -18,7 +18,7 @@ final class ImageStore {
 
   typealias Completion = (Result<Found, TaskFailure>) -> Void
 
-  let sweeper: EngineSweeper
+  let garbageCollector: DockerGarbageCollector
   /// The major version of the engine that last told an image's ID, if that was Podman.
   private(set) var podmanVersion: Int?
   private let loop: Loop
@@ -37,7 +37,7 @@ final class ImageStore {
     self.settings = settings.docker
     allocations = settings.allocations
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
-    sweeper = EngineSweeper(settings, on: loop)
+    garbageCollector = DockerGarbageCollector(settings, on: loop)
   }
 
   /// `note` receives messages for task events.
@@ -96,7 +96,7 @@ final class ImageStore {
           }
           // An unreachable registry must not prevent using a local image, unless the job has asked for a fresh one.
           if let error { note("Image could not be updated; using the local one: \(error)") }
-          if fresh.id != local?.id { sweeper.adopt(image: fresh.id, named: image.name) }
+          if fresh.id != local?.id { garbageCollector.adopt(image: fresh.id, named: image.name) }
           completion(.success(fresh))
         }
       }
@@ -118,7 +118,7 @@ final class ImageStore {
 
   func close() {
     isClosed = true
-    sweeper.close()
+    garbageCollector.close()
     for pull in pulls.values { pull.cancel() }
     pulls = [:]
     loads = []
@@ -129,7 +129,7 @@ final class ImageStore {
       guard !isClosed else { return }
       let id = result.json?["Id"]?.string
       if let id {
-        sweeper.noteUse(of: id)
+        garbageCollector.recordUse(of: id)
         podmanVersion = result.podmanVersion
       }
       let config = result.json?["Config"]
@@ -186,7 +186,7 @@ final class ImageStore {
       let known = list.json?.array?.compactMap { $0["Id"]?.string }
       upload(path, directory, refuse) { [self] result in
         let body: [UInt8] = (try? result.get())?.body ?? []
-        let lines = body.split(separator: 0x0A).compactMap { EngineRequest.json(Array($0)) }
+        let lines = body.split(separator: 0x0A).compactMap { EndpointRequest.json(Array($0)) }
         // Docker 20.10.24 answers 200 before it reads the archive, and puts an error into the body.
         let errors = lines.compactMap { $0["error"]?.string }
         if let error = result.failure?.text ?? errors.first { return fail(error) }
@@ -210,7 +210,7 @@ final class ImageStore {
   ) {
     guard let image = images.first else { return next(found) }
     identify(image) { [self] fresh, _ in
-      if let fresh, known?.contains(fresh.id) == false { sweeper.adopt(image: fresh.id, named: image.name) }
+      if let fresh, known?.contains(fresh.id) == false { garbageCollector.adopt(image: fresh.id, named: image.name) }
       adopt(images.dropFirst(), besides: known, found: fresh.map { found + [$0] } ?? found, then: next)
     }
   }

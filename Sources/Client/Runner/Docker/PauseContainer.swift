@@ -61,7 +61,7 @@ struct PauseContainer {
       switch result {
       case .failure(let failure): completion(.failure(failure))
       case .success(let response):
-        let lines = response.body.split(separator: 0x0A).compactMap { EngineRequest.json(Array($0)) }
+        let lines = response.body.split(separator: 0x0A).compactMap { EndpointRequest.json(Array($0)) }
         guard let image = lines.compactMap({ $0["status"]?.string.flatMap(PauseImage.id) }).last else {
           let reason = lines.compactMap { $0["error"]?.string }.first ?? "the engine has not told its ID"
           return completion(.failure(EngineFailure(status: 409, text: "cannot import \(PauseImage.name): \(reason)")))

@@ -15,15 +15,15 @@ struct PullProgress {
   /// Errors arrive in the body, because the HTTP status is sent before the pull starts.
   private(set) var error: String?
 
-  private static let maximumLineBytes = 64 << 10
-  private static let maximumLayers = 1024
+  private static let lineBytesMax = 64 << 10
+  private static let layersMax = 1024
 
   mutating func take(_ bytes: [UInt8]) {
     for byte in bytes {
       if byte == UInt8(ascii: "\n") {
-        if let message = EngineRequest.json(line) { take(message: message) }
+        if let message = EndpointRequest.json(line) { take(message: message) }
         line = []
-      } else if line.count < Self.maximumLineBytes {
+      } else if line.count < Self.lineBytesMax {
         line.append(byte)
       }
     }
@@ -46,7 +46,7 @@ struct PullProgress {
   private mutating func take(message: JSONValue) {
     if let text = message["error"]?.string { error = text }
     guard let status = message["status"]?.string, !status.hasPrefix("Pulling from") else { return }
-    guard let id = message["id"]?.string, layers.count < Self.maximumLayers else { return }
+    guard let id = message["id"]?.string, layers.count < Self.layersMax else { return }
     var layer = layers[id] ?? Layer()
     layer.status = status
     layer.current = layer.total

@@ -41,7 +41,7 @@ struct RegistryCredentials: Hashable, Sendable {
       let bytes = FileBytes.readAll(settings.credentialsFile, maximum: 1 << 20)
       // Docker takes an empty file for one without logins.
       let isEmpty = bytes?.allSatisfy { $0 <= UInt8(ascii: " ") } == true
-      guard let file = isEmpty ? JSONValue.object(JSONObject()) : bytes.flatMap(EngineRequest.json) else {
+      guard let file = isEmpty ? JSONValue.object(JSONObject()) : bytes.flatMap(EndpointRequest.json) else {
         throw TaskFailure(.driver, "\(settings.credentialsFile) cannot be read as JSON")
       }
       let own = addresses(of: host(image.repository)).compactMap { file["credHelpers"]?[$0]?.string }.first
@@ -88,7 +88,7 @@ struct RegistryCredentials: Hashable, Sendable {
       let run = call(program, Array(address.utf8))
       // These words are how the helpers' protocol says that.
       if run.output.starts(with: "credentials not found".utf8) { continue }
-      guard run.isSuccess, let answer = EngineRequest.json(run.output) else {
+      guard run.isSuccess, let answer = EndpointRequest.json(run.output) else {
         // By that protocol, the reason of a failure is on standard output. An answer there would hold a password.
         let isReason = !run.isSuccess && !run.output.contains(UInt8(ascii: "{"))
         let reason = isReason ? String(decoding: run.output.prefix(300), as: UTF8.self) : ""

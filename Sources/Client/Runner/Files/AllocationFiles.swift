@@ -11,7 +11,7 @@ public protocol FileReceiver: AnyObject {
   /// False: `.resume` follows when the reader can take more.
   func sendFile(_ id: FileReaderID, _ payload: [UInt8]) -> Bool
   /// A program has read this many more bytes of its input.
-  func noteRead(_ count: Int, by id: FileReaderID)
+  func recordRead(_ count: Int, by id: FileReaderID)
   func endFile(_ id: FileReaderID, _ failure: FileFailure?)
 }
 
@@ -74,7 +74,7 @@ public final class AllocationFiles {
     case .snapshot(let id, let allocation, let tasks): snapshot(allocation, tasks, for: id)
     case .open(let id, let request):
       readers[id] = Reader(
-        file: FileReader(request, in: request.isCollected ? KeptLogs(settings).directory : allocations),
+        file: FileReader(request, in: request.isCollected ? RetainedLogs(settings).directory : allocations),
         heartbeatAt: loop.now + Self.heartbeatInterval)
       readNext(id)
     case .execute(let id, let request): execute(request, for: id)
@@ -104,7 +104,7 @@ public final class AllocationFiles {
         self?.sessions[id] = nil
         self?.receiver.endFile(id, $0)
       }
-      session.consumed = { [weak self] in self?.receiver.noteRead($0, by: id) }
+      session.consumed = { [weak self] in self?.receiver.recordRead($0, by: id) }
       session.task = request.task
       sessions[id] = session
     } catch {

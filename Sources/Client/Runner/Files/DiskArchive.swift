@@ -43,7 +43,7 @@ struct DiskArchive {
   private static let blockBytes = 512
   private static let pieceBytes = 64 << 10
   /// Each level holds two descriptors, and a process may have as few as 1024.
-  private static let maximumDepth = 400
+  private static let nestingMax = 400
 
   private let output: ([UInt8]) -> Bool
   /// The first path of each file that has several.
@@ -78,8 +78,8 @@ struct DiskArchive {
   }
 
   private mutating func addEntries(of directory: FoundFile, as path: [UInt8], depth: Int) throws(TaskFailure) {
-    guard depth <= Self.maximumDepth else {
-      throw TaskFailure(.setup, "it has more than \(Self.maximumDepth) levels of directories")
+    guard depth <= Self.nestingMax else {
+      throw TaskFailure(.setup, "it has more than \(Self.nestingMax) levels of directories")
     }
     guard let listing = unsafe directory.withLink({ unsafe opendir($0) }) else { throw Self.failure(path) }
     defer { unsafe closedir(listing) }

@@ -10,7 +10,7 @@ struct FileListing: Record {
   /// Only for a single file.
   private var contentType = ""
 
-  private static let maximumCount = 10_000
+  private static let countMax = 10_000
 
   mutating func declare(_ field: inout Fields) {
     let nanoseconds = Int64(status.st_mtim.tv_sec) &* 1_000_000_000 &+ Int64(status.st_mtim.tv_nsec)
@@ -29,7 +29,7 @@ struct FileListing: Record {
       throw FileFailure(500, "open \(tree.root)/\(path.drop { $0 == "/" }): not a directory")
     }
     let files = directory.withLink { place in
-      FileTree.names(in: place, maximum: FileTree.listedMax).prefix(maximumCount).compactMap { name in
+      FileTree.names(in: place, maximum: FileTree.listedMax).prefix(countMax).compactMap { name in
         FileTree.status("\(place)/\(name)").map { FileListing(name, $0) }
       }
     }

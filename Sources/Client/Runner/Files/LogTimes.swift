@@ -8,7 +8,7 @@ struct LogTimes {
   private let file: FoundFile
 
   private static let entryBytes = 16
-  static let maximumCount = 4096
+  static let countMax = 4096
 
   /// Nil for a log without times, such as one that an earlier version has written.
   init?(ofLog name: String, in tree: AllocationTree) {
@@ -21,12 +21,12 @@ struct LogTimes {
 
   /// Gives `output` its times. If there are too many, it loses its end instead, but never all of its text.
   func fill(_ output: inout TimedOutput) {
-    for entry in entries(from: lastIndex(notAfter: output.offset), count: Self.maximumCount) {
+    for entry in entries(from: lastIndex(notAfter: output.offset), count: Self.countMax) {
       let offset = Int(clamping: max(0, entry.offset - output.offset))
       guard offset < output.text.count, offset >= output.times.last?.offset ?? 0 else { break }
       output.times.append(OutputTime(offset: offset, time: entry.time))
     }
-    guard output.times.count == Self.maximumCount, let end = output.times.last?.offset, end > 0 else { return }
+    guard output.times.count == Self.countMax, let end = output.times.last?.offset, end > 0 else { return }
     output.text.removeSubrange(end...)
     output.times.removeAll { $0.offset == end }
   }

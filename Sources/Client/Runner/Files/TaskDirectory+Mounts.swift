@@ -25,7 +25,7 @@ extension TaskDirectory {
 
   /// From now on, `write` changes those of `sources` that are files in place. Relative ones are in the task's
   /// directory.
-  func noteMounts(of sources: [String]) {
+  func recordMounts(of sources: [String]) {
     let known = mountedPaths
     var paths = known
     for source in sources.prefix(PinnedMounts.sourcesMax) {

@@ -58,7 +58,7 @@ struct ContainerRecord {
   }
 
   /// On a third line. If this fails, the next agent does not notice rules that were lost while no agent ran.
-  func noteMapped() { _ = write((lines + [""]).prefix(2).joined(separator: "\n") + "\n" + Self.mappedMark) }
+  func recordMapped() { _ = write((lines + [""]).prefix(2).joined(separator: "\n") + "\n" + Self.mappedMark) }
 
   /// Whether the firewall was seen to have rules for the container.
   var wasMapped: Bool { lines.dropFirst(2).first == Self.mappedMark }

@@ -41,7 +41,7 @@ struct NetworkAttachment: Sendable {
   }
 
   private static func read(_ file: String) -> JSONObject? {
-    FileBytes.readAll(file).flatMap(EngineRequest.json)?.object
+    FileBytes.readAll(file).flatMap(EndpointRequest.json)?.object
   }
 
   private static func copy(of allocation: AllocationID, owner: String) -> JSONObject? {
@@ -188,7 +188,7 @@ struct NetworkAttachment: Sendable {
     let run = try HostNetwork.exclusively {
       ProgramCall([program], input: JSONValue.object(config).serialized, environment: environment)
     }
-    let answer = EngineRequest.json(run.output)
+    let answer = EndpointRequest.json(run.output)
     guard run.isSuccess else {
       let reason = answer?["msg"]?.string ?? run.errors
       throw TaskFailure(.setup, "plugin type=\"\(type)\" failed (\(command.lowercased())): \(reason)")

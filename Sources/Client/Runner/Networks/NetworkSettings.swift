@@ -140,7 +140,7 @@ extension NetworkSettings {
     var lists = NameMap<JSONValue>()
     for file in FileTree.names(in: configurationDirectory).reversed() {
       guard [".conflist", ".conf", ".json"].contains(where: { file.hasSuffix($0) }),
-        let list = FileBytes.readAll("\(configurationDirectory)/\(file)").flatMap(EngineRequest.json),
+        let list = FileBytes.readAll("\(configurationDirectory)/\(file)").flatMap(EndpointRequest.json),
         let name = list["name"]?.string
       else { continue }
       lists[name] = list

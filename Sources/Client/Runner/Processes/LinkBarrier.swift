@@ -46,7 +46,7 @@ enum LinkBarrier {
   static func lift(from root: String) throws(TaskFailure) {
     var state: [UInt8] = []
     while let line = readLine() { state += line.utf8 }
-    guard let process = EngineRequest.json(state)?["pid"]?.integer else {
+    guard let process = EndpointRequest.json(state)?["pid"]?.integer else {
       throw TaskFailure(.setup, "the runtime has not named the task's process")
     }
     guard HostSystem.enterMounts(of: Int32(clamping: process)), set(root, followsLinks: true) else {

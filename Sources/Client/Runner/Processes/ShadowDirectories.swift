@@ -15,7 +15,7 @@ struct ShadowDirectories {
   private var devices: Set<dev_t> = []
 
   /// Each entry takes a mount, and the kernel allows 100,000 in a namespace.
-  private static let maximumEntries = 10_000
+  private static let entriesMax = 10_000
 
   init(scratch: String) { self.scratch = scratch }
 
@@ -46,10 +46,10 @@ struct ShadowDirectories {
     let operation = "add a mount point to a read-only directory"
     guard let status = original.status else { throw TaskDirectory.failure(operation) }
     if devices.contains(status.st_dev) { return original }
-    let names = original.withLink { FileTree.names(in: $0, maximum: Self.maximumEntries + 3) }
-    guard names.count <= Self.maximumEntries else {
+    let names = original.withLink { FileTree.names(in: $0, maximum: Self.entriesMax + 3) }
+    guard names.count <= Self.entriesMax else {
       throw TaskFailure(
-        .setup, "cannot \(operation) with more than \(Self.maximumEntries) entries; create it on the host first")
+        .setup, "cannot \(operation) with more than \(Self.entriesMax) entries; create it on the host first")
     }
     let options = "mode=\(String(status.st_mode & 0o7777, radix: 8)),uid=\(status.st_uid),gid=\(status.st_gid)"
     guard original.withLink({ unsafe access($0, R_OK) }) == 0,

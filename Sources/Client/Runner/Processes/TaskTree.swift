@@ -22,7 +22,7 @@ struct TaskTree {
   private var mounts: [String: (source: FoundFile?, view: Int?)] = [:]
 
   /// For one path, with the parts of all its links.
-  private static let maximumParts = 256
+  private static let partsMax = 256
 
   /// The directories among `hiddenPaths`, which are host paths without links, appear empty.
   init(_ directory: TaskDirectory, hiding hiddenPaths: [String] = []) throws(TaskFailure) {
@@ -42,7 +42,7 @@ struct TaskTree {
     let top = Place(path: "/", file: root, view: nil)
     var way: [Place] = []
     var parts = path.pathParts[...]
-    for _ in 0...Self.maximumParts {
+    for _ in 0...Self.partsMax {
       let parent = way.last ?? top
       guard let name = parts.popFirst() else { return parent }
       guard parent.file.map({ $0.kind == S_IFDIR }) ?? true else { return nil }

@@ -27,14 +27,14 @@ extension Evaluator {
     for index in arguments.indices {
       guard let parameter = index < names.count ? function.parameters[index] : function.rest else { continue }
       if case .null = arguments[index].value, !parameter.allowsNull {
-        note(argument: parameter.name, "argument must not be null", arguments[index].place)
+        diagnose(argument: parameter.name, "argument must not be null", arguments[index].place)
         isKnown = false
         continue
       }
       do {
         arguments[index].value = try arguments[index].value.converted(to: parameter.type)
       } catch {
-        note(argument: parameter.name, error.text, arguments[index].place)
+        diagnose(argument: parameter.name, error.text, arguments[index].place)
         isKnown = false
       }
     }
@@ -53,7 +53,7 @@ extension Evaluator {
       case .argument(let index, let reason):
         let parameter = index < function.parameters.count ? function.parameters[index] : function.rest
         let place = index < arguments.count ? arguments[index].place : call.closeRange
-        note(argument: parameter?.name ?? "", reason, place)
+        diagnose(argument: parameter?.name ?? "", reason, place)
         return .unknown
       }
     }
@@ -63,8 +63,8 @@ extension Evaluator {
     fail("Error in function call", "Call to function \"\(call.name)\" failed: \(reason).", call.startRange)
   }
 
-  private mutating func note(argument name: String, _ reason: String, _ range: Range<Int>) {
-    note("Invalid function argument", "Invalid value for \"\(name)\" parameter: \(reason).", range)
+  private mutating func diagnose(argument name: String, _ reason: String, _ range: Range<Int>) {
+    diagnose("Invalid function argument", "Invalid value for \"\(name)\" parameter: \(reason).", range)
   }
 
   private mutating func fail(unknownFunction call: Expression.Call) -> Value {
@@ -88,13 +88,13 @@ extension Evaluator {
     switch last.value {
     case .unknown: return nil
     case .null:
-      note(
+      diagnose(
         "Invalid expanding argument value", "The expanding argument (indicated by ...) must not be null.",
         expression.range)
       return nil
     default:
       guard let elements = last.value.elements else {
-        note(
+        diagnose(
           "Invalid expanding argument value",
           "The expanding argument (indicated by ...) must be of a tuple, list, or set type.", expression.range)
         return nil
@@ -107,14 +107,14 @@ extension Evaluator {
     _ call: Expression.Call, _ places: [Range<Int>], _ names: [String], hasRest: Bool
   ) -> Bool {
     if places.count < names.count {
-      note(
+      diagnose(
         "Not enough function arguments",
         "Function \"\(call.name)\" expects \(hasRest ? "at least " : "")\(names.count) argument(s). Missing value for "
           + "\"\(names[places.count])\".", call.closeRange)
       return false
     }
     if places.count > names.count, !hasRest {
-      note(
+      diagnose(
         "Too many function arguments", "Function \"\(call.name)\" expects only \(names.count) argument(s).",
         places[names.count])
       return false
@@ -125,7 +125,8 @@ extension Evaluator {
   // MARK: Functions with unevaluated arguments
 
   /// The value and its diagnostics.
-  private mutating func attempt(_ expression: Expression, in scope: Scope) -> (value: Value, notes: [Diagnostic]) {
+  private mutating func attempt(_ expression: Expression, in scope: Scope) -> (value: Value, notes: [SourceDiagnostic])
+  {
     let before = diagnostics
     diagnostics = []
     let value = value(of: expression, in: scope)
@@ -156,7 +157,7 @@ extension Evaluator {
     do {
       return try value.converted(to: type)
     } catch {
-      note(argument: "value", error.text, call.arguments[0].startRange)
+      diagnose(argument: "value", error.text, call.arguments[0].startRange)
       return .unknown
     }
   }

@@ -6,13 +6,13 @@ extension Evaluator {
     switch value {
     case .unknown: return nil
     case .null:
-      note(
+      diagnose(
         "Iteration over null value", "A null value cannot be used as the collection in a 'for' expression.",
         collection.range)
       return nil
     default:
       if let pairs = value.pairs { return pairs }
-      note(
+      diagnose(
         "Iteration over non-iterable value",
         "A value of type \(value.type.text) cannot be used as the collection in a 'for' expression.", collection.range)
       return nil
@@ -35,7 +35,7 @@ extension Evaluator {
       }
       guard let name = memberName(keyExpression, in: scope) else { return .unknown }
       if members[name] != nil, !loop.groups {
-        note(
+        diagnose(
           "Duplicate object key",
           "Two different items produced the key \"\(name)\" in this 'for' expression. If duplicates are expected, use "
             + "the ellipsis (...) after the value expression to enable grouping by key.", keyExpression.range)
@@ -52,11 +52,11 @@ extension Evaluator {
     do {
       switch try value(of: condition, in: scope).converted(to: .bool) {
       case .bool(let flag): return flag
-      case .null: note("Condition is null", "The value of the 'if' clause must not be null.", condition.range)
+      case .null: diagnose("Condition is null", "The value of the 'if' clause must not be null.", condition.range)
       default: break
       }
     } catch {
-      note("Invalid 'for' condition", "The 'if' clause value is invalid: \(error.text).", condition.range)
+      diagnose("Invalid 'for' condition", "The 'if' clause value is invalid: \(error.text).", condition.range)
     }
     return nil
   }
@@ -66,11 +66,11 @@ extension Evaluator {
       switch try value(of: key, in: scope).converted(to: .string) {
       case .string(let name): return name
       case .null:
-        note("Invalid object key", "Key expression in 'for' expression must not produce a null value.", key.range)
+        diagnose("Invalid object key", "Key expression in 'for' expression must not produce a null value.", key.range)
       default: break
       }
     } catch {
-      note("Invalid object key", "The key expression produced an invalid result: \(error.text).", key.range)
+      diagnose("Invalid object key", "The key expression produced an invalid result: \(error.text).", key.range)
     }
     return nil
   }
@@ -95,13 +95,13 @@ extension Evaluator {
           switch try value.converted(to: .string) {
           case .string(let part): isKnown = append(part, expression.range, to: &text) && isKnown
           case .null:
-            note(
+            diagnose(
               "Invalid template interpolation value",
               "The expression result is null. Cannot include a null value in a string template.", expression.range)
           default: isKnown = false
           }
         } catch {
-          note(
+          diagnose(
             "Invalid template interpolation value",
             "Cannot include the given value in a string template: \(error.text).", expression.range)
         }

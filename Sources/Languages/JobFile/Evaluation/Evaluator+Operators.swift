@@ -21,7 +21,7 @@ extension Evaluator {
     do {
       return try value.converted(to: type)
     } catch {
-      note("Invalid operand", "Unsuitable value for \(side) operand: \(error.text).", range)
+      diagnose("Invalid operand", "Unsuitable value for \(side) operand: \(error.text).", range)
       return nil
     }
   }
@@ -108,9 +108,9 @@ extension Evaluator {
     case .bool(let flag): return flag
     case .unknown: return nil
     case .null:
-      note(
+      diagnose(
         "Null condition", "The condition value is null. Conditions must either be true or false.", condition.range)
-    default: note("Incorrect condition type", "The condition expression must be of type bool.", condition.range)
+    default: diagnose("Incorrect condition type", "The condition expression must be of type bool.", condition.range)
     }
     return nil
   }

@@ -2,7 +2,7 @@ extension Evaluator {
   /// Reads an expression as a type, such as `list(string)`; reports an error and returns `nil` if it is invalid.
   mutating func type(from expression: Expression, allowsAny: Bool) -> ValueType? {
     func invalid(_ evaluator: inout Evaluator, _ detail: String, _ range: Range<Int>) -> ValueType? {
-      evaluator.note("Invalid type specification", detail, range)
+      evaluator.diagnose("Invalid type specification", detail, range)
       return nil
     }
 
@@ -52,7 +52,7 @@ extension Evaluator {
 
   private mutating func type(from call: Expression.Call, allowsAny: Bool) -> ValueType? {
     func invalid(_ evaluator: inout Evaluator, _ detail: String, _ range: Range<Int>) -> ValueType? {
-      evaluator.note("Invalid type specification", detail, range)
+      evaluator.diagnose("Invalid type specification", detail, range)
       return nil
     }
     let inParentheses = call.startRange.upperBound - 1..<call.closeRange.upperBound
@@ -117,13 +117,13 @@ extension Evaluator {
       return type(from: expression, allowsAny: allowsAny)
     }
     guard allowsAny else {
-      note(
+      diagnose(
         "Invalid type specification", "Optional attribute modifier is only for type constraints, not for exact types.",
         call.nameRange)
       return nil
     }
     guard call.arguments.count == 1 else {
-      note(
+      diagnose(
         "Invalid type specification", "Optional attribute modifier expects only one argument: the attribute type.",
         call.startRange.upperBound - 1..<call.closeRange.upperBound)
       return nil

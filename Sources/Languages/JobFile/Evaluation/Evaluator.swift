@@ -16,34 +16,34 @@ struct Evaluator {
   var clientVariable: ((String) -> String?)?
   var functions = Function.all
   var environment: FunctionEnvironment
-  var diagnostics: [Diagnostic] = []
-  var stepLimit = Self.maximumSteps
+  var diagnostics: [SourceDiagnostic] = []
+  var stepLimit = Self.stepsMax
   private(set) var steps = 0
   /// The limit that stopped evaluation. Kept out of `diagnostics` so that `try` cannot suppress it.
-  private(set) var limitError: Diagnostic?
+  private(set) var limitError: SourceDiagnostic?
 
   /// Limits the work: a few nested loops can take very long, and job files are untrusted.
-  static let maximumSteps = 2_000_000
+  static let stepsMax = 2_000_000
   /// Limits the nesting of values, because code that handles them recurses once per level.
-  static let maximumDepth = 200
+  static let nestingMax = 200
 
-  var allDiagnostics: [Diagnostic] { limitError.map { diagnostics + [$0] } ?? diagnostics }
+  var allDiagnostics: [SourceDiagnostic] { limitError.map { diagnostics + [$0] } ?? diagnostics }
 
   init(source: SourceText, environment: FunctionEnvironment) {
     self.source = source
     self.environment = environment
   }
 
-  mutating func note(_ summary: String, _ detail: String, _ range: Range<Int>) {
+  mutating func diagnose(_ summary: String, _ detail: String, _ range: Range<Int>) {
     // Counting columns takes time, and errors in a loop take memory.
     steps += 100 + (clientVariable == nil ? 0 : range.upperBound / 8)
     guard steps <= stepLimit || diagnostics.isEmpty else { return }
-    diagnostics.append(Diagnostic(summary, detail, at: source.place(range)))
+    diagnostics.append(SourceDiagnostic(summary, detail, at: source.place(range)))
   }
 
   /// Records an error and returns the value of a failed expression.
   mutating func fail(_ summary: String, _ detail: String, _ range: Range<Int>) -> Value {
-    note(summary, detail, range)
+    diagnose(summary, detail, range)
     return .unknown
   }
 
@@ -51,8 +51,8 @@ struct Evaluator {
   mutating func mayContinue(_ range: Range<Int>, cost: Int = 1) -> Bool {
     steps += cost
     if steps > stepLimit, limitError == nil {
-      limitError = Diagnostic(
-        "Too much to compute", "The expressions of a job file may take at most \(Self.maximumSteps) steps.",
+      limitError = SourceDiagnostic(
+        "Too much to compute", "The expressions of a job file may take at most \(Self.stepsMax) steps.",
         at: source.place(range))
     }
     return limitError == nil
@@ -60,9 +60,9 @@ struct Evaluator {
 
   /// Charges for a value's size on each use: values that share storage can be huge without taking memory.
   mutating func admit(_ value: Value, _ range: Range<Int>) -> Value {
-    guard let weight = value.weight(limit: stepLimit, depth: Self.maximumDepth) else {
-      limitError = Diagnostic(
-        "Nested too deeply", "Lists and maps may be nested \(Self.maximumDepth) levels deep.", at: source.place(range))
+    guard let weight = value.weight(limit: stepLimit, depth: Self.nestingMax) else {
+      limitError = SourceDiagnostic(
+        "Nested too deeply", "Lists and maps may be nested \(Self.nestingMax) levels deep.", at: source.place(range))
       return .unknown
     }
     return mayContinue(range, cost: weight) ? value : .unknown
@@ -120,7 +120,7 @@ struct Evaluator {
   private mutating func objectKey(_ item: Expression.Item, in scope: Scope) -> String? {
     if case .reference(let name, let steps) = item.key.kind {
       if steps.isEmpty { return name }
-      note(
+      diagnose(
         "Ambiguous attribute key",
         "If this expression is intended to be a reference, wrap it in parentheses. If it's instead intended as a "
           + "literal name containing periods, wrap it in quotes to create a string literal.", item.key.range)
@@ -132,13 +132,13 @@ struct Evaluator {
     let key = value(of: item.key, in: scope)
     if case .null = key {
       // Nomad reports this at the value, not the key.
-      note("Null value as key", "Can't use a null value as a key.", item.value.range)
+      diagnose("Null value as key", "Can't use a null value as a key.", item.value.range)
       return nil
     }
     do {
       if case .string(let name) = try key.converted(to: .string) { return name }
     } catch {
-      note("Incorrect key type", "Can't use this value as a key: \(error.text).", item.key.range)
+      diagnose("Incorrect key type", "Can't use this value as a key: \(error.text).", item.key.range)
     }
     return nil
   }

@@ -9,7 +9,7 @@ struct Format {
   private var offset = 0
 
   /// Wider than any real column.
-  private static let maximumWidth = 1 << 16
+  private static let widthMax = 1 << 16
 
   static func text(_ format: String, _ arguments: [Value]) throws(FunctionError) -> String {
     var rest = format.unicodeScalars[...]
@@ -43,7 +43,7 @@ struct Format {
       result += try item.apply(to: arguments[next])
       next += 1
       highest = max(highest, next)
-      guard result.utf8.count <= FunctionEnvironment.maximumTextBytes else { throw .tooLarge }
+      guard result.utf8.count <= FunctionEnvironment.textBytesMax else { throw .tooLarge }
     }
     guard highest >= arguments.count else {
       let reason = highest == 0 ? "no verbs in format string" : "only \(highest) used by format string"
@@ -60,7 +60,7 @@ struct Format {
       let digits = rest.prefix { ("0"..."9").contains($0) }
       rest.removeFirst(digits.count)
       count += digits.count
-      return digits.isEmpty ? nil : min(Int(String(digits)) ?? Self.maximumWidth, Self.maximumWidth)
+      return digits.isEmpty ? nil : min(Int(String(digits)) ?? Self.widthMax, Self.widthMax)
     }
     while let flag = rest.first, ["-", "+", "#", " ", "0"].contains(flag) {
       flags.insert(Character(flag))

@@ -57,10 +57,10 @@ struct FunctionEnvironment: Sendable {
   var cost = 0
 
   /// Each step doubles the time; 12 is a quarter of a second.
-  var maximumBcryptCost: Int { files == nil ? 12 : 31 }
+  var bcryptCostMax: Int { files == nil ? 12 : 31 }
 
   /// A few functions produce large output from small input; none may exhaust memory.
-  static let maximumTextBytes = 4 << 20
+  static let textBytesMax = 4 << 20
 }
 
 extension Value {

@@ -175,7 +175,7 @@ extension Function {
     return .tuple(elements)
   }
 
-  static let maximumRange = 1024
+  static let rangeMax = 1024
 
   private static func numbers(_ parameters: [Number]) throws(FunctionError) -> Value {
     guard (1...3).contains(parameters.count) else { throw .call("must have one, two, or three arguments") }
@@ -192,9 +192,9 @@ extension Function {
     var values: [Value] = []
     var number = start
     while Number.compare(number, end) == (step.isNegative ? 1 : -1) {
-      guard values.count < maximumRange else {
+      guard values.count < rangeMax else {
         throw .call(
-          "more than \(maximumRange) values were generated; either decrease the difference between start and end or "
+          "more than \(rangeMax) values were generated; either decrease the difference between start and end or "
             + "use a smaller step")
       }
       values.append(.number(number))

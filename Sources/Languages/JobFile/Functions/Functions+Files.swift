@@ -58,7 +58,7 @@ extension Function {
   private static func read(_ path: String, _ files: JobFileSystem) throws(FunctionError) -> [UInt8] {
     switch files.read(expanded(path, files)) {
     case .success(let bytes):
-      guard bytes.count <= FunctionEnvironment.maximumTextBytes else { throw .call("\(path) is too large") }
+      guard bytes.count <= FunctionEnvironment.textBytesMax else { throw .call("\(path) is too large") }
       return bytes
     case .failure(.missing): throw .call("no file exists at \(path.normalizedPath)")
     case .failure(.unreadable): throw .call("failed to read \(path)")

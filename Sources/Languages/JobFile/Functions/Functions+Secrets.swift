@@ -25,8 +25,8 @@ extension Function {
           "error occured generating password crypto/bcrypt: cost \(requested) is outside allowed inclusive range 4..31")
       }
       let cost = requested < 4 ? 10 : requested
-      guard cost <= environment.maximumBcryptCost else {
-        throw .call("a cost of \(cost) takes too long here; at most \(environment.maximumBcryptCost) is allowed")
+      guard cost <= environment.bcryptCostMax else {
+        throw .call("a cost of \(cost) takes too long here; at most \(environment.bcryptCostMax) is allowed")
       }
       // Each of the 2^cost rounds is charged as 100 steps.
       environment.cost += 100 << min(cost, 12)

@@ -13,9 +13,9 @@ extension Function {
         do throws(ConversionError) { lists.append(try value.converted(to: .list(.any)).elements ?? []) } catch {
           throw .argument(index, "all elements must be of the same type")
         }
-        size = min(size * elements.count, maximumProduct + 1)
+        size = min(size * elements.count, productMax + 1)
       }
-      guard size <= maximumProduct else { throw .tooLarge }
+      guard size <= productMax else { throw .tooLarge }
       var rows: [[Value]] = [[]]
       for list in lists { rows = rows.flatMap { row in list.map { row + [$0] } } }
       // The result is an ordered list unless an argument is a set.
@@ -26,7 +26,7 @@ extension Function {
     },
   ]
 
-  private static let maximumProduct = 1 << 16
+  private static let productMax = 1 << 16
 
   /// A function on sets, whose elements are first converted to a common type (string if necessary).
   private static func several(_ body: @escaping @Sendable ([Value], [[Value]]) -> [Value]) -> Function {

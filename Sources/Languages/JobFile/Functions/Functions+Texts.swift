@@ -40,7 +40,7 @@ extension Function {
       let spaces = try values[0].whole()
       guard spaces >= 0 else { throw .call("the number of spaces must not be negative") }
       let lines = values[1].text.parts(separatedBy: "\n")
-      guard spaces < FunctionEnvironment.maximumTextBytes / max(lines.count, 1) else { throw .tooLarge }
+      guard spaces < FunctionEnvironment.textBytesMax / max(lines.count, 1) else { throw .tooLarge }
       return .string(lines.joined(separator: "\n" + String(repeating: " ", count: spaces)))
     },
     "join": Function([.init("separator", .string)], rest: .init("lists", .list(.string))) {
@@ -56,7 +56,7 @@ extension Function {
         }
       }
       let separator = values[0].text
-      guard separator.utf8.count <= FunctionEnvironment.maximumTextBytes / max(parts.count, 1) else { throw .tooLarge }
+      guard separator.utf8.count <= FunctionEnvironment.textBytesMax / max(parts.count, 1) else { throw .tooLarge }
       return .string(parts.joined(separator: separator))
     },
     "split": Function([.init("separator", .string), .init("str", .string)]) { _, values in
@@ -69,7 +69,7 @@ extension Function {
       var parts = values[0].text.parts(separatedBy: old)
       // The empty string matches before, between and after all characters.
       if old.isEmpty { parts = [""] + parts + [""] }
-      guard new.utf8.count <= FunctionEnvironment.maximumTextBytes / max(parts.count, 1) else { throw .tooLarge }
+      guard new.utf8.count <= FunctionEnvironment.textBytesMax / max(parts.count, 1) else { throw .tooLarge }
       return .string(parts.joined(separator: new))
     },
     "regex_replace": Function([.init("str", .string), .init("pattern", .string), .init("replace", .string)]) {
@@ -116,7 +116,7 @@ extension Function {
       } else {
         repeat { searched += 1 } while searched < bytes.count && bytes[searched] & 0xC0 == 0x80
       }
-      guard result.count <= FunctionEnvironment.maximumTextBytes else { throw .tooLarge }
+      guard result.count <= FunctionEnvironment.textBytesMax else { throw .tooLarge }
     }
     return String(decoding: result + bytes[copied...], as: UTF8.self)
   }

@@ -17,7 +17,7 @@ enum PathText {
     return alternatives(Array(pattern)).contains { matches(Array(path)[...], $0[...], &steps) }
   }
 
-  private static let maximumSteps = 100_000
+  private static let stepsMax = 100_000
 
   /// Expands braces into one pattern per alternative.
   private static func alternatives(_ pattern: [Character]) -> [[Character]] {
@@ -39,7 +39,7 @@ enum PathText {
     _ path: ArraySlice<Character>, _ pattern: ArraySlice<Character>, _ steps: inout Int
   ) -> Bool {
     steps += 1
-    guard steps < maximumSteps else { return false }
+    guard steps < stepsMax else { return false }
     guard let first = pattern.first else { return path.isEmpty }
     let rest = pattern.dropFirst()
     switch first {

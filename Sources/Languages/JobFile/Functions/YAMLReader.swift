@@ -5,13 +5,13 @@ struct YAMLReader {
   /// The weight that aliases may still add. Nested ones grow exponentially.
   private var budget = 100_000
 
-  private static let maximumDepth = 64
-  private static let maximumDirectives = 100
+  private static let nestingMax = 64
+  private static let directivesMax = 100
   private static let ownTags = "tag:yaml.org,2002:"
 
   static func value(_ text: String) throws(FunctionError) -> Value {
     // A document needs none, and each makes all tags dearer.
-    guard text.parts(separatedBy: "%TAG").count <= maximumDirectives else { throw .call("too many %TAG directives") }
+    guard text.parts(separatedBy: "%TAG").count <= directivesMax else { throw .call("too many %TAG directives") }
     var reader = YAMLReader(events: YAMLEvents(text))
     guard case .document = try reader.events.next().kind else {
       throw .call("on line 1, column 1: missing start of document")
@@ -29,7 +29,7 @@ struct YAMLReader {
 
   /// The value that begins with this event.
   private mutating func value(_ event: YAMLEvents.Event, depth: Int) throws(FunctionError) -> Value {
-    guard depth < Self.maximumDepth else { throw .call("nested too deeply") }
+    guard depth < Self.nestingMax else { throw .call("nested too deeply") }
     let result: Value
     switch event.kind {
     case .scalar(let text, let isPlain): result = Self.scalar(text, isPlain: isPlain, tag: event.tag)
@@ -76,7 +76,7 @@ struct YAMLReader {
 
   private mutating func alias(_ name: String, depth: Int) throws(FunctionError) -> Value {
     guard let value = anchors[name] else { throw .call("reference to undefined anchor \"\(name)\"") }
-    guard let weight = value.weight(limit: budget, depth: Self.maximumDepth - depth), weight < budget else {
+    guard let weight = value.weight(limit: budget, depth: Self.nestingMax - depth), weight < budget else {
       throw .call("too many aliases")
     }
     budget -= weight

@@ -2,7 +2,7 @@
 /// `Runner` hold both against the drivers.
 public struct DriverKeys: Sendable {
   /// What the operator must set before a task may use a key to reach beyond its allocation.
-  public struct Consent: Sendable {
+  public struct RequiredSetting: Sendable {
     /// The uses of the key that need it, as the subject of a sentence.
     public var uses: String
     /// The setting's path in the `config` of the plugin's block.
@@ -17,7 +17,7 @@ public struct DriverKeys: Sendable {
   /// Arguments, and blocks whose keys are the user's own, with which a task stays in its allocation at any value.
   public var confined: [String]
   /// The arguments and blocks with which it can leave. What is declared for a block covers the keys in it.
-  public var guarded: [String: Consent] = [:]
+  public var guarded: [String: RequiredSetting] = [:]
   /// Blocks with fixed keys. Each is in `confined` or in `guarded` too.
   public var blocks: [String: DriverKeys] = [:]
   /// The argument without which a task cannot start.
@@ -34,15 +34,16 @@ public struct DriverKeys: Sendable {
     confined: [],
     guarded: Dictionary(
       uniqueKeysWithValues: ["command", "args", "work_dir", "denied_envvars", "oom_score_adj"].map {
-        ($0, Consent(uses: "any use", setting: "enabled", plugin: "raw_exec"))
+        ($0, RequiredSetting(uses: "any use", setting: "enabled", plugin: "raw_exec"))
       }), required: "command")
 
   private static let exec = DriverKeys(
     confined: ["command", "args", "work_dir", "cap_drop"],
     guarded: [
-      "cap_add": Consent(uses: "a capability other than net_bind_service", setting: "allow_caps", plugin: "exec"),
-      "pid_mode": Consent(uses: "the mode host", setting: "allowed_modes.pid", plugin: "exec"),
-      "ipc_mode": Consent(uses: "the mode host", setting: "allowed_modes.ipc", plugin: "exec"),
+      "cap_add": RequiredSetting(
+        uses: "a capability other than net_bind_service", setting: "allow_caps", plugin: "exec"),
+      "pid_mode": RequiredSetting(uses: "the mode host", setting: "allowed_modes.pid", plugin: "exec"),
+      "ipc_mode": RequiredSetting(uses: "the mode host", setting: "allowed_modes.ipc", plugin: "exec"),
     ], required: "command")
 
   private static let docker = DriverKeys(
@@ -56,25 +57,26 @@ public struct DriverKeys: Sendable {
     ],
     guarded: [
       "volumes": hostMount, "mount": hostMount, "mounts": hostMount,
-      "volume_driver": Consent(uses: "any driver", setting: "volumes.enabled"),
-      "logging": Consent(uses: "a driver or option that is not one of the usual ones", setting: "volumes.enabled"),
-      "storage_opt": Consent(uses: "an option other than size and inodes", setting: "volumes.enabled"),
-      "sysctl": Consent(uses: "a parameter that is not one of the usual ones", setting: "allow_privileged"),
-      "group_add": Consent(uses: "keep-groups or an unusual name", setting: "allow_privileged"),
-      "mac_address": Consent(uses: "any address, like the capability net_admin,", setting: "allow_caps"),
-      "devices": Consent(uses: "a device that is not one of the usual ones", setting: "allow_devices"),
-      "privileged": Consent(uses: "a privileged container", setting: "allow_privileged"),
-      "oom_score_adj": Consent(uses: "a negative score", setting: "allow_privileged"),
-      "ulimit": Consent(uses: "a limit for rtprio or nice, or an unknown one,", setting: "allow_privileged"),
-      "cap_add": Consent(uses: "a capability beyond the usual ones", setting: "allow_caps"),
-      "runtime": Consent(uses: "a runtime that the client does not list", setting: "allow_runtimes"),
-      "security_opt": Consent(uses: "an option other than no-new-privileges", setting: "allow_security_opts"),
-      "pid_mode": Consent(uses: "any mode", setting: "allowed_modes.pid"),
-      "ipc_mode": Consent(uses: "any mode", setting: "allowed_modes.ipc"),
-      "uts_mode": Consent(uses: "any mode", setting: "allowed_modes.uts"),
+      "volume_driver": RequiredSetting(uses: "any driver", setting: "volumes.enabled"),
+      "logging": RequiredSetting(
+        uses: "a driver or option that is not one of the usual ones", setting: "volumes.enabled"),
+      "storage_opt": RequiredSetting(uses: "an option other than size and inodes", setting: "volumes.enabled"),
+      "sysctl": RequiredSetting(uses: "a parameter that is not one of the usual ones", setting: "allow_privileged"),
+      "group_add": RequiredSetting(uses: "keep-groups or an unusual name", setting: "allow_privileged"),
+      "mac_address": RequiredSetting(uses: "any address, like the capability net_admin,", setting: "allow_caps"),
+      "devices": RequiredSetting(uses: "a device that is not one of the usual ones", setting: "allow_devices"),
+      "privileged": RequiredSetting(uses: "a privileged container", setting: "allow_privileged"),
+      "oom_score_adj": RequiredSetting(uses: "a negative score", setting: "allow_privileged"),
+      "ulimit": RequiredSetting(uses: "a limit for rtprio or nice, or an unknown one,", setting: "allow_privileged"),
+      "cap_add": RequiredSetting(uses: "a capability beyond the usual ones", setting: "allow_caps"),
+      "runtime": RequiredSetting(uses: "a runtime that the client does not list", setting: "allow_runtimes"),
+      "security_opt": RequiredSetting(uses: "an option other than no-new-privileges", setting: "allow_security_opts"),
+      "pid_mode": RequiredSetting(uses: "any mode", setting: "allowed_modes.pid"),
+      "ipc_mode": RequiredSetting(uses: "any mode", setting: "allowed_modes.ipc"),
+      "uts_mode": RequiredSetting(uses: "any mode", setting: "allowed_modes.uts"),
       "userns_mode": userNamespace,
-      "cgroupns": Consent(uses: "a mode other than private", setting: "allowed_modes.cgroupns"),
-      "network_mode": Consent(uses: "a namespace outside the allocation", setting: "allowed_modes.network"),
+      "cgroupns": RequiredSetting(uses: "a mode other than private", setting: "allowed_modes.cgroupns"),
+      "network_mode": RequiredSetting(uses: "a namespace outside the allocation", setting: "allowed_modes.network"),
     ],
     blocks: [
       "mount": mount, "mounts": mount,
@@ -84,10 +86,10 @@ public struct DriverKeys: Sendable {
       "healthchecks": DriverKeys(confined: ["disable"]),
     ], required: "image")
 
-  private static let hostMount = Consent(
+  private static let hostMount = RequiredSetting(
     uses: "a path of the host, a named volume, or an unusual option or target", setting: "volumes.enabled")
-  private static let userNamespace = Consent(uses: "any mode", setting: "allowed_modes.userns")
-  private static let securityOption = Consent(uses: "any value", setting: "allow_security_opts")
+  private static let userNamespace = RequiredSetting(uses: "any mode", setting: "allowed_modes.userns")
+  private static let securityOption = RequiredSetting(uses: "any value", setting: "allow_security_opts")
 
   private static let mount = DriverKeys(
     confined: ["type", "source", "target", "readonly", "bind_options", "tmpfs_options", "volume_options"],
@@ -100,8 +102,8 @@ public struct DriverKeys: Sendable {
     confined: docker.confined.filter { $0 != "image" }
       + ["working_dir", "memory_reservation", "memory_swap", "memory_swappiness"],
     guarded: docker.guarded.merging([
-      "image": Consent(uses: "an archive outside the allocation", setting: "volumes.enabled"),
-      "tmpfs": Consent(uses: "a path with a comma", setting: "volumes.enabled"),
+      "image": RequiredSetting(uses: "an archive outside the allocation", setting: "volumes.enabled"),
+      "tmpfs": RequiredSetting(uses: "a path with a comma", setting: "volumes.enabled"),
       "userns": userNamespace, "selinux_opts": securityOption, "apparmor_profile": securityOption,
     ]) { $1 },
     blocks: docker.blocks.merging([

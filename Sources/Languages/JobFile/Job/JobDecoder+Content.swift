@@ -10,7 +10,7 @@ extension JobDecoder {
       switch item {
       case .argument(let argument):
         guard schema.arguments.contains(argument.name) else {
-          note(unsupported: argument, schema, likely: missing)
+          diagnose(unsupported: argument, schema, likely: missing)
           continue
         }
         content.arguments[argument.name] = .init(
@@ -25,11 +25,11 @@ extension JobDecoder {
         } else if isJob, block.type == "dynamic", checkLabels(of: block, BodySchema.dynamic) {
           content.blocks += expand(block, schema, in: scope)
         } else if block.type != "dynamic" || !isJob {
-          note(unsupported: block.type, block.typeRange, schema)
+          diagnose(unsupported: block.type, block.typeRange, schema)
         }
       }
     }
-    for name in schema.required where content.arguments[name] == nil { note(missing: name, in: body) }
+    for name in schema.required where content.arguments[name] == nil { diagnose(missing: name, in: body) }
     return content
   }
 
@@ -40,7 +40,7 @@ extension JobDecoder {
       switch item {
       case .argument(let argument): arguments.append(argument)
       case .block(let block):
-        note(
+        diagnose(
           "Unexpected \"\(block.type)\" block",
           "Blocks are not allowed here; for a map, write \(block.type) = { ... }.",
           block.typeRange)
@@ -49,45 +49,45 @@ extension JobDecoder {
     return arguments
   }
 
-  private mutating func note(missing name: String, in body: Body) {
-    note(
+  private mutating func diagnose(missing name: String, in body: Body) {
+    diagnose(
       "Missing required argument", "The argument \"\(name)\" is required, but no definition was found.",
       body.start.lowerBound..<body.start.lowerBound)
   }
 
-  private mutating func note(unsupported argument: Body.Argument, _ schema: BodySchema, likely names: [String]) {
+  private mutating func diagnose(unsupported argument: Body.Argument, _ schema: BodySchema, likely names: [String]) {
     var hint = ""
     if schema.block(argument.name) != nil {
       hint = " Did you mean to define a block of type \"\(argument.name)\"?"
     } else {
       hint = Suggestion.hint(Suggestion.nearest(to: argument.name, among: names))
     }
-    note(
+    diagnose(
       "Unsupported argument", "An argument named \"\(argument.name)\" is not expected here.\(hint)",
       argument.nameRange)
   }
 
-  private mutating func note(unsupported type: String, _ range: Range<Int>, _ schema: BodySchema) {
+  private mutating func diagnose(unsupported type: String, _ range: Range<Int>, _ schema: BodySchema) {
     let hint =
       schema.arguments.contains(type)
       ? " Did you mean to define argument \"\(type)\"? If so, use the equals sign to assign it a value."
       : Suggestion.hint(Suggestion.nearest(to: type, among: schema.blocks.map(\.name)))
-    note("Unsupported block type", "Blocks of type \"\(type)\" are not expected here.\(hint)", range)
+    diagnose("Unsupported block type", "Blocks of type \"\(type)\" are not expected here.\(hint)", range)
   }
 
   private mutating func checkLabels(of block: Body.Block, _ type: BodySchema.BlockType) -> Bool {
     guard let word = type.label else {
       guard let label = block.labels.first else { return true }
-      note("Extraneous label for \(block.type)", "No labels are expected for \(block.type) blocks.", label.range)
+      diagnose("Extraneous label for \(block.type)", "No labels are expected for \(block.type) blocks.", label.range)
       return false
     }
     if block.labels.isEmpty {
-      note(
+      diagnose(
         "Missing \(word) for \(block.type)", "All \(block.type) blocks must have 1 labels (\(word)).", block.openBrace)
       return false
     }
     guard block.labels.count > 1 else { return true }
-    note(
+    diagnose(
       "Extraneous label for \(block.type)", "Only 1 labels (\(word)) are expected for \(block.type) blocks.",
       block.labels[1].range)
     return false
@@ -99,7 +99,7 @@ extension JobDecoder {
   private mutating func expand(_ dynamic: Body.Block, _ schema: BodySchema, in scope: Scope) -> [BodyContent.Block] {
     let label = dynamic.labels[0]
     guard let type = schema.block(label.text) else {
-      note(unsupported: label.text, label.range, schema)
+      diagnose(unsupported: label.text, label.range, schema)
       return []
     }
     let inner = BodySchema(
@@ -110,14 +110,14 @@ extension JobDecoder {
     let content = content(of: dynamic.body, inner, in: scope, isJob: false)
     guard diagnostics.count == before, let forEach = content.arguments["for_each"]?.value else { return [] }
     guard let template = content.blocks.first else {
-      note(
+      diagnose(
         "Missing dynamic content block",
         "A dynamic block must have a nested block of type \"content\" to describe the body of each generated block.",
         dynamic.body.start.lowerBound..<dynamic.body.start.lowerBound)
       return []
     }
     if let second = content.blocks.dropFirst().first {
-      note(
+      diagnose(
         "Extraneous dynamic content block", "Only one nested content block is allowed for each dynamic block.",
         second.header)
       return []
@@ -126,7 +126,7 @@ extension JobDecoder {
     var iterator = label.text
     if let name = content.arguments["iterator"]?.value {
       guard case .reference(let word, let steps) = name.kind, steps.isEmpty else {
-        note("Invalid expression", "A single static variable reference is required.", name.range)
+        diagnose("Invalid expression", "A single static variable reference is required.", name.range)
         return []
       }
       iterator = word
@@ -138,7 +138,7 @@ extension JobDecoder {
       let scope = scope.with(iterator, .object([.init(name: "key", value: key), .init(name: "value", value: value)]))
       guard let labels = labels(content.arguments["labels"]?.value, in: scope) else { return blocks }
       if let extra = labels.dropFirst(type.label == nil ? 0 : 1).first {
-        note(
+        diagnose(
           "Extraneous dynamic block label",
           "Blocks of type \"\(type.name)\" require \(type.label == nil ? 0 : 1) label(s).", extra.range)
         return blocks
@@ -156,11 +156,11 @@ extension JobDecoder {
     switch value {
     case .unknown: return nil
     case .null:
-      note("Invalid dynamic for_each value", "Cannot use a null value in for_each.", forEach.range)
+      diagnose("Invalid dynamic for_each value", "Cannot use a null value in for_each.", forEach.range)
       return nil
     default:
       if let pairs = value.pairs { return pairs }
-      note(
+      diagnose(
         "Invalid dynamic for_each value",
         "Cannot use a \(value.type.text) value in for_each. An iterable collection is required.", forEach.range)
       return nil
@@ -176,7 +176,7 @@ extension JobDecoder {
       guard !texts.isEmpty, !texts.contains(.null) else { throw ConversionError("a label must not be missing or null") }
       return texts.map { .init(text: $0.text, range: expression.range) }
     } catch {
-      note("Invalid dynamic block label", "The labels are invalid: \(error.text).", expression.range)
+      diagnose("Invalid dynamic block label", "The labels are invalid: \(error.text).", expression.range)
       return nil
     }
   }

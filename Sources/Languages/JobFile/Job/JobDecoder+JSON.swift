@@ -9,7 +9,7 @@ extension JobDecoder {
     for member in members(of: node) where member.name != "//" {
       if schema.takesAnyArgument || schema.arguments.contains(member.name) {
         if let place = places[member.name] {
-          note(
+          diagnose(
             "Duplicate argument",
             "The argument \"\(member.name)\" was already set at \(evaluator.source.place(place)).", member.nameRange)
           continue
@@ -24,7 +24,7 @@ extension JobDecoder {
         items += blocks(member, hasLabel: type.label != nil).map { .block($0) }
       } else {
         let names = schema.arguments + schema.blocks.map(\.name)
-        note(
+        diagnose(
           "Extraneous JSON object property",
           "No argument or block type is named \"\(member.name)\"."
             + Suggestion.hint(Suggestion.nearest(to: member.name, among: names)), member.nameRange)
@@ -40,7 +40,7 @@ extension JobDecoder {
     case .array(let elements): return elements.flatMap { members(of: $0) }
     case .null: return []
     default:
-      note(
+      diagnose(
         "Incorrect JSON value type", "A JSON object is required here, to define arguments and child blocks.", node.range
       )
       return []

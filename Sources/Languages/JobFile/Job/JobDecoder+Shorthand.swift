@@ -32,7 +32,7 @@ extension JobDecoder {
     var policy = policy
     guard let label = block.labels.first else {
       if policy.has(\.type), policy.type != "horizontal" {
-        note(
+        diagnose(
           "Invalid group scaling type", "task group scaling policy had invalid type: \"\(policy.type)\"",
           block.range(of: "type"))
       }
@@ -42,7 +42,7 @@ extension JobDecoder {
     if ["cpu", "mem"].contains(label.text) {
       policy.type = "vertical_" + label.text
     } else {
-      note("Invalid scaling policy name", "scaling policy name must be \"cpu\" or \"mem\"", label.range)
+      diagnose("Invalid scaling policy name", "scaling policy name must be \"cpu\" or \"mem\"", label.range)
     }
     return policy
   }

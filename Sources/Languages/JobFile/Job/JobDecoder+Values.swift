@@ -3,8 +3,8 @@ import JSON
 import JobSchema
 
 extension JobDecoder {
-  private mutating func note(unsuitable reason: String, _ range: Range<Int>) {
-    note("Unsuitable value type", "Unsuitable value: \(reason)", range)
+  private mutating func diagnose(unsuitable reason: String, _ range: Range<Int>) {
+    diagnose("Unsuitable value type", "Unsuitable value: \(reason)", range)
   }
 
   /// `nil` if the value is null (unset) or invalid.
@@ -12,7 +12,7 @@ extension JobDecoder {
     let value = evaluator.value(of: expression, in: scope)
     let range = expression.startRange
     guard value.isKnown else {
-      note(unsuitable: "value must be known", range)
+      diagnose(unsuitable: "value must be known", range)
       return nil
     }
     do {
@@ -25,7 +25,7 @@ extension JobDecoder {
       default: return try value.converted(to: .string).json
       }
     } catch {
-      note(unsuitable: error.text, range)
+      diagnose(unsuitable: error.text, range)
       return nil
     }
   }
@@ -58,14 +58,14 @@ extension JobDecoder {
   private mutating func duration(_ value: Value, _ range: Range<Int>) throws(ConversionError) -> JSONValue? {
     switch value {
     case .null:
-      note("Unsuitable value", "Unsuitable duration value: nil", range)
+      diagnose("Unsuitable value", "Unsuitable duration value: nil", range)
       return nil
     case .number: return try Self.whole(value)
     case .string(let text):
       do {
         return .integer(try DurationText.parse(text).nanoseconds)
       } catch {
-        note("Unsuitable value type", "Unsuitable duration value: \(error.text)", range)
+        diagnose("Unsuitable value type", "Unsuitable duration value: \(error.text)", range)
         return nil
       }
     default: throw ConversionError("expected a string but found \(value.type.text)")
@@ -78,7 +78,7 @@ extension JobDecoder {
     let value = evaluator.value(of: expression, in: scope)
     let range = expression.startRange
     guard value.isKnown else {
-      note(unsuitable: "value must be known", range)
+      diagnose(unsuitable: "value must be known", range)
       return nil
     }
     do throws(ConversionError) {
@@ -88,7 +88,7 @@ extension JobDecoder {
       }
       return map == .null ? nil : map.json
     } catch {
-      note(unsuitable: error.text, range)
+      diagnose(unsuitable: error.text, range)
       return nil
     }
   }
@@ -103,12 +103,12 @@ extension JobDecoder {
     for item in block.body.items {
       switch item {
       case .block(let inner):
-        note(unsuitable: "\(listed ? "list of string" : "string") required, but have tuple", inner.openBrace)
+        diagnose(unsuitable: "\(listed ? "list of string" : "string") required, but have tuple", inner.openBrace)
       case .argument(let argument):
         let value = evaluator.value(of: argument.value, in: block.scope)
         let range = argument.value.startRange
         guard value.isKnown else {
-          note(unsuitable: "value must be known", range)
+          diagnose(unsuitable: "value must be known", range)
           continue
         }
         do throws(ConversionError) {
@@ -116,7 +116,7 @@ extension JobDecoder {
           let converted = listed ? try Self.texts(value) : try value.converted(to: .string).json
           members.append(.init(name: argument.name, value: converted ?? .null))
         } catch {
-          note(unsuitable: error.text, range)
+          diagnose(unsuitable: error.text, range)
         }
       }
     }
@@ -165,15 +165,15 @@ extension JobDecoder {
     let value = evaluator.value(of: expression, in: scope)
     guard value.isKnown else {
       if diagnostics.count > before {
-        note(unsuitable: "value must be known", expression.startRange)
+        diagnose(unsuitable: "value must be known", expression.startRange)
       } else {
-        note("unsuitable value type", "Unsuitable value: value is not known", expression.startRange)
+        diagnose("unsuitable value type", "Unsuitable value: value is not known", expression.startRange)
       }
       return nil
     }
     guard let json = value.json else {
       let sign = if case .number(let number) = value, number.isNegative { "-" } else { "+" }
-      note("Unsuitable value", "json: unsupported value: \(sign)Inf", expression.startRange)
+      diagnose("Unsuitable value", "json: unsupported value: \(sign)Inf", expression.startRange)
       return nil
     }
     return json

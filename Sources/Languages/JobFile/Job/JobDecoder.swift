@@ -6,16 +6,16 @@ struct JobDecoder {
   var evaluator: Evaluator
   /// The errors of the first free-form block that has any. Nomad checks these blocks only when everything else is
   /// valid, and shows only one error.
-  var freeFormErrors: [Diagnostic] = []
+  var freeFormErrors: [SourceDiagnostic] = []
   /// The keys of `constraint` blocks that were set, and are accepted only because Nomad accepts them.
   var ignoredKeys: Set<String> = []
 
-  var diagnostics: [Diagnostic] { evaluator.diagnostics }
+  var diagnostics: [SourceDiagnostic] { evaluator.diagnostics }
 
   init(evaluator: Evaluator) { self.evaluator = evaluator }
 
-  mutating func note(_ summary: String, _ detail: String, _ range: Range<Int>) {
-    evaluator.note(summary, detail, range)
+  mutating func diagnose(_ summary: String, _ detail: String, _ range: Range<Int>) {
+    evaluator.diagnose(summary, detail, range)
   }
 
   mutating func object(_ schema: BlockSchema, from block: BodyContent.Block) -> JSONObject {
@@ -44,7 +44,7 @@ struct JobDecoder {
     case .map:
       if let argument = content.arguments[name] {
         if let block = blocks.first {
-          note(
+          diagnose(
             "Duplicate \(name) block",
             "\(name) may not be defined more than once. Another definition is defined at "
               + "\(evaluator.source.place(argument.range)).", block.header)
@@ -73,7 +73,7 @@ struct JobDecoder {
     guard let first = blocks.first, duplicates != .lastWins else { return blocks.last }
     for block in blocks.dropFirst() {
       let place = evaluator.source.place(first.header)
-      note(
+      diagnose(
         "Duplicate \(block.type) block",
         duplicates == .rejected
           ? "Only one \(block.type) block is allowed. Another was defined at \(place)."

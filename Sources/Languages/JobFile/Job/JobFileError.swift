@@ -1,13 +1,13 @@
 /// Why a job file is rejected.
 public struct JobFileError: Error, Hashable, Sendable {
   /// The problems that were found, each with its place.
-  public var diagnostics: [Diagnostic]
+  public var diagnostics: [SourceDiagnostic]
   /// For errors in syntax or in free-form content, Nomad shows the first one and counts the others.
   private var showsFirstOnly: Bool
   /// The start of the message.
   private var prefix: String
 
-  init(_ diagnostics: [Diagnostic], showsFirstOnly: Bool = false, prefix: String = "") {
+  init(_ diagnostics: [SourceDiagnostic], showsFirstOnly: Bool = false, prefix: String = "") {
     self.diagnostics = diagnostics
     self.showsFirstOnly = showsFirstOnly
     self.prefix = prefix
@@ -19,7 +19,8 @@ public struct JobFileError: Error, Hashable, Sendable {
   /// A var file that the caller could not read; `reason` as in `open x.vars: no such file or directory`.
   public static func unreadableVariableFile(_ name: String, reason: String) -> JobFileError {
     JobFileError(
-      [Diagnostic("Failed to read file", "failed to read \"\(name)\": \(reason)")], prefix: "unable to parse var file: "
+      [SourceDiagnostic("Failed to read file", "failed to read \"\(name)\": \(reason)")],
+      prefix: "unable to parse var file: "
     )
   }
 

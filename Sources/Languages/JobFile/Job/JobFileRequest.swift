@@ -57,7 +57,7 @@ public struct JobFileRequest: Sendable {
     let functions = FunctionEnvironment(files: files, random: random)
     var decoder = JobDecoder(evaluator: Evaluator(source: source, environment: functions))
 
-    func stop(_ decoder: JobDecoder, _ more: [Diagnostic] = []) throws(JobFileError) {
+    func stop(_ decoder: JobDecoder, _ more: [SourceDiagnostic] = []) throws(JobFileError) {
       if let limitError = decoder.evaluator.limitError { throw JobFileError([limitError]) }
       let all = more + decoder.diagnostics
       if !all.isEmpty { throw JobFileError(all) }
@@ -78,7 +78,7 @@ public struct JobFileRequest: Sendable {
 
     let scope = Scope([("var", variables.value), ("local", locals)])
     guard let block = decoder.job(of: content.blocks.filter { $0.type == "job" }, in: scope) else {
-      throw JobFileError(decoder.diagnostics + [Diagnostic("Missing job block", "A job block is required")])
+      throw JobFileError(decoder.diagnostics + [SourceDiagnostic("Missing job block", "A job block is required")])
     }
     try stop(decoder)
     let job = decoder.object(JobFields.schema, from: block)
@@ -115,9 +115,11 @@ public struct JobFileRequest: Sendable {
 
 extension Body {
   /// A document in the native syntax, or in JSON when its first non-space character is a brace.
-  static func document(_ source: SourceText) -> (body: Body, diagnostics: [Diagnostic]) {
-    guard source.bytes.count <= SourceText.maximumBytes else {
-      return (Body(), [Diagnostic("File too large", "A job file may be at most \(SourceText.maximumBytes) bytes.")])
+  static func document(_ source: SourceText) -> (body: Body, diagnostics: [SourceDiagnostic]) {
+    guard source.bytes.count <= SourceText.byteCountMax else {
+      return (
+        Body(), [SourceDiagnostic("File too large", "A job file may be at most \(SourceText.byteCountMax) bytes.")]
+      )
     }
     guard source.bytes.first(where: { $0 != 0x20 && $0 != 0x09 }) == UInt8(ascii: "{") else {
       return Parser.body(of: source)

@@ -2,7 +2,7 @@
 struct VariableTable {
   private var variables: [Variable] = []
   private var indexes: [String: Int] = [:]
-  private(set) var diagnostics: [Diagnostic] = []
+  private(set) var diagnostics: [SourceDiagnostic] = []
   private let environment: FunctionEnvironment
   /// Whether values for unknown variables are errors.
   let isStrict: Bool
@@ -29,13 +29,13 @@ struct VariableTable {
     }
     for block in blocks where block.type == "variable" {
       guard let variable = variable(block, &decoder) else { continue }
-      declare(variable, at: Diagnostic.nowhere)
+      declare(variable, at: SourceDiagnostic.nowhere)
     }
   }
 
   private mutating func declare(_ variable: Variable, at place: String) {
     if indexes[variable.name] != nil {
-      diagnostics.append(Diagnostic("Duplicate variable", "Duplicate a variable definition found.", at: place))
+      diagnostics.append(SourceDiagnostic("Duplicate variable", "Duplicate a variable definition found.", at: place))
     } else {
       indexes[variable.name] = variables.count
       variables.append(variable)
@@ -51,7 +51,7 @@ struct VariableTable {
     guard let first = scalars.first, first == "_" || first.properties.isIDStart,
       scalars.allSatisfy({ $0 == "-" || $0 == "_" || $0.properties.isIDContinue })
     else {
-      decoder.note(
+      decoder.diagnose(
         "Invalid variable name",
         "A name must start with a letter or underscore and may contain only letters, digits, underscores, and dashes.",
         label.range)
@@ -77,7 +77,7 @@ struct VariableTable {
     do {
       if let type = variable.type { value = try value.converted(to: type) }
     } catch {
-      decoder.note(
+      decoder.diagnose(
         "Invalid default value for variable",
         "This default value is not compatible with the variable's type constraint: \(error.text).", expression.range)
       value = .unknown
@@ -96,13 +96,13 @@ struct VariableTable {
     else { return nil }
     let references = condition.references
     for reference in references where reference.name != "var" || reference.attribute != name {
-      decoder.note(
+      decoder.diagnose(
         "Invalid reference in variable validation",
         "The condition for variable \"\(name)\" can only refer to the variable itself, using var.\(name).",
         reference.range)
     }
     if !references.contains(where: { $0.name == "var" && $0.attribute == name }) {
-      decoder.note(
+      decoder.diagnose(
         "Invalid variable validation condition",
         "The condition for variable \"\(name)\" must refer to var.\(name) in order to test incoming values.",
         condition.range)
@@ -118,7 +118,7 @@ struct VariableTable {
     guard let index = indexes[name] else {
       guard isStrict, origin == .argument else { return }
       diagnostics.append(
-        Diagnostic(
+        SourceDiagnostic(
           "Undefined -var variable",
           "A \"\(name)\" variable was passed in the command line but was not found in known variables. To declare "
             + "variable \"\(name)\", place this block in your job file"))
@@ -145,7 +145,7 @@ struct VariableTable {
     } catch {
       let kind = origin == .argument ? "arg" : origin == .environment ? "env" : "varfile"
       diagnostics.append(
-        Diagnostic(
+        SourceDiagnostic(
           "Invalid argument value for \(origin == .argument ? "-var" : kind) variable",
           "The received \(kind) value for \(variables[index].name) is not compatible with the variable's type "
             + "constraint: \(error.text).", at: place))
@@ -155,7 +155,7 @@ struct VariableTable {
   }
 
   /// Returns the errors that make the file unreadable.
-  mutating func assign(file: VariableFile) -> [Diagnostic] {
+  mutating func assign(file: VariableFile) -> [SourceDiagnostic] {
     let source = SourceText(name: file.name, bytes: file.bytes)
     let (body, errors) = Body.document(source)
     guard errors.isEmpty else { return errors }
@@ -163,7 +163,7 @@ struct VariableTable {
     let items = decoder.items(of: body, .anyArgument)
     for case .block(let block) in items {
       let name = block.labels.first?.text ?? block.type
-      decoder.note(
+      decoder.diagnose(
         "Variable declaration in a .var file",
         "A .var file is used to assign values to variables that have already been declared in job files, not to "
           + "declare new variables. To declare variable \"\(name)\", place this block in one of your job files\n\nTo "
@@ -175,7 +175,7 @@ struct VariableTable {
       guard let index = indexes[argument.name] else {
         guard isStrict else { continue }
         diagnostics.append(
-          Diagnostic(
+          SourceDiagnostic(
             "Undefined variable",
             "A \"\(argument.name)\" variable was set but was not found in known variables. To declare variable "
               + "\"\(argument.name)\", place this block in your job files"))
@@ -195,7 +195,7 @@ struct VariableTable {
     for variable in variables {
       guard let assignment = variable.assignment else {
         diagnostics.append(
-          Diagnostic(
+          SourceDiagnostic(
             "Unset variable \"\(variable.name)\"",
             "A used variable must be set or have a default value; see "
               + "https://developer.hashicorp.com/nomad/docs/reference/hcl2/variables  for details."))
@@ -204,7 +204,7 @@ struct VariableTable {
       let scope = Scope([("var", .object([.init(name: variable.name, value: assignment.value)]))])
       for rule in variable.rules where evaluator.condition(rule.condition, in: scope) == false {
         diagnostics.append(
-          Diagnostic(
+          SourceDiagnostic(
             "Invalid value for \(assignment.origin.rawValue) variable",
             "\(rule.message)\n\nThis was checked by the validation rule at \(evaluator.source.place(rule.header)).",
             at: assignment.place))

@@ -3,8 +3,8 @@ public enum Layout {
   /// The document in the canonical layout; `name` is for messages. Throws if the text is too large or has a syntax
   /// error, or if formatting would make it so.
   public static func formatted(_ bytes: [UInt8], name: String) throws(JobFileError) -> [UInt8] {
-    guard bytes.count <= SourceText.maximumBytes else {
-      throw JobFileError(message: "\(name) is larger than \(SourceText.maximumBytes >> 20) MiB")
+    guard bytes.count <= SourceText.byteCountMax else {
+      throw JobFileError(message: "\(name) is larger than \(SourceText.byteCountMax >> 20) MiB")
     }
     let source = SourceText(name: name, bytes: bytes)
     let diagnostics = Parser.body(of: source).diagnostics
@@ -18,7 +18,7 @@ public enum Layout {
     align(&lines) { line in line.dropFirst().firstIndex(where: \.isLineComment) }
     let result: [UInt8] = lines.joined().flatMap(\.spaced)
     // Removing the space in `a.0 .1` changes its tokens.
-    guard result.count <= SourceText.maximumBytes,
+    guard result.count <= SourceText.byteCountMax,
       Parser.body(of: SourceText(name: name, bytes: result)).diagnostics.isEmpty
     else { throw JobFileError(message: "\(name) would not be valid after formatting, so it was left unchanged") }
     return result

@@ -16,7 +16,7 @@ extension Parser {
           let item = try deeper { parser throws(Failure) in try parser.item() }
           if case .argument(let argument) = item {
             if let place = places[argument.name] {
-              note(
+              diagnose(
                 "Attribute redefined",
                 "The argument \"\(argument.name)\" was already set at \(source.place(place)). Each argument may be set "
                   + "only once.", argument.nameRange)
@@ -30,7 +30,7 @@ extension Parser {
           skipItem()
         }
       default:
-        if !isRecovering { note(badItem: token, openBrace: start) }
+        if !isRecovering { diagnose(badItem: token, openBrace: start) }
         isRecovering = true
         skipBody(until: end)
         return body
@@ -38,17 +38,18 @@ extension Parser {
     }
   }
 
-  private mutating func note(badItem token: Token, openBrace: Range<Int>) {
+  private mutating func diagnose(badItem token: Token, openBrace: Range<Int>) {
     switch token.kind {
     case .openQuote:
-      note("Invalid argument name", "Argument names must not be quoted.", token.range)
+      diagnose("Invalid argument name", "Argument names must not be quoted.", token.range)
     case .end:
-      note(
+      diagnose(
         "Unclosed configuration block",
         "There is no closing brace for this block before the end of the file. This may be caused by incorrect brace "
           + "nesting elsewhere in this file.", openBrace)
     default:
-      note("Argument or block definition required", "An argument or block definition is required here.", token.range)
+      diagnose(
+        "Argument or block definition required", "An argument or block definition is required here.", token.range)
     }
   }
 
@@ -165,7 +166,7 @@ extension Parser {
         return Body.Label(text: text.normalized, range: open.range.lowerBound..<token.range.upperBound)
       case .openInterpolation, .openDirective:
         let sign = token.kind.isInterpolation ? "$" : "%"
-        note(
+        diagnose(
           "Invalid string literal",
           "Template sequences are not allowed in this string. To include a literal \"\(sign)\", double it (as "
             + "\"\(sign)\(sign)\") to escape it.", token.range)

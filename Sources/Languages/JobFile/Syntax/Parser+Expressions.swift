@@ -29,8 +29,8 @@ extension Parser {
     while Self.operators[level].contains(peek().kind) {
       // Evaluating a chain recurses once per operator.
       length += 1
-      guard length <= Self.maximumDepth else {
-        throw fail("Expression too long", "At most \(Self.maximumDepth) operators may be chained.", peek().range)
+      guard length <= Self.nestingMax else {
+        throw fail("Expression too long", "At most \(Self.nestingMax) operators may be chained.", peek().range)
       }
       let sign = take().kind
       let right = try binary(level: level + 1)
@@ -141,8 +141,8 @@ extension Parser {
     while true {
       // Each step is one level deeper for the evaluator.
       count += 1
-      guard count <= Self.maximumDepth else {
-        throw fail("Expression too long", "At most \(Self.maximumDepth) steps may be chained.", peek().range)
+      guard count <= Self.nestingMax else {
+        throw fail("Expression too long", "At most \(Self.nestingMax) steps may be chained.", peek().range)
       }
       let token = peek()
       switch token.kind {

@@ -173,12 +173,12 @@ extension Parser {
       {
         return String(Character(scalar))
       }
-      note(
+      diagnose(
         "Invalid escape sequence",
         "The \\\(wanted == 4 ? "u" : "U") escape sequence must be followed by \(wanted == 4 ? "four" : "eight") "
           + "hexadecimal digits.", offset..<digits)
     default:
-      note(
+      diagnose(
         "Invalid escape sequence",
         "The symbol \"\(source.text(offset + 1..<next))\" is not a valid escape sequence selector.", offset..<next)
     }

@@ -8,19 +8,19 @@ struct Parser {
   private var newlinesMatter = [true]
   /// An error occurred, so later ones may be cascading.
   var isRecovering = false
-  private(set) var diagnostics: [Diagnostic] = []
+  private(set) var diagnostics: [SourceDiagnostic] = []
   private var depth = 0
 
   /// Limits the nesting of blocks and brackets; the parser and the evaluator recurse once per level.
-  static let maximumDepth = 100
+  static let nestingMax = 100
 
   /// Caps the errors reported: a file that is not HCL has one on every line.
-  static let maximumDiagnostics = 10_000
+  static let diagnosticsMax = 10_000
 
   /// The error is already recorded.
   struct Failure: Error {}
 
-  static func body(of source: SourceText) -> (body: Body, diagnostics: [Diagnostic]) {
+  static func body(of source: SourceText) -> (body: Body, diagnostics: [SourceDiagnostic]) {
     var parser = Parser(source: source)
     parser.checkTokens()
     let body = parser.body(until: .end, from: 0..<0)
@@ -28,13 +28,13 @@ struct Parser {
   }
 
   /// A document that is one expression, such as the value of a command line option.
-  static func expression(of source: SourceText) -> (expression: Expression?, diagnostics: [Diagnostic]) {
+  static func expression(of source: SourceText) -> (expression: Expression?, diagnostics: [SourceDiagnostic]) {
     var parser = Parser(source: source)
     parser.checkTokens()
     parser.newlinesMatter = [false]
     guard let expression = try? parser.expression() else { return (nil, parser.diagnostics) }
     if parser.peek().kind != .end {
-      parser.note(
+      parser.diagnose(
         "Extra characters after expression",
         "An expression was successfully parsed, but extra characters were found after it.", parser.peek().range)
     }
@@ -42,7 +42,7 @@ struct Parser {
   }
 
   /// The text of a string in a JSON document, as a template. `source` holds the text without its escapes.
-  static func template(of source: SourceText) -> (expression: Expression?, diagnostics: [Diagnostic]) {
+  static func template(of source: SourceText) -> (expression: Expression?, diagnostics: [SourceDiagnostic]) {
     var parser = Parser(source: source, tokens: Scanner.templateTokens(of: source))
     parser.checkTokens()
     let range = 0..<source.bytes.count
@@ -91,21 +91,21 @@ struct Parser {
 
   /// Guards the stack: all recursion goes through here.
   mutating func deeper<T>(_ parse: (inout Parser) throws(Failure) -> T) throws(Failure) -> T {
-    guard depth < Self.maximumDepth else {
-      throw fail("Nested too deeply", "At most \(Self.maximumDepth) brackets may be open at once.", peek().range)
+    guard depth < Self.nestingMax else {
+      throw fail("Nested too deeply", "At most \(Self.nestingMax) brackets may be open at once.", peek().range)
     }
     depth += 1
     defer { depth -= 1 }
     return try parse(&self)
   }
 
-  mutating func note(_ summary: String, _ detail: String, _ range: Range<Int>) {
-    guard diagnostics.count < Self.maximumDiagnostics else { return }
-    diagnostics.append(Diagnostic(summary, detail, at: source.place(range)))
+  mutating func diagnose(_ summary: String, _ detail: String, _ range: Range<Int>) {
+    guard diagnostics.count < Self.diagnosticsMax else { return }
+    diagnostics.append(SourceDiagnostic(summary, detail, at: source.place(range)))
   }
 
   mutating func fail(_ summary: String, _ detail: String, _ range: Range<Int>) -> Failure {
-    note(summary, detail, range)
+    diagnose(summary, detail, range)
     return Failure()
   }
 
@@ -119,20 +119,20 @@ struct Parser {
       switch token.kind {
       case .invalidEncoding:
         guard explained.insert("encoding").inserted else { continue }
-        note(
+        diagnose(
           "Invalid character encoding",
           "All input files must be UTF-8 encoded. Ensure that UTF-8 encoding is selected in your editor.", token.range)
       case .quotedNewline:
-        note(
+        diagnose(
           "Invalid multi-line string",
           "Quoted strings may not be split over multiple lines. To produce a multi-line string, either use the \\n "
             + "escape to represent a newline character or use the \"heredoc\" multi-line template syntax.", token.range)
       case .invalid:
         let text = source.text(token.range)
         if let detail = Self.foreignCharacters[text] {
-          if explained.insert(text).inserted { note("Invalid character", detail, token.range) }
+          if explained.insert(text).inserted { diagnose("Invalid character", detail, token.range) }
         } else {
-          note("Invalid character", "This character is not used within the language.", token.range)
+          diagnose("Invalid character", "This character is not used within the language.", token.range)
         }
       default: break
       }

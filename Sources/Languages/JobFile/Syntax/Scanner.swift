@@ -16,7 +16,7 @@ struct Scanner {
   private(set) var tokens: [Token] = []
 
   /// Limits the nesting of strings and expressions; the parser recurses once per level.
-  private static let maximumDepth = 64
+  private static let nestingMax = 64
 
   static func tokens(of source: SourceText) -> [Token] {
     var scanner = Scanner(source: source)
@@ -182,7 +182,7 @@ struct Scanner {
   }
 
   private mutating func open(_ kind: Token.Kind, _ count: Int, _ mode: Mode) {
-    guard modes.count < Self.maximumDepth else { return add(.invalid, count) }
+    guard modes.count < Self.nestingMax else { return add(.invalid, count) }
     add(kind, count)
     modes.append(mode)
   }

@@ -3,7 +3,7 @@ import Base
 /// A named document, and source locations for messages.
 struct SourceText: Sendable {
   /// Job files are handwritten; anything larger is probably the wrong file (a log, an image).
-  static let maximumBytes = 4 << 20
+  static let byteCountMax = 4 << 20
 
   let name: String
   let bytes: [UInt8]

@@ -3,7 +3,7 @@ import JobSchema
 
 extension Admission {
   /// Validates a job that `canonicalize` has prepared. All rules run; nothing stops at the first error.
-  public func verdict(on job: JobDefinition, in context: ValidationContext) -> ValidationResult {
+  public func validationResult(on job: JobDefinition, in context: ValidationContext) -> ValidationResult {
     let validation = Validation(settings: settings, context: context, type: job.typeName)
     return ValidationResult(errors: validation.errors(in: job).texts, warnings: validation.warnings(about: job))
   }

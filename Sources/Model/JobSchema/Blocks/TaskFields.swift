@@ -103,7 +103,7 @@ public final class LifecycleFields: BlockFields {
   public static let declaration = BlockDeclaration(LifecycleFields(), "TaskLifecycle")
 
   /// The moments at which tasks start.
-  public enum Hook: String, WireWord, Sendable {
+  public enum Hook: String, WireEnum, Sendable {
     case prestart, poststart, poststop
     case none = ""
   }

@@ -40,10 +40,10 @@ public struct ServerInfo: Record, Hashable, Sendable {
   public static let defaultPort: UInt16 = 4647
 
   /// Maximum length of a server list; a region has a handful.
-  public static let maximumListCount = 1024
+  public static let listCountMax = 1024
 
-  /// Throws `.tooLarge` above `maximumListCount`.
+  /// Throws `.tooLarge` above `listCountMax`.
   static func check(_ list: [ServerInfo]) throws(WireError) {
-    guard list.count <= maximumListCount else { throw .tooLarge }
+    guard list.count <= listCountMax else { throw .tooLarge }
   }
 }

@@ -32,7 +32,7 @@ public struct StreamPiece: Record, Hashable, Sendable {
   /// The error text that marks the end of a caller's input.
   public static let endText = "EOF"
   /// Maximum size of one piece; Go writes far smaller ones.
-  public static let maximumBytes = 4 << 20
+  public static let byteCountMax = 4 << 20
 
   public init(payload: [UInt8]) { self.payload = payload }
   public init(error: Failure) { self.error = error }

@@ -60,13 +60,13 @@ public struct Allocation: Record, Hashable, Sendable {
   public var clientDescription = ""
   /// A nomadd client begins the description with this, and goes on with the reason, while the tasks run but Consul
   /// sends them no traffic.
-  public static let serviceTroublePrefix = "Tasks are running, but "
+  public static let serviceProblemPrefix = "Tasks are running, but "
   /// Precedes the name of a task whose container is paused. A report has no field for that, so the wording is protocol.
-  public static let pausedContainerPrefix = serviceTroublePrefix + "a container is paused: "
+  public static let pausedContainerPrefix = serviceProblemPrefix + "a container is paused: "
   /// How a nomadd client begins the description while a check that it runs itself keeps failing.
-  public static let checkTroublePrefix = serviceTroublePrefix + "a check fails: "
+  public static let checkProblemPrefix = serviceProblemPrefix + "a check fails: "
   /// Begins the description of a running allocation that is well, except that a template names something absent.
-  public static let templateTroublePrefix = "Tasks are running; "
+  public static let templateProblemPrefix = "Tasks are running; "
   /// The description of an allocation that its `max_run_duration` has ended.
   public static let expiredDescription = "allocation exceeded max_run_duration"
 

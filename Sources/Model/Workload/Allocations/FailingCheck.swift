@@ -6,7 +6,7 @@ import Wire
 /// It never holds the output of the check, which may have secrets in it and stays on the client.
 public struct FailingCheck: Record, Hashable, Sendable {
   /// What the failure means. In each case DNS does not name the instance.
-  public enum Kind: String, WireWord, Sendable {
+  public enum Kind: String, WireEnum, Sendable {
     /// The instance should be serving.
     case unhealthy
     /// The check has not passed since its task started, and the task may still be getting ready.
@@ -27,9 +27,9 @@ public struct FailingCheck: Record, Hashable, Sendable {
   public var since = WallTime(unixNanoseconds: 0)
 
   /// An allocation reports one check for each service, and this many at most.
-  public static let maximumCount = 64
+  public static let countMax = 64
   /// The limit for `service`, `check` and `problem`.
-  public static let maximumTextBytes = 200
+  public static let textBytesMax = 200
 
   public init() {}
 

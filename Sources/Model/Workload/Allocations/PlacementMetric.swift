@@ -54,7 +54,7 @@ public struct PlacementMetric: Record, Hashable, Sendable {
   public var reason = ""
 
   /// The maximum number of nodes in `scores`.
-  public static let maximumScores = 5
+  public static let scoresMax = 5
 
   public init() {}
 

@@ -72,13 +72,13 @@ extension TaskEvent {
 
 extension TaskState {
   /// How many events a client keeps for a task.
-  public static let maximumEvents = 10
+  public static let eventsMax = 10
 
   /// None if they cannot be decoded.
   public func decodedEvents() -> [TaskEvent] { (try? events.decoded()) ?? [] }
 
   /// Adds an event, dropping the oldest ones.
   public mutating func append(_ event: TaskEvent) {
-    events = Encoded(Array((decodedEvents() + [event]).suffix(Self.maximumEvents)))
+    events = Encoded(Array((decodedEvents() + [event]).suffix(Self.eventsMax)))
   }
 }

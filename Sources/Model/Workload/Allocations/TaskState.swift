@@ -4,7 +4,7 @@ import Wire
 /// The state of one task, as reported by its client. Nomad's `TaskState`: in an allocation, and in `Node.UpdateAlloc`.
 public struct TaskState: Record, Hashable, Sendable {
   /// Where a task is in its life. `unset` is the empty string on the wire.
-  public enum State: String, WireWord, Sendable {
+  public enum State: String, WireEnum, Sendable {
     case pending, running, dead
     case unset = ""
   }
@@ -21,7 +21,7 @@ public struct TaskState: Record, Hashable, Sendable {
   public var startedAt = GoTime.zero
   /// The zero time until it has ended.
   public var finishedAt = GoTime.zero
-  /// The last `maximumEvents`, oldest first.
+  /// The last `eventsMax`, oldest first.
   public var events = Encoded<[TaskEvent]>()
 
   public init(_ state: State) { self.state = state }

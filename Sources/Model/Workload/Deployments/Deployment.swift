@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// Where a deployment stands, as its word on the wire.
-public enum DeploymentStatus: String, WireWord, Sendable {
+public enum DeploymentStatus: String, WireEnum, Sendable {
   case running, paused, successful, failed, cancelled
   // Multi-region jobs only.
   case initializing, pending, blocked, unblocking

@@ -15,7 +15,7 @@ public indirect enum DriverValue: Hashable, Sendable {
   case map(NameMap<DriverValue>)
 
   /// Deeper values are rejected: they come from untrusted sources, and no driver has any.
-  static let maximumDepth = 16
+  static let nestingMax = 16
 
   /// Recursion depth is bounded by the nesting limit of MessagePack.
   public init(_ value: JSONValue) {
@@ -35,7 +35,7 @@ public indirect enum DriverValue: Hashable, Sendable {
   public init(_ reader: inout MessagePackReader) throws(WireError) { try self.init(&reader, depth: 0) }
 
   private init(_ reader: inout MessagePackReader, depth: Int) throws(WireError) {
-    guard depth < Self.maximumDepth else { throw .malformed }
+    guard depth < Self.nestingMax else { throw .malformed }
     switch try reader.peekKind() {
     case .nil:
       _ = try reader.readNil()

@@ -6,7 +6,7 @@ import Synchronization
 import Wire
 
 /// A job's `type`, which selects its scheduler.
-public enum JobType: String, WireWord, Sendable {
+public enum JobType: String, WireEnum, Sendable {
   case service, batch, system, sysbatch
   /// Internal server work.
   case core = "_core"

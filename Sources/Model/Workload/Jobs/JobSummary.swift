@@ -122,7 +122,7 @@ public struct JobSummary: Record, Hashable, Sendable {
   }
 
   /// A child's status changed. `old` is nil for a new child, `new` for a deleted one.
-  public mutating func noteChild(_ new: JobStatus?, replacing old: JobStatus?, at index: UInt64) {
+  public mutating func recordChild(_ new: JobStatus?, replacing old: JobStatus?, at index: UInt64) {
     guard new != old else { return }
     switch old {
     case .pending: children.pending = max(0, children.pending - 1)

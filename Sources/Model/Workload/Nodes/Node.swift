@@ -41,7 +41,7 @@ public struct Node: Record, Hashable, Sendable {
   /// `ReservedResources` on the wire.
   public var reservation = Encoded<NodeReservation>()
   /// 0: no limit.
-  var maximumAllocations = 0
+  var allocationCountMax = 0
 
   /// One of `Node.initializing`, `ready`, `down` and `disconnected`.
   public var status = ""
@@ -55,7 +55,7 @@ public struct Node: Record, Hashable, Sendable {
   public var drainStrategy = Encoded<DrainStrategy>()
   /// The most recent drain; absent if there was none.
   public var lastDrain = Encoded<LastDrain>()
-  /// The last `maximumEvents`, oldest first.
+  /// The last `eventsMax`, oldest first.
   public var events = Encoded<[NodeEvent]>()
   /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
@@ -68,7 +68,7 @@ public struct Node: Record, Hashable, Sendable {
   private var rest = EncodedFields()
 
   /// A node keeps this many of its latest events.
-  public static let maximumEvents = 10
+  public static let eventsMax = 10
 
   public init() {}
 
@@ -94,7 +94,7 @@ public struct Node: Record, Hashable, Sendable {
     field("ModifyIndex", &modifyIndex)
     field("Name", &name)
     field("NodeClass", &nodeClass)
-    field("NodeMaxAllocs", &maximumAllocations, .sparse)
+    field("NodeMaxAllocs", &allocationCountMax, .sparse)
     field("NodePool", &nodePool, .omitEmpty)
     field("NodeResources", &capacity)
     field("ReservedResources", &reservation)
@@ -165,7 +165,7 @@ public struct Node: Record, Hashable, Sendable {
     event.createIndex = index
     // Events that cannot be read any more must not keep new ones out.
     let earlier = (try? events.decoded()) ?? []
-    events = Encoded(earlier.suffix(Self.maximumEvents - 1) + [event])
+    events = Encoded(earlier.suffix(Self.eventsMax - 1) + [event])
   }
 }
 

@@ -82,7 +82,7 @@ public struct NodeDescription: Hashable, Sendable {
     if !drivers.isEmpty { node.drivers = Encoded(NameMap(drivers.map { ($0.name, $0.report) })) }
     if !volumes.isEmpty { node.hostVolumes = Encoded(NameMap(volumes.map { ($0.name, $0) })) }
     extras.hostNetworks = NameMap((network?.named ?? []).map { ($0.name, $0) })
-    node.maximumAllocations = allocationsMax
+    node.allocationCountMax = allocationsMax
     node.takesVolumesAlong = takesVolumesAlong
     node.capacity = Encoded(capacity)
     node.reservation = Encoded(reserved)

@@ -74,6 +74,6 @@ extension NodeProfile {
     } catch {
       return nil
     }
-    resources.maximumAllocations = node.maximumAllocations
+    resources.allocationCountMax = node.allocationCountMax
   }
 }

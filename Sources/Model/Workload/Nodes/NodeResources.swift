@@ -80,7 +80,7 @@ public struct NodeResources: Hashable, Sendable {
   /// The devices that tasks can ask for, grouped by kind.
   public var devices: [Devices] = []
   /// 0: no limit.
-  public var maximumAllocations = 0
+  public var allocationCountMax = 0
 
   public init() {}
 

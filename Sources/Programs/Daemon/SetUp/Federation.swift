@@ -14,7 +14,7 @@ struct Federation {
   /// This is the region from which the others copy their ACLs, and it only returns to them.
   let isAuthoritative: Bool
   private let replicationToken: String
-  private let inquiry: JoinInquiry
+  private let inquiry: JoinQueries
 
   /// How a region stands that was federated before.
   enum Condition {
@@ -27,7 +27,7 @@ struct Federation {
   /// Asks the other region with the CA's key, which spends no token, whether this one can still copy its ACLs.
   static func examine(with own: ClusterAuthority, at token: JoinToken, _ setUp: SetUp) throws -> Condition {
     let given = try setUp.configuration()
-    let inquiry = JoinInquiry(servers: try JoinShell.addresses(in: token), given: given)
+    let inquiry = JoinQueries(servers: try JoinShell.addresses(in: token), given: given)
     let credential = try ClusterAuthority(pem: own.pem, region: given.acl.authoritativeRegion).ownCredential()
     let key = try setUp.directory.credentials?.key ?? .generate()
     let dialer = try inquiry.ask(credential, key: key)
@@ -46,7 +46,7 @@ struct Federation {
   }
 
   /// The same key again counts as the same use of a token, so a server that is set up asks with its own.
-  private static func use(_ token: JoinToken, with inquiry: JoinInquiry, for setUp: SetUp) throws -> ReceivedGrant {
+  private static func use(_ token: JoinToken, with inquiry: JoinQueries, for setUp: SetUp) throws -> ReceivedGrant {
     guard let own = setUp.directory.credentials, own.certificate.identity.region(as: .server) != nil,
       setUp.directory.trusted.contains(where: { $0.publicKey.fingerprint == token.pin }),
       !SmallFile.exists(setUp.directory.joiningKey)
@@ -65,7 +65,7 @@ struct Federation {
       throw StartFailure(sentence: "--federate-with needs a token for a server; `nomadd join-token server` prints one")
     }
     let given = try setUp.configuration()
-    inquiry = JoinInquiry(servers: try JoinShell.addresses(in: token), given: given)
+    inquiry = JoinQueries(servers: try JoinShell.addresses(in: token), given: given)
     admission = try known ?? Self.use(token, with: inquiry, for: setUp)
     let grant = admission.grant
     guard grant.region != region else {

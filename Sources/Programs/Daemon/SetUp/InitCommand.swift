@@ -1,6 +1,7 @@
 import Base
 import Configuration
 import Crypto
+import Diagnostics
 import Durable
 import Flags
 import Glibc
@@ -9,7 +10,6 @@ import Raft
 import Reactor
 import Server
 import State
-import Verdicts
 
 /// `nomadd init`: makes this machine the first server of a new cluster, of a further region, or of a cluster that comes
 /// back from a backup. On a server that is set up it mends the files and prints fresh tokens.
@@ -115,10 +115,10 @@ struct InitCommand {
   /// Without a leader the other servers may merely be off, and then the printed token brings them back. If they answer
   /// with another CA, it is this server that has to return.
   private static func checkPeers(_ given: AgentConfiguration, _ authority: ClusterAuthority) throws {
-    let inquiry = try JoinInquiry(ownServerOf: given)
+    let inquiry = try JoinQueries(ownServerOf: given)
     let key = try PrivateKey.generate()
     let credential = try authority.ownCredential()
-    guard let own = try inquiry.grant(at: JoinInquiry.ownServer(given), credential, key: key)?.details, !own.hasLeader
+    guard let own = try inquiry.grant(at: JoinQueries.ownServer(given), credential, key: key)?.details, !own.hasLeader
     else { return }
     let others = own.members.filter { $0.id != own.serverID }.compactMap { SocketAddress($0.address) }
     let dialer = try inquiry.ask(credential, key: key, patience: .zero, at: others)
@@ -131,10 +131,10 @@ struct InitCommand {
 
   /// A repeated restore keeps the server's log, whose other voters may have been lost since.
   private static func confirmLeader(_ given: AgentConfiguration, _ authority: ClusterAuthority) throws {
-    let inquiry = try JoinInquiry(ownServerOf: given)
+    let inquiry = try JoinQueries(ownServerOf: given)
     let key = try PrivateKey.generate()
     let hasLeader = try waitUntil(within: .seconds(30)) {
-      try inquiry.grant(at: JoinInquiry.ownServer(given), authority.ownCredential(), key: key)?.details?.hasLeader
+      try inquiry.grant(at: JoinQueries.ownServer(given), authority.ownCredential(), key: key)?.details?.hasLeader
         == true
     }
     guard !hasLeader else { return }
@@ -266,7 +266,7 @@ struct InitCommand {
   private func currentManagementSecret(_ authority: ClusterAuthority, preferring own: String?) throws -> String? {
     guard setUp.lock == nil, try setUp.isAgentRunning() else { return nil }
     let given = try setUp.configuration()
-    let inquiry = try JoinInquiry(ownServerOf: given)
+    let inquiry = try JoinQueries(ownServerOf: given)
     let dialer = try inquiry.ask(authority.ownCredential(), key: .generate(), patience: .zero)
     guard case .success(let grant) = dialer.outcome, let details = grant.details, details.hasLeader else { return nil }
     let valid = details.managementTokens.map(\.secret)

@@ -15,7 +15,7 @@ import Reactor
 struct JoinCommand {
   private let token: JoinToken
   private var setUp: SetUp
-  private let inquiry: JoinInquiry
+  private let inquiry: JoinQueries
   /// The region for which the machine has a certificate from before.
   private let formerRegion: String?
 
@@ -26,7 +26,7 @@ struct JoinCommand {
 
   /// The agent has started, and the servers have told it that another machine, or a later state of this one, is its
   /// node.
-  private struct RefusedAsCopy: Error {}
+  private struct DuplicateNodeError: Error {}
 
   init(_ flags: Flags) throws {
     guard flags.arguments.count == 1 else {
@@ -51,13 +51,13 @@ struct JoinCommand {
     // The region that an earlier run has saved is not the operator's choice for this one.
     let namesRegion =
       try flags.isGiven("region") || setUp.configuration(without: ["region"]).region != AgentConfiguration().region
-    inquiry = JoinInquiry(
+    inquiry = JoinQueries(
       servers: try JoinShell.addresses(in: token), given: given, region: namesRegion ? given.region : nil)
   }
 
   /// Returns the exit status.
   mutating func run() throws -> Int32 {
-    do { return try attempt() } catch is RefusedAsCopy {
+    do { return try attempt() } catch is DuplicateNodeError {
       // The client's state says so now, and the second attempt makes the machine a node of its own.
       let keepsKey = hasNewKey
       setUp.turn?.end()
@@ -135,7 +135,7 @@ struct JoinCommand {
       role == .server
       ? try admission.authority(for: grant.region).ownCredential()
       : .certificate(try Certificate(der: grant.certificate), authority: root)
-    let inquiry = JoinInquiry(servers: [admission.server], given: inquiry.given)
+    let inquiry = JoinQueries(servers: [admission.server], given: inquiry.given)
     // An agent that is in the cluster has current addresses and keys, so it is left alone.
     var isPresent = false
     if isMember, let details = grant.details, try setUp.isAgentRunning(), let agent = try identity() {
@@ -182,14 +182,14 @@ struct JoinCommand {
     let given = try setUp.configuration()
     return try setUp.start(announcing: text, hidingArguments: true) { [role] in
       guard grant.details != nil, !waitsForLeader else { return }
-      let inquiry = JoinInquiry(servers: inquiry.servers, given: given)
+      let inquiry = JoinQueries(servers: inquiry.servers, given: given)
       try inquiry.confirm(credential, key: admission.key, in: role == .server ? grant.details : nil) {
-        if Self.clientState(given)?.needsNewNode == true { throw RefusedAsCopy() }
+        if Self.clientState(given)?.needsNewNode == true { throw DuplicateNodeError() }
         return try Self.identity(as: role, given)
       }
       guard role == .server, given.isClient, grant.details?.hasLeader == true else { return }
-      try JoinInquiry(ownServerOf: given).confirm(credential, key: admission.key) {
-        if Self.clientState(given)?.needsNewNode == true { throw RefusedAsCopy() }
+      try JoinQueries(ownServerOf: given).confirm(credential, key: admission.key) {
+        if Self.clientState(given)?.needsNewNode == true { throw DuplicateNodeError() }
         return try Self.identity(as: .client, given)
       }
     }
@@ -230,7 +230,7 @@ struct JoinCommand {
     let given = try setUp.configuration()
     guard given.isClient, admission.grant.details?.hasLeader == true else { return false }
     guard let node = try Self.identity(as: .client, given) else { return true }
-    return try JoinInquiry(ownServerOf: given).absence(of: node, credential, key: admission.key) != nil
+    return try JoinQueries(ownServerOf: given).absence(of: node, credential, key: admission.key) != nil
   }
 
   /// Whether the running server encrypts gossip with the cluster's key, and will after its next start. Raft goes on
@@ -241,7 +241,7 @@ struct JoinCommand {
     let stored = SmallFile.exists(secrets.keyringFile.path) ? secrets.gossipKeys.first : given.gossipKey
     guard stored ?? [] == admission.grant.gossipKey else { return false }
     // A server without the cluster's state gives no grant, and `dissent` has judged that.
-    let running = try inquiry.grant(at: JoinInquiry.ownServer(given), credential, key: admission.key)
+    let running = try inquiry.grant(at: JoinQueries.ownServer(given), credential, key: admission.key)
     return running.map { $0.gossipKey == admission.grant.gossipKey } ?? true
   }
 
@@ -365,7 +365,7 @@ struct JoinCommand {
       former.isCopy = try inquiry.grant(at: address, credential, key: admission.key)?.details?.serverID == identity?.id
     }
     if SmallFile.exists(secrets.copyFile.path) { former.isCopy = true }
-    switch former.fate(in: admission.grant.details) {
+    switch former.disposition(in: admission.grant.details) {
     case .keep: break
     case .setAside(let reason): try setUp.setAside(secrets, because: reason)
     case .refuse(let sentence): throw StartFailure(sentence: sentence)

@@ -1,12 +1,12 @@
 import Base
 import Configuration
 import Crypto
+import Diagnostics
 import Durable
 import Flags
 import Glibc
 import Joining
 import Reactor
-import Verdicts
 import Wire
 
 extension Command {

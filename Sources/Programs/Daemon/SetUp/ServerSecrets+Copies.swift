@@ -35,13 +35,13 @@ extension ServerSecrets {
 
   /// Nil unless this server has moved while it was its cluster's only one.
   func originalWatch(_ given: AgentConfiguration, key: PrivateKey, at now: Instant) throws(StartFailure)
-    -> OriginalWatch?
+    -> DuplicateNodeWatch?
   {
     let bytes = try StartFailure.reporting { () throws(DurableError) in try movedFile.read() }
     guard let bytes, let former = SocketAddress(String(decoding: bytes, as: UTF8.self)),
       let identity = try given.serverIdentity(), identity.address != "\(former)"
     else { return nil }
-    return OriginalWatch(at: former, serverID: identity.id, name: given.name, key: key, since: now)
+    return DuplicateNodeWatch(at: former, serverID: identity.id, name: given.name, key: key, since: now)
   }
 
   /// Throws if this is its cluster's only server, and the one at its former address cannot be asked who it is.
@@ -54,7 +54,7 @@ extension ServerSecrets {
       let former = SocketAddress(listed.address)
     else { return nil }
     if peers.count == 1 { try movedFile.replace(Array("\(former)".utf8)) }
-    let inquiry = JoinInquiry(servers: [former], given: given)
+    let inquiry = JoinQueries(servers: [former], given: given)
     let dialer = try inquiry.ask(authority.ownCredential(), key: .generate(), patience: .zero)
     if case .success(let grant) = dialer.outcome { return grant.details?.serverID == identity.id ? former : nil }
     guard case .failure(let failure) = dialer.outcome, peers.count == 1, dialer.hasAsked || dialer.hasMetUntrustedPeer

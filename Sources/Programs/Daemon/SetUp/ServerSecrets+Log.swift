@@ -49,7 +49,7 @@ extension ServerSecrets {
     let reader = StoredLogReader(storage.log)
     var index = (restored.region.raft.snapshot?.index ?? 0).next
     while index <= last {
-      let entries = reader.entries(in: index...last, maximumBytes: 4 << 20)
+      let entries = reader.entries(in: index...last, byteCountMax: 4 << 20)
       guard let final = entries.last else {
         throw .damaged(path: directory + "/raft", what: "entry \(index) is missing")
       }

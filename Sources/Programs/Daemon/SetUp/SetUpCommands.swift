@@ -1,11 +1,11 @@
 import Base
 import Configuration
 import Crypto
+import Diagnostics
 import Durable
 import Flags
 import Glibc
 import Joining
-import Verdicts
 
 extension Command {
   static let directory = Option(
@@ -131,8 +131,8 @@ private func printToken(_ flags: Flags) throws {
   // The server that is to join may be the voter without which there is no leader.
   var lacksLeader = false
   if role == .server, files.hasFormed {
-    let address = try JoinInquiry.ownServer(given)
-    let inquiry = JoinInquiry(servers: [address], given: given)
+    let address = try JoinQueries.ownServer(given)
+    let inquiry = JoinQueries(servers: [address], given: given)
     lacksLeader =
       try inquiry.grant(at: address, authority.ownCredential(), key: .generate())?.details?.hasLeader == false
   }

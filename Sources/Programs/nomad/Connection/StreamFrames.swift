@@ -9,13 +9,13 @@ struct StreamFrames {
   private var isInString = false
   private var isEscaped = false
 
-  static let maximumFrameBytes = 16 << 20
+  static let frameBytesMax = 16 << 20
 
   /// Returns the file content that has become complete.
   mutating func content(of part: [UInt8]) -> [UInt8] {
     var content: [UInt8] = []
     for byte in part {
-      if buffer.count < Self.maximumFrameBytes { buffer.append(byte) }
+      if buffer.count < Self.frameBytesMax { buffer.append(byte) }
       if isEscaped {
         isEscaped = false
       } else if isInString {

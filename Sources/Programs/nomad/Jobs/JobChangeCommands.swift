@@ -68,7 +68,7 @@ enum JobChangeCommands {
       if number == nil { number = try taggedVersion(call.arguments[1], of: call.arguments[0], client) }
       guard let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
       let version = number ?? 0
-      Consequences(match.client, call).warn { check throws(ClientError) in
+      ImpactWarnings(match.client, call).warn { check throws(ClientError) in
         try check.ofReverting(match.path, to: version)
       }
       if call.flags.bool(.skipCanary) { return try revertWithoutCanaries(match, to: version, call) }

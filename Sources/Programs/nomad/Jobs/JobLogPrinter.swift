@@ -30,7 +30,7 @@ struct JobLogPrinter {
 
   /// While following, a line waits this long for older ones from other nodes, and longer while such keep arriving.
   private static let holdTime: Int64 = 900_000
-  private static let maximumHoldTime: Int64 = 5_000_000
+  private static let holdTimeMax: Int64 = 5_000_000
   private static let sortingPause: Int64 = 200_000
 
   init(_ call: Invocation, job: String, token: String, since: Int64, warnsOfTruncation: Bool) {
@@ -113,7 +113,7 @@ struct JobLogPrinter {
     // The sort is stable, so lines of one time keep their order.
     waiting.sort { $0.order < $1.order }
     let ready = waiting.prefix { abs(now - $0.arrival) >= Self.holdTime }.count
-    let overdue = waiting.lastIndex { now - $0.arrival >= Self.maximumHoldTime } ?? -1
+    let overdue = waiting.lastIndex { now - $0.arrival >= Self.holdTimeMax } ?? -1
     let count = max(ready, overdue + 1)
     call.console.passOn(waiting.prefix(count).flatMap(\.text.utf8))
     waiting.removeFirst(count)

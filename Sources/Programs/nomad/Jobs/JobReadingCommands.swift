@@ -35,12 +35,12 @@ enum JobValidateCommand {
     admission.settings.countMax = 0
     admission.settings.totalBytesMax = 0
     do {
-      let verdict = admission.verdict(
+      let validationResult = admission.validationResult(
         on: try admission.canonicalize(submitted.job),
         in: JobRules.ValidationContext(
           hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: LaunchTime.timeZones,
           regularExpressionError: syntaxError(inPattern:)))
-      return show(errors: verdict.errorText, warnings: verdict.warningText, of: submitted, call)
+      return show(errors: validationResult.errorText, warnings: validationResult.warningText, of: submitted, call)
     } catch {
       return call.fail("Error validating job: \(error.text)")
     }

@@ -229,7 +229,7 @@ private struct JobRestart {
   /// judge it, as in a batch job or with `health_check = "manual"`, its checks must pass for `min_healthy_time`.
   private func awaitHealth(of name: String) throws(ClientError) {
     var client = match.client
-    client.timeouts = Consequences.timeouts
+    client.timeouts = ImpactWarnings.timeouts
     let failure = ClientError(text: "replacement \"\(id(name))\" has not become healthy")
     let began = call.system.now()
     var failedAt = began
@@ -248,7 +248,7 @@ private struct JobRestart {
       if job.type != "service" || update.healthCheck == "manual" {
         let now = call.system.now()
         if try passesChecks(allocation, client) {
-          if now - failedAt >= update.minHealthyTime ?? Self.minimumHealthyTime.nanoseconds { return }
+          if now - failedAt >= update.minHealthyTime ?? Self.healthyTimeMin.nanoseconds { return }
         } else {
           failedAt = now
           if now - began > update.healthyDeadline ?? Self.healthyDeadline.nanoseconds { throw failure }
@@ -259,7 +259,7 @@ private struct JobRestart {
   }
 
   /// The defaults of an `update` block, for a group that has none.
-  private static let minimumHealthyTime = Interval.seconds(10)
+  private static let healthyTimeMin = Interval.seconds(10)
   private static let healthyDeadline = RestartHealthMonitor.healthyDeadline
 
   /// The node has the latest results of its own checks. Those that Consul runs are only among `FailingChecks`.
@@ -273,7 +273,7 @@ private struct JobRestart {
   }
 
   /// After so many seconds in which an allocation has ended and the scheduler has nothing to do, nothing replaces it.
-  private static let maximumIdlePolls = 10
+  private static let idlePollsMax = 10
 
   /// Waits for the allocation that replaces a stopped one.
   private func replacement(of name: String, after index: UInt64) throws(ClientError) -> String {
@@ -289,7 +289,7 @@ private struct JobRestart {
       // A system job gets no blocked evaluation for a node that takes no work.
       let hasEnded = !["running", "pending"].contains(stopped.clientStatus)
       idlePolls = hasEnded && !evaluations.contains { $0.status == "pending" } ? idlePolls + 1 : 0
-      if isBlocked || idlePolls > Self.maximumIdlePolls {
+      if isBlocked || idlePolls > Self.idlePollsMax {
         throw ClientError(text: "its replacement could not be placed")
       }
       call.system.pause(1000)

@@ -18,11 +18,11 @@ struct RestartHealthMonitor {
   /// The default of an `update` block, for a group that has none.
   static let healthyDeadline = Interval.minutes(5)
   /// An election must not leave the job half restarted.
-  private static let maximumFailedReads = 30
+  private static let failedReadsMax = 30
 
   init(match: JobLookup.Match, versions: [JobView], call: Invocation) {
     var match = match
-    match.client.timeouts = Consequences.timeouts
+    match.client.timeouts = ImpactWarnings.timeouts
     self.match = match
     self.versions = versions
     self.call = call
@@ -93,12 +93,12 @@ struct RestartHealthMonitor {
   }
 
   private mutating func read() throws(ClientError) {
-    for attempt in 1...Self.maximumFailedReads {
+    for attempt in 1...Self.failedReadsMax {
       do throws(ClientError) {
         allocations = try match.client.list(match.path + "/allocations", of: AllocationView.self)
         return
       } catch {
-        if error.isPermissionDenied || attempt == Self.maximumFailedReads { throw error }
+        if error.isPermissionDenied || attempt == Self.failedReadsMax { throw error }
         call.system.pause(1000)
       }
     }

@@ -18,7 +18,7 @@ enum RollingRestart {
       let warnings = try match.client.get(path, as: RollingRestartPreviewView.self).warnings.map {
         $0.withoutControls()
       }
-      guard Consequences(match.client, call).confirm({ _ in warnings }) else { return 1 }
+      guard ImpactWarnings(match.client, call).confirm({ _ in warnings }) else { return 1 }
       let reply = try match.client.json(match.client.put(path)).as(WriteReplyView.self)
       call.console.print("The servers are restarting the job, and go on if this command ends.")
       guard call.flags.bool(.detach) else { return follow(reply, match, call) }

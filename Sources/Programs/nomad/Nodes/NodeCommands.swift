@@ -172,7 +172,7 @@ enum NodeCommands {
     }
     let verb = enable ? "enable" : "disable"
     let hasWarned =
-      enable && Consequences(client, call).warn { check throws(ClientError) in try check.ofDraining(node) }
+      enable && ImpactWarnings(client, call).warn { check throws(ClientError) in try check.ofDraining(node) }
     let isUnsure = (!isSelf && call.arguments[0] != id) || (hasWarned && call.system.terminalSize() != nil)
     let shown = call.arguments.first == node.name ? node.name : id
     if isUnsure, !flags.bool(.yes), let code = declines(shown, verb, call) { return code }

@@ -4,7 +4,7 @@ import HTTP
 /// Gets a quorum report through any agent. Only servers have one, and only about their own region.
 enum QuorumReportLookup {
   private static let path = "/v1/operator/quorum"
-  private static let maximumServersAsked = 3
+  private static let serversAskedMax = 3
 
   static func find(_ client: APIClient) throws(ClientError) -> QuorumReportView {
     var agent = client
@@ -23,7 +23,7 @@ enum QuorumReportLookup {
     if let own, region == pool.serverRegion { return own }
     let servers = pool.members.filter { $0.tags.region == region }
     let alive = servers.filter { $0.status == "alive" }
-    for server in alive.prefix(maximumServersAsked) {
+    for server in alive.prefix(serversAskedMax) {
       if let report = report(of: server, like: client) { return report }
     }
     throw ClientError(

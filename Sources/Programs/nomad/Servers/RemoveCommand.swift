@@ -18,7 +18,7 @@ enum RemoveCommand {
   }
 
   /// How many times to check the Raft configuration before giving up.
-  private static let maximumAttempts = 50
+  private static let attemptsMax = 50
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <server>") }
@@ -122,10 +122,10 @@ enum RemoveCommand {
 
   /// The leader removes servers that left gossip on its own; this is a fallback.
   private static func removePeer(_ id: String, _ client: APIClient) throws(ClientError) -> Bool {
-    for attempt in 0..<maximumAttempts {
+    for attempt in 0..<attemptsMax {
       let peers = try client.get("/v1/operator/raft/configuration", as: RaftConfigurationView.self).servers
       guard peers.contains(where: { $0.id == id }) else { return true }
-      if attempt == maximumAttempts / 2 { _ = try client.sendAny("DELETE", "/v1/operator/raft/peer", [("id", id)]) }
+      if attempt == attemptsMax / 2 { _ = try client.sendAny("DELETE", "/v1/operator/raft/peer", [("id", id)]) }
       sleepBriefly()
     }
     return false

@@ -63,7 +63,7 @@ enum VolumeCommands {
       }
       let requested = VolumeView(json: .object(wanted))
       if requested.id.isEmpty {
-        guard Consequences(client, call).confirm({ check throws(ClientError) in try check.ofCreating(requested) })
+        guard ImpactWarnings(client, call).confirm({ check throws(ClientError) in try check.ofCreating(requested) })
         else { return 1 }
       }
       let path = "/v1/volume/host/" + (isNew ? "create" : "register")
@@ -112,7 +112,7 @@ enum VolumeCommands {
       let found = isWhole ? (call.arguments[0], client) : try kind.find(call.arguments[0], client, call)
       guard let (id, client) = found else { return 1 }
       guard kind == .host else { return call.fail(unsupportedType) }
-      guard Consequences(client, call).confirm({ check throws(ClientError) in try check.ofDeleting(volume: id) })
+      guard ImpactWarnings(client, call).confirm({ check throws(ClientError) in try check.ofDeleting(volume: id) })
       else { return 1 }
       failure = "Error deleting volume"
       try client.delete(kind.path(id), call.flags.bool(.force) ? [("force", "true")] : [])

@@ -41,7 +41,7 @@ public struct CompoundMessage: ~Escapable {
 
   /// Precondition: 1 to 127 parts, each of 1 to 65535 bytes.
   public static func encode(_ parts: [[UInt8]], into out: inout [UInt8]) {
-    precondition(!parts.isEmpty && parts.count <= GossipLimits.maximumCompoundParts)
+    precondition(!parts.isEmpty && parts.count <= GossipLimits.compoundPartsMax)
     out.append(GossipMessageKind.compound.rawValue)
     out.append(UInt8(parts.count))
     for part in parts {

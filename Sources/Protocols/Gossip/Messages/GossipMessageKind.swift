@@ -20,31 +20,31 @@ public enum GossipMessageKind: UInt8, Hashable, Sendable {
 /// Size limits of the memberlist format.
 public enum GossipLimits {
   /// Peers read no more than this from one datagram.
-  public static let maximumDatagramBytes = 65_536
+  public static let datagramBytesMax = 65_536
   /// Size limit for packets we send, before the checksum and the compression envelope are added.
   public static let packetBudget = 1400
   /// Applies to the encoded tags of a node.
-  public static let maximumMetadataBytes = 512
+  public static let metadataBytesMax = 512
   /// The longest name that a member may have.
-  public static let maximumNameBytes = 512
+  public static let nameBytesMax = 512
   /// Older peers compute the size of the length table in eight bits and misread every part of a packet with 128 or
   /// more.
-  public static let maximumCompoundParts = 127
+  public static let compoundPartsMax = 127
   /// The most that is buffered for one message of a TCP stream.
-  public static let maximumStreamBytes = 40 << 20
+  public static let streamBytesMax = 40 << 20
   /// The most that a compressed stream message may expand to.
-  public static let maximumDecompressedStreamBytes = 40 << 20
+  public static let decompressedStreamBytesMax = 40 << 20
   /// The longest length that an encrypted stream message may declare.
-  public static let maximumEncryptedMessageBytes = 20 << 20
+  public static let encryptedMessageBytesMax = 20 << 20
   /// The most that the layer above may send in a stream.
-  public static let maximumUserStateBytes = 20 << 20
+  public static let userStateBytesMax = 20 << 20
   /// The most members that one state exchange may list.
-  public static let maximumPushPullNodes = 1_048_576
+  public static let pushPullNodesMax = 1_048_576
   /// Fields examined in one struct; more than any version of any peer sends.
-  public static let maximumStructFields = 64
+  public static let structFieldsMax = 64
 
   /// The largest size one datagram may expand to: at least a full datagram, at most about a megabyte.
   public static func decompressedDatagramBytes(compressed: Int) -> Int {
-    max(maximumDatagramBytes, min(1 << 20, 64 * min(compressed, maximumDatagramBytes) + 4096))
+    max(datagramBytesMax, min(1 << 20, 64 * min(compressed, datagramBytesMax) + 4096))
   }
 }

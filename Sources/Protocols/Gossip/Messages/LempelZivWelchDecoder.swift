@@ -8,8 +8,8 @@ import MessagePack
 public struct LempelZivWelchDecoder: Sendable {
   private static let clearCode = 256
   private static let endCode = 257
-  private static let maximumWidth = 12
-  private static let tableSize = 1 << maximumWidth
+  private static let widthMax = 12
+  private static let tableSize = 1 << widthMax
 
   private var starts = [Int32](repeating: 0, count: tableSize)
   private var lengths = [Int32](repeating: 0, count: tableSize)
@@ -67,7 +67,7 @@ public struct LempelZivWelchDecoder: Sendable {
       previous = (start, out.count - start)
       highest += 1
       if highest == 1 << width {
-        if width < Self.maximumWidth {
+        if width < Self.widthMax {
           width += 1
         } else {
           // The table is full and no longer changes.

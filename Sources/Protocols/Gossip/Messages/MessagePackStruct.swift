@@ -9,13 +9,13 @@ package struct StructFields: Sendable, ExpressibleByArrayLiteral {
   package init(arrayLiteral names: String...) {
     self.names = names.map { name in
       let bytes = Array(name.utf8)
-      precondition((1...FieldName.maximumBytes).contains(bytes.count))
+      precondition((1...FieldName.byteCountMax).contains(bytes.count))
       return FieldName(bytes.bytes)
     }
   }
 
   func index(of key: RawSpan) -> Int {
-    guard (1...FieldName.maximumBytes).contains(key.byteCount) else { return -1 }
+    guard (1...FieldName.byteCountMax).contains(key.byteCount) else { return -1 }
     let wanted = FieldName(key)
     for index in names.indices where names[index] == wanted { return index }
     return -1
@@ -29,12 +29,12 @@ struct FieldName: Equatable, Sendable {
   private let last: UInt64
   private let count: Int
 
-  static let maximumBytes = 16
+  static let byteCountMax = 16
 
   /// Precondition: at most 16 bytes.
   init(_ bytes: RawSpan) {
     count = bytes.byteCount
-    precondition(count <= Self.maximumBytes)
+    precondition(count <= Self.byteCountMax)
     if count >= 8 {
       first = bytes.uint64(at: 0)
       last = bytes.uint64(at: count - 8)
@@ -58,7 +58,7 @@ extension MessagePackReader {
   package mutating func readStructHeader() throws(WireError) -> StructHeader {
     let isPositional = try peekKind() == .array
     let count = isPositional ? try readArrayHeader() : try readMapHeader()
-    guard count <= GossipLimits.maximumStructFields else { throw .tooLarge }
+    guard count <= GossipLimits.structFieldsMax else { throw .tooLarge }
     return StructHeader(count: count, isPositional: isPositional)
   }
 

@@ -44,7 +44,7 @@ public struct PushPullHeader: Hashable, Sendable {
       }
     }
     guard nodes >= 0, state >= 0 else { throw .outOfRange }
-    guard nodes <= GossipLimits.maximumPushPullNodes, state <= GossipLimits.maximumUserStateBytes else {
+    guard nodes <= GossipLimits.pushPullNodesMax, state <= GossipLimits.userStateBytesMax else {
       throw .tooLarge
     }
     self.nodes = Int(nodes)
@@ -156,7 +156,7 @@ public enum UserMessageHeader {
       }
     }
     guard length >= 0 else { throw .outOfRange }
-    guard length <= GossipLimits.maximumUserStateBytes else { throw .tooLarge }
+    guard length <= GossipLimits.userStateBytesMax else { throw .tooLarge }
     return Int(length)
   }
 
@@ -172,7 +172,7 @@ public enum UserMessageHeader {
 /// Sent by a peer that rejects the envelope of a stream (type 13).
 public enum ErrorMessage {
   static let fields: StructFields = ["Error"]
-  static let maximumTextBytes = 1024
+  static let textBytesMax = 1024
 
   /// `bytes` starts after the type byte.
   public static func decode(_ bytes: RawSpan) throws(WireError) -> String {
@@ -183,7 +183,7 @@ public enum ErrorMessage {
       switch try reader.readField(header, position, fields) {
       case 0:
         let raw = try reader.readRaw()
-        text = raw.extracting(0..<min(raw.byteCount, maximumTextBytes)).text()
+        text = raw.extracting(0..<min(raw.byteCount, textBytesMax)).text()
       default: try reader.skip()
       }
     }

@@ -5,7 +5,7 @@ import Records
 // `RotationOrder`, and gets a second reply. docs/internals/protocol/rotation.md has the reasons.
 
 /// The steps of a rotation. Each begins only when every machine on the list has been seen to finish the one before.
-public enum RotationStep: String, WireWord, Sendable {
+public enum RotationStep: String, WireEnum, Sendable {
   /// Nothing changes: the servers say which machines there are.
   case survey
   /// Every machine trusts the new CA beside the former one.

@@ -21,14 +21,14 @@ public struct NetworkCoordinate: Hashable, Sendable {
   /// The `error` of a coordinate that no measurement has moved yet.
   public static let initialError = 1.5
   /// The lower bound of the height: 10 microseconds, in seconds.
-  public static let minimumHeight = 1e-5
+  public static let heightMin = 1e-5
   static let fields: StructFields = ["Vec", "Error", "Adjustment", "Height"]
 
   /// The starting point of every node.
   public init() {
     vector = Array(repeating: 0, count: Self.dimensions)
     error = Self.initialError
-    height = Self.minimumHeight
+    height = Self.heightMin
     adjustment = 0
   }
 

@@ -15,11 +15,11 @@ public enum SerfMessageKind: UInt8, Hashable, Sendable {
 /// Size limits of the Serf layer.
 public enum SerfLimits {
   /// The largest encoded query that may be sent.
-  public static let maximumQueryBytes = 1024
+  public static let queryBytesMax = 1024
   /// The largest encoded response that is sent or relayed.
-  public static let maximumResponseBytes = 1024
+  public static let responseBytesMax = 1024
   /// The most filters that one query may have.
-  public static let maximumFilters = 16
+  public static let filtersMax = 16
   /// The longest regular expression in a filter on tags.
-  public static let maximumPatternBytes = 256
+  public static let patternBytesMax = 256
 }

@@ -88,7 +88,7 @@ public struct SerfQuery: ~Escapable {
     if filters.byteCount == 0 { return }
     var reader = MessagePackReader(filters)
     let count = try reader.readArrayHeader()
-    guard count <= SerfLimits.maximumFilters else { throw .tooLarge }
+    guard count <= SerfLimits.filtersMax else { throw .tooLarge }
     for _ in 0..<count {
       let filter = try reader.readRaw()
       guard filter.byteCount > 0 else { throw .malformed }
@@ -223,7 +223,7 @@ public enum SerfFilter {
       default: try reader.skip()
       }
     }
-    guard pattern.utf8.count <= SerfLimits.maximumPatternBytes else { throw .tooLarge }
+    guard pattern.utf8.count <= SerfLimits.patternBytesMax else { throw .tooLarge }
     return (tag, pattern)
   }
 }

@@ -58,12 +58,12 @@ public struct AppendEntriesRequest: Hashable, Sendable {
         isPadded = true
       case "Stalled":
         let count = try reader.readArrayHeader()
-        guard count <= RaftWire.maximumServers else { throw .outOfRange }
+        guard count <= RaftWire.serversMax else { throw .outOfRange }
         stalledServers = []
         for _ in 0..<count { stalledServers.append(try reader.readName()) }
       case "Entries":
         let count = try reader.readArrayHeader()
-        guard count <= RaftWire.maximumEntries else { throw .outOfRange }
+        guard count <= RaftWire.entriesMax else { throw .outOfRange }
         entries.reserveCapacity(min(count, 256))
         for _ in 0..<count { entries.append(try LogEntry(decoding: &reader)) }
       case let key:

@@ -54,7 +54,7 @@ public struct RaftConfiguration: Hashable, Sendable {
 
   /// Why no cluster can run with this configuration; `nil` if one can.
   public var defect: Defect? {
-    if servers.count > RaftWire.maximumServers { return .tooManyServers }
+    if servers.count > RaftWire.serversMax { return .tooManyServers }
     for (position, server) in servers.enumerated() {
       if server.id.isEmpty { return .emptyID }
       if server.address.isEmpty { return .emptyAddress }
@@ -78,7 +78,7 @@ extension RaftConfiguration {
         continue
       }
       let count = try reader.readArrayHeader()
-      guard count <= RaftWire.maximumServers else { throw .tooLarge }
+      guard count <= RaftWire.serversMax else { throw .tooLarge }
       for _ in 0..<count { servers.append(try Self.decodeServer(&reader)) }
     }
     guard reader.isAtEnd else { throw .trailingBytes }
@@ -89,7 +89,7 @@ extension RaftConfiguration {
     var reader = MessagePackReader(bytes)
     servers = []
     let count = try reader.readArrayHeader()
-    guard count <= RaftWire.maximumServers else { throw .tooLarge }
+    guard count <= RaftWire.serversMax else { throw .tooLarge }
     for _ in 0..<count {
       let address = try reader.readName()
       servers.append(RaftServer(id: address, address: address))

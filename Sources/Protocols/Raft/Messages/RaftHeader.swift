@@ -6,17 +6,17 @@ public enum RaftWire {
   /// First byte of a connection that carries Raft.
   public static let streamByte: UInt8 = 0x02
   /// Entries in one AppendEntries; leaders, both ours and HashiCorp's, send at most 64.
-  static let maximumEntries = 4096
+  static let entriesMax = 4096
   /// Largest request object in bytes, including all its entries. Limits how much one connection can make us buffer.
-  public static let maximumRequestBytes = 64 << 20
+  public static let requestBytesMax = 64 << 20
   /// Largest reply (both objects), in bytes.
-  public static let maximumReplyBytes = 64 << 10
+  public static let replyBytesMax = 64 << 10
   /// Largest snapshot state accepted from a peer, in bytes.
-  public static let maximumSnapshotBytes = 1 << 40
+  public static let snapshotBytesMax = 1 << 40
   /// Servers in one configuration.
-  public static let maximumServers = 256
+  public static let serversMax = 256
   /// Applies to a server ID or address.
-  public static let maximumNameBytes = 512
+  public static let nameBytesMax = 512
 }
 
 /// The fields in every Raft request and response, flattened into its map.
@@ -79,7 +79,7 @@ extension MessagePackReader {
   /// A server id or address.
   mutating func readName() throws(WireError) -> String {
     let raw = try readRaw()
-    guard raw.byteCount <= RaftWire.maximumNameBytes else { throw .tooLarge }
+    guard raw.byteCount <= RaftWire.nameBytesMax else { throw .tooLarge }
     return raw.text()
   }
 

@@ -10,14 +10,14 @@ public struct RaftRequestDecoder: Sendable {
   private var snapshot: InstallSnapshotRequest?
   /// Bytes of the snapshot's state that have not arrived yet.
   private var stateBytesLeft = 0
-  private let maximumSnapshotBytes: Int
+  private let snapshotBytesMax: Int
   private let makeSpool: @Sendable () -> Spool
 
   /// The state of a snapshot is collected in a spool from `makeSpool`.
   public init(
-    maximumSnapshotBytes: Int = RaftWire.maximumSnapshotBytes, makeSpool: @escaping @Sendable () -> Spool = { Spool() }
+    snapshotBytesMax: Int = RaftWire.snapshotBytesMax, makeSpool: @escaping @Sendable () -> Spool = { Spool() }
   ) {
-    self.maximumSnapshotBytes = maximumSnapshotBytes
+    self.snapshotBytesMax = snapshotBytesMax
     self.makeSpool = makeSpool
   }
 
@@ -67,7 +67,7 @@ public struct RaftRequestDecoder: Sendable {
     // A copy of a few words, because the buffer is borrowed from `self` in the meantime.
     var scanner = scanner
     defer { self.scanner = scanner }
-    guard try scanner.advance(over: buffer.bytes, limit: RaftWire.maximumRequestBytes) else { return nil }
+    guard try scanner.advance(over: buffer.bytes, limit: RaftWire.requestBytesMax) else { return nil }
     var reader = MessagePackReader(buffer.bytes.extracting(0..<scanner.offset))
     let request = try RaftRequest(kind, decoding: &reader)
     buffer.consume(scanner.offset)
@@ -77,7 +77,7 @@ public struct RaftRequestDecoder: Sendable {
 
   private mutating func takeState(_ bytes: RawSpan) {
     stateBytesLeft -= bytes.byteCount
-    guard let size = snapshot?.size, size <= maximumSnapshotBytes else { return }
+    guard let size = snapshot?.size, size <= snapshotBytesMax else { return }
     snapshot?.state.append(bytes)
   }
 }
@@ -100,7 +100,7 @@ public struct RaftReplyDecoder: Sendable {
     // A copy of a few words, because the buffer is borrowed from `self` in the meantime.
     var scanner = scanner
     defer { self.scanner = scanner }
-    guard try scanner.advance(over: buffer.bytes, limit: RaftWire.maximumReplyBytes) else { return nil }
+    guard try scanner.advance(over: buffer.bytes, limit: RaftWire.replyBytesMax) else { return nil }
     var reader = MessagePackReader(buffer.bytes.extracting(0..<scanner.offset))
     let reply = try RaftReply(kind, decoding: &reader)
     buffer.consume(scanner.offset)

@@ -14,7 +14,7 @@ extension BootstrapMachine {
       reply(token, BootstrapReply(.no, reason: "\(configuration.name) answers at its address"))
     case .accept where !isFromSender:
       // The source may be NATed or forged: verify the ballot at the sender's address.
-      guard isPresent(request.sender), unproven.count < Self.maximumServers else {
+      guard isPresent(request.sender), unproven.count < Self.serversMax else {
         return reply(token, BootstrapReply(.no, reason: "\(configuration.name) does not know the sender"))
       }
       unproven[nextCall] = (request, token)
@@ -22,7 +22,7 @@ extension BootstrapMachine {
     case .decide where !isFromSender, .abort where !isFromSender:
       reply(token, BootstrapReply(.yes))
       if phase == .promised { askForOutcome(at: now) }
-    case .prepare where phase != .done && !view.hasSynced && !request.isForced && postponed.count < Self.maximumServers:
+    case .prepare where phase != .done && !view.hasSynced && !request.isForced && postponed.count < Self.serversMax:
       // It takes one exchange more, a matter of milliseconds. Whoever asks waits as long as for a silent server.
       postponed.append((request, token))
     case .prepare: reply(token, answer(toPrepare: request))
@@ -154,7 +154,7 @@ extension BootstrapMachine {
   private func refusal(ofServersIn request: BootstrapRequest) -> String? {
     let servers = request.servers
     guard servers.contains(configuration.own) else { return "\(configuration.name) is not in the proposed set" }
-    guard servers.count >= request.expect, servers.count <= Self.maximumServers,
+    guard servers.count >= request.expect, servers.count <= Self.serversMax,
       Set(servers.map(\.id)).count == servers.count
     else { return "the proposed set is not valid" }
     // An unknown sender could list any servers, and a promise to those could never be released.

@@ -3,7 +3,7 @@ import Base
 /// The proposer's side: prepare (who is there?), accept (promise!), decide or abort.
 extension BootstrapMachine {
   mutating func proposeIfDue(at now: Instant, random: inout RandomSource) {
-    if standing == .ready, eligibleSince == nil { eligibleSince = now }
+    if bootstrapStatus == .ready, eligibleSince == nil { eligibleSince = now }
     guard let due = proposalInstant, now >= due else { return }
     if candidates.isEmpty { return foundAlone() }
     attempts += 1
@@ -68,7 +68,7 @@ extension BootstrapMachine {
     for id in preparing.waiting.sorted() where obstacles[id] == nil { obstacles[id] = "does not answer" }
     if !preparing.waiting.isEmpty { becomePatient() }
     let servers = preparing.ready.sorted()
-    guard servers.count >= configuration.expect, servers.count <= Self.maximumServers,
+    guard servers.count >= configuration.expect, servers.count <= Self.serversMax,
       outsiders(of: servers, isForced: view.isForced) < configuration.expect
     else { return backOff(at: now, random: &random) }
     record.counter += 1

@@ -31,7 +31,7 @@ public struct BootstrapMachine: Sendable {
   }
 
   /// A first configuration of more members is refused as a mistake.
-  public static let maximumServers = 64
+  public static let serversMax = 64
   // The following times hold on a quiet machine. Each attempt that ends in silence doubles them, up to sixteen times:
   // servers that are merely slow (a busy machine, a path of seconds) would otherwise give up on each other forever.
   static let prepareTimeout = Interval.milliseconds(300)
@@ -116,7 +116,7 @@ public struct BootstrapMachine: Sendable {
       phase = .done
     } else if let promise = record.promise {
       resume(promise, at: now)
-    } else if configuration.expect == 1, standing == .ready, candidates.isEmpty {
+    } else if configuration.expect == 1, bootstrapStatus == .ready, candidates.isEmpty {
       foundAlone()
     }
   }
@@ -160,7 +160,7 @@ public struct BootstrapMachine: Sendable {
     self.view = view
     defer { answerPostponed() }
     if !view.isPristine { return rest() }
-    eligibleSince = standing == .ready ? (eligibleSince ?? now) : nil
+    eligibleSince = bootstrapStatus == .ready ? (eligibleSince ?? now) : nil
     proposeIfDue(at: now, random: &random)
   }
 

@@ -3,8 +3,8 @@ import Wire
 
 // The bootstrap protocol's RPC bodies: maps with string keys, unknown keys ignored, as everywhere on this port.
 
-extension BootstrapRequest.Kind: WireWord {}
-extension BootstrapReply.Answer: WireWord {}
+extension BootstrapRequest.Kind: WireEnum {}
+extension BootstrapReply.Answer: WireEnum {}
 
 extension BootstrapServer: Record {
   public init() { self.init(id: "", address: "") }
@@ -36,7 +36,7 @@ extension BootstrapRequest: Record {
 
   /// Throws `.tooLarge` for too many servers, or a cluster ID of more than 64 bytes.
   public mutating func finishReading() throws(WireError) {
-    guard cluster.utf8.count <= 64, servers.count <= BootstrapMachine.maximumServers else { throw .tooLarge }
+    guard cluster.utf8.count <= 64, servers.count <= BootstrapMachine.serversMax else { throw .tooLarge }
   }
 }
 

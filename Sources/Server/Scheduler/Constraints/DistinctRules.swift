@@ -53,7 +53,7 @@ struct DistinctRules {
   }
 
   /// Why the node cannot take another allocation; nil if it can.
-  func obstacle(at slot: Int, _ presence: Presence, in fleet: Fleet) -> Obstacle? {
+  func obstacle(at slot: Int, _ presence: Presence, in fleet: Fleet) -> FilterReason? {
     if separatesJob, presence.count(at: slot) > 0 { return .otherAllocation }
     if separatesGroup, presence.count(group, at: slot) > 0 { return .otherAllocation }
     for property in properties {

@@ -74,7 +74,7 @@ struct Requirements {
   }
 
   /// Why no node of this kind can run the group; nil if some may. `allocation` is the allocation's name index.
-  func obstacle(on kind: NodeKind, allocation: Int = 0) -> Obstacle? {
+  func obstacle(on kind: NodeKind, allocation: Int = 0) -> FilterReason? {
     let waivesConsul = canLackConsul && ConsulSubstitute.isNeeded(kind.attributes)
     for condition in conditions where !waivesConsul || condition.text != ConsulSubstitute.impliedCondition {
       let left = kind.value(of: condition.left)
@@ -87,7 +87,7 @@ struct Requirements {
     return networkObstacle(on: kind) ?? volumeObstacle(on: kind, allocation)
   }
 
-  private func networkObstacle(on kind: NodeKind) -> Obstacle? {
+  private func networkObstacle(on kind: NodeKind) -> FilterReason? {
     guard !networkMode.isEmpty, networkMode != "none" else { return nil }
     if networkMode != "host", !kind.networkModes.contains(networkMode) { return .networkMode(networkMode) }
     for port in ports {
@@ -97,7 +97,7 @@ struct Requirements {
     return nil
   }
 
-  private func volumeObstacle(on kind: NodeKind, _ allocation: Int) -> Obstacle? {
+  private func volumeObstacle(on kind: NodeKind, _ allocation: Int) -> FilterReason? {
     let storage = volumes.filter { $0.type == "csi" }.map { $0.source }
     if !storage.isEmpty { return .storage(storage) }
     for volume in volumes where volume.type == "host" {
@@ -118,7 +118,7 @@ struct Requirements {
   var hasUniqueConditions: Bool { !uniqueConditions.isEmpty }
 
   /// Checks the per-node constraints on a node whose kind is feasible.
-  func obstacle(on node: NodeDetails, _ kind: NodeKind) -> Obstacle? {
+  func obstacle(on node: NodeDetails, _ kind: NodeKind) -> FilterReason? {
     for condition in uniqueConditions {
       let left = node.value(of: condition.left, kind)
       if !condition.holds(left, node.value(of: condition.right, kind)) {

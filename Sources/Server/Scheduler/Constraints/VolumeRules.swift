@@ -14,11 +14,11 @@ public enum VolumeProblem: Hashable, Sendable {
 }
 
 /// How the volumes of one allocation differ from those of its group's others.
-struct VolumeWish: Hashable {
+struct VolumeRequirement: Hashable {
   /// Its name index, if the group has volumes per allocation.
   var index = 0
   /// By fleet index: the nodes whose volumes it may not have.
-  var exclusions: [Int: Obstacle] = [:]
+  var exclusions: [Int: FilterReason] = [:]
 }
 
 /// What a placement may not use because of other allocations: volumes that have their one writer, and all but the
@@ -31,7 +31,7 @@ struct VolumeRules {
   private var current: (group: String, version: UInt64, perAllocation: [VolumeRequest], guarded: [VolumeRequest])?
   /// The wish of that group's first allocation whose own volume is on no node. It stands for all such, or each would
   /// have the fleet searched in vain.
-  private var hopeless: VolumeWish?
+  private var hopeless: VolumeRequirement?
   /// The names of all volumes of the fleet. Filled when needed.
   private var offered: Set<String>?
 
@@ -42,10 +42,10 @@ struct VolumeRules {
   func cost(nodes: Int, allocations: Int) -> Int { (current?.guarded.count ?? 0) * (200 * nodes + 500 * allocations) }
 
   /// `plan` is what has been decided so far. O(nodes + allocations) for a group with such volumes.
-  mutating func wish(
+  mutating func volumeRequirement(
     for request: PlacementRequest, of group: JobGroup, _ plan: Plan, on snapshot: some SchedulerSnapshot
-  ) -> VolumeWish {
-    var wish = VolumeWish()
+  ) -> VolumeRequirement {
+    var volumeRequirement = VolumeRequirement()
     let fleet = snapshot.fleet
     if current?.version != request.job.version || current?.group != group.name {
       let all = group.volumes.values.filter { $0.type == "host" }
@@ -54,23 +54,23 @@ struct VolumeRules {
       hopeless = nil
     }
     if let own = current?.perAllocation, !own.isEmpty {
-      wish.index = Allocation.index(in: request.name) ?? 0
+      volumeRequirement.index = Allocation.index(in: request.name) ?? 0
       let names = offered ?? Set(fleet.kinds.flatMap { $0?.value.hostVolumes.map { $0.name } ?? [] })
       offered = names
-      if own.contains(where: { !names.contains($0.sourceName(forIndex: wish.index)) }) {
+      if own.contains(where: { !names.contains($0.sourceName(forIndex: volumeRequirement.index)) }) {
         if let hopeless { return hopeless }
-        hopeless = wish
-        return wish
+        hopeless = volumeRequirement
+        return volumeRequirement
       }
     }
     for volume in current?.guarded ?? [] {
       let isExclusive = volume.accessMode == HostVolume.Capability.singleWriter
-      let name = volume.sourceName(forIndex: wish.index)
+      let name = volume.sourceName(forIndex: volumeRequirement.index)
       let slots = (0..<fleet.count).filter { fleet.kind(at: $0)?.hostVolumes[name] != nil }
       if isExclusive {
         let dynamic = slots.filter { fleet.details(at: $0).volumeIDs[name] != nil }
         for slot in written(name, at: dynamic, replacing: request.previous, plan, snapshot) {
-          wish.exclusions[slot] = .dynamicVolume(name, .hasWriter)
+          volumeRequirement.exclusions[slot] = .dynamicVolume(name, .hasWriter)
         }
       }
       guard volume.isSticky else { continue }
@@ -78,10 +78,10 @@ struct VolumeRules {
       for slot in slots {
         // A static volume has no ID that could be claimed.
         let isAllowed = fleet.details(at: slot).volumeIDs[name].map { claimed?.contains($0) ?? true } ?? false
-        if !isAllowed { wish.exclusions[slot] = .dynamicVolume(name, .notClaimed) }
+        if !isAllowed { volumeRequirement.exclusions[slot] = .dynamicVolume(name, .notClaimed) }
       }
     }
-    return wish
+    return volumeRequirement
   }
 
   /// Those of `slots` where the volume has a writer. One that is told to stop counts until it has, unless it is the

@@ -99,7 +99,7 @@ extension Deployment {
         return false
       }
       return canary.failsChecks || canary.clientStatus == .failed
-        || canary.clientDescription.hasPrefix(Allocation.serviceTroublePrefix)
+        || canary.clientDescription.hasPrefix(Allocation.serviceProblemPrefix)
         || canary.taskStates().values.contains { $0.state == .pending && $0.restarts > 0 }
     }
   }

@@ -28,8 +28,8 @@ struct NearestNode {
   /// Of `reason`, for `WorkBudget`.
   var cost: Int { draft.fleet.count * (requirements.totalCost + demand.cost + DistinctRules(group, of: job).cost) }
 
-  /// `presence` is needed for the distinct constraints. `wish` is that of the allocation that failed.
-  func reason(_ presence: Presence, _ wish: VolumeWish) -> PlacementFailure.Reason {
+  /// `presence` is needed for the distinct constraints. `volumeRequirement` is that of the allocation that failed.
+  func reason(_ presence: Presence, _ volumeRequirement: VolumeRequirement) -> PlacementFailure.Reason {
     let fleet = draft.fleet
     var distinct = DistinctRules(group, of: job)
     distinct.update(presence, in: fleet)
@@ -41,13 +41,13 @@ struct NearestNode {
       hasNodesInScope = true
       let node = fleet.details(at: slot)
       let obstacle =
-        requirements.obstacle(on: kind, allocation: wish.index) ?? requirements.obstacle(on: node, kind)
-        ?? wish.exclusions[slot] ?? distinct.obstacle(at: slot, presence, in: fleet)
+        requirements.obstacle(on: kind, allocation: volumeRequirement.index) ?? requirements.obstacle(on: node, kind)
+        ?? volumeRequirement.exclusions[slot] ?? distinct.obstacle(at: slot, presence, in: fleet)
       if fleet.statuses[slot] == .down || fleet.statuses[slot] == .disconnected {
         if obstacle == nil { lost = min(lost ?? node.name, node.name) }
         continue
       }
-      let shortage = demand.shortage(at: slot, in: draft).map { Obstacle.shortage($0) }
+      let shortage = demand.shortage(at: slot, in: draft).map { FilterReason.shortage($0) }
       let (distance, reason) = assess(obstacle ?? shortage, at: slot, node)
       if let best, (best.distance, best.name) <= (distance, node.name) { continue }
       best = (distance, node.name, reason)
@@ -62,7 +62,7 @@ struct NearestNode {
   }
 
   private func assess(
-    _ obstacle: Obstacle?, at slot: Int, _ node: NodeDetails
+    _ obstacle: FilterReason?, at slot: Int, _ node: NodeDetails
   ) -> (Distance, PlacementFailure.Reason) {
     guard let obstacle else {
       // An ineligible node that would otherwise fit is one command away.

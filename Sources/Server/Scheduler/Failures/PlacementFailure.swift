@@ -6,7 +6,7 @@ public struct PlacementFailure: Hashable, Sendable {
   public enum Reason: Hashable, Sendable {
     /// The exhausted resources: how much is needed and how much is free.
     case amounts([Amount], on: String)
-    case obstacle(Obstacle, on: String)
+    case obstacle(FilterReason, on: String)
     /// The node would fit, but is not accepting work.
     case idle(Unavailability, String)
     case noNodes(datacenters: [String], pool: String)
@@ -72,7 +72,7 @@ extension PlacementFailure.Reason: CustomStringConvertible {
     case .lost(let node): return "the node \(node) meets its constraints, but is down or disconnected"
     case .allDown: return "no node is up"
     case .tooLarge(let allocations):
-      return "the records of \(allocations) more allocations would exceed \(PlacementBudget.maximumMegabytes) MB; "
+      return "the records of \(allocations) more allocations would exceed \(PlacementBudget.megabytesMax) MB; "
         + "lower count or canary, or shorten the job's names and constraints"
     case .tooSlow:
       return "comparing the job with all nodes takes too much work; have fewer groups that do not fit, and fewer or "
@@ -91,7 +91,7 @@ extension PlacementFailure.Reason: CustomStringConvertible {
       ? "no node has joined yet" : "there is no node in " + locations.joined(separator: " and ")
   }
 
-  private static func text(_ obstacle: Obstacle, _ node: String) -> String {
+  private static func text(_ obstacle: FilterReason, _ node: String) -> String {
     let nearest = "the best-fitting node \(node)"
     switch obstacle {
     case .condition(let text, nil) where text.hasPrefix("${attr.plugins.cni.version."):

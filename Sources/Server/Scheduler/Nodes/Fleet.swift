@@ -14,7 +14,7 @@ public struct Fleet: Sendable {
   private(set) var statuses: [NodeProfile.Status] = []
   private(set) var capacities: [Amounts] = []
   private(set) var used: [Amounts] = []
-  private(set) var emptiness: [Emptiness] = []
+  private(set) var emptiness: [FreeCapacity] = []
   private(set) var occupancies: [Occupancy] = []
 
   /// Nil entries are unused.
@@ -57,7 +57,7 @@ public struct Fleet: Sendable {
       isDraining[slot] = profile.drain != nil
       statuses[slot] = profile.status
       capacities[slot] = kind.capacity
-      emptiness[slot] = Emptiness(used[slot], of: kind.capacity)
+      emptiness[slot] = FreeCapacity(used[slot], of: kind.capacity)
       return
     }
     var amounts = Amounts()
@@ -74,7 +74,7 @@ public struct Fleet: Sendable {
     statuses.insert(profile.status, at: slot)
     capacities.insert(kind.capacity, at: slot)
     used.insert(amounts, at: slot)
-    emptiness.insert(Emptiness(amounts, of: kind.capacity), at: slot)
+    emptiness.insert(FreeCapacity(amounts, of: kind.capacity), at: slot)
     occupancies.insert(occupancy, at: slot)
   }
 
@@ -125,7 +125,7 @@ public struct Fleet: Sendable {
 
   private mutating func setUsed(_ amounts: Amounts, at slot: Int) {
     used[slot] = amounts
-    emptiness[slot] = Emptiness(amounts, of: capacities[slot])
+    emptiness[slot] = FreeCapacity(amounts, of: capacities[slot])
   }
 
   private mutating func claimKind(_ kind: NodeKind) -> Int {

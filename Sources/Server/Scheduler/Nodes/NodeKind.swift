@@ -17,13 +17,13 @@ struct NodeKind: Hashable, Sendable {
   var networkModes: [String]
   var addressAliases: [String]
   /// Without instance IDs.
-  var devices: [DeviceStock]
+  var devices: [DeviceInventory]
   /// Allocatable resources: total minus reserved.
   var capacity: Amounts
   /// MHz per reserved core.
   var megahertzPerCore: Int64
 
-  struct DeviceStock: Hashable, Sendable {
+  struct DeviceInventory: Hashable, Sendable {
     var kind: DeviceKind
     var count: Int
     var attributes: NameMap<DeviceAttribute>
@@ -41,10 +41,10 @@ struct NodeKind: Hashable, Sendable {
     networkModes = profile.resources.networkModes.sorted()
     addressAliases = Set(profile.resources.addresses.map(\.alias)).sorted()
     devices = profile.resources.devices.map {
-      DeviceStock(kind: $0.kind, count: $0.ids.count, attributes: $0.attributes)
+      DeviceInventory(kind: $0.kind, count: $0.ids.count, attributes: $0.attributes)
     }
     let resources = profile.resources
-    let limit = resources.maximumAllocations
+    let limit = resources.allocationCountMax
     capacity = Amounts(
       cpu: resources.cpu &- resources.reservedCPU, memory: resources.memoryMB &- resources.reservedMemoryMB,
       disk: resources.diskMB &- resources.reservedDiskMB, allocations: limit > 0 ? Int64(limit) : .max)

@@ -52,7 +52,7 @@ struct AllocationClassifier {
   /// Attempts due within this window are made immediately.
   static let rescheduleWindow = Interval.seconds(1)
   /// The minimum time that a client needs to stop an allocation.
-  static let minimumKillTimeout = Interval.seconds(5)
+  static let killTimeoutMin = Interval.seconds(5)
 
   init<Snapshot: SchedulerSnapshot>(
     _ job: Job, _ allocations: [Allocation], _ deployment: Deployment?, _ draft: PlanDraft<Snapshot>
@@ -135,7 +135,7 @@ struct AllocationClassifier {
   private func state(ofUnreachable allocation: Allocation, isDown: Bool) -> AllocationState {
     guard let strategy = allocation.group?.disconnect else { return .lost }
     if let time = strategy.stopOnClientAfter {
-      return .lostReplaceLater(now + time + max(allocation.group?.longestKillTimeout ?? .zero, Self.minimumKillTimeout))
+      return .lostReplaceLater(now + time + max(allocation.group?.longestKillTimeout ?? .zero, Self.killTimeoutMin))
     }
     let mayReconnect =
       strategy.lostAfter > .zero && allocation.clientStatus == .running && !(isDown && strategy.replaces)

@@ -409,7 +409,7 @@ struct GroupReconciler {
   }
 
   private mutating func request(
-    after allocation: Allocation, _ succession: PlacementRequest.Succession, tracker: RescheduleTracker? = nil
+    after allocation: Allocation, _ succession: PlacementRequest.ReplacementKind, tracker: RescheduleTracker? = nil
   ) {
     let isCurrent = classifier.runsCurrentVersion(allocation)
     requests.append(

@@ -3,11 +3,11 @@ import Workload
 /// Bounds the memory that one evaluation takes for new allocations. A job decides both how many there are and how large
 /// each is, and the log may hold jobs that no admission rule has seen.
 struct PlacementBudget {
-  static let maximumMegabytes = 256
+  static let megabytesMax = 256
   /// What an allocation takes without names, resources and metrics.
   private static let fixedBytes = 512
 
-  private var bytesLeft = maximumMegabytes << 20
+  private var bytesLeft = megabytesMax << 20
 
   /// Takes room for `count` allocations that are yet to be listed; false if there is not enough.
   mutating func admit(_ count: Int, of group: JobGroup, _ job: Job) -> Bool {

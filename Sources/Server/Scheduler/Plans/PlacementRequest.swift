@@ -3,7 +3,7 @@ import Workload
 /// An allocation to place.
 struct PlacementRequest {
   /// What happens to the allocation that it replaces.
-  enum Succession {
+  enum ReplacementKind {
     /// It is terminal, or is stopped regardless.
     case follows
     /// It is stopped only if the new one is placed, which may reuse its resources.
@@ -17,14 +17,14 @@ struct PlacementRequest {
   var job: Job
   /// Boxed, because requests are numerous and most have none.
   private let predecessor: Box<Allocation>?
-  var succession: Succession
+  var succession: ReplacementKind
   var isCanary: Bool
   var tracker: RescheduleTracker?
   /// The fleet index of the required node; nil for any node.
   var slot: Int?
 
   init(
-    name: String, job: Job, previous: Allocation? = nil, succession: Succession = .follows, isCanary: Bool = false,
+    name: String, job: Job, previous: Allocation? = nil, succession: ReplacementKind = .follows, isCanary: Bool = false,
     tracker: RescheduleTracker? = nil, slot: Int? = nil
   ) {
     self.name = name

@@ -127,7 +127,9 @@ extension PlanDraft {
         presence.remove(group.name, at: slot)
       }
       let nearest = NearestNode(group, of: job, in: fleet, snapshot.settings)
-      reason = work.admit(nearest.cost) ? nearest.reason(presence, failedWishes[group.name] ?? VolumeWish()) : .tooSlow
+      reason =
+        work.admit(nearest.cost)
+        ? nearest.reason(presence, failedVolumeRequirements[group.name] ?? VolumeRequirement()) : .tooSlow
     }
     plan.answers.append(
       PlacementFailure(group: group.name, wanted: wanted, placed: max(0, wanted - missing), reason: reason))

@@ -40,14 +40,14 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   /// The job version of which any further allocation without a predecessor would fail, as long as nothing is placed.
   private var stuckVersion: UInt64?
   /// By group: that of its first allocation that found no node.
-  private(set) var failedWishes: [String: VolumeWish] = [:]
+  private(set) var failedVolumeRequirements: [String: VolumeRequirement] = [:]
   /// By group: the allocation that this one was to replace.
   private(set) var unreplaced: [String: Allocation] = [:]
 
   /// Replacements may use an older job version.
   private struct SearchKey: Hashable {
     let version: UInt64
-    let wish: VolumeWish
+    let volumeRequirement: VolumeRequirement
   }
 
   init(
@@ -208,8 +208,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
       failures[group.name]?.coalescedFailures += 1
       return false
     }
-    let wish = volumeRules.wish(for: request, of: group, plan, on: snapshot)
-    let key = SearchKey(version: request.job.version, wish: wish)
+    let volumeRequirement = volumeRules.volumeRequirement(for: request, of: group, plan, on: snapshot)
+    let key = SearchKey(version: request.job.version, volumeRequirement: volumeRequirement)
     guard work.admit(volumeRules.cost(nodes: fleet.fleet.count, allocations: existingCount + plan.placed.count)) else {
       refuse(1, of: group)
       return false
@@ -222,14 +222,14 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     // Removed from the dictionary so that mutating it does not copy it.
     guard
       var search = searches.removeValue(forKey: key)
-        ?? Search(group, of: request.job, wish, in: fleet, presence, snapshot.settings, within: &work),
+        ?? Search(group, of: request.job, volumeRequirement, in: fleet, presence, snapshot.settings, within: &work),
       work.admit(search.placementCost(scans: request.slot == nil) * (replaced == nil ? 1 : 2))
     else {
       refuse(1, of: group)
       return false
     }
     // Every search that is kept has to follow all later placements.
-    defer { if wish == VolumeWish() { searches[key] = search } }
+    defer { if volumeRequirement == VolumeRequirement() { searches[key] = search } }
     if let replaced { release(replaced, &search) }
     var victims: [Allocation] = []
     let choice = choose(request, group, search) ?? evict(for: request, group, &search, &victims)
@@ -238,8 +238,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
       if let replaced, !replaced.clientStatus.hasEnded, let slot = slot(of: replaced) {
         take(replaced.claim, group.name, at: slot, &search)
       }
-      if failedWishes[group.name] == nil {
-        failedWishes[group.name] = wish
+      if failedVolumeRequirements[group.name] == nil {
+        failedVolumeRequirements[group.name] = volumeRequirement
         unreplaced[group.name] = replaced
       }
       if request.slot == nil { exhausted.insert(key) }
@@ -250,8 +250,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     stuckVersion = nil
     take(allocation.claim, allocation.groupName, at: choice.slot, &search)
     plan.placed.append(allocation)
-    let cost = work.noteProgress(since: overhead)
-    if wish == VolumeWish() { setupCost = max(setupCost, cost) }
+    let cost = work.recordProgress(since: overhead)
+    if volumeRequirement == VolumeRequirement() { setupCost = max(setupCost, cost) }
     return true
   }
 

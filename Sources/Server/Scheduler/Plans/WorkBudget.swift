@@ -29,7 +29,7 @@ struct WorkBudget {
   mutating func spend(_ cost: Int) { overhead += min(cost, Self.overheadMax + 1) }
 
   /// An allocation was placed. `start` is the overhead before that began. Returns what it has cost.
-  mutating func noteProgress(since start: Int) -> Int {
+  mutating func recordProgress(since start: Int) -> Int {
     let cost = overhead - start
     overhead = start
     progress = progress + cost

@@ -60,7 +60,7 @@ extension Search {
   func choice(of slot: Int, evicting eviction: Preemption.Choice, in draft: DraftFleet, isOnlyOne: Bool) -> Choice {
     var used = draft.used(at: slot) + demand.amounts(at: slot, in: draft.fleet)
     used = used - eviction.victims.reduce(Amounts()) { $0 + Amounts($1.claim) } + eviction.countedAsStaying
-    let fitness = Emptiness(used, of: draft.fleet.capacities[slot]).fitness(algorithm)
+    let fitness = FreeCapacity(used, of: draft.fleet.capacities[slot]).fitness(algorithm)
     var score = PlacementMetric.NodeScore(node: draft.fleet.ids[slot])
     score.scores = ["binpack": fitness]
     score.final = fitness
@@ -112,7 +112,7 @@ extension Search {
     private(set) var lowest = -Double.infinity
 
     init(_ scores: Span<Double>) {
-      entries.reserveCapacity(PlacementMetric.maximumScores + 1)
+      entries.reserveCapacity(PlacementMetric.scoresMax + 1)
       var bar = lowest
       for index in scores.indices where scores[index] > bar {
         add(index, scores[index])
@@ -125,8 +125,8 @@ extension Search {
       // Insert after equal scores, so that the lowest ID stays first.
       let rank = entries.firstIndex { $0.score < score } ?? entries.count
       entries.insert((index, score), at: rank)
-      if entries.count > PlacementMetric.maximumScores { entries.removeLast() }
-      if entries.count == PlacementMetric.maximumScores { lowest = entries[entries.count - 1].score }
+      if entries.count > PlacementMetric.scoresMax { entries.removeLast() }
+      if entries.count == PlacementMetric.scoresMax { lowest = entries[entries.count - 1].score }
     }
   }
 }

@@ -41,12 +41,12 @@ extension Search {
   private struct KindFit {
     /// The highest usage at which the allocation still fits.
     let limit: Amounts
-    let factor: Emptiness
+    let factor: FreeCapacity
 
     init(_ kind: NodeKind, _ demand: Demand) {
       let amounts = demand.amounts(on: kind)
       limit = kind.capacity - amounts
-      factor = Emptiness(adding: amounts, to: kind.capacity)
+      factor = FreeCapacity(adding: amounts, to: kind.capacity)
     }
   }
 
@@ -63,12 +63,12 @@ extension Search {
     averages[index] = -.infinity
   }
 
-  private func obstacle(at slot: Int, _ draft: DraftFleet, _ presence: Presence) -> Obstacle? {
+  private func obstacle(at slot: Int, _ draft: DraftFleet, _ presence: Presence) -> FilterReason? {
     if !distinct.isEmpty, let obstacle = distinct.obstacle(at: slot, presence, in: draft.fleet) { return obstacle }
     return demand.shortage(at: slot, in: draft).map { .shortage($0) }
   }
 
-  private mutating func number(of obstacle: Obstacle) -> Int {
+  private mutating func number(of obstacle: FilterReason) -> Int {
     if let number = obstacles.firstIndex(of: obstacle) { return number }
     obstacles.append(obstacle)
     return obstacles.count - 1
@@ -97,7 +97,7 @@ extension Search {
   /// The node's `binpack` score after the placement.
   func fitness(at slot: Int, _ draft: DraftFleet) -> Double {
     let used = draft.used(at: slot) + demand.amounts(at: slot, in: draft.fleet)
-    return Emptiness(used, of: draft.fleet.capacities[slot]).fitness(algorithm)
+    return FreeCapacity(used, of: draft.fleet.capacities[slot]).fitness(algorithm)
   }
 
   /// Penalizes nodes that already run allocations of the group.
@@ -147,7 +147,7 @@ extension Fleet {
 
 extension PlacementMetric {
   /// Counts rejected nodes; a negative `count` removes them.
-  mutating func note(_ obstacle: Obstacle, _ nodeClass: String, _ count: Int) {
+  mutating func note(_ obstacle: FilterReason, _ nodeClass: String, _ count: Int) {
     if obstacle.isShortage {
       nodesExhausted += count
       dimensionExhausted.count(obstacle.text, count)

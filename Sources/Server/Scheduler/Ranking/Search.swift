@@ -24,7 +24,7 @@ struct Search {
   var parts: [Double] = []
   /// Each candidate's current index into `obstacles`, or -1 for none.
   var obstacleIndexes: [Int] = []
-  var obstacles: [Obstacle] = []
+  var obstacles: [FilterReason] = []
   /// The group's allocation counts, by fleet index.
   var allocations: [Int: Int] = [:]
   /// The scores of full nodes after preemption, by fleet index. Invalidated when the node changes.
@@ -34,7 +34,8 @@ struct Search {
 
   /// Nil if the budget does not admit it.
   init?(
-    _ group: JobGroup, of job: Job, _ wish: VolumeWish = VolumeWish(), in draft: DraftFleet, _ presence: Presence,
+    _ group: JobGroup, of job: Job, _ volumeRequirement: VolumeRequirement = VolumeRequirement(), in draft: DraftFleet,
+    _ presence: Presence,
     _ settings: SchedulerSettings, within work: inout WorkBudget
   ) {
     self.group = group
@@ -49,7 +50,7 @@ struct Search {
     let fleet = draft.fleet
     let filtering: Int = (fleet.kinds.count + 10) * requirements.cost.kind + fleet.count * (5 + requirements.cost.node)
     guard work.admit(filtering) else { return nil }
-    findCandidates(requirements, wish, in: fleet)
+    findCandidates(requirements, volumeRequirement, in: fleet)
     let wanted = job.affinities + group.affinities + group.tasks.flatMap { $0.affinities }
     let score = AffinityScore(wanted)
     let scoring: Int = 20 + score.cost + distinct.cost + demand.cost + 150 * spreads.count
@@ -62,16 +63,18 @@ struct Search {
     }
   }
 
-  private mutating func findCandidates(_ requirements: Requirements, _ wish: VolumeWish, in fleet: Fleet) {
+  private mutating func findCandidates(
+    _ requirements: Requirements, _ volumeRequirement: VolumeRequirement, in fleet: Fleet
+  ) {
     struct Finding {
-      var obstacle: Obstacle?
+      var obstacle: FilterReason?
       var isInScope = false
       var fits = false
       var nodes = 0
     }
     var findings = fleet.kinds.map { kind in
       guard let kind, requirements.isInScope(kind.value) else { return Finding() }
-      let obstacle = requirements.obstacle(on: kind.value, allocation: wish.index)
+      let obstacle = requirements.obstacle(on: kind.value, allocation: volumeRequirement.index)
       return Finding(obstacle: obstacle, isInScope: true, fits: obstacle == nil)
     }
     slots.reserveCapacity(fleet.count)
@@ -84,7 +87,7 @@ struct Search {
         let obstacle = requirements.obstacle(on: fleet.details(at: slot), kind)
       {
         metric.note(obstacle, kind.nodeClass, 1)
-      } else if !wish.exclusions.isEmpty, let obstacle = wish.exclusions[slot] {
+      } else if !volumeRequirement.exclusions.isEmpty, let obstacle = volumeRequirement.exclusions[slot] {
         metric.note(obstacle, fleet.kind(at: slot)?.nodeClass ?? "", 1)
       } else {
         slots.append(slot)

@@ -19,7 +19,7 @@ struct DeviceDemand {
   /// Of checking one node, for `WorkBudget`.
   var cost: Int { (constraints + affinities.map(\.condition)).reduce(1000) { $0 + 1000 + Condition($1).cost } }
 
-  func accepts(_ stock: NodeKind.DeviceStock) -> Bool { accepts(stock.kind, stock.attributes) }
+  func accepts(_ stock: NodeKind.DeviceInventory) -> Bool { accepts(stock.kind, stock.attributes) }
 
   func accepts(_ kind: DeviceKind, _ attributes: NameMap<DeviceAttribute>) -> Bool {
     kind.matches(name) && constraints.allSatisfy { DeviceCondition($0, kind, attributes).holds }

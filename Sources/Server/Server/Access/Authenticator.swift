@@ -91,9 +91,9 @@ struct Authenticator {
   /// Nil unless `token` is an identity that one of the region's root keys has signed. Its times are not checked.
   mutating func claims(of token: String, in state: borrowing StateStore) -> IdentityClaims? {
     // The cache compares by Unicode canonical equivalence, so it would also find a longer spelling of an identity.
-    guard token.utf8.count > NodeID.textLength, token.utf8.count <= Caller.maximumTokenBytes else { return nil }
+    guard token.utf8.count > NodeID.textLength, token.utf8.count <= Caller.tokenBytesMax else { return nil }
     if let known = recent[token] { return state.rootKey(known.keyID) == nil ? nil : known }
-    guard let claims = older.removeValue(forKey: token) ?? WebToken(token)?.verified(in: state) else { return nil }
+    guard let claims = older.removeValue(forKey: token) ?? JWT(token)?.verified(in: state) else { return nil }
     if recent.count >= Self.cachedMax + state.nodeCount {
       older = recent
       recent = [:]

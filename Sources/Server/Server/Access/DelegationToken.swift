@@ -49,7 +49,7 @@ struct DelegationToken: Record, Sendable {
 
   /// Nil unless a server of this region has made `text`. Neither its expiry nor its node is checked.
   static func verified(_ text: String, in state: borrowing StateStore) -> DelegationToken? {
-    guard text.utf8.count <= maximumBytes else { return nil }
+    guard text.utf8.count <= byteCountMax else { return nil }
     let content = text.utf8.dropFirst(Caller.delegationPrefix.utf8.count).prefix { $0 != UInt8(ascii: ".") }
     guard let bytes = try? Base64.decodeFromURL(content), let token = try? DelegationToken(decoding: bytes.bytes),
       let expected = token.text(in: state), Array(expected.utf8).isEqualInConstantTime(to: Array(text.utf8))
@@ -57,7 +57,7 @@ struct DelegationToken: Record, Sendable {
     return token
   }
 
-  private static let maximumBytes = 2048
+  private static let byteCountMax = 2048
 
   /// Clients keep policies by name, so the name follows from the rules. No stored policy can have a colon in its name.
   var policy: ACLPolicy {

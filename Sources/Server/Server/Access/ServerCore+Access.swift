@@ -8,7 +8,7 @@ import Workload
 /// The connection over which a request has arrived.
 struct Origin: Sendable {
   let host: IPAddress
-  let certificate: PeerStanding
+  let certificate: CertificateRole
   /// Nil for a request of this agent's own HTTP API.
   let session: SessionID?
 }
@@ -29,7 +29,7 @@ extension ServerCore {
   /// A caller that has hung up proves nothing.
   func origin(of session: SessionID) -> Origin {
     guard let peer = rpc.peer(of: session) else { return Origin(host: .any4, certificate: .other, session: session) }
-    return Origin(host: peer.host, certificate: rpc.standing(of: session), session: session)
+    return Origin(host: peer.host, certificate: rpc.certificateRole(of: session), session: session)
   }
 
   /// With ACLs, a user of the HTTP API is never taken for a server.
@@ -103,7 +103,7 @@ extension ServerCore {
     let caller = try? caller(presenting: options.authToken, from: origin)
     if var caller, caller.identity == .unchecked {
       // The socket of a task demands its identity even without ACLs.
-      if method == .aclWhoAmI, WebToken(options.authToken) != nil {
+      if method == .aclWhoAmI, JWT(options.authToken) != nil {
         caller.identity =
           (try? authenticator.identify(options.authToken, in: replica.state, at: now.wall))?.0 ?? .unchecked
       }

@@ -10,7 +10,8 @@ import Workload
 extension ServerCore {
   /// The name of the key with which a client has opened this session; nil for other peers, and without TLS.
   private func keyName(of session: SessionID) -> String? {
-    guard rpc.standing(of: session) == .client, let key = rpc.certificate(of: session)?.keyFingerprint, !key.isEmpty
+    guard rpc.certificateRole(of: session) == .client, let key = rpc.certificate(of: session)?.keyFingerprint,
+      !key.isEmpty
     else { return nil }
     return key.prefix(8).hexadecimal
   }

@@ -26,7 +26,7 @@ extension ServerCore {
     // identity has expired, and after the root key that signed it was deleted.
     let isKnown = try nodes(spokenForIn: body).contains { replica.state.status(ofNode: $0) != nil }
     guard isKnown else { return .nobody }
-    guard caller == nil, WebToken(token) != nil else { throw .denied }
+    guard caller == nil, JWT(token) != nil else { throw .denied }
     throw .refused("the node's identity is no longer valid: " + NodeService.notFoundText(for: body))
   }
 

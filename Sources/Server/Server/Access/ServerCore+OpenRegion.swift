@@ -61,7 +61,7 @@ extension ServerCore {
   private mutating func proves(_ token: String, node id: NodeID) -> Bool {
     guard let node = replica.state.node(id) else { return true }
     if let version = BuildNumber(node.version), let first = Self.firstWithTokens, version < first { return true }
-    if replica.state.foreignTables.contains(.variables), WebToken(token) != nil { return true }
+    if replica.state.foreignTables.contains(.variables), JWT(token) != nil { return true }
     return authenticator.isProof(token, of: id, in: replica.state)
   }
 }

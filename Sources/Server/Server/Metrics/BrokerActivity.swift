@@ -13,7 +13,7 @@ struct BrokerActivity {
 
   private static let labels = ["job", "namespace", "eval_type", "triggered_by"]
   /// Further evaluations share one series with empty labels.
-  private static let maximumSeries = 256
+  private static let seriesMax = 256
   private static let retention = Interval.minutes(5)
 
   /// By label values.
@@ -29,7 +29,7 @@ struct BrokerActivity {
   /// All started evaluations are planned as one batch.
   mutating func ended(after time: Interval, at now: Instant) {
     while let (labels, wait) = batch.popLast() {
-      let key = times.count < Self.maximumSeries || times[labels] != nil ? labels : labels.map { _ in "" }
+      let key = times.count < Self.seriesMax || times[labels] != nil ? labels : labels.map { _ in "" }
       var entry = times.removeValue(forKey: key) ?? Times()
       entry.processing.record(time, at: now)
       if let wait {

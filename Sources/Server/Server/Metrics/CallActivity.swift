@@ -37,8 +37,8 @@ struct CallActivity {
   }
 
   /// More waiting calls than this are counted, but not timed.
-  private static let maximumWaiting = 2 * RequestTable.maximumKept
-  private static let maximumAnswered = 4096
+  private static let waitingCountMax = 2 * RequestTable.keptMax
+  private static let answeredMax = 4096
 
   /// The busiest methods come first, in the order of `slot(of:)`. The others follow when they are first called.
   private var tallies = [RPCMethod.statusPing, .nodeUpdateStatus, .nodeRegister].map(Tally.init)
@@ -53,14 +53,14 @@ struct CallActivity {
   mutating func received(_ method: RPCMethod, from caller: CallerID, at now: Instant) {
     let slot = slot(of: method)
     tallies[slot].calls.add(at: now)
-    if let (key, call) = newest, let call, waiting.count < Self.maximumWaiting { waiting[key] = call }
+    if let (key, call) = newest, let call, waiting.count < Self.waitingCountMax { waiting[key] = call }
     newest = (Key(caller), tallies[slot].isTimed ? Call(slot: slot, since: now) : nil)
   }
 
   mutating func answered(_ caller: CallerID, at now: Instant) {
     guard let call = take(Key(caller)) else { return }
     answered.append(call)
-    if answered.count == Self.maximumAnswered { turnEnded(at: now) }
+    if answered.count == Self.answeredMax { turnEnded(at: now) }
   }
 
   /// The caller has disconnected, or another server answers and times the call.

@@ -119,7 +119,7 @@ extension ServerCore {
   }
 
   /// Call right after proposing the entries that change these subjects.
-  mutating func noteChange(to subjects: [PendingWrites.Subject]) {
+  mutating func recordChange(to subjects: [PendingWrites.Subject]) {
     let index = region.raft.lastLogIndex
     guard index > replica.appliedIndex, region.raft.role == .leader else { return }
     for subject in subjects { pending.add(subject, at: index) }

@@ -12,7 +12,7 @@ struct Replica: Sendable {
   var epoch: UInt64 = 0
   var watches = WatchTable()
   /// The state is wrong: this server answers no reads, leads only if nobody else can, and asks for another.
-  var isDoubted = false
+  var hasDiverged = false
   var snapshots = Snapshots()
   /// The state has been as new as a leader's since this process started.
   var hasCaughtUp = false

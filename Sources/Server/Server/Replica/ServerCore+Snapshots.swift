@@ -15,7 +15,7 @@ extension ServerCore {
     guard replica.state.canSnapshot else {
       return warnAboutForeignEntries("no snapshot is taken and the whole log is kept", &effects)
     }
-    guard !replica.snapshots.isEncoding, isSnapshotDue, !replica.isDoubted else { return }
+    guard !replica.snapshots.isEncoding, isSnapshotDue, !replica.hasDiverged else { return }
     replica.snapshots.isEncoding = true
     replica.snapshots.begunAt = now.instant
     let index = hasFlaw(.snapshotClaimsMore) ? region.raft.deliveredIndex : replica.appliedIndex

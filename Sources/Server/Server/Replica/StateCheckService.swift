@@ -49,14 +49,14 @@ struct StateCheckService: Service {
     reports = [:]
   }
 
-  private enum Verdict: Hashable {
+  private enum ComparisonResult: Hashable {
     case open
     case agreed(UInt64)
     /// All servers have reported, and no majority agrees.
     case disagreement
   }
 
-  private func verdict(of voters: [String], quorum: Int) -> Verdict {
+  private func result(of voters: [String], quorum: Int) -> ComparisonResult {
     var counts: [UInt64: Int] = [:]
     for voter in voters {
       guard let digest = reports[voter] else { continue }
@@ -75,7 +75,7 @@ struct StateCheckService: Service {
     switch check.content {
     case .mark:
       // Marks of earlier terms are read again after a restart; nobody waits for those.
-      guard entry.term == core.region.raft.term, !core.replica.isDoubted, areStatesComparable(core) else { return }
+      guard entry.term == core.region.raft.term, !core.replica.hasDiverged, areStatesComparable(core) else { return }
       begin(at: entry.index)
       let state = core.replica.state
       let index = core.replica.appliedIndex
@@ -110,19 +110,19 @@ struct StateCheckService: Service {
 
   private mutating func compareStates(_ core: inout ServerCore, _ effects: inout Effects) {
     guard let own, let agreed, own != agreed else { return }
-    doubtState(&core, &effects)
+    markStateDiverged(&core, &effects)
   }
 
-  private mutating func doubtState(_ core: inout ServerCore, _ effects: inout Effects) {
-    guard !core.replica.isDoubted else { return }
+  private mutating func markStateDiverged(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard !core.replica.hasDiverged else { return }
     effects.log.log(
       .error, "nomad.fsm",
       "this server's state differs from the majority's: it serves no reads until it has restored the leader's state",
       ["index": "\(mark)"])
-    core.replica.isDoubted = true
+    core.replica.hasDiverged = true
     askAt = core.now.instant
     core.region.raft.isUnfit = true
-    core.region.updateStanding()
+    core.region.updateLeaderFitness()
     // Queries that wait here are asked again, of the leader.
     core.replica.watches.wakeAll()
   }
@@ -134,7 +134,7 @@ struct StateCheckService: Service {
   private mutating func markState(_ core: inout ServerCore, _ effects: inout Effects) {
     markAt = core.now.instant + core.configuration.stateCheckInterval
     guard changedAt > settledAt, core.region.raft.configuration.voterCount > 1,
-      !core.replica.state.hasForeignData, !core.replica.isDoubted, areStatesComparable(core)
+      !core.replica.state.hasForeignData, !core.replica.hasDiverged, areStatesComparable(core)
     else { return }
     core.proposeOwn(StateCheck(.mark).encoded, &effects)
   }
@@ -144,12 +144,12 @@ struct StateCheckService: Service {
     else { return }
     let configuration = core.region.raft.configuration
     let voters = configuration.servers.filter(\.isVoter).map(\.id)
-    switch verdict(of: voters, quorum: configuration.quorum) {
+    switch result(of: voters, quorum: configuration.quorum) {
     case .open: break
     case .agreed(own):
       settledAt = mark
       core.proposeOwn(StateCheck(.agreed(at: mark, digest: own)).encoded, &effects)
-    case .agreed: doubtState(&core, &effects)
+    case .agreed: markStateDiverged(&core, &effects)
     case .disagreement:
       settledAt = mark
       effects.log.log(
@@ -168,7 +168,9 @@ struct StateCheckService: Service {
     core.respond(request.caller, &effects, with: EncodedFields())
     guard core.region.raft.role == .leader, core.region.raft.configuration.server(id: report.id) != nil else { return }
     if report.wantsState {
-      if !core.replica.isDoubted { core.region.raft.sendState(to: report.id, at: core.now.instant, effects: &effects) }
+      if !core.replica.hasDiverged {
+        core.region.raft.sendState(to: report.id, at: core.now.instant, effects: &effects)
+      }
     } else if report.mark == mark.value {
       reports[report.id] = report.digest
       judgeStates(&core, &effects)
@@ -188,13 +190,13 @@ struct StateCheckService: Service {
   /// The leader's state has replaced ours.
   mutating func stateReplaced(_ core: inout ServerCore, _ effects: inout Effects) {
     begin(at: 0)
-    guard core.replica.isDoubted else { return }
+    guard core.replica.hasDiverged else { return }
     effects.log.log(
       .info, "nomad.fsm", "the leader's state has replaced the wrong one", ["index": "\(core.replica.appliedIndex)"])
-    core.replica.isDoubted = false
+    core.replica.hasDiverged = false
     askAt = nil
     core.region.raft.isUnfit = false
-    core.region.updateStanding()
+    core.region.updateLeaderFitness()
   }
 }
 

@@ -12,13 +12,13 @@ struct ClientSessions: Sendable {
     /// Grows with each session: the order in which they were made.
     var number: UInt64
     var since: WallTime
-    var standing = Standing.unproven
+    var trust = SessionTrust.unproven
     /// The node's secret when the session became the node's, and at most one other that it has shown since. Empty for a
     /// heartbeat of a node that was not known yet, which only counts without ACLs.
     var secrets: [String]
   }
 
-  enum Standing: Hashable, Sendable {
+  enum SessionTrust: Hashable, Sendable {
     /// Only read requests so far.
     case unproven
     /// A registration or a heartbeat was accepted over it.
@@ -41,34 +41,34 @@ struct ClientSessions: Sendable {
 
   /// O(n).
   func hasSession(where isWanted: (SessionID, NodeID) -> Bool) -> Bool {
-    clients.contains { $0.value.standing != .refused && isWanted($0.key, $0.value.node) }
+    clients.contains { $0.value.trust != .refused && isWanted($0.key, $0.value.node) }
   }
 
-  func node(of session: SessionID) -> NodeID? { clients[session].flatMap { $0.standing == .refused ? nil : $0.node } }
+  func node(of session: SessionID) -> NodeID? { clients[session].flatMap { $0.trust == .refused ? nil : $0.node } }
 
   func knows(_ session: SessionID) -> Bool { clients[session] != nil }
 
   /// The newest session of a node and since when it is there.
   func session(of node: NodeID) -> (id: SessionID, since: WallTime)? {
     guard
-      let id = sessionsByNode[node]?.last(where: { clients[$0]?.standing == .accepted })
-        ?? sessionsByNode[node]?.last(where: { clients[$0]?.standing == .unproven }), let client = clients[id]
+      let id = sessionsByNode[node]?.last(where: { clients[$0]?.trust == .accepted })
+        ?? sessionsByNode[node]?.last(where: { clients[$0]?.trust == .unproven }), let client = clients[id]
     else { return nil }
     return (id, client.since)
   }
 
   /// The newest session over which the servers accepted the node.
   func acceptedSession(of node: NodeID, except other: SessionID?) -> (id: SessionID, since: WallTime)? {
-    guard let id = sessionsByNode[node]?.last(where: { $0 != other && clients[$0]?.standing == .accepted }),
+    guard let id = sessionsByNode[node]?.last(where: { $0 != other && clients[$0]?.trust == .accepted }),
       let client = clients[id]
     else { return nil }
     return (id, client.since)
   }
 
   /// What the region said to a registration or a heartbeat over this session. O(1).
-  mutating func noted(_ session: SessionID, _ standing: Standing) {
-    guard let client = clients[session], client.standing != standing else { return }
-    clients[session]?.standing = standing
+  mutating func noted(_ session: SessionID, _ trust: SessionTrust) {
+    guard let client = clients[session], client.trust != trust else { return }
+    clients[session]?.trust = trust
   }
 
   mutating func sessionOpened(_ session: SessionID, by node: NodeID, secret: String?, at now: WallTime) {
@@ -80,7 +80,7 @@ struct ClientSessions: Sendable {
 
   /// Lets a session of `node` outlast the change from the `stored` secret to the one that it has `shown`. That one need
   /// not be checked here, because it only counts once the node's record has it.
-  mutating func noteSecret(_ shown: String, stored: String?, of node: NodeID, on session: SessionID) {
+  mutating func recordSecret(_ shown: String, stored: String?, of node: NodeID, on session: SessionID) {
     guard let client = clients[session], client.node == node, !client.secrets.contains(shown),
       shown == stored || shown.utf8.count == NodeID.textLength
     else { return }
@@ -102,7 +102,7 @@ struct ClientSessions: Sendable {
   }
 
   /// What the leader said to a registration or a heartbeat that this server forwarded.
-  mutating func noteAnswer(to relay: Relay, error: String?) {
+  mutating func recordAnswer(to relay: Relay, error: String?) {
     guard relay.method == .nodeRegister || relay.method == .nodeUpdateStatus,
       case .remote(_, let session) = relay.caller
     else { return }
@@ -176,7 +176,7 @@ extension ServerCore {
     let stored = replica.state.node(id)?.secretID
     if showsSecret {
       let secret = names?.secret ?? request.body.text(at: "SecretID")
-      if clients.knows(session) { return clients.noteSecret(secret, stored: stored, of: id, on: session) }
+      if clients.knows(session) { return clients.recordSecret(secret, stored: stored, of: id, on: session) }
       // With ACLs, a node that is not in our state yet is remembered by a later request.
       guard stored.map({ $0 == secret }) ?? !configuration.acl.isEnabled else { return }
     } else if configuration.acl.isEnabled {

@@ -52,7 +52,7 @@ extension Rows {
 /// pieces. The server's own agent then gets `ServerEvent.answeredInPieces`. Another gets `listNeedsStream`, and
 /// sends the same request as a streaming RPC. The first `StreamPiece` is this record, and the others have whole
 /// elements.
-public struct ListInPieces: Record, Sendable {
+public struct ChunkedList: Record, Sendable {
   /// The number of elements, by which a list that has broken off is recognized.
   public var count: Int64 = 0
   /// The index and leader contact of the whole list.
@@ -77,7 +77,7 @@ public struct ListInPieces: Record, Sendable {
 
 /// A read of thousands of records, or of large ones. It is done off the loop, from a copy of the state.
 struct LongList: Sendable {
-  enum Asker: Sendable {
+  enum Requester: Sendable {
     case call(CallerID, takesPieces: Bool)
     case stream(StreamTaskID)
   }
@@ -94,24 +94,24 @@ struct LongList: Sendable {
   /// A longer reply is sent in pieces to those who take them.
   private static let wholeBytes = 128 << 10
 
-  let asker: Asker
+  let requester: Requester
   let host: IPAddress
   let meta: QueryMeta
-  let content: Reading.Content
+  let content: PreparedRead.Content
 
   /// `messageBytes` is the most that another agent can be sent at once.
   fileprivate func read(messageBytes: Int) throws -> Answer {
     let tooLong = RequestError.refused(
       "the list is too long to pass between agents: ask the leader, or use per_page or a filter")
     var limit = Int.max
-    if case .call(.remote, _) = asker { limit = messageBytes }
+    if case .call(.remote, _) = requester { limit = messageBytes }
     guard case .rows(let select) = content else {
       let reply = try content.reply(meta)
       guard reply.count <= limit else { throw tooLong }
       return .whole(reply)
     }
     let rows = try select()
-    guard case .call(_, let takesPieces) = asker else { return .pieces(rows) }
+    guard case .call(_, let takesPieces) = requester else { return .pieces(rows) }
     if takesPieces, rows.count > Self.length { return .pieces(rows) }
     if takesPieces { return rows.reply(meta, limit: Self.wholeBytes).map(Answer.whole) ?? .pieces(rows) }
     guard let reply = rows.reply(meta, limit: limit), reply.count <= limit else { throw tooLong }
@@ -122,11 +122,11 @@ struct LongList: Sendable {
 /// The long reads that wait for a thread. Addresses take turns.
 struct LongLists {
   /// Two, so that a slow filter does not hold up all others. More would take the planner's and the snapshots' threads.
-  fileprivate static let maximumRunning = 2
+  fileprivate static let runningCountMax = 2
   /// One write may wake thousands of blocking queries.
-  private static let maximumWaiting = 16_384
+  private static let waitingCountMax = 16_384
   /// For an address that is not trusted.
-  private static let maximumPerAddress = 64
+  private static let perAddressMax = 64
 
   private var queue = FairQueue<IPAddress, LongList>(capacity: .max)
   /// Those that turned out to need a stream when there was no room for one. They hold up no other read.
@@ -137,7 +137,7 @@ struct LongLists {
   var localCalls: Set<LocalCallID> = []
 
   mutating func append(_ list: LongList, isTrusted: Bool) throws(RequestError) {
-    guard waiting.total < Self.maximumWaiting, isTrusted || waiting[list.host] < Self.maximumPerAddress,
+    guard waiting.total < Self.waitingCountMax, isTrusted || waiting[list.host] < Self.perAddressMax,
       queue.append(list, bytes: 1, to: list.host)
     else { throw .tooManyLists }
     count(list)
@@ -152,7 +152,7 @@ struct LongLists {
 
   private mutating func count(_ list: LongList) {
     waiting.add(1, to: list.host)
-    if case .call(.local(let id), _) = list.asker { localCalls.insert(id) }
+    if case .call(.local(let id), _) = list.requester { localCalls.insert(id) }
   }
 
   /// A postponed list of the address at this position, or else the next of the queue.
@@ -189,18 +189,18 @@ extension StreamService {
 extension ServerMachine {
   /// Starts what waits, as far as there is room.
   mutating func startLongLists() {
-    while core.longLists.running < LongLists.maximumRunning {
+    while core.longLists.running < LongLists.runningCountMax {
       let turn = streams.firstWithRoom(of: core.longLists.postponed, core)
       guard let list = core.longLists.next(turn) else { return }
       let isWanted =
-        switch list.asker {
+        switch list.requester {
         case .call(.local(let id), _): core.longLists.localCalls.remove(id) != nil
         case .call(.remote(let id, _), _): core.rpc.isWaiting(id)
         case .stream(let id): streams.tasks[id] != nil
         }
       guard isWanted else { continue }
       core.longLists.running += 1
-      core.offLoop("list") { [limit = core.configuration.rpc.maximumMessageBytes - 1024] in
+      core.offLoop("list") { [limit = core.configuration.rpc.messageBytesMax - 1024] in
         Result { try list.read(messageBytes: limit) }
       } then: { server, result, effects in
         server.listed(list, result, &effects)
@@ -212,7 +212,7 @@ extension ServerMachine {
   {
     core.longLists.running -= 1
     do {
-      switch (try result.get(), list.asker) {
+      switch (try result.get(), list.requester) {
       case (.whole(let bytes), .call(let caller, _)): core.respond(caller, &effects) { $0 += bytes }
       case (.whole, .stream): throw RequestError.refused("this method has no list to stream")
       case (.pieces, .call(.remote, _)): throw RequestError.refused(RPCErrorCode.listNeedsStream.rawValue)
@@ -226,7 +226,7 @@ extension ServerMachine {
       case (.pieces(let rows), .stream(let id)): streams.send(rows, list.meta, to: id, &core, &effects)
       }
     } catch {
-      switch list.asker {
+      switch list.requester {
       case .call(let caller, _): core.fail(caller, RequestError(error).text, &effects)
       case .stream(let id): streams.failStream(id, RequestError(error), &core, &effects)
       }

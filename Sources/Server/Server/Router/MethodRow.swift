@@ -37,7 +37,7 @@ struct ReadRow {
   /// The tables that must be empty for this server to know the answer.
   var foreignTables = ForeignTables.none
   var traits: Traits = []
-  let prepare: (borrowing AuthorizedRequest, borrowing ServerCore) throws -> Reading
+  let prepare: (borrowing AuthorizedRequest, borrowing ServerCore) throws -> PreparedRead
 
   struct Traits: OptionSet {
     let rawValue: UInt8
@@ -56,7 +56,7 @@ struct ReadRow {
 }
 
 /// A read that is ready to be answered: what a blocking query waits for, and how to make the reply.
-struct Reading {
+struct PreparedRead {
   /// Nil: it never blocks.
   var topic: WatchTopic?
   /// At which the answer last changed.
@@ -84,7 +84,7 @@ struct Reading {
   }
 }
 
-extension Reading {
+extension PreparedRead {
   /// A reply that `encode` makes whole.
   init(
     topic: WatchTopic? = nil, index: UInt64 = 0, isLong: @escaping () -> Bool = { false },
@@ -97,8 +97,8 @@ extension Reading {
   static func list(
     _ topic: WatchTopic?, index: UInt64, isLong: @autoclosure @escaping () -> Bool,
     _ rows: @escaping @Sendable () throws -> Rows
-  ) -> Reading {
-    Reading(topic: topic, index: index, isLong: isLong, content: .rows(rows))
+  ) -> PreparedRead {
+    PreparedRead(topic: topic, index: index, isLong: isLong, content: .rows(rows))
   }
 
   /// A reply of these fields and those of `QueryMeta`.
@@ -124,7 +124,7 @@ extension Reading {
 }
 
 /// A write that becomes one log entry.
-struct Writing {
+struct PreparedWrite {
   let type: MessageType
   /// What the decision depends on: it waits while an entry that changes one of these is on its way.
   var needs: [PendingWrites.Subject] = []
@@ -152,7 +152,8 @@ extension MethodRow {
   }
 
   static func read(
-    of tables: ForeignTables = [], with traits: ReadRow.Traits = [], _ prepare: @escaping (StateQuery) throws -> Reading
+    of tables: ForeignTables = [], with traits: ReadRow.Traits = [],
+    _ prepare: @escaping (StateQuery) throws -> PreparedRead
   ) -> MethodRow {
     .anyReplica(ReadRow(foreignTables: tables, traits: traits) { try prepare(StateQuery($0, $1)) })
   }
@@ -160,7 +161,7 @@ extension MethodRow {
   /// A read whose request has fields of its own.
   static func read<Body: Record>(
     of tables: ForeignTables = [], with traits: ReadRow.Traits = [],
-    _ prepare: @escaping (Body, StateQuery) throws -> Reading
+    _ prepare: @escaping (Body, StateQuery) throws -> PreparedRead
   ) -> MethodRow {
     .anyReplica(
       ReadRow(foreignTables: tables, traits: traits) { try prepare(Body(decoding: $0.body), StateQuery($0, $1)) })
@@ -173,23 +174,25 @@ extension MethodRow {
     _ fields: @escaping @Sendable (StateQuery) throws -> EncodedFields
   ) -> MethodRow {
     read(of: tables, with: traits) { query in
-      Reading(.catalog(table), index: query.state.index(ofCatalog: table), isLong: isLong(query)) { try fields(query) }
+      PreparedRead(.catalog(table), index: query.state.index(ofCatalog: table), isLong: isLong(query)) {
+        try fields(query)
+      }
     }
   }
 
   /// Data that nomadd does not model: an empty list is right as long as the region has none.
   static func empty(_ field: ReplyField, index: UInt64) -> MethodRow {
-    read(of: .other) { _ in Reading(nil, index: index) { EncodedFields(reply: field, Untyped()) } }
+    read(of: .other) { _ in PreparedRead(nil, index: index) { EncodedFields(reply: field, Untyped()) } }
   }
 
-  static func write(_ prepare: @escaping (StateQuery) throws -> Writing) -> MethodRow {
+  static func write(_ prepare: @escaping (StateQuery) throws -> PreparedWrite) -> MethodRow {
     .leader { server, request, effects in
       let writing = try prepare(StateQuery(request, server.core))
       if server.core.defers(request, until: writing.needs, &effects) { return }
       let before = server.core.region.raft.lastLogIndex
       let entry = try server.core.entry(writing.type, writing.message())
       server.core.propose(entry, writing.answer, request.caller, &effects)
-      if server.core.region.raft.lastLogIndex > before { server.core.noteChange(to: writing.changes) }
+      if server.core.region.raft.lastLogIndex > before { server.core.recordChange(to: writing.changes) }
     }
   }
 }

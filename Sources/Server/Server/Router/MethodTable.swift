@@ -64,8 +64,8 @@ extension RPCMethod {
 
     case .nodePoolList: .read(.nodePools) { try NodePoolService(query: $0).list() }
     case .nodePoolGetNodePool: .read(NodePoolService.pool)
-    case .nodePoolListNodes: .anyReplica(ReadRow(prepare: Overviews.nodes))
-    case .nodePoolListJobs: .read(of: .allocations, Overviews.jobsOfPool)
+    case .nodePoolListNodes: .anyReplica(ReadRow(prepare: CombinedLists.nodes))
+    case .nodePoolListJobs: .read(of: .allocations, CombinedLists.jobsOfPool)
     case .nodePoolUpsertNodePools: .write(NodePoolService.upsert)
     case .nodePoolDeleteNodePools: .write(NodePoolService.delete)
 
@@ -79,8 +79,8 @@ extension RPCMethod {
     case .jobEvaluations: .read(of: .allocations, EvaluationReads.ofJob)
     case .jobDeployments: .read(of: .allocations, DeploymentReads.ofJob)
     case .jobLatestDeployment: .read(of: .allocations, DeploymentReads.latest)
-    case .jobStatuses: .read(of: .allocations, Overviews.jobStatuses)
-    case .jobGetActions: .read(of: .allocations, Overviews.jobActions)
+    case .jobStatuses: .read(of: .allocations, CombinedLists.jobStatuses)
+    case .jobGetActions: .read(of: .allocations, CombinedLists.jobActions)
     case .jobScaleStatus: .read(of: .allocations, ScalingService.status)
     case .scalingListPolicies: .read(of: .allocations) { ScalingService.policies($0) { try $0.list() } }
     case .scalingGetPolicy: .read(of: .allocations) { ScalingService.policies($0) { try $0.policy() } }
@@ -184,27 +184,27 @@ extension RPCMethod {
     case .aclExpireOneTimeTokens: .leader(ACLService.expireOneTimeTokens)
     case .aclResolveToken: .read(ACLReads<ACLToken>.resolve)
     case .aclGetClaimPolicies: .read(ACLReads<ACLPolicy>.ofTask)
-    case .aclUpsertTokens: ACLWrites.upsert(ACLDrafter.token)
+    case .aclUpsertTokens: ACLWrites.upsert(ACLAdmitter.token)
     case .aclDeleteTokens: ACLWrites<ACLToken>.delete
     case .aclListTokens: .read(with: .needsCurrentState, ACLReads<ACLToken>.list)
     case .aclGetToken: .read(ACLReads<ACLToken>.one)
     case .aclGetTokens: .read(ACLReads<ACLToken>.several)
-    case .aclUpsertPolicies: ACLWrites.upsert(ACLDrafter.policy)
+    case .aclUpsertPolicies: ACLWrites.upsert(ACLAdmitter.policy)
     case .aclDeletePolicies: ACLWrites<ACLPolicy>.delete
     case .aclListPolicies: .read(with: .needsCurrentState, ACLReads<ACLPolicy>.list)
     case .aclGetPolicy: .read(ACLReads<ACLPolicy>.one)
     case .aclGetPolicies: .read(ACLReads<ACLPolicy>.several)
-    case .aclUpsertRoles: ACLWrites.upsert(ACLDrafter.role)
+    case .aclUpsertRoles: ACLWrites.upsert(ACLAdmitter.role)
     case .aclDeleteRolesByID: ACLWrites<ACLRole>.delete
     case .aclListRoles: .read(with: .needsCurrentState, ACLReads<ACLRole>.list)
     case .aclGetRoleByID, .aclGetRoleByName: .read(ACLReads<ACLRole>.one)
     case .aclGetRolesByID: .read(ACLReads<ACLRole>.several)
-    case .aclUpsertAuthMethods: ACLWrites.upsert(ACLDrafter.authMethod)
+    case .aclUpsertAuthMethods: ACLWrites.upsert(ACLAdmitter.authMethod)
     case .aclDeleteAuthMethods: ACLWrites<AuthMethod>.delete
     case .aclListAuthMethods: .read(with: .needsCurrentState, ACLReads<AuthMethod>.list)
     case .aclGetAuthMethod: .read(ACLReads<AuthMethod>.one)
     case .aclGetAuthMethods: .read(ACLReads<AuthMethod>.several)
-    case .aclUpsertBindingRules: ACLWrites.upsert(ACLDrafter.bindingRule)
+    case .aclUpsertBindingRules: ACLWrites.upsert(ACLAdmitter.bindingRule)
     case .aclDeleteBindingRules: ACLWrites<BindingRule>.delete
     case .aclListBindingRules: .read(with: .needsCurrentState, ACLReads<BindingRule>.list)
     case .aclGetBindingRule: .read(ACLReads<BindingRule>.one)

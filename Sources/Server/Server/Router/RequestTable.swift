@@ -27,11 +27,11 @@ struct RequestTable: Sendable {
   }
 
   /// Budget for requests waiting for a leader, and for blocking queries.
-  static let maximumKept = 65_536
+  static let keptMax = 65_536
   /// Minimum share per address.
   static let leastShare = 1024
   /// Maximum over-budget queries, each delayed a second or two; more are refused.
-  static let maximumDelayed = 65_536
+  static let delayedMax = 65_536
   /// Blocking queries expire in batches, so thousands cost one table scan.
   private static let step = Interval.milliseconds(250)
 
@@ -97,9 +97,9 @@ struct RequestTable: Sendable {
 
   private func hasRoom(for weight: Int, of host: IPAddress) -> Bool {
     let total = kept.total + weight
-    if total <= Self.maximumKept / 4 * 3 { return true }
-    return total <= Self.maximumKept
-      && kept[host] + weight <= kept.share(of: Self.maximumKept, atLeast: Self.leastShare)
+    if total <= Self.keptMax / 4 * 3 { return true }
+    return total <= Self.keptMax
+      && kept[host] + weight <= kept.share(of: Self.keptMax, atLeast: Self.leastShare)
   }
 
   /// Keeps a request until a leader is known. False when there is no room.
@@ -132,7 +132,7 @@ struct RequestTable: Sendable {
 
   /// Delays an over-budget query by a second or two to slow its caller down. False if too many are delayed.
   mutating func delay(_ request: Kept, until: Instant) -> Bool {
-    guard delayed < Self.maximumDelayed, request.weight < 4 else { return false }
+    guard delayed < Self.delayedMax, request.weight < 4 else { return false }
     var request = request
     request.isDelayed = true
     request.until = until

@@ -7,29 +7,29 @@ import Wire
 /// Reads of the replicated state, with Nomad's blocking queries.
 extension ServerCore {
   /// Checks a read against our own state, and prepares its answer.
-  mutating func prepare(_ row: ReadRow, _ request: Request) throws -> Reading {
+  mutating func prepare(_ row: ReadRow, _ request: Request) throws -> PreparedRead {
     let authorized = try authorize(request)
     guard replica.state.foreignTables.isDisjoint(with: row.foreignTables) else { throw RequestError.unsupported }
     return try row.prepare(authorized, self)
   }
 
   /// Answers, or waits until what was asked for has changed.
-  mutating func answer(_ reading: Reading, _ request: borrowing Request, _ effects: inout Effects) throws {
+  mutating func answer(_ reading: PreparedRead, _ request: borrowing Request, _ effects: inout Effects) throws {
     rememberClient(request)
     if let topic = reading.topic(blocking: request.options) { return block(request, on: topic, &effects) }
     try send(reading, for: request, &effects)
   }
 
-  private mutating func send(_ reading: Reading, for request: borrowing Request, _ effects: inout Effects) throws {
+  private mutating func send(_ reading: PreparedRead, for request: borrowing Request, _ effects: inout Effects) throws {
     let caller = request.caller
     var meta = queryMeta
     meta.index = reading.index
     guard reading.unsigned.isEmpty else {
-      return try keyOrders.deliveries.add(Delivery(allocations: reading.unsigned, meta: meta, caller: caller))
+      return try keyringRequests.deliveries.add(Delivery(allocations: reading.unsigned, meta: meta, caller: caller))
     }
     if reading.isLong() {
-      let asker = LongList.Asker.call(caller, takesPieces: try request.body.field(ListInPieces.flag, or: false))
-      let list = LongList(asker: asker, host: host(of: caller), meta: meta, content: reading.content)
+      let requester = LongList.Requester.call(caller, takesPieces: try request.body.field(ChunkedList.flag, or: false))
+      let list = LongList(requester: requester, host: host(of: caller), meta: meta, content: reading.content)
       return try longLists.append(list, isTrusted: isTrusted(list.host))
     }
     let reply = try reading.content.reply(meta)
@@ -50,7 +50,7 @@ extension ServerCore {
   }
 
   private static func blockingTime(_ options: QueryOptions, _ random: inout RandomSource) -> Interval {
-    let asked = options.maximumQueryTime
+    let asked = options.maxQueryTime
     let limit = asked > .zero ? min(asked, blockingDefault) : blockingDefault
     return limit + random.interval(.zero, limit / 16)
   }
@@ -73,9 +73,9 @@ extension ServerCore {
   }
 }
 
-extension Reading {
+extension PreparedRead {
   /// What a query with these options has to wait for; nil if it is answered at once.
   func topic(blocking options: QueryOptions) -> WatchTopic? {
-    options.minimumQueryIndex > 0 && index <= options.minimumQueryIndex ? topic : nil
+    options.minQueryIndex > 0 && index <= options.minQueryIndex ? topic : nil
   }
 }

@@ -45,8 +45,8 @@ extension ServerCore {
   var mayBackUpStale: Bool {
     switch route {
     case .here: true
-    case .leader: !replica.isDoubted && region.raft.hasCaughtUp
-    case .nobody: !replica.isDoubted && !lacksState
+    case .leader: !replica.hasDiverged && region.raft.hasCaughtUp
+    case .nobody: !replica.hasDiverged && !lacksState
     case .notReady: false
     }
   }
@@ -62,7 +62,7 @@ extension ServerCore {
     let asked = until.map { min($0 - Self.leaderHold, now.instant) } ?? now.instant
     // What Raft has delivered and is not applied yet belongs to the answer.
     return replica.appliedIndex >= region.raft.commitIndex
-      && region.raft.readStanding(at: now.instant, since: asked) == .ready
+      && region.raft.readReadiness(at: now.instant, since: asked) == .ready
   }
 
   /// Reads were waiting until leadership is confirmed, and now it is.
@@ -74,7 +74,7 @@ extension ServerCore {
   /// Whether any server may answer this stale read from its own state. An answer that says "there is none" also needs a
   /// state that is not behind: after a start the log is still being applied, and the first job may be in the rest.
   func mayAnswerStale(_ row: ReadRow, _ request: borrowing Request) -> Bool {
-    if replica.isDoubted { return false }
+    if replica.hasDiverged { return false }
     guard row.traits.contains(.needsCurrentState) || !row.foreignTables.isEmpty else {
       return !lacksState || row.traits.contains(.isDiagnostic)
     }
@@ -91,14 +91,14 @@ extension ServerCore {
       }
       // This server may be cut off from a majority that has moved on. That is good enough for people who look into an
       // outage, but not for what runs tasks, and not for a caller who has seen something newer.
-      return !lacksState && !steersTasks(row, request) && request.options.minimumQueryIndex <= replica.state.lastIndex
+      return !lacksState && !steersTasks(row, request) && request.options.minQueryIndex <= replica.state.lastIndex
     }
   }
 
   /// Whether a client stops tasks or renders templates by the answer. Templates ask with their task's identity.
   func steersTasks(_ row: ReadRow, _ request: borrowing Request) -> Bool {
     row.traits.contains(.steersTasks)
-      && (request.method.permission == .node || WebToken(request.options.authToken) != nil)
+      && (request.method.permission == .node || JWT(request.options.authToken) != nil)
   }
 
   /// A Nomad client repeats a write only after "No cluster leader". Any other error in registering a service makes it
@@ -181,9 +181,9 @@ extension ServerCore {
       return fail(request.caller, "msgpack decode error: \(error)", &effects)
     }
     var wait = Self.forwardTimeout + request.method.extraTime
-    if request.options.minimumQueryIndex > 0 {
+    if request.options.minQueryIndex > 0 {
       let longest = Self.blockingDefault
-      let asked = request.options.maximumQueryTime > .zero ? min(request.options.maximumQueryTime, longest) : longest
+      let asked = request.options.maxQueryTime > .zero ? min(request.options.maxQueryTime, longest) : longest
       wait = wait + asked + asked / 16
     }
     relay.method = request.method

@@ -86,8 +86,8 @@ final class StateQuery: Sendable {
   /// queries ignore changes to other records.
   func reading(
     _ indexes: RecordIndexes?, in table: CatalogTable, _ fields: @escaping @Sendable () throws -> EncodedFields
-  ) -> Reading {
-    Reading(.catalog(table), index: indexes.map { max(1, $0.modify) } ?? state.index(ofCatalog: table), fields)
+  ) -> PreparedRead {
+    PreparedRead(.catalog(table), index: indexes.map { max(1, $0.modify) } ?? state.index(ofCatalog: table), fields)
   }
 
   func jobKey() throws(WireError) -> JobKey { JobKey(namespace: namespace, id: try field(.jobID)) }

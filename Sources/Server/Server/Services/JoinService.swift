@@ -1,12 +1,12 @@
 import ACL
 import ACLRecords
 import Base
+import Diagnostics
 import Joining
 import RPC
 import Raft
 import Region
 import State
-import Verdicts
 import Wire
 import Workload
 
@@ -73,7 +73,7 @@ public enum JoinService {
     token.createTime = GoTime(core.now.wall)
     token.hash = token.computedHash
     core.proposeOwn(ACLToken.storage.upsert.entry(ACLUpsert([token])), &effects)
-    core.noteChange(to: [.accessRules])
+    core.recordChange(to: [.accessRules])
   }
 
   private static let replicationTokenPrefix = "Replication to region "

@@ -1,9 +1,9 @@
 import ACL
 import Base
+import Diagnostics
 import JobRules
 import Region
 import State
-import Verdicts
 import Wire
 import Workload
 
@@ -11,7 +11,7 @@ import Workload
 enum OverviewReads {
   /// `Nomadd.Overview`. It blocks until the next entry of any kind, so its caller also learns at once of a revoked
   /// token. As a stale read it works without a leader, and then says why there is none.
-  static func overview(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> Reading {
+  static func overview(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> PreparedRead {
     let query = StateQuery(request, core)
     let state = query.state
     let lacksState = core.lacksState
@@ -23,9 +23,9 @@ enum OverviewReads {
     let servers = core.region.directory.local.filter { !$0.expiries.isEmpty && $0.status != .left }
     let backups = core.backupReports.overview(alive: core.region.directory.localAlive, at: core.now)
     // A survey decodes parts of many records, so less of it than of a list fits into a turn.
-    var reading = Reading(lacksState ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {
+    var reading = PreparedRead(lacksState ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {
       [cluster] in
-      var overview = survey(query, cluster, expiring: servers)
+      var overview = scan(query, cluster, expiring: servers)
       if lacksState, query.caller.identity != .unchecked { overview.grants.identity = "unknown" }
       if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.activity.first?.at ?? 0 }
       overview.add(backups)
@@ -35,7 +35,7 @@ enum OverviewReads {
     return reading
   }
 
-  private static func survey(_ query: StateQuery, _ cluster: Overview.Cluster, expiring: [ServerEntry]) -> Overview {
+  private static func scan(_ query: StateQuery, _ cluster: Overview.Cluster, expiring: [ServerEntry]) -> Overview {
     let state = query.state
     var grants = Overview.Grants(of: query.caller, in: state.namespaces.map(\.name))
     if case .token(let accessor) = query.caller.identity, let token = state.access.tokens[accessor] {
@@ -44,15 +44,15 @@ enum OverviewReads {
     }
     let rights = query.caller.rights
     let isForeign = state.foreignTables.contains(.allocations)
-    var survey = Survey(rights: rights, at: query.now)
+    var scan = DiagnosticScan(rights: rights, at: query.now)
     for server in expiring {
-      survey.add(expiries: server.expiries, of: Overview.Cluster.name(server.gossipName, in: server.region))
+      scan.add(expiries: server.expiries, of: Overview.Cluster.name(server.gossipName, in: server.region))
     }
     // Whoever may see nothing costs nothing.
     if !isForeign, !grants.node.isEmpty || rights.allows(anyOf: [.listJobs, .readJob], in: "*") {
-      survey.addRecords(of: state, zones: query.configuration.timeZones, at: query.now)
+      scan.addRecords(of: state, zones: query.configuration.timeZones, at: query.now)
     }
-    var overview = survey.finish(grants.showsServers ? cluster : cluster.anonymous, allocation: state.allocation)
+    var overview = scan.finish(grants.showsServers ? cluster : cluster.anonymous, allocation: state.allocation)
     overview.index = state.lastIndex
     overview.grants = grants
     overview.isForeign = isForeign
@@ -60,7 +60,7 @@ enum OverviewReads {
   }
 }
 
-extension Survey {
+extension DiagnosticScan {
   mutating func addRecords(of state: StateStore, zones: TimeZones, at now: WallTime) {
     state.forEachNode { add(NodeOutline($0)) }
     state.forEachJob { add(JobOutline($0, versions: state.versions(of: $0.key), zones: zones, at: now)) }

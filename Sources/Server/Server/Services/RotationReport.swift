@@ -1,11 +1,11 @@
 import ACLRecords
 import Base
+import Diagnostics
 import Joining
 import RPC
 import Raft
 import Region
 import State
-import Verdicts
 import Wire
 import Workload
 

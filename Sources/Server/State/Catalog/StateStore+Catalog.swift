@@ -4,7 +4,7 @@ import Workload
 
 /// Effects of the messages about the catalog tables. Each decodes everything before it changes anything.
 extension StateStore {
-  private static let maximumScalingEvents = 20
+  private static let scalingEventsMax = 20
 
   /// Returns nil for other message types, or one whose effect is not fully modelled.
   mutating func applyCatalog(
@@ -78,7 +78,7 @@ extension StateStore {
     record.job = message.job
     record.modifyIndex = change.index
     event.createIndex = change.index
-    record.events[message.group] = [event] + (record.events[message.group] ?? []).prefix(Self.maximumScalingEvents - 1)
+    record.events[message.group] = [event] + (record.events[message.group] ?? []).prefix(Self.scalingEventsMax - 1)
     catalog.scalingEvents.store(record)
     touch(.scalingEvents, &change)
     change.touch(.job(message.job))

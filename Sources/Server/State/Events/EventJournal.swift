@@ -15,7 +15,7 @@ public struct EventJournal: Sendable {
   /// A single plan can have a thousand events, so the number of lines alone would not bound memory use.
   private static let eventsPerLine = 20
   /// Maximum number of events kept for a lagging subscriber.
-  public static let maximumUnread = 1 << 15
+  public static let unreadMax = 1 << 15
 
   /// Lines that are kept for later subscribers; 0 turns the journal off.
   public var capacity = 0
@@ -47,7 +47,7 @@ public struct EventJournal: Sendable {
     positions = positions.lowerBound..<positions.upperBound + 1
     eventCount += events.count
     while positions.count > 1, positions.count > capacity || eventCount / Self.eventsPerLine > capacity {
-      if let unread, unread <= positions.lowerBound, eventCount <= Self.maximumUnread { return }
+      if let unread, unread <= positions.lowerBound, eventCount <= Self.unreadMax { return }
       eventCount -= lines.removeValue(forKey: positions.lowerBound)?.events.count ?? 0
       positions.removeFirst()
     }

@@ -32,7 +32,7 @@ import COpenSSL
     + suites(["RSA"], ["AES_128_GCM_SHA256", "AES_256_GCM_SHA384"])
   /// A stranger must not choose a key exchange that takes us long, as the large finite fields do.
   private static let groups = "X25519:P-256:P-384:P-521"
-  private static let maximumChainBytes = 32 << 10
+  private static let chainBytesMax = 32 << 10
   /// The most that one record holds.
   static let recordBytes = 16 << 10
 
@@ -46,17 +46,17 @@ import COpenSSL
   /// `authorities` nil means those of the operating system. `cipherSuites` are Nomad's names and concern TLS 1.2 and
   /// older; nil leaves the choice to OpenSSL.
   public init(
-    trusting authorities: [Certificate]?, showing credentials: Credentials? = nil, minimumVersion: Version = .tls12,
+    trusting authorities: [Certificate]?, showing credentials: Credentials? = nil, versionMin: Version = .tls12,
     cipherSuites: [String]? = nil
   ) throws(CryptoError) {
     self.authorities = authorities ?? []
     guard unsafe raw != nil, unsafe transport != nil else { throw OpenSSL.failure("TLS cannot be set up") }
-    unsafe copenssl_configure(raw, Self.groups, Self.maximumChainBytes)
-    unsafe SSL_CTX_ctrl(raw, SSL_CTRL_SET_MIN_PROTO_VERSION, Self.number(of: minimumVersion), nil)
+    unsafe copenssl_configure(raw, Self.groups, Self.chainBytesMax)
+    unsafe SSL_CTX_ctrl(raw, SSL_CTRL_SET_MIN_PROTO_VERSION, Self.number(of: versionMin), nil)
     // These versions sign with SHA-1, which every other level forbids.
-    if [.tls10, .tls11].contains(minimumVersion) { unsafe SSL_CTX_set_security_level(raw, 0) }
+    if [.tls10, .tls11].contains(versionMin) { unsafe SSL_CTX_set_security_level(raw, 0) }
     unsafe TLSSession.installCallbacks(in: raw)
-    if let cipherSuites { try choose(cipherSuites, for: minimumVersion == .tls13 ? nil : credentials?.key) }
+    if let cipherSuites { try choose(cipherSuites, for: versionMin == .tls13 ? nil : credentials?.key) }
     if let authorities { try trust(authorities) } else { trustSystem() }
     if let credentials { try show(credentials) }
   }

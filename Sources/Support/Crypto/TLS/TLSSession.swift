@@ -36,10 +36,10 @@ import COpenSSL
   var alert: Int32?
   /// Steps that OpenSSL may still take in this call for messages after the handshake. A key update is 27 bytes to
   /// send and much work to follow.
-  var stepsLeft = TLSSession.maximumSteps
+  var stepsLeft = TLSSession.stepsMax
 
   static let joinProtocol = "nomadd-join/1"
-  private static let maximumSteps = 64
+  private static let stepsMax = 64
   private static let exporterLabel = "EXPORTER-nomadd-join"
 
   /// Throws only if memory runs out, or a host name is not one.
@@ -67,7 +67,7 @@ import COpenSSL
     swap(&output, &reply)
     unsafe ciphertext.withUnsafeBytes { bytes in
       unsafe input = bytes
-      stepsLeft = Self.maximumSteps
+      stepsLeft = Self.stepsMax
       if peer == nil { shakeHands() }
       // OpenSSL does not read ahead, and `scratch` holds any record, so nothing is left inside when the input is used.
       while peer != nil, ending == nil, unsafe !input.isEmpty {

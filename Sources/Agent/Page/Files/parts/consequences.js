@@ -1,4 +1,4 @@
-// What a step will do to jobs and their data. The command says the same (`Consequences.swift`).
+// What a step will do to jobs and their data. The command says the same (`ImpactWarnings.swift`).
 // The functions that begin with `of` are for an action's `warnings`: they return sentences, or null while they read.
 import {literal, load, post, within} from '../core/api.js';
 import {instant, listed, plural, short} from '../core/format.js';

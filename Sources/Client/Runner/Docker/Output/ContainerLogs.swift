@@ -82,7 +82,7 @@ final class LogAPIFollower: ContainerLogs {
   private let loop: Loop
   private var frames: EngineLogFrames
   /// Nil between two responses.
-  private var request: EngineRequest?
+  private var request: EndpointRequest?
   private var timer: DelayedCall?
   private var drained: (() -> Void)?
   private var hasReceived = false

@@ -22,7 +22,7 @@ struct DockerStore {
 
   /// Takes the answer to `GET /info`.
   func note(_ info: JSONValue) {
-    noteOutput(info)
+    recordOutput(info)
     guard let found = info["DockerRootDir"]?.string.map({ $0 + "/containers" }), unsafe access(found, W_OK) == 0 else {
       unsafe unlink(record)
       return
@@ -37,7 +37,7 @@ struct DockerStore {
 
   /// An engine whose directory is not here runs on another machine, such as a virtual one. SELinux and remapped users
   /// keep a container from the pipes.
-  private func noteOutput(_ info: JSONValue) {
+  private func recordOutput(_ info: JSONValue) {
     let options = (info["SecurityOptions"]?.array ?? []).compactMap(\.string)
     guard FileTree.isDirectory((info["DockerRootDir"]?.string).map { $0 + "/" } ?? ""),
       Self.nativeRuntimes.contains(info["DefaultRuntime"]?.string ?? ""),

@@ -17,7 +17,7 @@ struct LocalLogRecord {
   private static let errors = Array("stderr".utf8)
   private static let lengthBytes = 4
   /// Docker splits lines at 16 KB.
-  private static let maximumBytes = 128 << 10
+  private static let byteCountMax = 128 << 10
 
   /// The first record without its lengths, and the index after it; nil until it is complete. Bytes that are no record,
   /// as after a power cut, come as an empty one.
@@ -27,7 +27,7 @@ struct LocalLogRecord {
       let head = rest.prefix(lengthBytes)
       let body = rest.dropFirst(lengthBytes)
       let length = head.reduce(0) { $0 << 8 | Int($1) }
-      if length <= maximumBytes, body.starts(with: start) {
+      if length <= byteCountMax, body.starts(with: start) {
         guard body.count >= length + lengthBytes else { break }
         let tail = body.dropFirst(length).prefix(lengthBytes)
         if tail == head { return (body.prefix(length), tail.endIndex) }

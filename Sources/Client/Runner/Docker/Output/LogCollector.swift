@@ -36,7 +36,7 @@ final class LogCollector {
     changes = DirectoryChanges(on: loop)
     for name in FileTree.names(in: settings.records) where name.hasSuffix(Self.suffix) {
       // A record without a path is from an earlier version. Its task is followed when it has been recovered.
-      guard let entry = FileBytes.readAll("\(settings.records)/\(name)").flatMap(EngineRequest.json),
+      guard let entry = FileBytes.readAll("\(settings.records)/\(name)").flatMap(EndpointRequest.json),
         let allocation = AllocationID(entry["allocation"]?.string ?? ""), let container = entry["container"]?.string,
         let path = entry["path"]?.string
       else { continue }

@@ -133,7 +133,7 @@ private final class StandbyCopy: LoopDelegate {
   private let engine: DockerEngine
   private let collector: LogCollector
   private let exits: [ContainerExitWatch]
-  private var requests: [TaskID: EngineRequest] = [:]
+  private var requests: [TaskID: EndpointRequest] = [:]
   private var timer: DelayedCall?
 
   /// How often the engine is asked which containers still run.

@@ -37,8 +37,8 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
 
   private func reading(
     index: UInt64? = nil, isLong: Bool = false, _ declare: @escaping @Sendable (inout Fields) -> Void
-  ) -> Reading {
-    Reading(
+  ) -> PreparedRead {
+    PreparedRead(
       topic: .access(Object.table), index: index ?? query.state.index(ofAccess: Object.table), isLong: { isLong }
     ) { meta in
       var meta = meta
@@ -51,18 +51,18 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
     }
   }
 
-  private func reading(_ object: Object?) -> Reading {
+  private func reading(_ object: Object?) -> PreparedRead {
     let shown = object.map(query.state.access.shown)
     return reading(index: object?.modifyIndex) { $0.derived(Object.names.one, shown) }
   }
 
-  private func reading(_ objects: [Object]) -> Reading {
+  private func reading(_ objects: [Object]) -> PreparedRead {
     let shown = NameMap(objects.map { ($0.key, query.state.access.shown($0)) })
     return reading(isLong: objects.count > 64) { $0.derived(Object.names.many, shown, .neverNil) }
   }
 
   /// `ACL.GetToken` and its kin. Whoever may not see an object does not learn whether it exists.
-  static func one(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> Reading {
+  static func one(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> PreparedRead {
     let reads = try Self(query)
     let key = asked.roleName.isEmpty ? asked.key : query.state.access.role(named: asked.roleName)?.id ?? ""
     // Everybody has this policy, by leaving their token at home.
@@ -76,19 +76,19 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
   }
 
   /// `ACL.GetPolicies` and its kin: a map by key, without those that do not exist.
-  static func several(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> Reading {
+  static func several(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> PreparedRead {
     let reads = try Self(query)
     guard reads.visible?.isSuperset(of: asked.keys) != false else { throw reads.denial }
     return reads.reading(Set(asked.keys).sorted().compactMap { reads.table[$0] })
   }
 
   /// `ACL.ListPolicies` and its kin. As in Nomad, only tokens come in pages.
-  static func list(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> Reading {
+  static func list(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> PreparedRead {
     let reads = try Self(query)
     let options = query.options
     let index = query.state.index(ofAccess: Object.table)
     let isLong = reads.visible == nil && reads.table.count > LongList.length
-    return Reading(topic: .access(Object.table), index: index, isLong: { isLong }) { meta in
+    return PreparedRead(topic: .access(Object.table), index: index, isLong: { isLong }) { meta in
       var found = reads.visible?.sorted().compactMap { reads.table[$0] } ?? reads.table.filter { _ in true }
       found.removeAll { !$0.key.hasPrefix(options.prefix) || asked.isGlobalOnly && !$0.isGlobal }
       var meta = meta
@@ -110,7 +110,7 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
 
 extension ACLReads<ACLPolicy> {
   /// `ACL.GetClaimPolicies`: those that are bound to the calling task.
-  static func ofTask(_ query: StateQuery) throws -> Reading {
+  static func ofTask(_ query: StateQuery) throws -> PreparedRead {
     guard case .workload(let scope) = query.caller.identity else { throw RequestError.denied }
     return try Self(query).reading(query.state.access.policies(of: scope))
   }
@@ -118,7 +118,7 @@ extension ACLReads<ACLPolicy> {
 
 extension ACLReads<ACLToken> {
   /// `ACL.ResolveToken`, with which clients before Nomad 1.5 look up a secret.
-  static func resolve(_ asked: ACLToken, _ query: StateQuery) throws -> Reading {
+  static func resolve(_ asked: ACLToken, _ query: StateQuery) throws -> PreparedRead {
     guard !asked.secretID.isEmpty else { throw RequestError.refused("acl token lookup failed: missing secret id") }
     // Those clients know nothing of expiry.
     let token = query.state.access.token(secret: asked.secretID).flatMap { $0.isExpired(at: query.now) ? nil : $0 }

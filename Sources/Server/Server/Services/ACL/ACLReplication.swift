@@ -216,8 +216,8 @@ struct ACLReplication {
     var options = QueryOptions(region: settings.authoritativeRegion)
     query.isGlobalOnly = true
     options.authToken = settings.replicationToken
-    options.minimumQueryIndex = index
-    options.maximumQueryTime = Self.blockingTime
+    options.minQueryIndex = index
+    options.maxQueryTime = Self.blockingTime
     let methods = Object.table.replicationMethods
     let id = core.rpc.call(
       keys.isEmpty ? methods.list : methods.fetch, to: servers[effects.random.below(servers.count)].address,

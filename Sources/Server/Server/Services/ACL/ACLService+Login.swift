@@ -30,13 +30,13 @@ extension ACLService {
     guard method.type == "JWT", let settings = method.settings else {
       throw RequestError.coded(501, LoginRequest.withoutOIDC)
     }
-    let jwt = try ForeignToken(login.token, settings)
-    var isSigned = jwt.isSigned(byOneOf: settings.publicKeys.map(WebKey.pem))
+    let jwt = try LoginJWT(login.token, settings)
+    var isSigned = jwt.isSigned(byOneOf: settings.publicKeys.map(JWK.pem))
     for age in [Lookups.lifeMax, Self.refetchPause] where !isSigned && settings.publicKeys.isEmpty {
       guard let set = try keySet(of: method.name, settings, within: age, request, &core, &effects) else { return }
       isSigned = jwt.isSigned(byOneOf: jwt.keys(in: set))
     }
-    guard isSigned else { throw ForeignToken.refusal("no known key successfully validated the token signature") }
+    guard isSigned else { throw LoginJWT.refusal("no known key successfully validated the token signature") }
     try jwt.check(at: core.now.wall)
     var token = try Self.token(for: jwt.mappedClaims(), by: method, access)
     guard access.tokens.count < Self.tokensMax else {
@@ -44,7 +44,7 @@ extension ACLService {
         429, "this region has \(Self.tokensMax) tokens; delete some, or run 'nomad system gc'")
     }
     let now = core.now.wall
-    (token.accessorID, token.secretID) = (effects.random.uuid(), try ACLDrafter.newSecret())
+    (token.accessorID, token.secretID) = (effects.random.uuid(), try ACLAdmitter.newSecret())
     let end = Interval.nanoseconds(now.unixNanoseconds) + method.tokenTTL
     token.createTime = GoTime(now)
     token.expirationTime = GoTime(WallTime(unixNanoseconds: end.nanoseconds))
@@ -92,7 +92,7 @@ extension ACLService {
       effects.log.logSparingly(
         .warn, "nomad.acl", "cannot fetch the keys of an auth method", ["method": method, "error": reason],
         at: core.now.instant)
-      return ForeignToken.refusal("the keys of the auth method cannot be fetched; the leader's log says why")
+      return LoginJWT.refusal("the keys of the auth method cannot be fetched; the leader's log says why")
     }
     func fetch(_ url: String, _ authorities: String, within age: Interval) throws(RequestError) -> JSONValue? {
       switch try lookups.answer(to: .document(url: url, authorities: authorities), within: age, for: request, &core) {

@@ -64,7 +64,7 @@ struct ACLService: Service {
       link.expiresAt = GoTime(core.now.wall + Self.firstSignInLife)
       core.proposeOwn(MessageType.oneTimeTokenUpsert.entry(link), &effects)
     }
-    core.noteChange(to: [.accessRules])
+    core.recordChange(to: [.accessRules])
   }
 
   /// Whether this server takes its region for the authoritative one, although the region has tokens that no bootstrap
@@ -184,10 +184,10 @@ struct ACLService: Service {
     guard own.isEmpty || RecordID<ACLToken>(own) != nil && core.replica.state.access.token(secret: own) == nil else {
       throw RequestError.invalid("invalid acl token")
     }
-    let message = Self.bootstrap(own.isEmpty ? try ACLDrafter.newSecret() : own, core, &effects)
+    let message = Self.bootstrap(own.isEmpty ? try ACLAdmitter.newSecret() : own, core, &effects)
     let answer = ACLAnswer.stored(.tokens, [message.token.key])
     core.propose(MessageType.aclBootstrap.entry(message), .access(answer), request.caller, &effects)
-    core.noteChange(to: [.accessRules])
+    core.recordChange(to: [.accessRules])
   }
 
   // MARK: One-time tokens
@@ -201,11 +201,11 @@ struct ACLService: Service {
     }
     if core.defers(request, until: [.token(accessor)], &effects) { return }
     var token = OneTimeToken()
-    (token.accessorID, token.secretID) = (accessor, try ACLDrafter.newSecret())
+    (token.accessorID, token.secretID) = (accessor, try ACLAdmitter.newSecret())
     token.expiresAt = GoTime(WallTime(unixNanoseconds: core.now.wall.unixNanoseconds + oneTimeLife.nanoseconds))
     core.propose(
       MessageType.oneTimeTokenUpsert.entry(token), .access(.oneTime(token.secretID)), request.caller, &effects)
-    core.noteChange(to: [.token(accessor)])
+    core.recordChange(to: [.token(accessor)])
   }
 
   /// `ACL.ExchangeOneTimeToken`. Of two requests at the same moment, the second waits and then finds nothing.
@@ -225,7 +225,7 @@ struct ACLService: Service {
     if core.defers(request, until: [.token(found.accessorID)], &effects) { return }
     let entry = MessageType.oneTimeTokenDelete.entry(ACLDeletion<ACLToken>([found.accessorID]))
     core.propose(entry, .access(.exchange(found.accessorID)), request.caller, &effects)
-    core.noteChange(to: [.token(found.accessorID)])
+    core.recordChange(to: [.token(found.accessorID)])
   }
 
   /// `ACL.ExpireOneTimeTokens`.

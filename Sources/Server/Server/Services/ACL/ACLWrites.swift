@@ -11,7 +11,7 @@ enum ACLWrites<Object: StoredACLObject> {
   private static var entryBytesMax: Int { 512 << 10 }
 
   /// `ACL.UpsertTokens` and its kin.
-  static func upsert(_ draft: @escaping (ACLDrafter) -> (Object, _ old: Object?) throws -> Object) -> MethodRow {
+  static func upsert(_ draft: @escaping (ACLAdmitter) -> (Object, _ old: Object?) throws -> Object) -> MethodRow {
     .leader { server, request, effects in
       try RequestError.checkSize(request.body.byteCount, of: "the request", limit: entryBytesMax)
       let posted = try ACLUpsert<Object>(decoding: request.body).objects
@@ -22,8 +22,8 @@ enum ACLWrites<Object: StoredACLObject> {
       if server.core.defers(request, until: subjects(posted.map(\.key)), &effects) { return }
       let table = server.core.replica.state.access[keyPath: Object.path]
       let objects = try posted.enumerated().map { position, object in
-        let drafter = ACLDrafter(server.core, "\(Object.storage.noun) \(position)", newID: effects.random.uuid())
-        return try draft(drafter)(object, table[object.key])
+        let admitter = ACLAdmitter(server.core, "\(Object.storage.noun) \(position)", newID: effects.random.uuid())
+        return try draft(admitter)(object, table[object.key])
       }
       try store(objects, answering: .stored(Object.table, objects.map(\.key)), request, &server.core, &effects)
     }
@@ -37,7 +37,7 @@ enum ACLWrites<Object: StoredACLObject> {
     for position in objects.indices { objects[position].hash = objects[position].computedHash }
     if let release = Object.storage.firstRelease { try core.requireServers(since: release) }
     core.propose(Object.storage.upsert.entry(ACLUpsert(objects)), .access(answer), request.caller, &effects)
-    core.noteChange(to: subjects(objects.map(\.key)))
+    core.recordChange(to: subjects(objects.map(\.key)))
   }
 
   /// `ACL.DeleteTokens` and its kin.
@@ -51,7 +51,7 @@ enum ACLWrites<Object: StoredACLObject> {
       if let release = Object.storage.firstRelease { try server.core.requireServers(since: release) }
       let entry = Object.storage.delete.entry(ACLDeletion<Object>(keys))
       server.core.propose(entry, .writeMeta, request.caller, &effects)
-      server.core.noteChange(to: subjects(keys))
+      server.core.recordChange(to: subjects(keys))
     }
   }
 

@@ -38,7 +38,7 @@ enum ReplicationStop: String, CaseIterable {
   /// Does nothing if the stop is on record. A region without a root key orders one, and needs another call.
   func record(_ core: inout ServerCore, _ effects: inout Effects) throws {
     guard core.replica.state.variable(variable) == nil else { return }
-    guard !core.replica.state.lacksRootKey else { return core.keyOrders.wantKey(in: core.replica.state) }
+    guard !core.replica.state.lacksRootKey else { return core.keyringRequests.wantKey(in: core.replica.state) }
     try VariableService.setOwn(variable, to: ["replication": rawValue], &core, &effects)
   }
 

@@ -1,9 +1,9 @@
 import Base
+import Diagnostics
 import JSON
 import Metrics
 import Region
 import State
-import Verdicts
 import Wire
 import Workload
 
@@ -23,7 +23,7 @@ struct AlertService: Service {
   /// Counts the machines that `region` has held, so that work for an earlier one is ignored.
   private var generation = 0
   private var checkDue = Instant.start
-  private var isSurveying = false
+  private var isScanning = false
   /// The variable lacks what was last announced.
   private var needsRecording = false
 
@@ -47,7 +47,7 @@ struct AlertService: Service {
         ["variable": Self.variable.name, "error": RequestError(error).text])
     }
     region = AlertMachine(core.configuration.alerts.policy, announced: announced, at: core.now.instant)
-    core.keyOrders.wantKey(in: core.replica.state)
+    core.keyringRequests.wantKey(in: core.replica.state)
   }
 
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
@@ -60,17 +60,17 @@ struct AlertService: Service {
     checkDue = core.now.instant + core.configuration.alerts.policy.checkInterval
     checkForOutage(&core)
     record(&core, &effects)
-    guard region != nil, !isSurveying, let survey = HealthSurvey(core) else { return }
-    isSurveying = true
+    guard region != nil, !isScanning, let scan = HealthScan(core) else { return }
+    isScanning = true
     core.offLoop("alerts") {
-      survey.report().verdicts.map { Alert($0) }
+      scan.report().diagnostics.map { Alert($0) }
     } then: { [generation] server, problems, _ in
       server.alerts.surveyed(problems, generation: generation, &server.core)
     }
   }
 
   private mutating func surveyed(_ problems: [Alert], generation: Int, _ core: inout ServerCore) {
-    isSurveying = false
+    isScanning = false
     guard generation == self.generation, let news = region?.handleProblems(problems, at: core.now.instant) else {
       return
     }
@@ -147,7 +147,7 @@ struct AlertService: Service {
       variable.createTime = core.now.wall
       variable.modifyTime = core.now.wall
       core.proposeOwn(try VariableService.entry(announced.isEmpty ? .delete : .set, of: variable, core), &effects)
-      core.noteChange(to: [.rootKeyUse(root.id)])
+      core.recordChange(to: [.rootKeyUse(root.id)])
     } catch {
       effects.log.log(
         .error, "nomad.alerts", "cannot record what was announced, so the next leader will announce it again",

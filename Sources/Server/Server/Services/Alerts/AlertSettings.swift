@@ -1,5 +1,5 @@
 import Base
-import Verdicts
+import Diagnostics
 
 /// The block `server.alerts`: who is notified of problems, and when.
 public struct AlertSettings: Hashable, Sendable {

@@ -1,9 +1,9 @@
 import Base
+import Diagnostics
 import JobRules
 import Metrics
 import State
 import Synchronization
-import Verdicts
 import Wire
 import Workload
 
@@ -19,7 +19,7 @@ struct HealthLedger: Sendable {
     let key: JobKey
     let revision: Revision
     /// Nil until the job has been surveyed.
-    var surveyedAt: WallTime?
+    var scannedAt: WallTime?
     var steadyFor: Interval?
     var parent: JobKey?
     var dependsOnNodes = false
@@ -30,15 +30,15 @@ struct HealthLedger: Sendable {
     var drivers: [String] = []
 
     func holds(at now: WallTime) -> Bool {
-      guard let surveyedAt, surveyedAt <= now else { return false }
-      return steadyFor.map { now - surveyedAt < $0 } ?? true
+      guard let scannedAt, scannedAt <= now else { return false }
+      return steadyFor.map { now - scannedAt < $0 } ?? true
     }
   }
 
   private struct NodeEntry: Sendable {
     let id: NodeID
     let revision: Revision
-    let signs: NodeSigns
+    let signs: NodeSymptoms
   }
 
   /// In the order of their keys.
@@ -60,27 +60,27 @@ struct HealthLedger: Sendable {
       pending += state.children(of: key).map(\.specification.key)
     }
     let positions = due.compactMap { position(of: $0) }.sorted()
-    survey(positions, in: state, zones: zones, at: now)
+    scan(positions, in: state, zones: zones, at: now)
     return positions.count
   }
 
   /// Adds the nodes that may have a verdict, with their allocations, and what the others have announced.
-  func addNodes(of state: StateStore, to survey: inout Survey) {
+  func addNodes(of state: StateStore, to scan: inout DiagnosticScan) {
     var drivers: Set<String> = []
     for job in jobs { drivers.formUnion(job.drivers) }
-    let troubled = Set(nodes.lazy.filter { $0.signs.isTroubled }.map { $0.signs.name })
+    let withProblems = Set(nodes.lazy.filter { $0.signs.hasProblem }.map { $0.signs.name })
     for (position, entry) in nodes.enumerated() {
       // A survey without nodes says that there are none, and a node that is down is excused by a ready namesake.
       let matters =
-        position == 0 || troubled.contains(entry.signs.name)
+        position == 0 || withProblems.contains(entry.signs.name)
         || entry.signs.unhealthyDrivers.contains(where: drivers.contains)
       if matters, let node = state.node(entry.id) {
-        survey.add(NodeOutline(node))
+        scan.add(NodeOutline(node))
         for allocation in state.allocations(on: entry.id) {
-          survey.addToNode(allocation, of: state.job(allocation.jobKey))
+          scan.addToNode(allocation, of: state.job(allocation.jobKey))
         }
       } else if let expiries = entry.signs.expiries {
-        survey.add(expiries: expiries, of: entry.signs.name)
+        scan.add(expiries: expiries, of: entry.signs.name)
       }
     }
   }
@@ -97,7 +97,7 @@ struct HealthLedger: Sendable {
       if next < old.count, old[next].revision == revision {
         current.append(old[next])
       } else if let node = state.node(id) {
-        current.append(NodeEntry(id: id, revision: revision, signs: NodeSigns(node)))
+        current.append(NodeEntry(id: id, revision: revision, signs: NodeSymptoms(node)))
         hasNews = true
       }
     }
@@ -134,16 +134,16 @@ struct HealthLedger: Sendable {
     return position < jobs.count && jobs[position].key == key ? position : nil
   }
 
-  private mutating func survey(_ positions: [Int], in state: StateStore, zones: TimeZones, at now: WallTime) {
-    var survey = Survey(rights: .management, at: now)
+  private mutating func scan(_ positions: [Int], in state: StateStore, zones: TimeZones, at now: WallTime) {
+    var scan = DiagnosticScan(rights: .management, at: now)
     for position in positions {
-      var entry = JobEntry(key: jobs[position].key, revision: jobs[position].revision, surveyedAt: now)
-      entry.addRecords(of: state, to: &survey, zones: zones, at: now)
+      var entry = JobEntry(key: jobs[position].key, revision: jobs[position].revision, scannedAt: now)
+      entry.addRecords(of: state, to: &scan, zones: zones, at: now)
       jobs[position] = entry
     }
-    for health in survey.healthOfJobs() {
+    for health in scan.healthOfJobs() {
       guard let position = position(of: health.job) else { continue }
-      jobs[position].problems = health.report.verdicts.map(\.labels)
+      jobs[position].problems = health.report.diagnostics.map(\.labels)
       jobs[position].runs = health.report.runs.first
       jobs[position].steadyFor = health.steadyFor
     }
@@ -153,24 +153,24 @@ struct HealthLedger: Sendable {
 extension HealthLedger.JobEntry {
   /// Adds the job's records to the survey, and notes what follows from them directly.
   fileprivate mutating func addRecords(
-    of state: StateStore, to survey: inout Survey, zones: TimeZones, at now: WallTime
+    of state: StateStore, to scan: inout DiagnosticScan, zones: TimeZones, at now: WallTime
   ) {
     let key = key
     var hasVolumes = false
     if let job = state.job(key) {
       parent = job.parentKey
       hasVolumes = job.groups.contains { !$0.volumes.isEmpty }
-      survey.add(JobOutline(job, versions: state.versions(of: key), zones: zones, at: now))
+      scan.add(JobOutline(job, versions: state.versions(of: key), zones: zones, at: now))
     }
-    for deployment in state.deployments(of: key) { survey.add(deployment) }
-    for evaluation in state.evaluations(of: key) { survey.add(evaluation) }
+    for deployment in state.deployments(of: key) { scan.add(deployment) }
+    for evaluation in state.evaluations(of: key) { scan.add(evaluation) }
     var versions: [ObjectIdentifier: JobSpecification] = [:]
     state.forEachAllocation(of: key) { allocation in
       if hasVolumes || allocation.health?.isHealthy == false, let id = allocation.nodeID {
         dependsOnNodes = true
-        if !survey.hasNode(id), let node = state.node(NodeID(id)) { survey.add(NodeOutline(node)) }
+        if !scan.hasNode(id), let node = state.node(NodeID(id)) { scan.add(NodeOutline(node)) }
       }
-      survey.add(allocation)
+      scan.add(allocation)
       guard !allocation.isTerminal || allocation.clientStatus == .failed else { return }
       if let version = allocation.job?.specification { versions[ObjectIdentifier(version)] = version }
       for check in allocation.failingChecks where check.kind == .unhealthy && !allocation.isTerminal {

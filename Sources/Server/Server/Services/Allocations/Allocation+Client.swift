@@ -32,7 +32,7 @@ extension Allocation {
     }
     try Shape.networkStatus.check(networkStatus, named: "NetworkStatus")
     if networkStatus.bytes.count > statesBytesMax { networkStatus = Encoded() }
-    failingChecks = failingChecks.prefix(FailingCheck.maximumCount).filter { $0.packed.count <= checkBytesMax }
+    failingChecks = failingChecks.prefix(FailingCheck.countMax).filter { $0.packed.count <= checkBytesMax }
     if clientDescription.utf8.count > descriptionBytesMax {
       clientDescription = String(decoding: clientDescription.utf8.prefix(descriptionBytesMax), as: UTF8.self)
     }

@@ -7,7 +7,7 @@ import Workload
 /// Queries about allocations.
 enum AllocationReads {
   /// `Alloc.List`.
-  static func list(_ request: AllocationListRequest, _ query: StateQuery) -> Reading {
+  static func list(_ request: AllocationListRequest, _ query: StateQuery) -> PreparedRead {
     let state = query.state
     let prefix = query.options.prefix
     let isLong = query.isLong(listing: state.allocations(idPrefix: prefix).count, of: state.workCounts.allocations)
@@ -24,7 +24,7 @@ enum AllocationReads {
 
   /// `Alloc.GetAlloc`. A node waits with it for the end of an allocation that one of its own replaces. So it may see
   /// how the others of its pool are doing, but neither their jobs nor what their tasks and checks have said.
-  static func allocation(_ request: AllocationRequest, _ query: StateQuery) throws -> Reading {
+  static func allocation(_ request: AllocationRequest, _ query: StateQuery) throws -> PreparedRead {
     let state = query.state
     let id = AllocationID(request.allocation)
     let found = id.flatMap(state.allocation)
@@ -40,7 +40,7 @@ enum AllocationReads {
       showsJob = false
     }
     let topic = id.map(WatchTopic.allocation) ?? .allocationList
-    return Reading(topic, index: max(1, found?.modifyIndex ?? state.allocationsIndex)) { [showsJob] in
+    return PreparedRead(topic, index: max(1, found?.modifyIndex ?? state.allocationsIndex)) { [showsJob] in
       var record = found
       if !showsJob {
         record?.job = nil
@@ -55,28 +55,28 @@ enum AllocationReads {
   struct PullRequest: Record {
     var ids: [String] = []
     /// A nomadd client asks again for the allocations that did not fit into this size. Nomad's need them all at once.
-    var maximumBytes: Int64 = 0
+    var byteCountMax: Int64 = 0
 
     mutating func declare(_ field: inout Fields) {
       field("AllocIDs", &ids)
-      field("MaxBytes", &maximumBytes)
+      field("MaxBytes", &byteCountMax)
     }
   }
 
   /// `Alloc.GetAllocs`: allocations with the identities of their tasks.
-  static func forClient(_ request: PullRequest, _ query: StateQuery) -> Reading {
+  static func forClient(_ request: PullRequest, _ query: StateQuery) -> PreparedRead {
     // Each duplicate ID would add another copy of the job to the reply.
     var seen: Set<AllocationID> = []
     let found = request.ids.compactMap { AllocationID($0) }.filter { seen.insert($0).inserted }
       .compactMap(query.state.allocation).map { withoutVoidIdentities($0, query.state) }
-    var room = request.maximumBytes > 0 ? Int(request.maximumBytes) : .max
+    var room = request.byteCountMax > 0 ? Int(request.byteCountMax) : .max
     // A client can do nothing with an allocation that lacks its job.
     let sent = found.filter { allocation in
       guard room > 0, let job = allocation.job else { return false }
       room -= job.byteCount + allocation.byteCount + allocation.encodedTaskStates.bytes.count
       return true
     }
-    var reading = Reading(topic: .allocationList, index: max(1, found.map(\.modifyIndex).max() ?? 0)) {
+    var reading = PreparedRead(topic: .allocationList, index: max(1, found.map(\.modifyIndex).max() ?? 0)) {
       Delivery.reply(sent[...], $0, query.state)
     }
     if sent.contains(where: \.awaitsSignatures) { reading.unsigned = sent }
@@ -93,7 +93,7 @@ enum AllocationReads {
   }
 
   /// `Node.GetAllocs`.
-  static func ofNode(_ request: NodeRequest, _ query: StateQuery) -> Reading {
+  static func ofNode(_ request: NodeRequest, _ query: StateQuery) -> PreparedRead {
     let node = try? NodeID(request.nodeID)
     let all = (node.map { query.state.allocations(on: $0) } ?? []).filter {
       query.caller.rights.allows(.readJob, in: $0.jobKey.namespace)
@@ -108,7 +108,7 @@ enum AllocationReads {
   }
 
   /// `Job.Allocations`. A node may ask about the jobs that it runs, whose allocations take turns to restart.
-  static func ofJob(_ request: JobQuery, _ query: StateQuery) throws -> Reading {
+  static func ofJob(_ request: JobQuery, _ query: StateQuery) throws -> PreparedRead {
     let state = query.state
     let key = request.key(query)
     if let node = query.caller.node, !query.caller.may(.namespace([.readJob]), on: .init(namespace: key.namespace)) {
@@ -122,13 +122,13 @@ enum AllocationReads {
   }
 
   /// `Eval.Allocations`.
-  static func ofEvaluation(_ request: EvaluationQuery, _ query: StateQuery) -> Reading {
+  static func ofEvaluation(_ request: EvaluationQuery, _ query: StateQuery) -> PreparedRead {
     let id = EvaluationID(request.id)
     return stubs(of: id.flatMap(query.state.evaluation)?.jobKey, query) { $0.evaluationID == id }
   }
 
   /// `Deployment.Allocations`.
-  static func ofDeployment(_ request: DeploymentRequest, _ query: StateQuery) -> Reading {
+  static func ofDeployment(_ request: DeploymentRequest, _ query: StateQuery) -> PreparedRead {
     let id = DeploymentID(request.id)
     return stubs(of: id.flatMap(query.state.deployment)?.jobKey, query) { $0.deploymentID == id }
   }
@@ -136,7 +136,7 @@ enum AllocationReads {
   private static func stubs(
     of job: JobKey?, _ query: StateQuery, topic: WatchTopic = .allocationList, index: UInt64? = nil,
     where isWanted: @escaping @Sendable (Allocation) -> Bool
-  ) -> Reading {
+  ) -> PreparedRead {
     let state = query.state
     let isLong = job.map { state.hasMoreAllocations(than: LongList.length, of: $0) } ?? false
     return .list(topic, index: max(1, index ?? state.allocationsIndex), isLong: isLong) {

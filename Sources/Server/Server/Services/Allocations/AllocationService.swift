@@ -60,7 +60,7 @@ enum AllocationService {
     let data = core.workEntry(
       .allocationClientUpdate, ClientReport(reports, evaluations.sorted { $0.key < $1.key }.map(\.value)))
     core.propose(data, .writeMeta, caller, &effects)
-    core.noteChange(to: subjects)
+    core.recordChange(to: subjects)
   }
 
   /// Makes a client fetch allocations again that have ended and that it still runs, so that it stops them. It may have
@@ -100,6 +100,6 @@ enum AllocationService {
     core.write(
       .allocationTransition, TransitionUpdate([(id, transition)], [evaluation]), AllocationStopReply(evaluation.id),
       caller, &effects)
-    core.noteChange(to: [.job(job.key)])
+    core.recordChange(to: [.job(job.key)])
   }
 }

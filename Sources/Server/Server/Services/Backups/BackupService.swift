@@ -161,7 +161,7 @@ struct BackupService: Service {
     oldAt = backupDue + Self.grace(core)
     defer { rest(core) }
     switch result {
-    case .failure(let error): writeFailure = noteFailure(error, &effects)
+    case .failure(let error): writeFailure = recordFailure(error, &effects)
     case .success(let (member, damaged)):
       for text in damaged { effects.log.log(.error, "nomad.backup", "a backup is damaged", ["error": text]) }
       guard let member else { return }
@@ -276,7 +276,7 @@ struct BackupService: Service {
   // MARK: Writing and copying
 
   private mutating func write(_ core: inout ServerCore, _ effects: inout Effects) {
-    guard let series, !core.replica.isDoubted, let position = core.region.raft.metadata(at: core.replica.appliedIndex)
+    guard let series, !core.replica.hasDiverged, let position = core.region.raft.metadata(at: core.replica.appliedIndex)
     else { return postpone("this server waits for the leader's state", &core, &effects) }
     obstacle = nil
     isAuthorityReplaced = false
@@ -316,7 +316,7 @@ struct BackupService: Service {
   ) {
     switch result {
     case .failure(let error):
-      writeFailure = noteFailure(error, &effects)
+      writeFailure = recordFailure(error, &effects)
       backupDue = core.now.instant + retryDelay(core)
       finish(failure: writeFailure.map { "no backup was made: " + $0 }, &core, &effects)
     case .success(let written):
@@ -324,7 +324,7 @@ struct BackupService: Service {
       // A backup that takes longer than the interval must not keep a thread busy all the time.
       backupDue = max(backupDue, core.now.instant + (core.now.instant - began))
       writeFailure = nil
-      if case .failure(let error) = written.pruning { writeFailure = noteFailure(error, &effects) }
+      if case .failure(let error) = written.pruning { writeFailure = recordFailure(error, &effects) }
       effects.log.log(
         .info, "nomad.backup", "wrote a backup and read it back",
         ["path": report(core).path, "index": "\(written.member.manifest.index)"])
@@ -349,7 +349,7 @@ struct BackupService: Service {
       newest?.member.isCopied = true
       copyFailure = nil
     case .failure(let error):
-      copyFailure = noteFailure(error, &effects)
+      copyFailure = recordFailure(error, &effects)
       copyDue = core.now.instant + retryDelay(core)
     }
     let path = report(core).path
@@ -366,7 +366,7 @@ struct BackupService: Service {
     rest(core)
   }
 
-  private mutating func noteFailure(_ error: any Error, _ effects: inout Effects) -> String {
+  private mutating func recordFailure(_ error: any Error, _ effects: inout Effects) -> String {
     failuresInARow += 1
     effects.log.log(.error, "nomad.backup", "backing up has failed", ["error": "\(error)"])
     return "\(error)"

@@ -7,7 +7,7 @@ import Workload
 /// Queries about deployments.
 enum DeploymentReads {
   /// `Deployment.List`.
-  static func list(_ query: StateQuery) -> Reading {
+  static func list(_ query: StateQuery) -> PreparedRead {
     let state = query.state
     let isLong = state.workCounts.deployments > LongList.length && !query.isShortPage()
     return .list(.deployments, index: max(1, state.deploymentsIndex), isLong: isLong) {
@@ -20,11 +20,11 @@ enum DeploymentReads {
 
   /// `Deployment.GetDeployment`. `job run` learns of a deployment from the leader and at once asks for it with `stale`.
   /// A follower may not have applied it yet, and "not found" would end the command.
-  static func deployment(_ request: DeploymentRequest, _ query: StateQuery) -> Reading {
+  static func deployment(_ request: DeploymentRequest, _ query: StateQuery) -> PreparedRead {
     let id = DeploymentID(request.id)
     let found = id.flatMap(query.state.deployment)
     let topic = id.map(WatchTopic.deployment) ?? .deployments
-    var reading = Reading(topic, index: max(1, found?.modifyIndex ?? query.state.deploymentsIndex)) {
+    var reading = PreparedRead(topic, index: max(1, found?.modifyIndex ?? query.state.deploymentsIndex)) {
       EncodedFields(reply: .deployment, found)
     }
     reading.leaderMayKnowMore = id != nil && found == nil
@@ -32,18 +32,18 @@ enum DeploymentReads {
   }
 
   /// `Job.Deployments`.
-  static func ofJob(_ request: JobQuery, _ query: StateQuery) -> Reading {
+  static func ofJob(_ request: JobQuery, _ query: StateQuery) -> PreparedRead {
     let key = request.key(query)
-    return Reading(.job(key), index: index(of: key, query.state)) {
+    return PreparedRead(.job(key), index: index(of: key, query.state)) {
       let all = try Listing.deployments.filter(query.state.deployments(of: key), query.options)
       return EncodedFields(reply: .deployments, all, .neverNil)
     }
   }
 
   /// `Job.LatestDeployment`.
-  static func latest(_ request: JobQuery, _ query: StateQuery) -> Reading {
+  static func latest(_ request: JobQuery, _ query: StateQuery) -> PreparedRead {
     let key = request.key(query)
-    return Reading(.job(key), index: index(of: key, query.state)) {
+    return PreparedRead(.job(key), index: index(of: key, query.state)) {
       EncodedFields(reply: .deployment, query.state.latestDeployment(of: key))
     }
   }

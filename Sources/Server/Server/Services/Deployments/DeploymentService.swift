@@ -96,7 +96,7 @@ enum DeploymentService {
     try decide(order, deployment, &change, state)
     let answer = DeploymentChangeReply(change.evaluation?.id, revertedVersion: change.job?.version)
     core.write(type, change, answer, request.caller, &effects)
-    core.noteChange(to: [.job(deployment.jobKey)])
+    core.recordChange(to: [.job(deployment.jobKey)])
   }
 }
 

@@ -7,7 +7,7 @@ import Workload
 
 /// The native service catalog. Write methods validate a request and return its log message.
 struct DiscoveryService {
-  private static let maximumPerAllocation = 1024
+  private static let perAllocationMax = 1024
 
   let query: StateQuery
 
@@ -121,11 +121,11 @@ struct DiscoveryService {
 
   // MARK: Writes
 
-  static func upsert(_ query: StateQuery) throws -> Writing {
+  static func upsert(_ query: StateQuery) throws -> PreparedWrite {
     let posted = try query.field(.services)
     // The allocation may be about to be purged with its job.
     let jobs = posted.map { JobKey(namespace: $0.key.namespace, id: $0.jobID) }
-    return Writing(type: .serviceUpsert, needs: jobs.map { .job($0) }, answer: .repeatable) {
+    return PreparedWrite(type: .serviceUpsert, needs: jobs.map { .job($0) }, answer: .repeatable) {
       try Self(query: query).update(posted)
     }
   }
@@ -146,8 +146,8 @@ struct DiscoveryService {
       else { throw RequestError.invalid("service \(new.service.name.quoted) belongs to no allocation of this node") }
       // A registration replaces the one with its ID.
       if let old = query.state.service(new.key), old.nodeID != new.nodeID { throw RequestError.denied }
-      guard query.state.services(of: allocation.id).count + accepted.count < Self.maximumPerAllocation else {
-        throw RequestError.invalid("an allocation can register at most \(Self.maximumPerAllocation) services")
+      guard query.state.services(of: allocation.id).count + accepted.count < Self.perAllocationMax else {
+        throw RequestError.invalid("an allocation can register at most \(Self.perAllocationMax) services")
       }
       // A terminal allocation's services are removed; a late request must not bring them back.
       if !allocation.clientStatus.hasEnded { accepted.append(new) }
@@ -155,11 +155,11 @@ struct DiscoveryService {
     return EncodedFields(.services, accepted)
   }
 
-  static func delete(_ query: StateQuery) throws -> Writing {
+  static func delete(_ query: StateQuery) throws -> PreparedWrite {
     let key = ScopedName(try query.field(.id), in: query.namespace)
     // Clients stop retrying on this exact message.
     guard query.state.service(key) != nil else { throw RequestError.refused("service registration not found") }
-    return Writing(type: .serviceDelete) {
+    return PreparedWrite(type: .serviceDelete) {
       EncodedFields { field in
         field.derived("ID", key.name)
         field.derived("Namespace", key.namespace)

@@ -7,7 +7,7 @@ import Workload
 /// Queries about evaluations.
 enum EvaluationReads {
   /// `Eval.List`.
-  static func list(_ request: EvaluationListRequest, _ query: StateQuery) -> Reading {
+  static func list(_ request: EvaluationListRequest, _ query: StateQuery) -> PreparedRead {
     let state = query.state
     let count = state.evaluations(idPrefix: query.options.prefix).count
     let isShortPage = request.jobID.isEmpty && request.status.isEmpty && query.isShortPage()
@@ -18,10 +18,11 @@ enum EvaluationReads {
   }
 
   /// `Eval.Count`.
-  static func count(_ query: StateQuery) -> Reading {
+  static func count(_ query: StateQuery) -> PreparedRead {
     let state = query.state
-    return Reading(.evaluations, index: state.evaluationsIndex, isLong: state.workCounts.evaluations > LongList.length)
-    {
+    return PreparedRead(
+      .evaluations, index: state.evaluationsIndex, isLong: state.workCounts.evaluations > LongList.length
+    ) {
       EncodedFields("Count", try select(EvaluationListRequest(), query, query.options.withoutPaging).count)
     }
   }
@@ -40,18 +41,18 @@ enum EvaluationReads {
   }
 
   /// `Eval.GetEval`.
-  static func evaluation(_ request: EvaluationQuery, _ query: StateQuery) -> Reading {
+  static func evaluation(_ request: EvaluationQuery, _ query: StateQuery) -> PreparedRead {
     let state = query.state
     let id = EvaluationID(request.id)
     let found = id.flatMap(state.evaluation)
     let topic = id.map(WatchTopic.evaluation) ?? .evaluations
-    return Reading(topic, index: max(1, found?.modifyIndex ?? state.evaluationsIndex)) {
+    return PreparedRead(topic, index: max(1, found?.modifyIndex ?? state.evaluationsIndex)) {
       EncodedFields(reply: .eval, request.withRelated ? found.map(state.addingRelated) : found)
     }
   }
 
   /// `Job.Evaluations`.
-  static func ofJob(_ request: JobQuery, _ query: StateQuery) -> Reading {
+  static func ofJob(_ request: JobQuery, _ query: StateQuery) -> PreparedRead {
     let key = request.key(query)
     let all = query.state.evaluations(of: key)
     let index = max(1, all.map(\.modifyIndex).max() ?? query.state.evaluationsIndex)

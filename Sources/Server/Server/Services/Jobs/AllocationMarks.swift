@@ -23,6 +23,6 @@ struct AllocationMarks: Sendable {
     let more = ProposalAnswer.then { next.write(last: evaluations, answer: answer, for: caller, &$0.core, &$2) }
     let data = core.workEntry(.allocationTransition, TransitionUpdate(marks, next.rest.isEmpty ? evaluations : []))
     core.propose(data, next.rest.isEmpty ? answer : more, caller, &effects)
-    core.noteChange(to: [.job(job)])
+    core.recordChange(to: [.job(job)])
   }
 }

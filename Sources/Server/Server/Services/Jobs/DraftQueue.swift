@@ -9,13 +9,13 @@ import Wire
 /// Drafts jobs: small ones at once, large ones off the loop, from a copy of the state. One of those is drafted at a
 /// time, so that they leave threads for the planner and for snapshots.
 struct DraftQueue {
-  typealias Step<Body: JobOperation> = @Sendable (inout JobDrafter, JobRequest<Body>) throws -> JobDrafter.Result
+  typealias Step<Body: JobOperation> = @Sendable (inout JobAdmitter, JobRequest<Body>) throws -> JobAdmitter.Result
 
   /// A draft or a refusal, and what it was decided from.
   private struct Outcome: Sendable {
-    let drafter: JobDrafter
+    let admitter: JobAdmitter
     let subjects: [PendingWrites.Subject]
-    let result: Result<JobDrafter.Result, any Error>
+    let result: Result<JobAdmitter.Result, any Error>
   }
 
   /// In `RequestTable.Kept.weight`, about KiB.
@@ -33,26 +33,26 @@ struct DraftQueue {
   mutating func draft<Body>(
     _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects,
     _ step: @escaping Step<Body>
-  ) throws -> JobDrafter.Result? {
+  ) throws -> JobAdmitter.Result? {
     let state = core.replica.state
     if let outcome = finished.take()?.value {
       if core.defers(request, until: outcome.subjects, &effects) { return nil }
-      if outcome.drafter.agrees(with: state, about: outcome.subjects) { return try outcome.result.get() }
+      if outcome.admitter.agrees(with: state, about: outcome.subjects) { return try outcome.result.get() }
       return try wait(core.keep(request.received, until: core.now.instant))
     }
-    var drafter = JobDrafter(core, &effects)
-    drafter.submitter = JobSubmitter(
+    var admitter = JobAdmitter(core, &effects)
+    admitter.submitter = JobSubmitter(
       caller: request.from, permission: request.method.permission, author: core.author(request.from))
     if !Self.isLarge(request.body) {
       let body = try JobRequest<Body>(request.body)
       let subjects = body.subjects(in: state)
       if core.defers(request, until: subjects, &effects) { return nil }
-      if !Self.hasLargeJob(subjects, in: state) { return try step(&drafter, body) }
+      if !Self.hasLargeJob(subjects, in: state) { return try step(&admitter, body) }
     }
     let kept = core.keep(request.received, until: core.now.instant)
     if isBusy { return try wait(kept) }
     isBusy = true
-    core.offLoop("draft", { [drafter] in Self.carryOut(step, kept.body, drafter) }) { server, outcome, effects in
+    core.offLoop("draft", { [admitter] in Self.carryOut(step, kept.body, admitter) }) { server, outcome, effects in
       // The request passes the router again, because leadership may have moved.
       var kept = kept
       kept.until = server.core.now.instant + ServerCore.leaderHold
@@ -65,18 +65,18 @@ struct DraftQueue {
   }
 
   /// Takes a second for 4,000 groups.
-  private static func carryOut<Body>(_ step: Step<Body>, _ body: [UInt8], _ drafter: JobDrafter) -> Outcome {
-    var drafter = drafter
+  private static func carryOut<Body>(_ step: Step<Body>, _ body: [UInt8], _ admitter: JobAdmitter) -> Outcome {
+    var admitter = admitter
     var subjects: [PendingWrites.Subject] = []
     let result = Result {
       let request = try JobRequest<Body>(body.bytes)
-      subjects = request.subjects(in: drafter.state)
-      return try step(&drafter, request)
+      subjects = request.subjects(in: admitter.state)
+      return try step(&admitter, request)
     }
-    return Outcome(drafter: drafter, subjects: subjects, result: result)
+    return Outcome(admitter: admitter, subjects: subjects, result: result)
   }
 
-  private mutating func wait(_ request: RequestTable.Kept) throws(JobRejection) -> JobDrafter.Result? {
+  private mutating func wait(_ request: RequestTable.Kept) throws(JobRejection) -> JobAdmitter.Result? {
     if waiting.append(request, bytes: request.weight, to: request.host.network) { return nil }
     throw JobRejection("too many large jobs are waiting to be checked; try again", status: 429)
   }

@@ -11,7 +11,7 @@ extension JobQuery {
 /// Queries about jobs.
 enum JobReads {
   /// `Job.List`.
-  static func list(_ request: JobListRequest, _ query: StateQuery) -> Reading {
+  static func list(_ request: JobListRequest, _ query: StateQuery) -> PreparedRead {
     let prefix = query.options.prefix
     let jobs = query.state.jobs(in: query.namespace, narrowedTo: prefix)
     let isLong = query.isLong(listing: jobs.count, of: query.state.workCounts.jobs)
@@ -33,20 +33,20 @@ enum JobReads {
   }
 
   /// `Job.GetJob`.
-  static func job(_ request: JobQuery, _ query: StateQuery) -> Reading {
+  static func job(_ request: JobQuery, _ query: StateQuery) -> PreparedRead {
     let key = request.key(query)
-    return Reading(.job(key), index: max(1, query.state.index(ofJob: key))) {
+    return PreparedRead(.job(key), index: max(1, query.state.index(ofJob: key))) {
       EncodedFields(reply: .job, query.state.job(key))
     }
   }
 
   /// `Job.GetJobVersions`.
-  static func versions(_ request: JobQuery, _ query: StateQuery) throws -> Reading {
+  static func versions(_ request: JobQuery, _ query: StateQuery) throws -> PreparedRead {
     try query.options.refuseFilter()
     let key = request.key(query)
     let versions = query.state.versions(of: key)
     let isLong = versions.reduce(0) { $0 + $1.byteCount } > LongList.jobBytes / 8
-    return Reading(.job(key), index: max(1, query.state.index(ofJob: key)), isLong: isLong) {
+    return PreparedRead(.job(key), index: max(1, query.state.index(ofJob: key)), isLong: isLong) {
       var reply = EncodedFields(reply: .versions, versions, .neverNil)
       reply.append("Diffs", try JobService.differences(query))
       return reply
@@ -54,10 +54,10 @@ enum JobReads {
   }
 
   /// `Job.Summary`.
-  static func summary(_ request: JobQuery, _ query: StateQuery) -> Reading {
+  static func summary(_ request: JobQuery, _ query: StateQuery) -> PreparedRead {
     let key = request.key(query)
     let summary = query.state.summary(of: key)
-    return Reading(.job(key), index: max(1, summary?.modifyIndex ?? query.state.jobsIndex)) {
+    return PreparedRead(.job(key), index: max(1, summary?.modifyIndex ?? query.state.jobsIndex)) {
       EncodedFields(reply: .jobSummary, summary)
     }
   }

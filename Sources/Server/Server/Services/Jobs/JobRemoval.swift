@@ -30,7 +30,7 @@ struct JobRemoval: Sendable {
     let isLast = !request.purges || !isLarge
     let next = ProposalAnswer.then { proceed(for: caller, &$0.core, &$2) }
     // Other changes to the job wait until the last entry is applied.
-    defer { core.noteChange(to: takesTurns(in: core.replica.state) ? [.job(key), .purge] : [.job(key)]) }
+    defer { core.recordChange(to: takesTurns(in: core.replica.state) ? [.job(key), .purge] : [.job(key)]) }
     if !isLast, job.isStopped {
       let deletion = WorkDeletion(evaluations: [], allocations: core.replica.state.allocationIDs(of: key, limit: limit))
       let data = core.workEntry(.evaluationDelete, deletion)

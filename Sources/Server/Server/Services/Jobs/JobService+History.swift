@@ -25,7 +25,7 @@ extension JobService {
     }
     let message = JobStability(key, version: version, isStable: request.body.isStable)
     core.propose([MessageType.jobStability.rawValue] + message.packed, .writeMeta, caller, &effects)
-    core.noteChange(to: [.job(key)])
+    core.recordChange(to: [.job(key)])
   }
 
   /// Records a scaling request. `caller` is nil if the job registration sends the reply.

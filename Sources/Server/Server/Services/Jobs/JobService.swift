@@ -75,7 +75,7 @@ struct JobService {
   /// Writes the child of a periodic job.
   static func launch(_ child: JobDraft, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects) {
     store(child, Trigger.periodicJob, for: caller, &core, &effects) { EvaluationReply($1) }
-    if let parent = child.job.parentKey { core.noteChange(to: [.job(parent)]) }
+    if let parent = child.job.parentKey { core.recordChange(to: [.job(parent)]) }
   }
 
   /// Writes a job and its evaluation. An unchanged job is not rewritten.
@@ -86,7 +86,7 @@ struct JobService {
   ) -> EvaluationID? {
     var job = draft.job
     job.submitTime = core.now.wall
-    core.keyOrders.wantKey(for: job.identityUses.values, in: core.replica.state)
+    core.keyringRequests.wantKey(for: job.identityUses.values, in: core.replica.state)
     let stored = core.replica.state.job(job.key)
     var evaluation: Evaluation?
     if !job.isParent {
@@ -107,7 +107,7 @@ struct JobService {
     } else {
       core.write(.jobRegister, JobRegistration(job, evaluation, submission: draft.file), answer, caller, &effects)
     }
-    core.noteChange(to: [.job(job.key), .namespaceUse(job.key.namespace), .nodePoolUse(job.nodePool)])
+    core.recordChange(to: [.job(job.key), .namespaceUse(job.key.namespace), .nodePoolUse(job.nodePool)])
     return evaluation?.id
   }
 
@@ -115,7 +115,7 @@ struct JobService {
     _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
     let result = try drafts.draft(request, &core, &effects) { try $0.validate($1.body) }
-    guard case .verdict(let errors, let warnings) = result else { return }
+    guard case .validationResult(let errors, let warnings) = result else { return }
     var reply = JobValidationReply()
     reply.summary = errors.isEmpty ? "" : RequestError.list(errors)
     reply.errors = errors
@@ -199,6 +199,6 @@ struct JobService {
     Self.store(draft, Trigger.jobRegister, for: request.caller, &core, &effects) {
       JobDispatchReply($1, child: draft.job.key.id)
     }
-    if !token.isEmpty { core.noteChange(to: [.dispatch(asked.key, token: token)]) }
+    if !token.isEmpty { core.recordChange(to: [.dispatch(asked.key, token: token)]) }
   }
 }

@@ -10,7 +10,7 @@ struct RestartPlan: Record, Sendable {
   /// Sentences about the requests and the data that it may lose.
   var warnings: [String] = []
 
-  private static let maximumWarnings = 20
+  private static let warningsMax = 20
 
   mutating func declare(_ field: inout Fields) {
     field("Refusal", &refusal)
@@ -18,11 +18,11 @@ struct RestartPlan: Record, Sendable {
   }
 
   /// `Nomadd.PlanRestart`.
-  static func read(_ request: JobQuery, _ query: StateQuery) -> Reading {
+  static func read(_ request: JobQuery, _ query: StateQuery) -> PreparedRead {
     let key = request.key(query)
     let state = query.state
     let isLong = query.isLong(listing: state.workCounts.allocations)
-    return Reading(.job(key), index: max(1, state.index(ofJob: key)), isLong: isLong) {
+    return PreparedRead(.job(key), index: max(1, state.index(ofJob: key)), isLong: isLong) {
       EncodedFields(reply: .plan, state.job(key).map { plan(for: $0, in: state) })
     }
   }
@@ -81,7 +81,7 @@ struct RestartPlan: Record, Sendable {
             + "block lacks sticky = true.")
       }
     }
-    return RestartPlan(warnings: Array(warnings.prefix(maximumWarnings)))
+    return RestartPlan(warnings: Array(warnings.prefix(warningsMax)))
   }
 
   /// A canary runs beside the old instances, so it can take over neither the place nor the disk of one.

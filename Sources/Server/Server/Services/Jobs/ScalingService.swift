@@ -11,18 +11,19 @@ struct ScalingService {
   let query: StateQuery
 
   /// `Job.ScaleStatus`.
-  static func status(_ query: StateQuery) throws -> Reading {
+  static func status(_ query: StateQuery) throws -> PreparedRead {
     let state = query.state
     let key = try query.jobKey()
     let index = max(state.index(ofJob: key), state.allocationsIndex, state.index(ofCatalog: .scalingEvents))
-    return Reading(.job(key), index: index, isLong: query.isAboutLargeJob) { try Self(query: query).counts() }
+    return PreparedRead(.job(key), index: index, isLong: query.isAboutLargeJob) { try Self(query: query).counts() }
   }
 
   /// A read of policies, which change with their jobs.
-  static func policies(_ query: StateQuery, _ reply: @escaping @Sendable (Self) throws -> EncodedFields) -> Reading {
+  static func policies(_ query: StateQuery, _ reply: @escaping @Sendable (Self) throws -> EncodedFields) -> PreparedRead
+  {
     var index = max(1, query.state.index(ofTable: "jobs"))
     query.state.forEachJob { index = max(index, $0.jobModifyIndex) }
-    return Reading(.jobs, index: index, isLong: query.state.hasMuchWork) { try reply(Self(query: query)) }
+    return PreparedRead(.jobs, index: index, isLong: query.state.hasMuchWork) { try reply(Self(query: query)) }
   }
 
   private func counts() throws -> EncodedFields {

@@ -7,10 +7,10 @@ import Workload
 
 /// Job submissions and version tags.
 enum VersionService {
-  private static let maximumTagBytes = 1000
+  private static let tagBytesMax = 1000
 
-  static func submission(_ request: JobQuery, _ query: StateQuery) -> Reading {
-    Reading(.jobs, index: query.state.jobsIndex) {
+  static func submission(_ request: JobQuery, _ query: StateQuery) -> PreparedRead {
+    PreparedRead(.jobs, index: query.state.jobsIndex) {
       EncodedFields(reply: .submission, query.state.submission(of: request.key(query), version: request.version))
     }
   }
@@ -27,14 +27,14 @@ enum VersionService {
     return nil
   }
 
-  static func tag(_ query: StateQuery) throws -> Writing {
+  static func tag(_ query: StateQuery) throws -> PreparedWrite {
     var message: VersionTagChange = try query.decoded()
     let key = try query.jobKey()
     let name = message.name
     let description = message.tag?.description ?? ""
     if name.isEmpty { throw RequestError.invalid("a version tag needs a name") }
-    guard max(name.utf8.count, description.utf8.count) <= Self.maximumTagBytes else {
-      throw RequestError.invalid("the name and description of a tag are limited to \(Self.maximumTagBytes) bytes each")
+    guard max(name.utf8.count, description.utf8.count) <= Self.tagBytesMax else {
+      throw RequestError.invalid("the name and description of a tag are limited to \(Self.tagBytesMax) bytes each")
     }
     message.tag?.name = name
     message.tag?.time = query.now
@@ -45,7 +45,7 @@ enum VersionService {
     reply.append("KnownLeader", false)
     reply.append("LastContact", 0)
     reply.append("NextToken", "")
-    return Writing(type: .jobVersionTag, needs: [.job(key)], changes: [.job(key)], answer: .fields(reply)) {
+    return PreparedWrite(type: .jobVersionTag, needs: [.job(key)], changes: [.job(key)], answer: .fields(reply)) {
       EncodedFields(of: message)
     }
   }

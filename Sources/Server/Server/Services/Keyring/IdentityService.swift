@@ -10,16 +10,16 @@ import Workload
 /// Tells callers who they are, and introduces new nodes.
 enum IdentityService {
   /// `ACL.WhoAmI`. A Nomad client renders no template until a server has identified the caller.
-  static func whoAmI(_ query: StateQuery) -> Reading {
+  static func whoAmI(_ query: StateQuery) -> PreparedRead {
     var reply = AuthenticatedIdentity()
     switch query.caller.identity {
     case .unchecked: reply.token = .disabled
     case .anonymous: reply.token = .anonymous
     case .token(let accessorID): reply.token = query.state.access.tokens[accessorID].map(query.state.access.shown)
     case .node(let id, isSigned: false): reply.node = "\(id)"
-    case .node, .workload, .introduction: reply.claims = WebToken(query.options.authToken)?.claims
+    case .node, .workload, .introduction: reply.claims = JWT(query.options.authToken)?.claims
     }
-    return Reading(nil, index: max(1, query.state.lastIndex)) { [reply] in
+    return PreparedRead(nil, index: max(1, query.state.lastIndex)) { [reply] in
       EncodedFields(reply: .identity, reply)
     }
   }
@@ -40,7 +40,7 @@ enum IdentityService {
     }
     guard wanted.name.utf8.count <= 256 else { throw RequestError.invalid("a node name is limited to 256 bytes") }
     try core.requireServers(since: NodeService.firstWithIdentities)
-    try core.keyOrders.add(.introduction(wanted, request.caller))
+    try core.keyringRequests.add(.introduction(wanted, request.caller))
   }
 }
 

@@ -54,7 +54,7 @@ extension IdentitySigner {
       // The key may have been deleted by force, or while the plan was made.
       let key = try? RootKey(state.rootKey(keyID) ?? state.activeRootKey)
       let claims = positions.flatMap { defaultClaims(of: allocations[$0]) }
-      store(key.flatMap { try? WebToken.sign(claims, with: $0) } ?? [], in: &allocations, at: positions)
+      store(key.flatMap { try? JWT.sign(claims, with: $0) } ?? [], in: &allocations, at: positions)
     }
   }
 

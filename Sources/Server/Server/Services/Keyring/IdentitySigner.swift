@@ -7,7 +7,7 @@ import Workload
 /// Signs the identities of tasks, services and nodes with the active root key. Runs off the loop.
 struct IdentitySigner: Sendable {
   /// Room for about a hundred identities.
-  static let maximumRequestBytes = 24 << 10
+  static let requestBytesMax = 24 << 10
 
   let state: StateStore
   /// `oidc_issuer`; empty for none.
@@ -32,7 +32,7 @@ struct IdentitySigner: Sendable {
         rejected.append(fields)
       }
     }
-    let tokens = try WebToken.sign(granted.map(\.claims), with: try RootKey(state.activeRootKey))
+    let tokens = try JWT.sign(granted.map(\.claims), with: try RootKey(state.activeRootKey))
     let signed = zip(granted, tokens).map { grant, token in
       var fields = EncodedFields(of: grant.request)
       fields.append("JWT", token)
@@ -53,7 +53,7 @@ struct IdentitySigner: Sendable {
       audience: ["nomadproject.io"], lifetime: introduction.lifetime, &random)
     claims.claim("nomad_node_pool", introduction.pool)
     claims["nomad_node_name"] = .string(introduction.name)
-    return try WebToken.sign([claims], with: try RootKey(state.activeRootKey)).joined()
+    return try JWT.sign([claims], with: try RootKey(state.activeRootKey)).joined()
   }
 
   /// What a node presents instead of its secret.
@@ -70,7 +70,7 @@ struct IdentitySigner: Sendable {
     // The state may be newer than the request, and have a key that the caller does not hold.
     claims.claim(IdentityClaims.clientKeyClaim, node.keyName ?? "")
     claims[IdentityClaims.nodeCreateIndexClaim] = .integer(Int64(clamping: node.createIndex))
-    return try WebToken.sign([claims], with: try RootKey(state.activeRootKey)).joined()
+    return try JWT.sign([claims], with: try RootKey(state.activeRootKey)).joined()
   }
 
   // MARK: Claims

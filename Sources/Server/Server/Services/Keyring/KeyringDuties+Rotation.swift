@@ -42,12 +42,12 @@ extension KeyringDuties {
     let activeSince = max(active.createTime, active.publishTime)
     // A key that is dated in the future may have any age, and must not stay until that date.
     guard activeSince.isAhead(of: now.wall) || now.wall - activeSince >= lifetime / 2,
-      nextKeyOrderedAt.map({ now.instant - $0 >= Self.orderPatience }) ?? true
+      nextKeyRequestedAt.map({ now.instant - $0 >= Self.orderPatience }) ?? true
     else { return }
     var rotation = KeyRotation()
     rotation.publishTime = (now.wall + lifetime / 2).unixNanoseconds
-    try core.keyOrders.add(.generate(rotation, nil))
-    nextKeyOrderedAt = now.instant
+    try core.keyringRequests.add(.generate(rotation, nil))
+    nextKeyRequestedAt = now.instant
   }
 
   /// A key that was made under a clock that ran ahead waits for as long as was meant, counted from when that is seen.

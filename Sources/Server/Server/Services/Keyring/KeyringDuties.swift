@@ -7,8 +7,8 @@ import Wire
 import Workload
 
 /// What services ask of the keyring, which takes it in the same turn, and what the planner has to know of it.
-struct KeyOrders {
-  fileprivate static let maximumWaiting = 4096
+struct KeyringRequests {
+  fileprivate static let waitingCountMax = 4096
 
   fileprivate var tasks: [KeyWork.Task] = []
   var deliveries = DeliveryQueue()
@@ -17,7 +17,7 @@ struct KeyOrders {
   fileprivate(set) var awaitsKey = false
 
   mutating func add(_ task: KeyWork.Task) throws(RequestError) {
-    guard tasks.count < Self.maximumWaiting else { throw .refused("too many identities are waiting to be signed") }
+    guard tasks.count < Self.waitingCountMax else { throw .refused("too many identities are waiting to be signed") }
     tasks.append(task)
   }
 
@@ -42,7 +42,7 @@ struct KeyOrders {
 /// join, its servers spend no memory on OpenSSL, and simulations draw no secure random numbers.
 struct KeyringDuties: Service {
   private static let tasksPerBatch = 32
-  private static let maximumHeldBytes = 128 << 10
+  private static let heldBytesMax = 128 << 10
   /// More would leave a small machine no processor for plans and for the loop.
   private static let runningMax = 3
 
@@ -56,7 +56,7 @@ struct KeyringDuties: Service {
   /// When the prepublished keys that a wrong clock has dated in the future become active, by their IDs.
   var misdatedKeys: [String: Instant] = [:]
   /// When this server has last ordered the key of a regular rotation.
-  var nextKeyOrderedAt: Instant?
+  var nextKeyRequestedAt: Instant?
   var copies = KeyCopies()
 
   /// Finding the primes of an RSA key takes a random time, which on a busy machine exceeds that of an election.
@@ -65,7 +65,7 @@ struct KeyringDuties: Service {
   /// Holds a request until the first key is in the state.
   mutating func hold(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
   {
-    guard held.count < KeyOrders.maximumWaiting / 16, request.body.byteCount <= Self.maximumHeldBytes else {
+    guard held.count < KeyringRequests.waitingCountMax / 16, request.body.byteCount <= Self.heldBytesMax else {
       throw RequestError.refused("keyring has not been initialized yet")
     }
     try requestFirstKey(&core)
@@ -76,13 +76,13 @@ struct KeyringDuties: Service {
     defer { publish(&core) }
     guard !awaitsFirstKey else { return }
     _ = try core.entry(.rootKeyUpsert, EncodedFields())
-    try core.keyOrders.add(.generate(KeyRotation(), nil))
+    try core.keyringRequests.add(.generate(KeyRotation(), nil))
     awaitsFirstKey = true
   }
 
   func publish(_ core: inout ServerCore) {
-    let awaitsKey = awaitsFirstKey || core.keyOrders.wantsFirstKey || holdsActiveLegacyKey(core)
-    core.keyOrders.awaitsKey = awaitsKey
+    let awaitsKey = awaitsFirstKey || core.keyringRequests.wantsFirstKey || holdsActiveLegacyKey(core)
+    core.keyringRequests.awaitsKey = awaitsKey
   }
 
   func deadline(_ core: borrowing ServerCore) -> Instant? {
@@ -103,8 +103,8 @@ struct KeyringDuties: Service {
     let state = core.replica.state
     var uses: Set<IdentityUse> = []
     if state.lacksRootKey { state.forEachJob { uses.formUnion($0.identityUses.values) } }
-    core.keyOrders.wantKey(for: uses, in: state)
-    if core.configuration.issuesNodeIdentities { core.keyOrders.wantKey(in: state) }
+    core.keyringRequests.wantKey(for: uses, in: state)
+    if core.configuration.issuesNodeIdentities { core.keyringRequests.wantKey(in: state) }
   }
 
   private mutating func follow(_ core: inout ServerCore) {
@@ -129,17 +129,17 @@ struct KeyringDuties: Service {
 
   /// False if there was nothing to begin.
   mutating func takeOrders(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
-    if core.keyOrders.wantsFirstKey {
-      core.keyOrders.wantsFirstKey = false
+    if core.keyringRequests.wantsFirstKey {
+      core.keyringRequests.wantsFirstKey = false
       do throws(RequestError) { try requestFirstKey(&core) } catch {
         effects.log.log(.warn, "nomad.keyring", "cannot sign identities", ["error": error.text])
       }
     }
     guard running < Self.runningMax else { return false }
-    let tasks = Array(core.keyOrders.tasks.prefix(Self.tasksPerBatch))
-    core.keyOrders.tasks.removeFirst(tasks.count)
+    let tasks = Array(core.keyringRequests.tasks.prefix(Self.tasksPerBatch))
+    core.keyringRequests.tasks.removeFirst(tasks.count)
     // Heartbeats may wait for tasks, so those go first.
-    let deliveries = tasks.isEmpty ? core.keyOrders.deliveries.takeBatch() : []
+    let deliveries = tasks.isEmpty ? core.keyringRequests.deliveries.takeBatch() : []
     guard !tasks.isEmpty || !deliveries.isEmpty else { return false }
     running += 1
     let signer = IdentitySigner(

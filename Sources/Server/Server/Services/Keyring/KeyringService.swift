@@ -44,11 +44,12 @@ struct KeyringService {
   static func signIdentities(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
     throws
   {
-    guard request.body.byteCount <= IdentitySigner.maximumRequestBytes else {
+    guard request.body.byteCount <= IdentitySigner.requestBytesMax else {
       throw RequestError.invalid("too many identities requested at once")
     }
     let index = core.replica.state.lastIndex
-    try core.keyOrders.add(.identities(request.body.field("Identities", or: []), checkedAt: index, request.caller))
+    try core.keyringRequests.add(
+      .identities(request.body.field("Identities", or: []), checkedAt: index, request.caller))
   }
 
   /// `Keyring.Rotate`.
@@ -63,12 +64,12 @@ struct KeyringService {
     if rotation.isFull, rotation.publishTime > 0 {
       throw RequestError.refused("keyring cannot be prepublished and full rotated at the same time")
     }
-    try core.keyOrders.add(.generate(rotation, request.caller))
+    try core.keyringRequests.add(.generate(rotation, request.caller))
   }
 
   /// `Keyring.Delete`.
-  static func delete(_ query: StateQuery) throws -> Writing {
-    Writing(
+  static func delete(_ query: StateQuery) throws -> PreparedWrite {
+    PreparedWrite(
       type: .rootKeyDelete, needs: [.rootKeyUse(try query.field(.keyID))], message: Self(query: query).deletion)
   }
 

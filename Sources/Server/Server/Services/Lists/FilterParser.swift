@@ -1,7 +1,7 @@
 /// Parses a filter expression. As in Nomad, an error lists what was expected at the farthest position reached.
 struct FilterParser {
-  private static let maximumBytes = 16 << 10
-  private static let maximumDepth = 32
+  private static let byteCountMax = 16 << 10
+  private static let nestingMax = 32
 
   let input: [UInt8]
   var offset = 0
@@ -9,7 +9,7 @@ struct FilterParser {
   private var expected: Set<String> = []
 
   static func parse(_ text: String) throws(FilterError) -> FilterExpression {
-    guard text.utf8.count <= maximumBytes else { throw FilterError("it is longer than \(maximumBytes) bytes") }
+    guard text.utf8.count <= byteCountMax else { throw FilterError("it is longer than \(byteCountMax) bytes") }
     var parser = FilterParser(Array(text.utf8))
     parser.space()
     let expression = try parser.disjunction(depth: 0)
@@ -31,7 +31,7 @@ struct FilterParser {
   }
 
   private mutating func operand(depth: Int) throws(FilterError) -> FilterExpression {
-    guard depth < Self.maximumDepth else { throw failure("nested more than \(Self.maximumDepth) levels deep") }
+    guard depth < Self.nestingMax else { throw failure("nested more than \(Self.nestingMax) levels deep") }
     // First, because a bare word before `in` may be a keyword.
     if let comparison = try comparison() { return comparison }
     if phrase("not ") { return .not(try operand(depth: depth + 1)) }

@@ -12,8 +12,8 @@ struct ListFilter {
   private static let longListBytes = 1 << 20
   private static let longListPasses = 24
   /// A record of which only a few fields were packed counts as this large.
-  private static let minimumRecordBytes = 400
-  private static let maximumPatternSize = 20_000
+  private static let recordBytesMin = 400
+  private static let patternSizeMax = 20_000
 
   private let expression: FilterExpression
   private let shape: Shape
@@ -36,7 +36,7 @@ struct ListFilter {
     defer { buffer = record }
     record.removeLast(record.count - FilterValue.prefix.count)
     pack(&record)
-    let size = max(record.count, Self.minimumRecordBytes)
+    let size = max(record.count, Self.recordBytesMin)
     listBytes += size
     budget += size * (listBytes > Self.longListBytes ? Self.longListPasses : Self.passes)
     // A record that cannot be read matches nothing; it must not fail the list of all others.
@@ -166,7 +166,7 @@ struct ListFilter {
       throw FilterError("failed to compile regular expression \(source.quoted): \(error)")
     }
     patterns[source] = pattern
-    guard patterns.values.reduce(0, { $0 + $1.size }) <= Self.maximumPatternSize else {
+    guard patterns.values.reduce(0, { $0 + $1.size }) <= Self.patternSizeMax else {
       throw FilterError("the regular expressions of this filter are too large")
     }
     return pattern

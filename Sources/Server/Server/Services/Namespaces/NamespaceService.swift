@@ -17,30 +17,30 @@ struct NamespaceService {
     return EncodedFields(reply: .namespaces, try Listing.namespaces.filter(all, query.options), .neverNil)
   }
 
-  static func namespace(_ query: StateQuery) throws -> Reading {
+  static func namespace(_ query: StateQuery) throws -> PreparedRead {
     let record = query.state.namespace(try query.field(.name))
     return query.reading(record?.indexes, in: .namespaces) { EncodedFields(reply: .namespace, record) }
   }
 
   /// A map by name. With it, Nomad's leaders of other regions copy the namespaces of the authoritative one.
-  static func several(_ query: StateQuery) throws -> Reading {
+  static func several(_ query: StateQuery) throws -> PreparedRead {
     let found = Set(try query.field(.namespaceNames)).compactMap(query.state.namespace)
     return query.reading(nil, in: .namespaces) {
       EncodedFields(reply: .namespaces, NameMap(found.map { ($0.name, $0) }), .neverNil)
     }
   }
 
-  static func upsert(_ query: StateQuery) throws -> Writing {
+  static func upsert(_ query: StateQuery) throws -> PreparedWrite {
     let posted = try query.field(.namespaces)
-    return Writing(type: .namespaceUpsert, changes: posted.map { .namespace($0.name) }) {
+    return PreparedWrite(type: .namespaceUpsert, changes: posted.map { .namespace($0.name) }) {
       if posted.isEmpty { throw RequestError.refused("must specify at least one namespace") }
       return EncodedFields(.namespaces, try posted.map(checked))
     }
   }
 
-  static func delete(_ query: StateQuery) throws -> Writing {
+  static func delete(_ query: StateQuery) throws -> PreparedWrite {
     let names = try query.field(.namespaceNames)
-    return Writing(
+    return PreparedWrite(
       type: .namespaceDelete, needs: names.flatMap { [.namespace($0), .namespaceUse($0)] },
       changes: names.map { .namespace($0) }, message: Self(query: query).deletion)
   }

@@ -1,8 +1,8 @@
 import Base
+import Diagnostics
 import RPC
 import Region
 import State
-import Verdicts
 import Wire
 import Workload
 
@@ -43,7 +43,7 @@ struct NodePingService: Service {
     // Nomad's servers do not ping the clients that are connected to them.
     guard !core.nomadServers.contains(where: { $0.status == .alive }) else { return }
     for id in chooseNodes(in: core.replica.state) where pinging.insert(id).inserted {
-      let isAsking = core.survey(id, for: .answering, &effects) { $0.pings.finish(id, $1, &$0.core, &$2) }
+      let isAsking = core.connectionLookup(id, for: .answering, &effects) { $0.pings.finish(id, $1, &$0.core, &$2) }
       if !isAsking { finish(id, nil, &core, &effects) }
     }
   }
@@ -65,7 +65,7 @@ struct NodePingService: Service {
   }
 
   private mutating func finish(
-    _ id: NodeID, _ connection: ConnectionSurveys.Connection?, _ core: inout ServerCore, _ effects: inout Effects
+    _ id: NodeID, _ connection: ConnectionLookups.Connection?, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     pinging.remove(id)
     guard core.region.isEstablished, let node = core.replica.state.node(id), node.status == Node.ready else {
@@ -78,7 +78,7 @@ struct NodePingService: Service {
       return
     }
     // A ping that could not be sent is no miss.
-    guard !core.surveys.isFull else { return }
+    guard !core.connectionLookups.isFull else { return }
     var contact = contacts[id] ?? Contact(since: core.now.instant)
     contact.misses += 1
     contacts[id] = contact

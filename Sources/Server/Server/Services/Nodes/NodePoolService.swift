@@ -15,24 +15,24 @@ struct NodePoolService {
     return try Listing.nodePools.reply(.nodePools, pageOf: pools, query.options) { $0 }
   }
 
-  static func pool(_ query: StateQuery) throws -> Reading {
+  static func pool(_ query: StateQuery) throws -> PreparedRead {
     let record = query.state.nodePool(try query.field(.name))
     return query.reading(record?.indexes, in: .nodePools) { EncodedFields(reply: .nodePool, record) }
   }
 
-  static func upsert(_ query: StateQuery) throws -> Writing {
+  static func upsert(_ query: StateQuery) throws -> PreparedWrite {
     let posted = try query.field(.pools)
     for pool in posted { try query.caller.require(.nodePool(.write), on: .init(name: pool.name)) }
-    return Writing(type: .nodePoolUpsert, changes: posted.map { .nodePool($0.name) }) {
+    return PreparedWrite(type: .nodePoolUpsert, changes: posted.map { .nodePool($0.name) }) {
       if posted.isEmpty { throw RequestError.invalid("must specify at least one node pool") }
       return EncodedFields(.pools, try posted.map(Self(query: query).checked))
     }
   }
 
-  static func delete(_ query: StateQuery) throws -> Writing {
+  static func delete(_ query: StateQuery) throws -> PreparedWrite {
     let names = try query.field(.poolNames)
     for name in names { try query.caller.require(.nodePool(.delete), on: .init(name: name)) }
-    return Writing(
+    return PreparedWrite(
       type: .nodePoolDelete, needs: names.flatMap { [.nodePool($0), .nodePoolUse($0)] },
       changes: names.map { .nodePool($0) }, message: Self(query: query).deletion)
   }

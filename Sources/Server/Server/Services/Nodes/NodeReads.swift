@@ -6,18 +6,18 @@ import Workload
 /// Queries about nodes.
 enum NodeReads {
   /// `Node.List`.
-  static func list(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> Reading {
+  static func list(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> PreparedRead {
     let state = core.replica.state
     let options = request.options
     guard state.nodeCount <= LongList.length, options.filter.isEmpty, options.perPage >= 0,
       [0, 36].contains(options.nextToken.count)
     else {
-      return try Overviews.nodes(request, core)
+      return try CombinedLists.nodes(request, core)
     }
     let prefix = try NodeIDPrefix(options.prefix)
     let first = options.nextToken.isEmpty ? nil : try NodeID(options.nextToken)
     let fields = try request.decoded(as: NodeListRequest.self).fields ?? NodeStubFields()
-    return Reading(topic: .nodes, index: state.nodesIndex) { meta in
+    return PreparedRead(topic: .nodes, index: state.nodesIndex) { meta in
       var out: [UInt8] = []
       state.packNodeList(prefix, fields: fields, from: first, limit: Int(options.perPage), meta, into: &out)
       return out
@@ -25,10 +25,10 @@ enum NodeReads {
   }
 
   /// `Node.GetNode`.
-  static func node(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> Reading {
+  static func node(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> PreparedRead {
     let state = core.replica.state
     let id = try state.checkNodeQuery(request.body)
-    return Reading(topic: .node(id), index: state.index(ofNode: id)) { meta in
+    return PreparedRead(topic: .node(id), index: state.index(ofNode: id)) { meta in
       var out: [UInt8] = []
       state.packGetNode(id, meta, into: &out)
       return out
@@ -36,7 +36,8 @@ enum NodeReads {
   }
 
   /// `Node.GetClientAllocs`, for which every client waits. It stops each allocation that is not listed.
-  static func allocationIndexes(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> Reading
+  static func allocationIndexes(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws
+    -> PreparedRead
   {
     let state = core.replica.state
     let id = try state.checkAllocationQuery(request.body)
@@ -45,7 +46,7 @@ enum NodeReads {
     let seen = try request.body.field(NodeDigest.epochField, or: UInt64(0))
     // After a restore no index says that anything has changed, so a client of another epoch is answered at once.
     let isNews = seen != 0 && seen != epoch
-    return Reading(topic: isNews ? nil : .allocations(id), index: state.index(ofAllocationsOf: id)) { meta in
+    return PreparedRead(topic: isNews ? nil : .allocations(id), index: state.index(ofAllocationsOf: id)) { meta in
       var out: [UInt8] = []
       state.packClientAllocations(
         of: id, meta, digestEpoch: isNews ? epoch : nil, migrateToken: state.migrateToken, into: &out)

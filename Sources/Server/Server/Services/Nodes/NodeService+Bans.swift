@@ -71,8 +71,8 @@ extension NodeService {
         EvaluationCauses.evaluation(of: job, Trigger.nodeUpdate, at: now, using: &effects.random))
     }
     core.proposeOwn(plan.entry, &effects)
-    core.noteChange(to: jobs.map { .job($0) })
-    core.noteChange(to: live.map { .report($0.id) })
+    core.recordChange(to: jobs.map { .job($0) })
+    core.recordChange(to: live.map { .report($0.id) })
   }
 
   /// Refuses a new key with the secret that the holder of the former key knows, so that the client takes a new secret.

@@ -18,7 +18,7 @@ struct CloneChecks: Sendable {
   /// Maximum concurrent checks. More are accepted unchecked, since an entire site is probably restarting.
   private static let maximum = 256
   /// Clones reported in the log and in the node's events, in the life of a process.
-  private static let maximumReported = 1024
+  private static let reportedMax = 1024
 
   var checks: [NodeID: Check] = [:]
   /// Registrations that are proposed and not applied yet.
@@ -46,7 +46,7 @@ struct CloneChecks: Sendable {
 
   /// True the first time.
   mutating func report(_ text: String) -> Bool {
-    reported.count < Self.maximumReported && reported.insert(text).inserted
+    reported.count < Self.reportedMax && reported.insert(text).inserted
   }
 }
 
@@ -74,17 +74,17 @@ extension NodeService {
     }
     var own: SessionID?
     if case .remote(_, let session) = caller { own = session }
-    let finish: Continuation<ConnectionSurveys.Connection?> = {
-      $0.nodes.cloneSurveyed(id, aliveAt: $1?.peer, &$0.core, &$2)
+    let finish: Continuation<ConnectionLookups.Connection?> = {
+      $0.nodes.cloneLookupFinished(id, aliveAt: $1?.peer, &$0.core, &$2)
     }
-    guard !clones.isFull, core.survey(id, for: .answering, except: own, &effects, then: finish) else {
+    guard !clones.isFull, core.connectionLookup(id, for: .answering, except: own, &effects, then: finish) else {
       return accept(request.received, change, &core, &effects)
     }
     clones.checks[id] = CloneChecks.Check(waiting: [kept], registrant: registrant, rival: rival)
   }
 
   /// The other agent has answered a ping, from `peer`, or it is gone.
-  private mutating func cloneSurveyed(
+  private mutating func cloneLookupFinished(
     _ id: NodeID, aliveAt peer: String?, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     guard let check = clones.checks.removeValue(forKey: id) else { return }

@@ -25,7 +25,8 @@ extension NodeService {
     let longest = Self.baseTTL(nodes: nodes, configuration) * 2 + configuration.heartbeatGrace + Self.retryMargin
     let wait = max(configuration.heartbeatFailoverTTL ?? longest, Self.waitForRestoredClients(core))
     watch.timers.reserve(nodes)
-    watch.arming = NodeWatch.Arming(next: NodeID(high: 0, low: 0), until: core.now.instant + wait, at: core.now.instant)
+    watch.pendingTimers = NodeWatch.PendingTimers(
+      next: NodeID(high: 0, low: 0), until: core.now.instant + wait, at: core.now.instant)
     armSomeAfterFailover(core)
   }
 
@@ -45,18 +46,18 @@ extension NodeService {
   /// A limited number in each turn: gossip and consensus must continue. Nodes that were heard from meanwhile have their
   /// timers already.
   mutating func armSomeAfterFailover(_ core: borrowing ServerCore) {
-    guard var arming = watch.arming, arming.at <= core.now.instant else { return }
-    let next = core.replica.state.forEachNode(from: arming.next, limit: NodeWatch.armedPerTurn) { node in
+    guard var pendingTimers = watch.pendingTimers, pendingTimers.at <= core.now.instant else { return }
+    let next = core.replica.state.forEachNode(from: pendingTimers.next, limit: NodeWatch.armedPerTurn) { node in
       guard node.status != Node.down, watch.timers.deadline(of: node.id) == nil else { return }
-      watch.timers.arm(node.id, at: arming.until)
+      watch.timers.arm(node.id, at: pendingTimers.until)
     }
     guard let next else {
-      watch.arming = nil
+      watch.pendingTimers = nil
       return
     }
-    arming.next = next
-    arming.at = core.now.instant + NodeWatch.expiryPause
-    watch.arming = arming
+    pendingTimers.next = next
+    pendingTimers.at = core.now.instant + NodeWatch.expiryPause
+    watch.pendingTimers = pendingTimers
   }
 
   mutating func expireHeartbeats(_ core: inout ServerCore, _ effects: inout Effects) {
@@ -80,29 +81,31 @@ extension NodeService {
     guard let node = core.replica.state.node(id) else { return watch.settle(id) }
     if core.replica.state.awaitsBanEvent(node) { return declareBanned(id, &core, &effects) }
     guard node.status != Node.down else { return watch.settle(id) }
-    let since = watch.doubts[id]?.since ?? now
+    let since = watch.overdueNodes[id]?.since ?? now
     guard now - since < Self.connectedGrace else { return declareDown(id, &core, &effects) }
     if core.connection(of: id) != nil { return keepConnected(id, since: since, at: now) }
-    guard core.surveys.count < NodeWatch.maximumDoubts else { return watch.timers.arm(id, at: now + .seconds(1)) }
-    let isAsking = core.survey(id, for: .any, &effects) {
-      $0.nodes.heartbeatSurveyed(id, isConnected: $1 != nil, &$0.core, &$2)
+    guard core.connectionLookups.count < NodeWatch.overdueNodesMax else {
+      return watch.timers.arm(id, at: now + .seconds(1))
+    }
+    let isAsking = core.connectionLookup(id, for: .any, &effects) {
+      $0.nodes.heartbeatLookupFinished(id, isConnected: $1 != nil, &$0.core, &$2)
     }
     guard isAsking else { return declareDown(id, &core, &effects) }
-    watch.doubts[id] = NodeWatch.Doubt(since: since, isAsked: true)
+    watch.overdueNodes[id] = NodeWatch.OverdueNode(since: since, isAsked: true)
   }
 
   private mutating func keepConnected(_ id: NodeID, since: Instant, at now: Instant) {
-    watch.doubts[id] = NodeWatch.Doubt(since: since)
+    watch.overdueNodes[id] = NodeWatch.OverdueNode(since: since)
     watch.timers.arm(id, at: min(now + Self.connectedRecheck, since + Self.connectedGrace))
   }
 
   /// The other servers have said whether the node is connected to one of them.
-  mutating func heartbeatSurveyed(
+  mutating func heartbeatLookupFinished(
     _ id: NodeID, isConnected: Bool, _ core: inout ServerCore, _ effects: inout Effects
   ) {
-    guard core.region.isEstablished, let doubt = watch.doubts[id], doubt.isAsked else { return }
+    guard core.region.isEstablished, let overdueNode = watch.overdueNodes[id], overdueNode.isAsked else { return }
     if isConnected {
-      keepConnected(id, since: doubt.since, at: core.now.instant)
+      keepConnected(id, since: overdueNode.since, at: core.now.instant)
     } else {
       declareDown(id, &core, &effects)
     }

@@ -96,7 +96,7 @@ extension NodeService {
     {
       return .newIdentity(secret: secret)
     }
-    guard let token = WebToken(token), core.replica.state.rootKey(token.keyID) == nil else { return .unchanged }
+    guard let token = JWT(token), core.replica.state.rootKey(token.keyID) == nil else { return .unchanged }
     return .secret(secret)
   }
 
@@ -131,8 +131,8 @@ extension NodeService {
       response.raftCluster = core.region.raft.cluster ?? ""
     }
     if let node, credential == .newIdentity(secret: node.secretID), Self.takesIdentities(node, core) {
-      core.keyOrders.wantKey(in: core.replica.state)
-      if (try? core.keyOrders.add(.nodeIdentity(node, reply: response, caller))) != nil { return }
+      core.keyringRequests.wantKey(in: core.replica.state)
+      if (try? core.keyringRequests.add(.nodeIdentity(node, reply: response, caller))) != nil { return }
     }
     core.respond(caller, &effects, with: response)
   }

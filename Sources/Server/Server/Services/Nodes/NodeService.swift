@@ -10,7 +10,7 @@ import Workload
 /// Client nodes: registration, heartbeats, drains, events. The leader tracks their liveness.
 struct NodeService: Service {
   /// Every server keeps a registration for as long as the node exists.
-  private static let maximumRegistrationBytes = 256 << 10
+  private static let registrationBytesMax = 256 << 10
 
   var watch = NodeWatch()
   var clones = CloneChecks()
@@ -134,8 +134,8 @@ struct NodeService: Service {
 
   /// Why a node is not accepted; nil if it is.
   private func refusal(of change: PreparedChange, bytes: Int, _ core: borrowing ServerCore) -> String? {
-    if bytes > Self.maximumRegistrationBytes {
-      return "the registration has \(bytes) bytes, the limit is \(Self.maximumRegistrationBytes): "
+    if bytes > Self.registrationBytesMax {
+      return "the registration has \(bytes) bytes, the limit is \(Self.registrationBytesMax): "
         + "shorten the node's meta and attributes"
     }
     let known = core.replica.state.nodeCount
@@ -166,7 +166,7 @@ struct NodeService: Service {
         clones.newSecrets[id] = (secret, core.region.raft.lastLogIndex.value)
       }
     }
-    core.noteChange(to: [.nodePoolUse(change.nodePool)])
+    core.recordChange(to: [.nodePoolUse(change.nodePool)])
   }
 
   /// Proposes a checked change, or answers at once if nothing has to be written.
@@ -235,7 +235,7 @@ struct NodeService: Service {
 
   /// Restarts a node's timer and returns the time until its next heartbeat: `baseTTL` plus up to as much at random.
   private mutating func renewTTL(_ id: NodeID, _ core: borrowing ServerCore, _ random: inout RandomSource) -> Interval {
-    let nodes = watch.arming == nil ? watch.timers.count : core.replica.state.nodeCount
+    let nodes = watch.pendingTimers == nil ? watch.timers.count : core.replica.state.nodeCount
     let base = Self.baseTTL(nodes: nodes, core.configuration)
     let ttl = base + random.interval(.zero, base)
     // The entry of a registration or a heartbeat may have followed that of the ban.

@@ -14,10 +14,10 @@ struct NodeWatch: Sendable {
   /// Timers that a new leader starts in one turn.
   static let armedPerTurn = 4096
   /// Maximum overdue nodes surveyed at a time. Any more suggests that the leader itself was unreachable.
-  static let maximumDoubts = 512
+  static let overdueNodesMax = 512
 
   /// The timers that a new leader has still to start.
-  struct Arming: Hashable, Sendable {
+  struct PendingTimers: Hashable, Sendable {
     var next: NodeID
     /// What they are set to.
     var until: Instant
@@ -26,7 +26,7 @@ struct NodeWatch: Sendable {
   }
 
   /// An overdue node that may still be connected to a server.
-  struct Doubt: Hashable, Sendable {
+  struct OverdueNode: Hashable, Sendable {
     /// When its heartbeat became overdue.
     var since: Instant
     /// The other servers are being asked.
@@ -36,8 +36,8 @@ struct NodeWatch: Sendable {
   var timers: HeartbeatTimers
   /// When a node was first found down with a time in the future, which a wrong clock has stored.
   var misdatedSince: [NodeID: Instant] = [:]
-  var arming: Arming?
-  var doubts: [NodeID: Doubt] = [:]
+  var pendingTimers: PendingTimers?
+  var overdueNodes: [NodeID: OverdueNode] = [:]
   /// No more heartbeats are declared missed until then.
   var expiresAgainAt: Instant?
   /// Nodes that the last collection found old enough.
@@ -57,7 +57,7 @@ struct NodeWatch: Sendable {
 
   var deadline: Instant? {
     let expiry = timers.deadline.map { max($0, expiresAgainAt ?? $0) }
-    return earliest(earliest(expiry, arming?.at), collectAt)
+    return earliest(earliest(expiry, pendingTimers?.at), collectAt)
   }
 
   mutating func proposed(_ status: String, of id: NodeID, at index: UInt64, applied: UInt64) {
@@ -75,7 +75,7 @@ struct NodeWatch: Sendable {
 
   /// The node was heard from.
   mutating func settle(_ id: NodeID) {
-    if !doubts.isEmpty { doubts[id] = nil }
+    if !overdueNodes.isEmpty { overdueNodes[id] = nil }
   }
 
   /// The node is being deregistered.

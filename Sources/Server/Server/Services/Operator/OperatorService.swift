@@ -15,8 +15,8 @@ struct OperatorService: Service {
 
   func deadline(_ core: borrowing ServerCore) -> Instant? { transferDue }
 
-  static func autopilot(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> Reading {
-    Reading(of: core.replica.state.autopilot ?? core.configuration.region.autopilot)
+  static func autopilot(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> PreparedRead {
+    PreparedRead(of: core.replica.state.autopilot ?? core.configuration.region.autopilot)
   }
 
   /// The reply is a bare bool: whether the check-and-set succeeded.
@@ -39,15 +39,15 @@ struct OperatorService: Service {
     core.propose(try core.replica.state.prepareScheduler(request.body), answer, request.caller, &effects)
   }
 
-  static func scheduler(_ query: StateQuery) -> Reading {
-    Reading(topic: .scheduler, index: query.state.scheduler?.modifyIndex ?? 0) { meta in
+  static func scheduler(_ query: StateQuery) -> PreparedRead {
+    PreparedRead(topic: .scheduler, index: query.state.scheduler?.modifyIndex ?? 0) { meta in
       var out: [UInt8] = []
       query.state.packScheduler(meta, into: &out)
       return out
     }
   }
 
-  static func raftConfiguration(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> Reading {
+  static func raftConfiguration(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> PreparedRead {
     var reply = RaftConfigurationReply()
     for server in core.region.raft.configuration.servers {
       let entry = core.region.directory.local.first { "\($0.address)" == server.address }
@@ -59,14 +59,15 @@ struct OperatorService: Service {
       report.raftProtocol = entry.map { "\($0.raftVersion)" } ?? "unknown"
       reply.servers.append(report)
     }
-    return Reading(of: reply)
+    return PreparedRead(of: reply)
   }
 
   /// `Operator.UpgradeCheckVaultWorkloadIdentity`. Nomad's own servers hold no Vault tokens any more, either.
-  static func checkVaultUpgrade(_ query: StateQuery) -> Reading {
+  static func checkVaultUpgrade(_ query: StateQuery) -> PreparedRead {
     let state = query.state
-    return Reading(nil, index: max(1, state.lastIndex), isLong: state.hasMuchWork || state.nodeCount > LongList.length)
-    {
+    return PreparedRead(
+      nil, index: max(1, state.lastIndex), isLong: state.hasMuchWork || state.nodeCount > LongList.length
+    ) {
       var reply = VaultUpgradeReply()
       state.forEachJob { job in
         let lacksIdentity = job.groups.flatMap(\.tasks).contains { task in

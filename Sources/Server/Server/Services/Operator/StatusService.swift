@@ -14,12 +14,12 @@ struct StatusService {
 
   var waitingCount: Int { bootstrapCallers.count }
 
-  static func leader(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> Reading {
-    Reading(of: core.region.raft.leader?.address ?? "")
+  static func leader(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> PreparedRead {
+    PreparedRead(of: core.region.raft.leader?.address ?? "")
   }
 
-  static func peers(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> Reading {
-    Reading(of: core.region.statusPeers)
+  static func peers(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> PreparedRead {
+    PreparedRead(of: core.region.statusPeers)
   }
 
   static func raftStatistics(_ core: borrowing ServerCore) -> EncodedFields {

@@ -107,7 +107,7 @@ struct DeploymentWatcher {
     let versions = core.replica.state.versions(of: deployment.jobKey)
     for action in actions { carryOut(action, deployment, versions, &core, &effects) }
     if actions.isEmpty { return .done }
-    core.noteChange(to: [.job(deployment.jobKey)])
+    core.recordChange(to: [.job(deployment.jobKey)])
     return .awaitsWrites
   }
 

@@ -59,8 +59,8 @@ struct FleetCache {
       deadline = core.now.instant + .milliseconds(1)
       return false
     }
-    if needsRootKey { core.keyOrders.wantKey(in: core.replica.state) }
+    if needsRootKey { core.keyringRequests.wantKey(in: core.replica.state) }
     needsRootKey = false
-    return !core.keyOrders.awaitsKey
+    return !core.keyringRequests.awaitsKey
   }
 }

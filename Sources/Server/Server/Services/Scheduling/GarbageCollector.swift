@@ -55,7 +55,7 @@ struct GarbageCollector {
     {
       // Nomad's entry for collected jobs, which determines the event type.
       core.writeOwn(.jobBatchDeregister, JobBatchDeregistration(job.key, purges: purges), &effects)
-      core.noteChange(to: [.job(job.key)])
+      core.recordChange(to: [.job(job.key)])
     }
   }
 }

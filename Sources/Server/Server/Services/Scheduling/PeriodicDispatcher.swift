@@ -109,7 +109,7 @@ struct PeriodicDispatcher {
       effects.log.log(.info, "nomad.periodic", "not launching, the last child is still running", ["job": key.id])
       return .done
     }
-    let launch = DueLaunch(parent: job, time: time, drafter: JobDrafter(core, &effects))
+    let launch = DueLaunch(parent: job, time: time, admitter: JobAdmitter(core, &effects))
     hasJustLaunched = true
     if job.byteCount > DraftQueue.smallBytesMax { return .needsDraft(launch) }
     return write(launch.draft(), of: key, &core, &effects)
@@ -121,8 +121,8 @@ struct PeriodicDispatcher {
   ) -> DutyOutcome {
     let key = launch.parent.key
     let state = core.replica.state
-    if !core.isChanging(key), launch.drafter.agrees(with: state, about: [.job(key)]),
-      state.lastLaunch(of: key) == launch.drafter.state.lastLaunch(of: key)
+    if !core.isChanging(key), launch.admitter.agrees(with: state, about: [.job(key)]),
+      state.lastLaunch(of: key) == launch.admitter.state.lastLaunch(of: key)
     {
       return write(child, of: key, &core, &effects)
     }
@@ -147,11 +147,11 @@ struct PeriodicDispatcher {
 struct DueLaunch: Sendable {
   let parent: Job
   let time: WallTime
-  let drafter: JobDrafter
+  let admitter: JobAdmitter
 
   func draft() -> Result<JobDraft, JobRejection> {
-    var drafter = drafter
-    return Result { () throws(JobRejection) in try drafter.child(of: parent, at: time) }
+    var admitter = admitter
+    return Result { () throws(JobRejection) in try admitter.child(of: parent, at: time) }
   }
 }
 

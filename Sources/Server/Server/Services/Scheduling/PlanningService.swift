@@ -228,7 +228,7 @@ struct PlanningService: Service {
   mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.isEstablished, core.region.raft.role == .leader else { return }
     followClock(core)
-    guard !core.leavesSchedulingToNomad, !core.keyOrders.awaitsKey else {
+    guard !core.leavesSchedulingToNomad, !core.keyringRequests.awaitsKey else {
       nextStepAt = core.now.instant + .seconds(1)
       return
     }

@@ -20,7 +20,7 @@ public struct FuzzySearchSettings: Sendable {
 /// Finds objects by ID prefix or name substring. A prefix is looked up, and a substring needs a scan, which
 /// `limit_query` bounds.
 struct SearchService {
-  private static let maximumMatches = 20
+  private static let matchesMax = 20
 
   private enum Context: String, CaseIterable {
     case allocations = "allocs"
@@ -62,8 +62,8 @@ struct SearchService {
   let query: StateQuery
 
   /// A search looks at everything, so any change ends a blocking one.
-  static func search(_ query: StateQuery, isFuzzy: Bool) -> Reading {
-    Reading(.jobs, index: max(1, query.state.lastIndex), isLong: isLong(query, isFuzzy: isFuzzy)) {
+  static func search(_ query: StateQuery, isFuzzy: Bool) -> PreparedRead {
+    PreparedRead(.jobs, index: max(1, query.state.lastIndex), isLong: isLong(query, isFuzzy: isFuzzy)) {
       try isFuzzy ? Self(query: query).fuzzy() : Self(query: query).byPrefix()
     }
   }
@@ -72,7 +72,7 @@ struct SearchService {
   private static func isLong(_ query: StateQuery, isFuzzy: Bool) -> Bool {
     let state = query.state
     let skipsNothing =
-      query.caller.rights.isManagement && query.showsEveryNamespace() && state.scaledJobs.count <= maximumMatches
+      query.caller.rights.isManagement && query.showsEveryNamespace() && state.scaledJobs.count <= matchesMax
       && query.options.prefix.utf8.allSatisfy { $0 < 0x7F }
     guard skipsNothing else { return state.hasMuchWork || query.isLong(reading: .variables) }
     guard isFuzzy else { return false }
@@ -91,10 +91,10 @@ struct SearchService {
       var ids: [String] = []
       forEach(in: context, withPrefix: query.options.prefix) { id, _, _ in
         ids.append(id())
-        return ids.count <= Self.maximumMatches
+        return ids.count <= Self.matchesMax
       }
-      matches[context.rawValue] = .some(ids.isEmpty ? nil : Array(ids.prefix(Self.maximumMatches)))
-      truncations[context.rawValue] = ids.count > Self.maximumMatches
+      matches[context.rawValue] = .some(ids.isEmpty ? nil : Array(ids.prefix(Self.matchesMax)))
+      truncations[context.rawValue] = ids.count > Self.matchesMax
     }
     return reply(matches, truncations)
   }

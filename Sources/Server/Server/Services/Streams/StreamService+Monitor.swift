@@ -64,7 +64,7 @@ extension StreamService {
     _ monitor: MonitorID, _ payload: [UInt8], _ core: inout ServerCore, _ effects: inout Effects
   ) -> Bool {
     guard let id = monitors[monitor], let task = tasks[id] else { return true }
-    guard task.toCaller.count < StreamPipe.maximumBacklog else { return false }
+    guard task.toCaller.count < StreamPipe.backlogMax else { return false }
     var piece: [UInt8] = []
     StreamPiece(payload: payload).pack(into: &piece)
     tasks[id]?.toCaller.append(piece)
@@ -136,14 +136,14 @@ extension StreamService {
     }
     tasks[id]?.stage = .asking
     // Also for a forwarded request: another region picks any of our servers.
-    let isAsking = core.survey(node, for: .any, &effects) {
-      $0.streams.clientSurveyed(id, at: $1?.server, &$0.core, &$2)
+    let isAsking = core.connectionLookup(node, for: .any, &effects) {
+      $0.streams.clientLookupFinished(id, at: $1?.server, &$0.core, &$2)
     }
-    if !isAsking { clientSurveyed(id, at: nil, &core, &effects) }
+    if !isAsking { clientLookupFinished(id, at: nil, &core, &effects) }
   }
 
   /// The other servers have reported which of them the client is connected to.
-  mutating func clientSurveyed(
+  mutating func clientLookupFinished(
     _ id: StreamTaskID, at server: SocketAddress?, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     guard tasks[id]?.stage == .asking else { return }

@@ -142,7 +142,7 @@ extension StreamService {
     guard let input = tasks[id]?.input else { return }
     var scanner = MessagePackScanner(values: 1)
     do throws(WireError) {
-      guard try scanner.advance(over: input.bytes, limit: StreamService.maximumRequestBytes) else { return }
+      guard try scanner.advance(over: input.bytes, limit: StreamService.requestBytesMax) else { return }
     } catch {
       return drop(id, &core, &effects)
     }
@@ -354,7 +354,7 @@ extension StreamService {
   mutating func pump(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard var task = tasks[id] else { return }
     if let next = task.next, task.stage == .relaying {
-      while !task.toNext.isEmpty, core.rpc.streamBacklog(next) < StreamPipe.maximumBacklog {
+      while !task.toNext.isEmpty, core.rpc.streamBacklog(next) < StreamPipe.backlogMax {
         let piece = task.toNext.next()
         core.rpc.sendStream(next, at: core.now.instant, effects: &effects) { $0.append(contentsOf: piece) }
       }
@@ -381,7 +381,7 @@ extension StreamService {
   private mutating func pumpToCaller(_ task: inout StreamTask, _ core: inout ServerCore, _ effects: inout Effects) {
     switch task.caller {
     case .remote(let handle):
-      while !task.toCaller.isEmpty, core.rpc.streamBacklog(handle) < StreamPipe.maximumBacklog {
+      while !task.toCaller.isEmpty, core.rpc.streamBacklog(handle) < StreamPipe.backlogMax {
         let piece = task.toCaller.next()
         core.audits.observe(piece, of: .stream(handle))
         core.rpc.sendStream(handle, at: core.now.instant, effects: &effects) { $0.append(contentsOf: piece) }

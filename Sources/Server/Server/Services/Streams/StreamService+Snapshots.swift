@@ -15,8 +15,8 @@ extension StreamService {
   /// Fails the stream unless there is room for another snapshot.
   private mutating func hasRoom(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) -> Bool {
     let count = tasks.values.count { $0.isSnapshot && [.collecting, .queued, .working, .sending].contains($0.stage) }
-    if count < Self.maximumSnapshots { return true }
-    failStream(id, 429, "\(Self.maximumSnapshots) snapshots are being saved or restored; try again", &core, &effects)
+    if count < Self.snapshotsMax { return true }
+    failStream(id, 429, "\(Self.snapshotsMax) snapshots are being saved or restored; try again", &core, &effects)
     return false
   }
 
@@ -175,7 +175,7 @@ extension StreamService {
           task.archive.append(piece.payload.bytes)
         }
       } catch {
-        if error != .truncated || input.count - offset > StreamPiece.maximumBytes {
+        if error != .truncated || input.count - offset > StreamPiece.byteCountMax {
           failure = "msgpack decode error: \(error)"
         }
         break

@@ -52,17 +52,17 @@ extension StreamService {
   }
 }
 
-/// Lists in pieces; see `ListInPieces`.
+/// Lists in pieces; see `ChunkedList`.
 extension StreamService {
   /// Each holds the order of its rows, and keeps a version of the state alive. Further lists wait.
-  private static let maximumLists = 64
+  private static let listsMax = 64
   /// For an address that is not trusted.
-  private static let maximumListsPerAddress = 16
+  private static let listsPerAddressMax = 16
   private static let pieceBytes = 48 << 10
 
   func hasRoomForList(from host: IPAddress, _ core: borrowing ServerCore) -> Bool {
-    guard lists.count < Self.maximumLists else { return false }
-    if lists.values.count(where: { $0 == host }) < Self.maximumListsPerAddress { return true }
+    guard lists.count < Self.listsMax else { return false }
+    if lists.values.count(where: { $0 == host }) < Self.listsPerAddressMax { return true }
     return core.isTrusted(host)
   }
 
@@ -78,7 +78,7 @@ extension StreamService {
       let reading = try stream.asRead { try row.prepare($0, core) }
       var meta = core.queryMeta
       meta.index = reading.index
-      let list = LongList(asker: .stream(stream.id), host: task.host, meta: meta, content: reading.content)
+      let list = LongList(requester: .stream(stream.id), host: task.host, meta: meta, content: reading.content)
       let isTrusted = core.isTrusted(task.host)
       try core.longLists.append(list, isTrusted: isTrusted)
       tasks[stream.id]?.stage = .working
@@ -93,7 +93,7 @@ extension StreamService {
     // Its token may have expired meanwhile.
     guard let task = tasks[id], task.stage != .ending else { return }
     lists[id] = task.host
-    var head = ListInPieces()
+    var head = ChunkedList()
     head.count = Int64(rows.count)
     head.meta = meta
     head.meta.nextToken = rows.next

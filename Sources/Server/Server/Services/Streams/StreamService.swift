@@ -43,7 +43,7 @@ struct StreamPipe: Sendable {
   /// The most bytes written to the connection at a time.
   static let pieceBytes = 64 << 10
   /// The most bytes that may wait for the peer's window.
-  static let maximumBacklog = 256 << 10
+  static let backlogMax = 256 << 10
 
   var isEmpty: Bool { offset == bytes.count }
   var count: Int { bytes.count - offset }
@@ -150,11 +150,11 @@ struct StreamTask: Sendable {
 /// All streaming RPCs, and what they wait for.
 struct StreamService: Service {
   /// Snapshots that are saved or restored at once. Each takes room on the disk.
-  static let maximumSnapshots = 16
+  static let snapshotsMax = 16
   /// A request must be complete within this time.
   static let requestTimeout = Interval.seconds(10)
   /// A request object is small.
-  static let maximumRequestBytes = 64 << 10
+  static let requestBytesMax = 64 << 10
   /// How long a peer may leave its side of a finished stream open.
   static let closeTimeout = Interval.seconds(30)
   /// How long a transfer of a list or an archive may stand still.

@@ -8,17 +8,17 @@ import Workload
 
 /// Variables: the leader encrypts their items, and whichever server answers a read decrypts them.
 struct VariableService {
-  private static let maximumBytes = 64 << 10
+  private static let byteCountMax = 64 << 10
 
   let query: StateQuery
 
-  static func list(_ query: StateQuery) -> Reading {
+  static func list(_ query: StateQuery) -> PreparedRead {
     let service = Self(query: query)
     let prefix = query.options.prefix
     let index = query.state.index(ofCatalog: .variables)
     // A stranger may ask, and must not cost a pass over the table.
     guard query.caller.rights.allowsSearchingVariables(in: "*") else {
-      return Reading(.catalog(.variables), index: index) { EncodedFields(reply: .data, Untyped()) }
+      return PreparedRead(.catalog(.variables), index: index) { EncodedFields(reply: .data, Untyped()) }
     }
     let all = query.state.variables(in: query.namespace, narrowedTo: prefix)
     return .list(.catalog(.variables), index: index, isLong: query.isLong(reading: .variables)) {
@@ -29,7 +29,7 @@ struct VariableService {
     }
   }
 
-  static func read(_ query: StateQuery) throws -> Reading {
+  static func read(_ query: StateQuery) throws -> PreparedRead {
     let key = ScopedName(try query.field(.path), in: query.namespace)
     try query.caller.require(.read, onVariable: key)
     if key == AlertService.variable { try query.caller.require(.management) }
@@ -91,7 +91,7 @@ struct VariableService {
       answer.send(to: caller, isApplied: entry.isChecked, index: entry.index, &server.core, &effects)
     }
     core.propose(try Self.entry(operation, of: variable, keepingItems: keepsItems, core), finish, caller, &effects)
-    core.noteChange(to: [.namespaceUse(key.namespace), .rootKeyUse(variable.keyID)])
+    core.recordChange(to: [.namespaceUse(key.namespace), .rootKeyUse(variable.keyID)])
   }
 
   /// Writes a variable on the leader's own account. Throws without an active root key.
@@ -105,7 +105,7 @@ struct VariableService {
     variable.createTime = core.now.wall
     variable.modifyTime = core.now.wall
     core.proposeOwn(try entry(.set, of: variable, core), &effects)
-    core.noteChange(to: [.rootKeyUse(root.id)])
+    core.recordChange(to: [.rootKeyUse(root.id)])
   }
 
   private static func encode(_ items: NameMap<String>) throws(RequestError) -> [UInt8] {
@@ -115,7 +115,7 @@ struct VariableService {
       size += name.utf8.count + value.utf8.count
       object.members.append(.init(name: name, value: .string(value)))
     }
-    guard size <= maximumBytes else { throw .invalid("variables are limited to 64KiB in total size") }
+    guard size <= byteCountMax else { throw .invalid("variables are limited to 64KiB in total size") }
     return Array(JSONValue.object(object).text().utf8)
   }
 

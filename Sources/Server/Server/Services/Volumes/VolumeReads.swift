@@ -10,7 +10,7 @@ enum VolumeReads {
   private static let claimListing = Listing<VolumeClaim> { PageToken(name: "\($0.job.namespace).\($0.id)") }
 
   /// `HostVolume.List`. The prefix is that of the ID or the name.
-  static func list(_ wanted: VolumeSelection, _ query: StateQuery) -> Reading {
+  static func list(_ wanted: VolumeSelection, _ query: StateQuery) -> PreparedRead {
     query.reading(nil, in: .hostVolumes) {
       let prefix = query.options.prefix
       // A stranger may ask, and must not cost a pass over the table.
@@ -25,7 +25,7 @@ enum VolumeReads {
   }
 
   /// `HostVolume.Get`.
-  static func volume(_ query: StateQuery) throws -> Reading {
+  static func volume(_ query: StateQuery) throws -> PreparedRead {
     let found = query.state.hostVolume(ScopedName(try query.field(.id), in: query.namespace))
     return query.reading(found?.indexes, in: .hostVolumes) {
       var volume = found
@@ -36,7 +36,7 @@ enum VolumeReads {
   }
 
   /// `TaskGroupHostVolumeClaim.List`.
-  static func claims(_ wanted: VolumeSelection, _ query: StateQuery) -> Reading {
+  static func claims(_ wanted: VolumeSelection, _ query: StateQuery) -> PreparedRead {
     query.reading(nil, in: .volumeClaims) {
       let all = query.state.volumeClaims.filter { one in
         let isOfGroup = ["", one.job.id].contains(wanted.job) && ["", one.group].contains(wanted.group)

@@ -44,7 +44,7 @@ struct VolumeService: Service {
     _ effects: inout Effects
   ) throws {
     let query = StateQuery(request, core)
-    var volume = try VolumeDrafter(query: query, method: request.method).draft(using: &effects.random)
+    var volume = try VolumeAdmitter(query: query, method: request.method).draft(using: &effects.random)
     let isNew = query.state.hostVolume(volume.key) == nil
     if volume.site.nodeID.isEmpty {
       volume.site.nodeID = try place(volume, in: planning.currentFleet(query.state), query.state)
@@ -73,10 +73,10 @@ struct VolumeService: Service {
   }
 
   /// `TaskGroupHostVolumeClaim.Delete`.
-  static func deleteClaim(_ query: StateQuery) throws -> Writing {
+  static func deleteClaim(_ query: StateQuery) throws -> PreparedWrite {
     var message = VolumeDeletion()
     (message.namespace, message.claimID) = (query.namespace, try query.decoded(as: VolumeDeletion.self).claimID)
-    return Writing(type: .volumeClaimDelete) {
+    return PreparedWrite(type: .volumeClaimDelete) {
       guard query.state.volumeClaim(ScopedName(message.claimID, in: message.namespace)) != nil else {
         throw RequestError.refused("Task group volume claim does not exist")
       }
@@ -244,7 +244,7 @@ struct VolumeService: Service {
     } catch {
       return fail(number, error.text, &core, &effects)
     }
-    core.noteChange(to: [.namespaceUse(namespace)])
+    core.recordChange(to: [.namespaceUse(namespace)])
     operations[number]?.stage = .writing(core.region.raft.lastLogIndex)
   }
 

@@ -1,0 +1,214 @@
+import Base
+import Client
+import Glibc
+import HTTP
+import Reactor
+import Workload
+
+/// Compares what the engine has with what should run, soon after the start and from then on every minute at most.
+///
+/// It removes this client's dangling containers, the anonymous volumes of containers that somebody else has removed,
+/// and the images that this client fetched once they have been unused for a while. The engine is asked what is in use,
+/// so an agent restart loses nothing.
+final class DockerGarbageCollector {
+  /// The container names of current tasks.
+  var expected: () -> Set<String> = { [] }
+  /// Allocations whose containers may still be claimed.
+  var spared: Set<AllocationID> = []
+  /// The ID of each current task's image, which may have no container yet.
+  var heldImages: [TaskID: String] = [:]
+  /// By a container's ID, what is called once if it runs without any network.
+  var disconnections: [String: () -> Void] = [:]
+  private let loop: Loop
+  private let settings: RunnerSettings
+  private let engine: DockerEngine
+  /// By the image's ID. `names` are those under which this client has fetched it.
+  private var images: NameMap<(lastUse: Instant, names: [String])> = [:]
+  private var volumes: Set<String>
+  /// Before this, tasks may still be waiting to be recovered.
+  private let settledAt: Instant
+  private var timer: DelayedCall?
+  private var request: EndpointRequest?
+
+  private static let intervalMin = Interval.seconds(2)
+
+  init(_ settings: RunnerSettings, on loop: Loop) {
+    self.loop = loop
+    self.settings = settings
+    engine = DockerEngine(on: loop, socket: settings.docker.socket)
+    settledAt = loop.now + Self.interval(settings)
+    volumes = Set(Self.lines(of: settings.records + Self.volumesFile))
+    for line in Self.lines(of: settings.records + Self.imagesFile) {
+      let words = line.fields(separatedBy: " ")
+      images[words[0]] = (loop.now, Array(words.dropFirst()))
+    }
+    if !settings.docker.socket.isEmpty { schedule(after: Self.intervalMin) }
+  }
+
+  func adopt(image: String, named name: String) {
+    guard settings.docker.imageDelay != nil else { return }
+    images[image] = (loop.now, (images[image]?.names ?? []).filter { $0 != name } + [name])
+    storeImages()
+  }
+
+  func recordUse(of image: String) { images[image]?.lastUse = loop.now }
+
+  /// These are removed once no container has them.
+  func adopt(volumes names: [String]) {
+    guard !volumes.isSuperset(of: names) else { return }
+    volumes.formUnion(names)
+    storeVolumes()
+  }
+
+  func close() {
+    timer?.cancel()
+    request?.cancel()
+  }
+
+  private static func interval(_ settings: RunnerSettings) -> Interval {
+    max(intervalMin, min(settings.docker.imageDelay ?? .minutes(1), .minutes(1)))
+  }
+
+  /// Removals that the engine refuses are retried in the next sweep.
+  private func schedule(after pause: Interval) {
+    timer = DelayedCall(on: loop, after: pause) { [weak self] in
+      self?.request = self?.engine.ask("GET", "/containers/json?all=1") { [weak self] in
+        guard let self else { return }
+        if let containers = $0.json?.array {
+          sweepContainers(containers)
+          sweepVolumes(containers)
+          sweepImages(containers)
+          reportDisconnected(containers)
+        }
+        schedule(after: Self.interval(settings))
+      }
+    }
+  }
+
+  // MARK: Containers and their volumes
+
+  private func sweepContainers(_ containers: [JSONValue]) {
+    guard settings.docker.removesDanglingContainers else { return }
+    let expected = expected()
+    let dangling = containers.filter { isDangling($0, expected: expected) }
+    // Podman removes no container while another has joined its network, so the owners of networks come last.
+    let isPause = { (container: JSONValue) in container["Labels"]?[PauseContainer.ownerLabel]?.string != nil }
+    remove(
+      containers: (dangling.filter { !isPause($0) } + dangling.filter(isPause)).compactMap { $0["Id"]?.string }[...])
+  }
+
+  /// After `docker network disconnect`, Docker 20.10.24 lists no network for the container, and has closed its ports.
+  private func reportDisconnected(_ containers: [JSONValue]) {
+    for container in containers where container["State"]?.string == "running" {
+      guard container["NetworkSettings"]?["Networks"]?.object?.members.isEmpty == true else { continue }
+      disconnections.removeValue(forKey: container["Id"]?.string ?? "")?()
+    }
+  }
+
+  private func remove(containers: ArraySlice<String>) {
+    guard let first = containers.first else { return }
+    engine.remove(container: first) { [weak self] _ in self?.remove(containers: containers.dropFirst()) }
+  }
+
+  /// Other agents may share the engine. Their containers have other directories.
+  private func isDangling(_ container: JSONValue, expected: Set<String>) -> Bool {
+    guard let allocation = AllocationID(container["Labels"]?[ContainerRequest.label]?.string ?? ""),
+      !spared.contains(allocation), let name = container["Names"]?.array?.first?.string?.dropFirst(),
+      !expected.contains(String(name))
+    else { return false }
+    let hasDirectory = FileTree.status("\(settings.allocations)/\(allocation)") != nil
+    if name == PauseContainer.name(allocation) {
+      // A network that has a record is removed by `GroupNetworks`.
+      return container["Labels"]?[PauseContainer.ownerLabel]?.string == settings.allocations && !hasDirectory
+        && !NetworkAttachment(allocation, settings).exists
+    }
+    let sources = (container["Mounts"]?.array ?? []).compactMap { $0["Source"]?.string }
+    guard name.hasSuffix("-\(allocation)"),
+      sources.contains(where: { $0.path(below: settings.allocations)?.contains("\(allocation)") == true })
+    else { return false }
+    let isKept = !settings.docker.removesExitedContainers && container["State"]?.string == "exited"
+    return !hasDirectory || (loop.now >= settledAt && !isKept)
+  }
+
+  /// The engine refuses to remove a volume that a container has got since the list was made.
+  private func sweepVolumes(_ containers: [JSONValue]) {
+    let used = containers.flatMap { $0["Mounts"]?.array ?? [] }.compactMap { $0["Name"]?.string }
+    for volume in volumes.subtracting(used).sorted() {
+      engine.ask("DELETE", "/volumes/\(volume)") { [self] in
+        guard ($0.failure?.status ?? 404) == 404 else { return }
+        volumes.remove(volume)
+        storeVolumes()
+      }
+    }
+  }
+
+  // MARK: Images
+
+  private func sweepImages(_ containers: [JSONValue]) {
+    for container in containers { recordUse(of: container["ImageID"]?.string ?? "") }
+    for image in heldImages.values { recordUse(of: image) }
+    guard let delay = settings.docker.imageDelay else { return }
+    for (image, entry) in images where entry.lastUse + max(delay, Self.interval(settings)) <= loop.now {
+      recordUse(of: image)
+      remove(image: image, names: entry.names[...], hasRemovedName: false)
+    }
+  }
+
+  /// Takes away each name that is still the image's, and with the last of them goes the image. So one that the operator
+  /// has under another name stays, and one that was pulled under two names does not, as it would if asked for by ID.
+  private func remove(image: String, names: ArraySlice<String>, hasRemovedName: Bool) {
+    guard let name = names.first else {
+      return hasRemovedName ? forget(image: image) : removeIfUntagged(image: image)
+    }
+    engine.ask("GET", "/images/\(name)/json") { [self] result in
+      guard (result.failure?.status ?? 404) == 404 else { return }
+      guard result.json?["Id"]?.string == image else {
+        return remove(image: image, names: names.dropFirst(), hasRemovedName: hasRemovedName)
+      }
+      engine.ask("DELETE", "/images/\(name)") { [self] in
+        if $0.failure == nil { remove(image: image, names: names.dropFirst(), hasRemovedName: true) }
+      }
+    }
+  }
+
+  /// For an image that has lost all the names under which this client fetched it. Asked to remove an image by its ID,
+  /// Docker 20.10.24 and Podman 4.3.1 and 5.8.2 take its last tag with it, and that tag is somebody else's.
+  private func removeIfUntagged(image: String) {
+    engine.ask("GET", "/images/\(image)/json") { [self] result in
+      guard let description = result.json, result.failure == nil else {
+        if result.failure?.status == 404 { forget(image: image) }
+        return
+      }
+      guard description["RepoTags"]?.array?.isEmpty ?? true else { return forget(image: image) }
+      engine.ask("DELETE", "/images/\(image)") { [self] in
+        if ($0.failure?.status ?? 404) == 404 { forget(image: image) }
+      }
+    }
+  }
+
+  private func forget(image: String) {
+    images[image] = nil
+    storeImages()
+  }
+
+  // MARK: Records
+
+  /// A line for each image: its ID and its names, with spaces between them.
+  private static let imagesFile = "/images"
+  /// A line for each volume.
+  private static let volumesFile = "/container-volumes"
+
+  private static func lines(of path: String) -> [String] {
+    (FileBytes.read(path, maximum: 4 << 20) ?? "").split(separator: "\n").map(String.init)
+  }
+
+  private func storeImages() {
+    store(images.map { ([$0.name] + $0.value.names).joined(separator: " ") }, in: Self.imagesFile)
+  }
+
+  private func storeVolumes() { store(volumes.sorted(), in: Self.volumesFile) }
+
+  private func store(_ lines: [String], in file: String) {
+    FileBytes.replace(settings.records + file, with: Array(lines.joined(separator: "\n").utf8))
+  }
+}

@@ -1,0 +1,154 @@
+import Base
+
+/// Decides when the beginning and the end of a problem are announced. It does no input or output.
+///
+/// Calling order: pass all current problems to `handleProblems` every `Policy.checkInterval`. Deliver what that
+/// returns as one notification, and then call `handleDelivery`. After a success, keep `announced` where the machine's
+/// successor finds it.
+public struct AlertMachine: Sendable {
+  /// Which problems are announced, and when.
+  public struct Policy: Hashable, Sendable {
+    /// Milder problems are not announced.
+    public var severity = Diagnostic.Severity.warning
+    /// How long a problem must have been present, in all. Also the least time between two notifications.
+    public var delay = Interval.seconds(30)
+    /// How long a problem must be absent to have ended. It doubles with each relapse.
+    public var resolveDelay = Interval.minutes(1)
+
+    public init() {}
+
+    /// How often the problems are to be looked at.
+    public var checkInterval: Interval { min(.seconds(5), min(delay, resolveDelay) / 2) }
+  }
+
+  private struct Problem {
+    /// In the words in which it was last seen.
+    var alert: Alert
+    /// As the receiver has it; nil until it has.
+    var announced: Alert?
+    var seenAt: Instant
+    var presentFor = Interval.zero
+  }
+
+  private let policy: Policy
+  private var problems: [String: Problem] = [:]
+  /// The problems whose end was announced within `relapseWindow`.
+  private var resolved: [String: (relapses: Int, at: Instant)] = [:]
+  private var checkedAt: Instant
+  /// The notification that is being delivered.
+  private var underWay: [Alert] = []
+  private var quietUntil = Instant.start
+  /// How many deliveries in a row have failed.
+  public private(set) var failures = 0
+
+  /// Further problems are announced together, as one.
+  public static let problemsMax = 100
+  private static let overflowKey = "more-problems"
+  /// A problem that returns within this time is flapping. Relapses prolong the wait for its end up to this time.
+  private static let relapseWindow = Interval.hours(1)
+  private static let retryDelayMax = Interval.minutes(5)
+
+  /// `announced` is that of the predecessor. These problems count as present until `now`.
+  public init(_ policy: Policy, announced: [Alert] = [], at now: Instant) {
+    self.policy = policy
+    checkedAt = now
+    for alert in announced.prefix(Self.problemsMax + 1) {
+      problems[alert.key] = Problem(alert: alert, announced: alert, seenAt: now)
+    }
+  }
+
+  /// The problems of which the receiver knows the beginning and not the end, by key.
+  public var announced: [Alert] { problems.keys.sorted().compactMap { problems[$0]?.announced } }
+
+  /// Returns the notification that is due, or nothing. `current` has the worst first.
+  public mutating func handleProblems(_ current: [Alert], at now: Instant) -> [Alert] {
+    // Nobody knows what was the case while this process was suspended.
+    let elapsed = min(now - checkedAt, policy.checkInterval * 2)
+    checkedAt = now
+    resolved = resolved.filter { now - $0.value.at < Self.relapseWindow }
+    problems = problems.filter { $0.value.announced != nil || isNews($0.value) || !hasEnded($0.value, at: now) }
+    var excess: [Alert] = []
+    for alert in current {
+      // A problem that has become milder has not ended.
+      guard alert.severity.rank <= policy.severity.rank || problems[alert.key]?.announced != nil else { continue }
+      if problems[alert.key] == nil, problems.count >= Self.problemsMax {
+        excess.append(alert)
+      } else {
+        observe(alert, for: elapsed, at: now)
+      }
+    }
+    if let worst = excess.first {
+      var alert = Alert(key: Self.overflowKey, worst.severity, "Cluster", "There are too many problems to name each.")
+      alert.cause = "There are \(excess.count) more than were announced."
+      alert.remedy = "'nomad status' shows the worst."
+      observe(alert, for: elapsed, at: now)
+    }
+    guard underWay.isEmpty, now >= quietUntil else { return [] }
+    underWay = news(at: now)
+    return underWay
+  }
+
+  /// The outcome of the last notification. After a failure nothing counts as announced, so the next one says it again,
+  /// together with what has happened since.
+  public mutating func handleDelivery(succeeded: Bool, at now: Instant) {
+    defer { underWay = [] }
+    guard succeeded else {
+      quietUntil = now + min(policy.checkInterval * (1 << min(failures, 10)), Self.retryDelayMax)
+      failures += 1
+      return
+    }
+    failures = 0
+    quietUntil = now + policy.delay
+    for alert in underWay {
+      if alert.status == .resolved {
+        problems[alert.key] = nil
+        resolved[alert.key] = (alert.relapses, now)
+      } else {
+        problems[alert.key]?.announced = alert
+      }
+    }
+  }
+
+  private mutating func observe(_ seen: Alert, for elapsed: Interval, at now: Instant) {
+    var alert = seen
+    guard var problem = problems[alert.key] else {
+      alert.relapses = resolved[alert.key].map { min($0.relapses, 30) + 1 } ?? 0
+      problems[alert.key] = Problem(alert: alert, seenAt: now)
+      return
+    }
+    // Two verdicts can have one key, and the worse one comes first.
+    guard problem.seenAt < now else { return }
+    alert.relapses = problem.alert.relapses
+    problem.alert = alert
+    problem.seenAt = now
+    problem.presentFor = problem.presentFor + elapsed
+    problems[alert.key] = problem
+  }
+
+  /// It has lasted long enough, or has become worse than the receiver knows.
+  private func isNews(_ problem: Problem) -> Bool {
+    problem.announced.map { problem.alert.severity.rank < $0.severity.rank } ?? (problem.presentFor >= policy.delay)
+  }
+
+  private func hasEnded(_ problem: Problem, at now: Instant) -> Bool {
+    let doubled = policy.resolveDelay * (1 << min(problem.alert.relapses, 12))
+    return now - problem.seenAt >= max(policy.resolveDelay, min(doubled, Self.relapseWindow))
+  }
+
+  /// The worst first, and those that have ended last.
+  private func news(at now: Instant) -> [Alert] {
+    var byRank: [[Alert]] = [[], [], [], []]
+    for key in problems.keys.sorted() {
+      guard let problem = problems[key] else { continue }
+      if var alert = problem.announced, hasEnded(problem, at: now) {
+        alert.status = .resolved
+        alert.cause = ""
+        alert.remedy = ""
+        byRank[3].append(alert)
+      } else if isNews(problem) {
+        byRank[problem.alert.severity.rank].append(problem.alert)
+      }
+    }
+    return byRank.flatMap { $0 }
+  }
+}

@@ -1,0 +1,182 @@
+import Base
+import Wire
+import Workload
+
+/// The verdicts on the deployments of one job.
+struct DeploymentDiagnostics {
+  let tally: JobTally
+  let now: ScanClock
+
+  /// How much longer than `min_healthy_time` an instance may take to become healthy without a word.
+  private static let patience = Interval.seconds(30)
+
+  private var isRestart: Bool { tally.job.details?.job.isRestart == true }
+
+  /// A failed deployment. With other `causes` it is worth a verdict only if there is a version to go back to.
+  func failure(besides causes: [Diagnostic]) -> Diagnostic? {
+    if let failed = tally.rolledBack, let target = failed.rollbackVersion, tally.deployment?.status != .failed {
+      let summary = "Version \(failed.jobVersion) failed, and the job went back to version \(target)."
+      var diagnostic = explained(failed, .warning, summary)
+      diagnostic.remedy = "Correct what changed, and run the job again."
+      diagnostic.actions.append(diagnostic.diff(failed.jobVersion))
+      return diagnostic
+    }
+    guard let failed = tally.deployment, failed.status == .failed, !tally.hasRecovered else { return nil }
+    if isRestart {
+      var diagnostic = explained(failed, .error, "The rolling restart has stopped.")
+      let again = diagnostic.command("job restart -rolling", diagnostic.jobID)
+      diagnostic.remedy = "The instances that it has not reached keep running. Remove the cause, and run: \(again)"
+      return diagnostic
+    }
+    let stable = tally.job.details?.stableVersion
+    guard stable != nil || causes.isEmpty else { return nil }
+    var diagnostic = explained(failed, .error, "The deployment of version \(failed.jobVersion) failed.")
+    guard let stable else {
+      diagnostic.remedy = "Correct the job, and run it again."
+      diagnostic.actions.append(diagnostic.edit)
+      return diagnostic
+    }
+    diagnostic.remedy = "Go back to version \(stable), the last that worked, or correct the job and run it again."
+    if failed.wasFailedByHand, failed.waitedForPromotion, causes.isEmpty {
+      diagnostic.severity = .notice
+      diagnostic.summary = "The canaries of version \(failed.jobVersion) were rejected."
+      diagnostic.cause = "The other instances run as before, but the stored job is still the rejected version."
+      diagnostic.remedy = "Run a corrected job, or revert so that the stored job equals version \(stable) again."
+    }
+    diagnostic.actions += [diagnostic.diff(failed.jobVersion), diagnostic.revert(to: stable)]
+    return diagnostic
+  }
+
+  private func explained(_ failed: Deployment, _ severity: Diagnostic.Severity, _ summary: String) -> Diagnostic {
+    var diagnostic = about(failed, .deploymentFailed, severity, summary)
+    if failed.wasFailedByHand {
+      diagnostic.cause = "Somebody marked it as failed."
+      diagnostic.severity = .warning
+    } else if let culprit = tally.culprit {
+      blame(culprit, in: &diagnostic)
+    } else if failed.statusDescription.hasPrefix("Failed due to progress deadline") {
+      diagnostic.cause = "No further instance became healthy within its progress_deadline."
+    } else {
+      diagnostic.cause = failed.statusDescription.asSentence
+    }
+    return diagnostic
+  }
+
+  /// Says why the allocation is not healthy.
+  private func blame(_ allocation: Allocation, in diagnostic: inout Diagnostic) {
+    if let taskProblem = TaskProblem.all(in: allocation, at: now).first {
+      diagnostic.cause = sentences(taskProblem.summary, taskProblem.detail)
+      return taskProblem.name(in: &diagnostic)
+    }
+    let states = allocation.taskStates()
+    let reason =
+      states.values.flatMap { $0.decodedEvents() }.last { $0.type == TaskEventType.allocUnhealthy }?.message ?? ""
+    let hasStarted = states.values.contains { !$0.startedAt.isZero }
+    let what =
+      !hasStarted ? "has not started" : allocation.isTerminal ? "did not become healthy" : "runs, but is not healthy"
+    let group = allocation.group
+    let hasChecks = ((group?.services ?? []) + (group?.tasks ?? []).flatMap(\.services)).contains { !$0.checks.isEmpty }
+    var usual = hasStarted && hasChecks ? "Its checks have not passed." : reason.asSentence
+    if let failing = allocation.failingChecks.first, failing.kind != .unready {
+      usual = "Its check \(failing.check.quoted) has not passed: \(failing.problem.asClause)."
+    }
+    diagnostic.cause = sentences(
+      "Its instance on \(allocation.nodeName) \(what).", allocation.serviceProblem?.asSentence ?? usual)
+    diagnostic.name(allocation)
+    diagnostic.actions.append(
+      Diagnostic.Action(.allocation, "Events", diagnostic.command("alloc status", diagnostic.allocationID.shortID)))
+  }
+
+  /// A deployment that waits for a person, or for an instance that does not become healthy. The second is left out if
+  /// another verdict explains it.
+  func wait(isExplained: Bool) -> Diagnostic? {
+    guard let deployment = tally.deployment, !deployment.status.isFinal else { return nil }
+    let version = deployment.jobVersion
+    let groups = deployment.groups.values
+    let healthy = groups.reduce(0) { $0 &+ $1.healthy }
+    let total = groups.reduce(0) { $0 &+ $1.desiredTotal }
+    let progress = total > 1 ? "\(healthy) of \(total) instances \(healthy == 1 ? "is" : "are") healthy." : ""
+    if deployment.status == .paused {
+      var diagnostic = about(deployment, .deploymentPaused, .notice, "The deployment of version \(version) is paused.")
+      diagnostic.cause = progress
+      diagnostic.remedy = "Resume it to go on, or fail it to give it up."
+      diagnostic.actions = [diagnostic.change(.resume, "Resume"), diagnostic.change(.fail, "Fail")]
+      return diagnostic
+    }
+    if !tally.hasFailingCanary, let diagnostic = canary(deployment) { return diagnostic }
+    guard !isExplained, let culprit = tally.culprit, isOverdue(culprit) else { return nil }
+    // A client judges an instance once, so the deployment will fail. That matters only if the job is then reverted.
+    let isLate = tally.hasRecovered && culprit.health?.isHealthy == false
+    let reverts = groups.contains(where: \.autoRevert) && tally.job.details?.stableVersion != nil
+    if isLate, !reverts { return nil }
+    let subject = isRestart ? "The rolling restart" : "The deployment of version \(version)"
+    var diagnostic = about(deployment, .deploymentStuck, .warning, "\(subject) is stuck.")
+    blame(culprit, in: &diagnostic)
+    if isLate { diagnostic.cause = "Its instances work now, but not all did in time, so auto_revert will undo it." }
+    diagnostic.cause = sentences(diagnostic.cause, progress)
+    diagnostic.since = culprit.createTime.unixMilliseconds
+    diagnostic.remedy = "Look at that instance. Correct the job and run it again, or fail the deployment."
+    diagnostic.expect(
+      "Fails", at: groups.map(\.requireProgressBy).filter { !$0.isZero }.map(\.wall).filter { $0 > now.wall }.min())
+    if version > 0 { diagnostic.actions.append(diagnostic.diff(version)) }
+    diagnostic.actions.append(diagnostic.change(.fail, "Fail"))
+    return diagnostic
+  }
+
+  private func isOverdue(_ allocation: Allocation) -> Bool {
+    if allocation.isTerminal { return false }
+    let needed = allocation.group?.update?.minHealthyTime ?? .zero
+    return allocation.health?.isHealthy == false || now - allocation.createTime > needed + Self.patience
+  }
+
+  private func canary(_ deployment: Deployment) -> Diagnostic? {
+    let waiting = deployment.groups.values.filter { $0.desiredCanaries > 0 && !$0.isPromoted }
+    guard !waiting.allSatisfy(\.autoPromote), waiting.allSatisfy({ $0.healthy >= $0.desiredCanaries }) else {
+      return nil
+    }
+    let count = waiting.reduce(0) { $0 &+ $1.desiredCanaries }
+    let version = deployment.jobVersion
+    let summary =
+      count == 1
+      ? "The canary of version \(version) is healthy, and waits for promotion."
+      : "The \(count) canaries of version \(version) are healthy, and wait for promotion."
+    var diagnostic = about(deployment, .canary, .notice, summary)
+    diagnostic.cause = "Until then the earlier version keeps running."
+    diagnostic.remedy = "Promote to update all instances, or fail the deployment to keep them as they are."
+    diagnostic.actions = [
+      diagnostic.diff(version), diagnostic.change(.promote, "Promote"), diagnostic.change(.fail, "Fail"),
+    ]
+    return diagnostic
+  }
+
+  private func about(
+    _ deployment: Deployment, _ kind: Diagnostic.Kind, _ severity: Diagnostic.Severity, _ summary: String
+  ) -> Diagnostic {
+    var diagnostic = tally.diagnostic(kind, severity, summary)
+    diagnostic.deploymentID = "\(deployment.id)"
+    diagnostic.since = deployment.modifyTime.unixMilliseconds
+    return diagnostic
+  }
+}
+
+extension Deployment {
+  fileprivate var wasFailedByHand: Bool { statusDescription.hasPrefix("Deployment marked as failed") }
+
+  /// Whether it has placed nothing but canaries.
+  fileprivate var waitedForPromotion: Bool { groups.values.allSatisfy { $0.desiredCanaries > 0 && !$0.isPromoted } }
+}
+
+extension Diagnostic {
+  func revert(to version: UInt64) -> Action {
+    Action(.revert, "Revert", command("job revert", jobID, "\(version)"), version: version)
+  }
+
+  func diff(_ version: UInt64) -> Action {
+    Action(.diff, "Diff", command("job history -p -version=\(version)", jobID), version: version)
+  }
+
+  /// `kind` is named like its subcommand of `nomad deployment`.
+  func change(_ kind: Action.Kind, _ label: String) -> Action {
+    Action(kind, label, command("deployment " + kind.rawValue, deploymentID.shortID))
+  }
+}

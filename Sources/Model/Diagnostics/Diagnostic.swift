@@ -1,0 +1,213 @@
+import Base
+import Wire
+import Workload
+
+/// One thing that needs a person: what is wrong, why, and what to do. Its sentences hold no times, so they stay true.
+public struct Diagnostic: Record, Hashable, Sendable {
+  /// What it is about; docs/internals/page.md says when each is given.
+  public enum Kind: String, WireEnum, Sendable {
+    case forming, unreachable, unplaced, crashing, stalled, canary
+    case noLeader = "no-leader"
+    case serverDown = "server-down"
+    case serverStalled = "server-stalled"
+    case serverDiskFull = "server-disk-full"
+    case serverCopied = "server-copied"
+    case originalRunning = "original-running"
+    case authorityExpiring = "ca-expiring"
+    case certificateExpiring = "certificate-expiring"
+    case renewalFailing = "renewal-failing"
+    case tokenExpiring = "token-expiring"
+    case rotationUnfinished = "rotation-unfinished"
+    case auditLogFailing = "audit-log-failing"
+    case replicationFailing = "replication-failing"
+    case snapshotsFailing = "snapshots-failing"
+    case noNodes = "no-nodes"
+    case nodeDown = "node-down"
+    case nodeAwaited = "node-awaited"
+    case nodeDraining = "node-draining"
+    case nodeIneligible = "node-ineligible"
+    case driverUnhealthy = "node-driver-unhealthy"
+    case diskFull = "node-disk-full"
+    case memoryFull = "node-memory-full"
+    case backupFailing = "backup-failing"
+    case backupOld = "backup-old"
+    case serviceUnhealthy = "service-unhealthy"
+    case checksFailing = "checks-failing"
+    case containerPaused = "container-paused"
+    case templateIncomplete = "template-incomplete"
+    case instancesUnknown = "instances-unknown"
+    case outOfMemory = "out-of-memory"
+    case volumeChanged = "volume-changed"
+    case runsFailed = "runs-failed"
+    case runsBlocked = "runs-blocked"
+    case runOverdue = "run-overdue"
+    case deploymentFailed = "deployment-failed"
+    case deploymentStuck = "deployment-stuck"
+    case deploymentPaused = "deployment-paused"
+
+    var isAboutServers: Bool {
+      [.forming, .unreachable, .noLeader, .serverDown, .serverStalled, .serverDiskFull, .serverCopied].contains(self)
+    }
+  }
+
+  /// An error keeps something from running, a warning may soon, and a notice waits for a decision or for time to pass.
+  public enum Severity: String, WireEnum, Sendable {
+    case error, warning, notice
+
+    var rank: Int { self == .error ? 0 : self == .warning ? 1 : 2 }
+  }
+
+  /// A button, and the command that does the same.
+  public struct Action: Record, Hashable, Sendable {
+    /// What the button does, to the things that its verdict names.
+    public enum Kind: String, WireEnum, Sendable {
+      case servers, node, enable, edit, logs, restart, reschedule, allocation, diff, promote, fail, revert, resume
+      case stopDrain = "stop-drain"
+      case runNow = "run-now"
+      case stopRun = "stop-run"
+    }
+
+    /// What pressing the button does.
+    public var kind = Kind.logs
+    /// The text on the button.
+    public var label = ""
+    /// Quoted for a shell.
+    public var command = ""
+    /// Of the job, for `diff` and `revert`.
+    public var version: UInt64 = 0
+
+    public init() {}
+
+    init(_ kind: Kind, _ label: String, _ command: String, version: UInt64 = 0) {
+      self.kind = kind
+      self.label = label
+      self.command = command
+      self.version = version
+    }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("Kind", &kind)
+      field("Label", &label)
+      field("Command", &command)
+      field("Version", &version)
+    }
+  }
+
+  /// What sort of problem it is.
+  public var kind = Kind.crashing
+  /// How urgent it is.
+  public var severity = Severity.error
+  /// The name of the job or the node, or `Cluster`.
+  public var subject = ""
+  /// What is wrong, why, and what to do. Only the first is never empty.
+  public var summary = "", cause = "", remedy = ""
+  /// Unix milliseconds; 0 if it is not known.
+  public var since: Int64 = 0
+  /// What happens by itself at `nextAt`, such as `Next try`; empty for nothing.
+  public var next = ""
+  /// When `next` happens, in Unix milliseconds; 0 for never.
+  public var nextAt: Int64 = 0
+  /// The last that the task wrote. Servers do not know them; the agent that serves the overview asks the node.
+  public var lines: [String] = []
+  /// Differs for each run of the task, whose lines are then worth reading. Empty if it never ran.
+  public var run = ""
+  /// What it is about; empty if it is not.
+  public var namespace = "", jobID = "", group = "", allocationID = "", task = "", deploymentID = "", nodeID = ""
+  /// The child of a periodic job that it is about; empty if it is not.
+  public var childID = ""
+  /// The keys (`web@default`) of further jobs that have the same problem, and no verdict of their own for it.
+  public var alike: [String] = []
+  /// What a person can do about it; may be empty.
+  public var actions: [Action] = []
+
+  /// The same for as long as the problem lasts.
+  public var key: String {
+    // The failing checks of a group are one problem, whichever task is shown for them.
+    let task = kind == .checksFailing ? "" : self.task
+    return ([kind.rawValue] + (jobID.isEmpty ? [nodeID] : [namespace, jobID, group, task])).filter { !$0.isEmpty }
+      .joined(separator: "/")
+  }
+
+  public init() {}
+
+  init(_ kind: Kind, _ severity: Severity, _ subject: String, _ summary: String) {
+    self.kind = kind
+    self.severity = severity
+    self.subject = subject
+    self.summary = summary
+  }
+
+  public static var fieldOptions: FieldOptions { .neverNil }
+
+  public mutating func declare(_ field: inout Fields) {
+    field.derived("Key", key)
+    field("Kind", &kind)
+    field("Severity", &severity)
+    field("Subject", &subject)
+    field("Summary", &summary)
+    field("Cause", &cause)
+    field("Remedy", &remedy)
+    field("Since", &since)
+    field("Next", &next)
+    field("NextAt", &nextAt)
+    field("Lines", &lines)
+    field("Run", &run, .hidden)
+    field("Namespace", &namespace)
+    field("JobID", &jobID)
+    field("Group", &group)
+    field("AllocationID", &allocationID)
+    field("Task", &task)
+    field("DeploymentID", &deploymentID)
+    field("NodeID", &nodeID)
+    field("ChildID", &childID)
+    field("Alike", &alike)
+    field("Actions", &actions)
+  }
+
+  /// Does nothing without a time.
+  mutating func expect(_ event: String, at time: WallTime?) {
+    guard let time, time.unixMilliseconds > 0 else { return }
+    next = event
+    nextAt = time.unixMilliseconds
+  }
+
+  /// `nomad WORDS [-namespace=NAME] ARGUMENTS`, for this verdict's job. `words` may end with options.
+  func command(_ words: String, _ arguments: String...) -> String {
+    let scope = namespace.isEmpty || namespace == "default" ? [] : ["-namespace=" + namespace.forShell]
+    let guarded = arguments.first?.hasPrefix("-") == true ? ["--"] : []
+    return (["nomad", words] + scope + guarded + arguments.map(\.forShell)).joined(separator: " ")
+  }
+}
+
+extension [Diagnostic] {
+  /// Verdicts in the same words on this many jobs become one.
+  private static let alikeMin = 3
+
+  /// Keeps the order. Tasks that have run stay apart, because only their last lines tell why each has ended.
+  var mergingAlike: [Diagnostic] {
+    func likeness(_ diagnostic: Diagnostic) -> [String]? {
+      guard [.unplaced, .stalled, .crashing].contains(diagnostic.kind), diagnostic.run.isEmpty else { return nil }
+      return [
+        diagnostic.kind.rawValue, diagnostic.severity.rawValue, diagnostic.summary, diagnostic.cause, diagnostic.remedy,
+      ]
+    }
+    var positions: [[String]: [Int]] = [:]
+    for (position, diagnostic) in enumerated() {
+      if let words = likeness(diagnostic) { positions[words, default: []].append(position) }
+    }
+    return enumerated().compactMap { position, diagnostic in
+      guard let same = likeness(diagnostic).flatMap({ positions[$0] }), same.count >= Self.alikeMin else {
+        return diagnostic
+      }
+      guard position == same[0] else { return nil }
+      let others = same.map { self[$0] }.filter { ($0.namespace, $0.jobID) != (diagnostic.namespace, diagnostic.jobID) }
+      var merged = diagnostic
+      merged.alike = Set(others.map { $0.jobID + "@" + $0.namespace }).sorted()
+      guard !merged.alike.isEmpty else { return merged }
+      let names = merged.alike.map { $0.hasSuffix("@default") ? String($0.dropLast("@default".count)) : $0 }
+      merged.cause = sentences(diagnostic.cause, "The same holds for \(listed(names)).")
+      merged.alike = [String](merged.alike.prefix(Overview.rowsMax))
+      return merged
+    }
+  }
+}

@@ -1,0 +1,193 @@
+import ACL
+import Base
+import Wire
+import Workload
+
+/// Makes an `Overview` from one pass over a region's records, leaving out what `rights` may not see.
+///
+/// Calling order: add all nodes and jobs, then deployments, then evaluations, allocations, services and claims,
+/// then `finish`. The order matters only among the records of one job and their nodes.
+/// Time is linear in the records, and memory in the jobs and nodes.
+public struct DiagnosticScan {
+  private let rights: Rights
+  private let now: WallTime
+  private var jobs: [JobKey: JobTally] = [:]
+  private var nodes: [NodeTally] = []
+  private var nodePositions: [RecordID<NodeProfile>: Int] = [:]
+  /// Whatever the caller may see: the nodes whose clients report failing checks.
+  private var reportingNodes: Set<RecordID<NodeProfile>> = []
+  private var totals = Overview.Totals()
+  private var effort = 0
+  private var expiries: [(machine: String, expiry: Expiry)] = []
+
+  public init(rights: Rights, at now: WallTime) {
+    self.rights = rights
+    self.now = now
+  }
+
+  /// Ignored without `node:read`.
+  public mutating func add(_ node: NodeOutline) {
+    guard let id = RecordID<NodeProfile>(node.node.spelledID) else { return }
+    if node.node.attribute(ServersChanged.attribute.name) != nil { reportingNodes.insert(id) }
+    guard rights.allows(.read, on: .node) else { return }
+    effort += Self.rowEffort
+    nodePositions[id] = nodes.count
+    nodes.append(NodeTally(node))
+    // A node that is down has a verdict of its own, and what it has said last may no longer be true.
+    guard node.node.status != Node.down, let text = node.node.attribute(Expiry.attribute) else { return }
+    add(expiries: text, of: node.node.name)
+  }
+
+  /// What a machine has announced, in the text form of `Expiry`. Ignored without `node:read` or `agent:read`.
+  public mutating func add(expiries text: String, of machine: String) {
+    guard rights.allows(.read, on: .node) || rights.allows(.read, on: .agent) else { return }
+    expiries += Expiry.all(in: text).map { (machine, $0) }
+  }
+
+  /// `list-jobs` shows its row, and `read-job` also its verdicts, services and activity.
+  public mutating func add(_ job: JobOutline) {
+    effort += Self.rowEffort
+    if rights.allows(anyOf: [.listJobs, .readJob], in: job.key.namespace) { jobs[job.key] = JobTally(job, at: now) }
+  }
+
+  /// A row is also sorted, sent and compared, which costs about as much as looking at this many allocations.
+  private static let rowEffort = 10
+
+  /// Ignored if its job was.
+  public mutating func add(_ deployment: Deployment) {
+    effort += 1
+    jobs[deployment.jobKey]?.add(deployment)
+  }
+
+  /// Ignored if its job was.
+  public mutating func add(_ evaluation: Evaluation) {
+    effort += 1
+    jobs[evaluation.jobKey]?.add(evaluation)
+  }
+
+  /// Counts for its node even if its job may not be seen.
+  public mutating func add(_ allocation: Allocation) {
+    effort += 1
+    let position = allocation.nodeID.flatMap { nodePositions[$0] }
+    if let position { nodes[position].add(allocation) }
+    guard let tally = jobs[allocation.jobKey] else { return }
+    let isReadable = { [rights] in rights.allows(.readJob, in: allocation.jobKey.namespace) }
+    if let position, !nodes[position].unhealthyDrivers.isEmpty, !tally.job.isStopped, isReadable() {
+      nodes[position].recordDrivers(
+        of: allocation, job: tally.job.parentID.isEmpty ? tally.job.key.id : tally.job.parentID)
+    }
+    // Nomad's clients say nothing more about an allocation that once was unhealthy.
+    let isHealthUnknown =
+      allocation.health?.isHealthy == false && allocation.nodeID.map(reportingNodes.contains) != true
+    tally.add(allocation, isHealthUnknown: isHealthUnknown)
+    if let position, nodes[position].row.isSilent, !allocation.isTerminal { tally.isOnSilentNode = true }
+    if !allocation.failingChecks.isEmpty, !allocation.isTerminal, isReadable() {
+      tally.addFailingServices(of: allocation)
+    }
+    if !allocation.isTerminal { totals.allocations += 1 }
+  }
+
+  /// Counts the allocation only for its node, in a survey with management rights that leaves out the jobs.
+  public mutating func addToNode(_ allocation: Allocation, of job: @autoclosure () -> Job?) {
+    guard let id = allocation.nodeID, let position = nodePositions[id] else { return }
+    nodes[position].add(allocation)
+    guard !nodes[position].unhealthyDrivers.isEmpty, let job = job(), !job.isStopped else { return }
+    nodes[position].recordDrivers(of: allocation, job: job.parentID.isEmpty ? job.key.id : job.parentID)
+  }
+
+  /// Whether the node has been added, and was not ignored.
+  public func hasNode(_ id: RecordID<NodeProfile>) -> Bool { nodePositions[id] != nil }
+
+  /// A job's row counts the instances of its first few services, and names the first addresses.
+  public mutating func add(_ registration: ServiceRegistration) {
+    effort += 1
+    let key = JobKey(namespace: registration.key.namespace, id: registration.jobID)
+    if rights.allows(.readJob, in: key.namespace) { jobs[key]?.add(registration) }
+  }
+
+  /// Ignored if its job was.
+  public mutating func add(_ claim: VolumeClaim) { jobs[claim.job]?.claims.append(claim) }
+
+  /// All but `index`, `asOf` and `grants`. `allocation` finds one that was added. Without `withNodes` the caller could
+  /// not learn of any, so that their absence says nothing.
+  public func finish(
+    _ cluster: Overview.Cluster, withNodes: Bool = true, allocation: @escaping (AllocationID) -> Allocation?
+  ) -> Overview {
+    let (all, top) = linkChildren()
+    let directory = NodeDirectory(nodes, positions: nodePositions)
+    let nodes = nodesByName
+    func isReadable(_ tally: JobTally) -> Bool { rights.allows(.readJob, in: tally.job.key.namespace) }
+
+    var diagnostics = jobDiagnostics(on: top.filter(isReadable), directory).mergingAlike
+    // Without a leader no node can join, and an empty state may only be one that has not been read yet.
+    if withNodes, rights.allows(.read, on: .node), cluster.state == .ready || !nodes.isEmpty {
+      diagnostics = NodeTally.diagnostics(on: nodes) + diagnostics
+    }
+    diagnostics += Expiry.diagnostics(on: expiries, at: now)
+    diagnostics.sort { ($0.severity.rank, $0.subject) < ($1.severity.rank, $1.subject) }
+
+    var overview = Overview()
+    overview.now = now.unixMilliseconds
+    overview.effort = effort
+    overview.totals = totals
+    overview.totals.diagnostics = diagnostics.count
+    overview.totals.jobs = top.count
+    overview.totals.nodes = nodes.count
+    overview.totals.readyNodes = nodes.count { $0.row.status == Node.ready }
+    overview.diagnostics = Array(diagnostics.prefix(Overview.diagnosticsMax - 1))
+    overview.jobs = top.prefix(Overview.rowsMax).map(\.row)
+    overview.nodes = nodes.prefix(Overview.rowsMax).map(\.row)
+    if max(top.count, nodes.count) > Overview.rowsMax {
+      overview.limits = "Only the first \(Overview.rowsMax) jobs and nodes are listed; the verdicts cover all."
+    }
+    overview.activity = RecentActivity(allocation: allocation)
+      .entries(jobs: all.filter(isReadable), nodes: nodes)
+    overview.set(cluster)
+    return overview
+  }
+
+  /// Instead of `finish`, for a survey with management rights.
+  public func healthReport(_ cluster: Overview.Cluster, backups: [Overview.Backup]) -> HealthReport {
+    let top = linkChildren().top
+    let directory = NodeDirectory(nodes, positions: nodePositions)
+    var diagnostics = [cluster.diagnostic, Overview.diagnostic(on: backups)].compactMap { $0 }
+    diagnostics += Expiry.diagnostics(on: expiries, at: now)
+    diagnostics += NodeTally.diagnostics(on: nodesByName, merging: false)
+    diagnostics += jobDiagnostics(on: top, directory)
+    return HealthReport(diagnostics, jobs: top)
+  }
+
+  /// Instead of `finish`: the part of `healthReport` for each job, which is empty for a run that has a parent. Without
+  /// a write, its kinds and severities stay the same for `steadyFor` of the job and of its runs; nil means for ever.
+  ///
+  /// Kinds and severities depend only on the nodes of allocations that are unhealthy or whose job has a volume, and on
+  /// no service or claim. `HealthLedger` relies on that.
+  public func healthOfJobs() -> [(job: JobKey, report: HealthReport, steadyFor: Interval?)] {
+    let (all, top) = linkChildren()
+    let directory = NodeDirectory(nodes, positions: nodePositions)
+    var reports: [JobKey: HealthReport] = [:]
+    for tally in top { reports[tally.job.key] = HealthReport(jobDiagnostics(on: [tally], directory), jobs: [tally]) }
+    return all.map { ($0.job.key, reports[$0.job.key] ?? HealthReport([], jobs: []), $0.now.steadyFor) }
+  }
+
+  /// A run that has ended, and whose parent was purged, needs nobody's attention.
+  private func jobDiagnostics(on top: [JobTally], _ directory: NodeDirectory) -> [Diagnostic] {
+    top.filter { $0.job.parentID.isEmpty || $0.job.isParent || !$0.job.type.ends || $0.isLive || $0.awaitsPlacement }
+      .flatMap { JobDiagnostics(tally: $0, nodes: directory).all }
+  }
+
+  private var nodesByName: [NodeTally] { nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) } }
+
+  /// Hands each run to its parent. Returns all jobs by key, and those among them that are no runs.
+  private func linkChildren() -> (all: [JobTally], top: [JobTally]) {
+    let all = jobs.values.sorted { $0.job.key < $1.job.key }
+    let top = all.filter { tally in
+      guard let parent = jobs[JobKey(namespace: tally.job.key.namespace, id: tally.job.parentID)],
+        parent.job.isParent, !tally.job.isParent
+      else { return true }
+      parent.children.append(tally)
+      return false
+    }
+    return (all, top)
+  }
+}

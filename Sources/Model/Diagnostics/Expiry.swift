@@ -1,0 +1,162 @@
+import Base
+
+/// A credential of one agent that is about to end, or has ended, and that will not be replaced without a person.
+///
+/// An agent that has any tells the others in a short text: a server in a gossip tag, and a client in a node attribute.
+public struct Expiry: Hashable, Sendable {
+  /// Which credential it is. The raw values are part of the text form.
+  public enum Kind: String, Sendable, CaseIterable {
+    /// The CA that `nomadd init` or `nomadd rotate-ca` has made.
+    case clusterAuthority = "ca"
+    /// A CA of the operator's, or an intermediate one.
+    case providedAuthority = "provided-ca"
+    /// A certificate that the agent should have renewed by now, and cannot.
+    case failingRenewal = "renewal"
+    /// A certificate that the operator has provided, which nothing renews.
+    case providedCertificate = "provided-cert"
+    /// `acl.replication_token`
+    case replicationToken = "token"
+    /// `nomadd rotate-ca` has begun and not finished, so a former CA is still trusted. It has no time.
+    case unfinishedRotation = "rotation"
+    /// The agent cannot write its audit log. This has no time either.
+    case failingAuditLog = "audit"
+    /// The leader of a further region cannot copy the ACLs, as when its token was deleted. It has no time.
+    case failingReplication = "replication"
+    /// A server cannot write Raft snapshots, so its log is not cut. It has no time.
+    case failingSnapshots = "snapshots"
+    /// A cluster's only server has started from a copy of a disk, and the original runs too. It has no time.
+    case runningOriginal = "original"
+
+    /// Whether it is a credential with an end, and not a state that lasts until it is mended.
+    public var hasEnd: Bool {
+      ![.unfinishedRotation, .failingAuditLog, .failingReplication, .failingSnapshots, .runningOriginal].contains(self)
+    }
+  }
+
+  /// Which credential it is.
+  public var kind: Kind
+  /// The last second in which the credential is valid, counted from 1970; 0 unless its kind `hasEnd`.
+  public var end: Int64
+
+  /// The node attribute in which a client has the text form of its expiries, if it has any.
+  public static let attribute = "unique.nomadd.expires"
+
+  public init(_ kind: Kind, end: Int64) {
+    self.kind = kind
+    self.end = end
+  }
+
+  /// The expiry of a credential that is valid between these seconds, if it is time to warn of it: 90 days before the
+  /// end of the cluster's CA, and four weeks before any other. A credential that lives less than a day is replaced by
+  /// some program, so only its last quarter counts.
+  public static func approaching(_ kind: Kind, from start: Int64, until end: Int64, at now: WallTime) -> Expiry? {
+    let day: Int64 = 24 * 3600
+    let notice = kind == .clusterAuthority ? 90 * day : end - start < day ? (end - start) / 4 : 28 * day
+    return end - now.unixSeconds <= notice ? Expiry(kind, end: end) : nil
+  }
+
+  /// The text form, such as `ca=1799999999,renewal=1790000000`; empty for none.
+  public static func text(of expiries: [Expiry]) -> String {
+    expiries.map { "\($0.kind.rawValue)=\($0.end)" }.joined(separator: ",")
+  }
+
+  /// Reads the text form. It comes from another machine, so parts that this version does not know are left out.
+  public static func all(in text: String) -> [Expiry] {
+    text.split(separator: ",").prefix(2 * Kind.allCases.count).compactMap { part in
+      let halves = part.split(separator: "=")
+      guard halves.count == 2, let kind = Kind(rawValue: String(halves[0])), let end = Int64(halves[1]) else {
+        return nil
+      }
+      return Expiry(kind, end: end)
+    }
+  }
+
+  /// Whether the credential is no longer valid.
+  public func hasEnded(at now: WallTime) -> Bool { kind.hasEnd && now.unixSeconds > end }
+
+  /// One sentence that says which credential ends on which day, in UTC.
+  public func summary(at now: WallTime) -> String {
+    let ending = (hasEnded(at: now) ? "expired" : "expires") + " on \(CalendarTime(clamping: end).text.prefix(10))"
+    return switch kind {
+    case .clusterAuthority: "The cluster's CA \(ending)."
+    case .providedAuthority: "The CA of the TLS certificate \(ending)."
+    case .failingRenewal: "The TLS certificate cannot be renewed, and \(ending)."
+    case .providedCertificate: "The TLS certificate \(ending)."
+    case .replicationToken: "The ACL replication token \(ending)."
+    case .unfinishedRotation: "The replacement of the CA is not finished."
+    case .failingSnapshots: "Raft snapshots cannot be written."
+    case .runningOriginal: "This server is a copy, and its original is running too."
+    case .failingAuditLog: "The audit log cannot be written."
+    case .failingReplication: "The ACLs of the authoritative region are not being replicated."
+    }
+  }
+
+  /// What the operator has to do, in whole sentences.
+  public var remedy: String {
+    switch kind {
+    case .clusterAuthority: "Run 'nomadd rotate-ca' on a server."
+    case .providedAuthority:
+      "Put a new CA into tls.ca_file of every agent, then give them certificates of it; reload after each step."
+    case .failingRenewal: "The agent's log says why, under 'cannot renew the certificate'. It keeps trying."
+    case .providedCertificate: "Replace tls.cert_file there, and reload the agent."
+    case .replicationToken: "Put a management token without an expiry into acl.replication_token, and restart."
+    case .unfinishedRotation: "Run 'nomadd rotate-ca' again, on the server where it was begun if that is there."
+    case .failingSnapshots: "The server's log says why, under 'failed to take snapshot'. It keeps trying."
+    case .runningOriginal:
+      "To keep the original's state, run 'nomadd join' here with a server's token of the original. To keep this one's, "
+        + "switch the original off, and run 'nomadd join' on its clients. The file server/moved-from has its address."
+    case .failingAuditLog: "The agent's log says why, under 'cannot write the audit log'. It keeps trying."
+    case .failingReplication:
+      "Check that the authoritative region has a leader and is among 'nomad server members'. If its replication token "
+        + "or secure.hcl is gone, run 'nomadd init --federate-with' here with a server's token of that region."
+    }
+  }
+
+  /// What the end of the credential does to the cluster.
+  private var consequence: String {
+    switch kind {
+    case .clusterAuthority: "After that, browsers and programs with a copy of ca.pem no longer trust the cluster."
+    case .providedAuthority, .failingRenewal, .providedCertificate: "After that, no new connection succeeds there."
+    case .replicationToken: "After that, this region gets no changes to policies, and refuses all global tokens."
+    case .unfinishedRotation: "Until it is, certificates of the former CA are still accepted."
+    case .failingSnapshots: "Nothing is lost, but the Raft log grows until the disk is full."
+    case .runningOriginal: "They lead two clusters, and each runs the jobs that the disk had."
+    case .failingAuditLog:
+      "Changes go on. Their lines wait in memory, and are lost when that is full or the agent stops."
+    case .failingReplication:
+      "Deletions of global tokens do not arrive, so all global tokens are suspended here: at once if the replication "
+        + "token is refused, and otherwise after acl.replication_max_stale. Local tokens go on working."
+    }
+  }
+
+  private var diagnosticKind: Diagnostic.Kind {
+    switch kind {
+    case .clusterAuthority, .providedAuthority: .authorityExpiring
+    case .failingRenewal: .renewalFailing
+    case .providedCertificate: .certificateExpiring
+    case .replicationToken: .tokenExpiring
+    case .unfinishedRotation: .rotationUnfinished
+    case .failingSnapshots: .snapshotsFailing
+    case .runningOriginal: .originalRunning
+    case .failingAuditLog: .auditLogFailing
+    case .failingReplication: .replicationFailing
+    }
+  }
+
+  /// One verdict for each kind, with the earliest end, and the names of all machines that it concerns.
+  static func diagnostics(on found: [(machine: String, expiry: Expiry)], at now: WallTime) -> [Diagnostic] {
+    var kinds: [Diagnostic.Kind] = []
+    for entry in found where !kinds.contains(entry.expiry.diagnosticKind) { kinds.append(entry.expiry.diagnosticKind) }
+    return kinds.compactMap { kind in
+      let alike = found.filter { $0.expiry.diagnosticKind == kind }
+      guard let first = alike.map(\.expiry).min(by: { $0.end < $1.end }) else { return nil }
+      let names = Set(alike.map(\.machine)).sorted()
+      let isShared = names.count > 1 || kind == .authorityExpiring || kind == .rotationUnfinished
+      var diagnostic = Diagnostic(
+        kind, first.hasEnded(at: now) ? .error : .warning, isShared ? "Cluster" : names[0], first.summary(at: now))
+      diagnostic.cause = sentences("This concerns \(listed(names)).", first.consequence)
+      diagnostic.remedy = first.remedy
+      return diagnostic
+    }
+  }
+}

@@ -1,0 +1,42 @@
+import Base
+import Wire
+import Workload
+
+/// What notifications and metrics need of a survey. Unlike in an overview, no verdict is left out or merged with
+/// others, either of which would look like the end of its problem.
+public struct HealthReport: Sendable {
+  /// How a periodic or parameterized job is doing, by the runs that have not been collected yet.
+  public struct Runs: Sendable {
+    /// The parent job.
+    public let job: JobKey
+    /// When the newest successful run ended; nil if there is none.
+    public let lastSuccess: WallTime?
+    /// How many runs have failed since.
+    public let failures: Int
+  }
+
+  /// The worst first.
+  public let diagnostics: [Diagnostic]
+  /// By namespace and ID, without stopped jobs.
+  public let runs: [Runs]
+
+  init(_ diagnostics: [Diagnostic], jobs: [JobTally]) {
+    self.diagnostics = (0...2).flatMap { rank in diagnostics.filter { $0.severity.rank == rank } }
+    runs = jobs.filter { $0.job.isParent && !$0.job.isStopped }.map { parent in
+      let success = parent.runs.first { $0.hasSucceeded }?.endedAt
+      return Runs(job: parent.job.key, lastSuccess: success, failures: parent.failedRuns.count)
+    }
+  }
+}
+
+extension JobTally {
+  /// When a finished run ended. A node reports its ended allocations again whenever it registers, so the time of their
+  /// last change is only an upper bound.
+  var endedAt: WallTime? {
+    recent.map { allocation -> WallTime in
+      let ends = allocation.taskStates().values.filter { !$0.finishedAt.isZero }.map(\.finishedAt.wall)
+      // The node's clock may be wrong, and the other two times are the leader's.
+      return min(max(ends.max() ?? allocation.modifyTime, allocation.createTime), allocation.modifyTime)
+    }.max()
+  }
+}

@@ -1,0 +1,429 @@
+import Base
+import Wire
+import Workload
+
+/// The verdicts on one job. A problem gets one verdict, at its cause: a deployment that is held up by a crash has none.
+struct JobDiagnostics {
+  let tally: JobTally
+  let nodes: NodeDirectory
+
+  private var now: ScanClock { tally.now }
+  private var job: JobOutline { tally.job }
+
+  var all: [Diagnostic] {
+    guard !job.isStopped else { return [] }
+    if job.isParent { return [failedRuns, waitingRun ?? overdueRun].compactMap { $0 } }
+    var causes = unplaced + tally.groups.flatMap(taskProblems) + tally.groups.compactMap(unserved)
+    causes += tally.groups.compactMap(outOfReach)
+    let deployments = DeploymentDiagnostics(tally: tally, now: now)
+    if let failure = deployments.failure(besides: causes) {
+      if !failure.allocationID.isEmpty, !tally.hasRelapse {
+        causes.removeAll {
+          [.crashing, .serviceUnhealthy, .checksFailing].contains($0.kind) && $0.deploymentID == failure.deploymentID
+        }
+      }
+      causes.append(failure)
+    }
+    if causes.isEmpty, let nowhere { causes = [nowhere] }
+    let warnings = tally.groups.flatMap { [memoryKill(in: $0), changedVolume(of: $0), templateGap(in: $0)] }
+    return causes + (warnings + [deployments.wait(isExplained: !causes.isEmpty)]).compactMap { $0 }
+  }
+
+  // MARK: Placement
+
+  private var unplaced: [Diagnostic] {
+    guard let (evaluation, groups) = tally.unplaced else { return [] }
+    return groups.map { name, metric in
+      let group = tally.groups.first { $0.name == name }
+      let missing = metric.unplacedCount(of: job.type)
+      let wanted = max(missing, group?.count ?? (group?.live ?? 0) + missing)
+      let summary = summary(missing, of: wanted, in: name, areAdded: group?.live ?? 0 >= wanted)
+      var diagnostic = tally.diagnostic(.unplaced, group?.running ?? 0 > 0 ? .warning : .error, summary)
+      diagnostic.group = name
+      diagnostic.since = evaluation.createTime.unixMilliseconds
+      // The scheduler's sentence begins with the counts.
+      diagnostic.cause = (metric.reason.after(" placed; ") ?? Self.cause(from: metric)).asSentence
+      diagnostic.remedy = remedy(forOversized: name, metric) ?? Self.remedy(for: metric)
+      diagnostic.actions = [diagnostic.edit]
+      if let node = nodes.unavailable(namedIn: metric.reason) { _ = suggestReactivation(node, in: &diagnostic) }
+      blameVolume(in: &diagnostic)
+      return diagnostic
+    }
+  }
+
+  /// The scheduler records no failure for a system job that has lost its last node, or whose instance was stopped.
+  private var nowhere: Diagnostic? {
+    guard let since = tally.nowhereSince else { return nil }
+    var diagnostic = tally.diagnostic(.unplaced, .error, "It runs on no node.")
+    diagnostic.since = since.unixMilliseconds
+    diagnostic.cause = "No node that takes work suits it, or its instances were stopped by hand."
+    diagnostic.remedy = "Retry places it, or says what the nodes lack."
+    let retry = Diagnostic.Action(.reschedule, "Retry", diagnostic.command("job eval -force-reschedule", job.key.id))
+    diagnostic.actions = [retry, diagnostic.edit]
+    return diagnostic
+  }
+
+  /// `areAdded`: the group has all its instances, and these are canaries or replacements.
+  private func summary(_ missing: Int, of wanted: Int, in group: String, areAdded: Bool) -> String {
+    let whose = tally.groups.count > 1 ? " of group \(group)" : ""
+    if job.type.runsEverywhere {
+      let subject = whose.isEmpty ? "It" : "Group \(group)"
+      return subject
+        + (missing < wanted ? " cannot be placed on \(missing) of \(wanted) nodes." : " cannot be placed on any node.")
+    }
+    if areAdded { return "\(counted(missing, "new instance"))\(whose) cannot be placed." }
+    if missing < wanted { return "\(missing) of \(wanted) instances\(whose) cannot be placed." }
+    return wanted == 1
+      ? "The instance\(whose) cannot be placed." : "None of the \(wanted) instances\(whose) can be placed."
+  }
+
+  /// Nomad's scheduler names no node and no amount.
+  private static func cause(from metric: PlacementMetric) -> String {
+    guard metric.nodesEvaluated > 0 else { return "no node of its datacenters and node pool is ready" }
+    let short = metric.dimensionExhausted.map { "\($0.name) is exhausted on \(counted($0.value, "node"))" }
+    let ruled = metric.constraintFiltered.map { "\"\($0.name)\" rules out \(counted($0.value, "node"))" }
+    return (short + ruled).joined(separator: "; ")
+  }
+
+  /// Stopping other jobs does not help a group that is larger than every node.
+  private func remedy(forOversized name: String, _ metric: PlacementMetric) -> String? {
+    guard !metric.dimensionExhausted.isEmpty, let largest = nodes.largest,
+      let tasks = job.details?.job.specification.group(name)?.tasks.filter({ !$0.has(\.lifecycle) })
+    else { return nil }
+    let memory = tasks.reduce(Int64(0)) { $0 &+ Int64($1.resources.memoryMB) }
+    let cpu = tasks.reduce(Int64(0)) { $0 &+ Int64($1.resources.cpu) }
+    guard memory > largest.memoryMB || cpu > largest.cpu else { return nil }
+    let limit = memory > largest.memoryMB ? "\(largest.memoryMB) MB of memory" : "\(largest.cpu) MHz"
+    return "No node has more than \(limit), even when it is empty. Ask for less, or add a larger node."
+  }
+
+  private static func remedy(for metric: PlacementMetric) -> String {
+    let short = metric.dimensionExhausted.names
+    let amounts = ["memory", "cpu", "disk", "cores"].filter(short.contains)
+    let remedy =
+      if !amounts.isEmpty {
+        "Ask for less \(listed(amounts)), stop other jobs, or add a node."
+      } else if short.contains(where: { $0.after("port") != nil }) {
+        "Use another port or a dynamic one, lower the count, or add a node."
+      } else if metric.nodesEvaluated == 0 {
+        "Bring up a node that may take it, or change the job's datacenters or node pool."
+      } else {
+        "Change what the job asks for, or provide a node that has it."
+      }
+    return remedy + " It is placed as soon as it fits."
+  }
+
+  // MARK: Tasks
+
+  private func taskProblems(of group: JobTally.Group) -> [Diagnostic] {
+    var found = group.taskProblems
+    if let gap = group.gap {
+      for taskProblem in TaskProblem.all(in: gap.newest, at: now) {
+        let live = found[taskProblem.task].flatMap { $0.newest.isWaiting ? nil : $0 }
+        found[taskProblem.task] = (live?.newest ?? taskProblem, (live?.count ?? 0) + gap.count)
+      }
+    } else if found.isEmpty, let culprit = tally.culprit, culprit.groupName == group.name, isDeploying(culprit),
+      culprit.clientStatus == .failed, culprit.nextAllocation == nil
+    {
+      // A canary leaves no gap.
+      for taskProblem in TaskProblem.all(in: culprit, at: now) { found[taskProblem.task] = (taskProblem, 1) }
+    } else if found.isEmpty, group.starting > 0, let replaced = group.replaced,
+      now - replaced.modifyTime < TaskProblem.probation
+    {
+      // The verdict must not vanish for the moment between one allocation's failure and that of the next.
+      for taskProblem in TaskProblem.all(in: replaced, at: now) { found[taskProblem.task] = (taskProblem, 1) }
+    }
+    return found.values.map { diagnostic(on: $0.newest, count: $0.count, in: group) }
+  }
+
+  private func isDeploying(_ allocation: Allocation) -> Bool {
+    tally.deployment.map { !$0.status.isFinal && $0.id == allocation.deploymentID } ?? false
+  }
+
+  private func diagnostic(on taskProblem: TaskProblem, count: Int, in group: JobTally.Group) -> Diagnostic {
+    var isMild = taskProblem.isWaiting || group.running > 0
+    if case .probation = taskProblem.phase, taskProblem.restarts == 1 { isMild = true }
+    var diagnostic = tally.diagnostic(
+      taskProblem.isWaiting ? .stalled : .crashing, isMild ? .warning : .error, taskProblem.summary)
+    taskProblem.name(in: &diagnostic)
+    diagnostic.deploymentID = taskProblem.allocation.deploymentID?.description ?? ""
+    diagnostic.since = taskProblem.since.unixMilliseconds
+    diagnostic.remedy = taskProblem.remedy
+    let all = max(count, group.count ?? group.live + (group.gap?.count ?? 0))
+    var spread = count == all ? "All \(all) instances are affected." : "This affects \(count) of \(all) instances."
+    if all == 1 { spread = "" }
+    let stable = isDeploying(taskProblem.allocation) ? job.details?.stableVersion : nil
+    if stable != nil {
+      let version = tally.version
+      let isCanary = taskProblem.allocation.health?.isCanary == true
+      spread =
+        isCanary ? "It is a canary of version \(version)." : sentences("This began with version \(version).", spread)
+    }
+    diagnostic.cause = sentences(taskProblem.detail, history(of: taskProblem), spread)
+    if let driver = unhealthyDriver(behind: taskProblem) {
+      // The task's attempts say nothing here, and a system job is placed again when the driver returns.
+      diagnostic.cause = sentences("The driver \(driver) is not healthy on that node.", spread)
+      diagnostic.remedy = NodeTally.remedy(forDriver: driver)
+    }
+    switch taskProblem.phase {
+    case .restarting(let time):
+      diagnostic.expect("Next try", at: time)
+      // Only this form of a restart reaches a task that is not running.
+      let restart = diagnostic.command("alloc restart -all-tasks", diagnostic.allocationID.shortID)
+      diagnostic.actions.append(Diagnostic.Action(.restart, "Retry", restart))
+    case .failed where taskProblem.allocation.nextAllocation == nil && !taskProblem.allocation.wasCutShort:
+      diagnostic.expect("Next try", at: tally.nextAttempt)
+      if job.type == .system, taskProblem.ranAt != nil {
+        diagnostic.remedy += #" With restart { mode = "delay" }, a system job keeps trying."#
+      }
+      diagnostic.actions.append(
+        Diagnostic.Action(.reschedule, "Retry", diagnostic.command("job eval -force-reschedule", job.key.id)))
+    case .failed, .probation, .waiting: break
+    }
+    diagnostic.actions +=
+      stable.map { [diagnostic.diff(tally.version), diagnostic.revert(to: $0)] } ?? [diagnostic.edit]
+    return diagnostic
+  }
+
+  /// The task's driver, if that is unhealthy on its node.
+  private func unhealthyDriver(behind taskProblem: TaskProblem) -> String? {
+    guard let driver = taskProblem.allocation.group?.tasks.first(where: { $0.name == taskProblem.task })?.driver else {
+      return nil
+    }
+    return nodes[taskProblem.allocation.nodeID]?.unhealthyDrivers[driver] == nil ? nil : driver
+  }
+
+  /// A task that runs again is no longer crashing, but its limit is still too low.
+  private func memoryKill(in group: JobTally.Group) -> Diagnostic? {
+    guard let kill = group.memoryKill, group.taskProblems[kill.task] == nil else { return nil }
+    var diagnostic = tally.diagnostic(.outOfMemory, .warning, kill.summary)
+    kill.name(in: &diagnostic)
+    diagnostic.since = kill.lastAt.unixMilliseconds
+    diagnostic.cause = sentences(kill.detail, "It is running again.")
+    diagnostic.remedy = kill.remedy
+    diagnostic.actions.append(diagnostic.edit)
+    return diagnostic
+  }
+
+  private func outOfReach(in group: JobTally.Group) -> Diagnostic? {
+    guard group.outOfReach > 0, let allocation = group.unknown?.example else { return nil }
+    let summary = "The state of \(counted(group.outOfReach, "instance")) is unknown."
+    var diagnostic = tally.diagnostic(.instancesUnknown, group.running > 0 ? .warning : .error, summary)
+    diagnostic.name(allocation)
+    diagnostic.since = allocation.modifyTime.unixMilliseconds
+    diagnostic.cause = "The node \(allocation.nodeName) is disconnected, and the group's disconnect block waits for it."
+    let stop = diagnostic.command("alloc stop", diagnostic.allocationID.shortID)
+    diagnostic.remedy = "Bring the node back. If it is off for good, give the instance up: \(stop)"
+    return diagnostic
+  }
+
+  private func templateGap(in group: JobTally.Group) -> Diagnostic? {
+    guard let allocation = group.incomplete, let gap = allocation.templateProblem else { return nil }
+    var diagnostic = tally.diagnostic(.templateIncomplete, .warning, gap.asSentence)
+    diagnostic.name(allocation)
+    diagnostic.cause = "The task runs without that value, or with an old one."
+    diagnostic.remedy =
+      "Correct the name, or provide what it names and let the job read it. If it may be absent, say so in the "
+      + "template with 'else', 'or' or 'nomadVarExists'."
+    diagnostic.actions = [diagnostic.edit]
+    return diagnostic
+  }
+
+  /// What has been tried, and whether more will be.
+  private func history(of taskProblem: TaskProblem) -> String {
+    let moves = taskProblem.allocation.rescheduleTracker?.events.count ?? 0
+    var tried = taskProblem.restarts > 0 ? ["restarted \(times(taskProblem.restarts))"] : []
+    // Only the last few are recorded.
+    if moves > 0 { tried.append("rescheduled " + (moves > 5 ? "many times" : times(moves))) }
+    let past = tried.isEmpty ? "" : "It has been \(listed(tried))."
+    switch taskProblem.phase {
+    case .probation: return sentences(past, "It is running again, for now.")
+    case .failed where taskProblem.allocation.nextAllocation != nil:
+      return sentences(past, "Its replacement is starting.")
+    case .failed where tally.nextAttempt == nil && tally.unplaced == nil:
+      return sentences(past, "It will not be tried again by itself.")
+    case .failed, .restarting, .waiting: return past
+    }
+  }
+
+  // MARK: Services
+
+  private func unserved(in group: JobTally.Group) -> Diagnostic? {
+    guard let (allocation, count) = group.unserved, let taskProblem = allocation.serviceProblem else {
+      return outage(of: group)
+    }
+    let whose = tally.groups.count > 1 ? " of group \(group.name)" : ""
+    let subject = group.live == 1 ? "The instance" : "\(count) of \(group.live) instances"
+    if let task = allocation.pausedTask { return paused(task, of: allocation, in: group) }
+    if let check = allocation.checkProblem {
+      let summary = "\(subject)\(whose) \(count == 1 ? "fails its" : "fail their") checks."
+      return failingChecks(summary, check, of: allocation, in: group)
+    }
+    let summary = "\(subject)\(whose) \(count == 1 ? "is" : "are") not healthy in Consul."
+    var diagnostic = tally.diagnostic(.serviceUnhealthy, group.running > 0 ? .warning : .error, summary)
+    diagnostic.name(allocation)
+    diagnostic.deploymentID = allocation.deploymentID?.description ?? ""
+    diagnostic.since = allocation.modifyTime.unixMilliseconds
+    diagnostic.cause = "On \(allocation.nodeName), \(taskProblem.asClause)."
+    diagnostic.remedy = "Correct the service or its check, or look at the Consul agent on that node and at its token."
+    let events = Diagnostic.Action(
+      .allocation, "Events", diagnostic.command("alloc status", diagnostic.allocationID.shortID))
+    diagnostic.actions = [events, diagnostic.edit]
+    return diagnostic
+  }
+
+  private func paused(_ task: String, of allocation: Allocation, in group: JobTally.Group) -> Diagnostic {
+    let summary = "The container of task \(task.asClause) is paused on \(allocation.nodeName)."
+    var diagnostic = tally.diagnostic(.containerPaused, group.running > 0 ? .warning : .error, summary)
+    diagnostic.name(allocation)
+    diagnostic.since = allocation.modifyTime.unixMilliseconds
+    diagnostic.cause = "Somebody has paused it through its engine, so it does no work and answers no request."
+    diagnostic.remedy = "Let it go on with 'docker unpause' or 'podman unpause' on that node."
+    let events = diagnostic.command("alloc status", diagnostic.allocationID.shortID)
+    diagnostic.actions = [Diagnostic.Action(.allocation, "Events", events)]
+    return diagnostic
+  }
+
+  /// Instances get time to start without a word, unless the group has served before and now has none that does.
+  private func outage(of group: JobTally.Group) -> Diagnostic? {
+    let isDown = group.running + group.crashing == 0
+    // A deployment that is held up has a verdict of its own.
+    let overdue = group.overdue.flatMap { isDeploying($0) ? nil : $0 }
+    guard let allocation = (isDown ? group.awaited : nil) ?? overdue, let check = allocation.failingChecks.first else {
+      return nil
+    }
+    let whose = tally.groups.count > 1 ? " of group \(group.name)" : ""
+    let problem = "\(check.check.quoted) of the service \(check.service.quoted): \(check.problem)"
+    let summary =
+      isDown ? "No instance\(whose) passes its checks yet." : "An instance\(whose) does not pass its checks yet."
+    var diagnostic = failingChecks(summary, problem, of: allocation, in: group)
+    diagnostic.severity = .warning
+    diagnostic.remedy = "It may still be starting. If not, its logs and the check's output say what it lacks."
+    return diagnostic
+  }
+
+  private func failingChecks(_ summary: String, _ check: String, of allocation: Allocation, in group: JobTally.Group)
+    -> Diagnostic
+  {
+    var diagnostic = tally.diagnostic(.checksFailing, group.running > 0 ? .warning : .error, summary)
+    diagnostic.name(allocation)
+    diagnostic.deploymentID = allocation.deploymentID?.description ?? ""
+    diagnostic.since = (allocation.failingChecks.first?.since ?? allocation.modifyTime).unixMilliseconds
+    let isCanary = allocation.health?.isCanary == true && isDeploying(allocation)
+    diagnostic.cause = sentences(
+      "On \(allocation.nodeName), the check \(check.asClause).",
+      isCanary ? "It is a canary of version \(tally.version)." : "")
+    diagnostic.remedy = "Read the check's output and the logs, and correct the job or what it depends on."
+    let id = diagnostic.allocationID.shortID
+    let task = allocation.group.flatMap { Self.task(behind: allocation.failingChecks.first?.service, in: $0) } ?? ""
+    diagnostic.task = task
+    // A check only says that requests fail. The reason, such as a database that refuses, is in the task's last lines.
+    if !task.isEmpty { diagnostic.run = "\(allocation.id)/\(task)/\(allocation.modifyTime.unixNanoseconds)" }
+    diagnostic.actions = [
+      Diagnostic.Action(.allocation, "Checks", diagnostic.command("alloc checks", id)),
+      Diagnostic.Action(
+        .logs, "Logs",
+        task.isEmpty ? diagnostic.command("alloc logs -stderr", id) : diagnostic.command("alloc logs -stderr", id, task)
+      ),
+    ]
+    diagnostic.actions += isDeploying(allocation) ? [diagnostic.change(.fail, "Fail")] : [diagnostic.edit]
+    return diagnostic
+  }
+
+  /// The task that has the service or that the service names, or else the first main task.
+  private static func task(behind service: String?, in group: JobGroup) -> String? {
+    let named = group.services.first { $0.name == service }?.task
+    let owner = group.tasks.first { task in task.name == named || task.services.contains { $0.name == service } }
+    return (owner ?? group.tasks.first { !$0.has(\.lifecycle) })?.name
+  }
+
+  // MARK: Children
+
+  /// With `prohibit_overlap`, a run that hangs ends all later ones. Without it, runs that hang pile up.
+  private var overdueRun: Diagnostic? {
+    guard let (run, count) = tally.overdueRun else { return nil }
+    let launches = count == 1 ? "1 launch" : "\(count)\(count == JobTally.launchesMax ? " or more" : "") launches"
+    var diagnostic: Diagnostic
+    if job.prohibitsOverlap {
+      let summary = "A run is still going, so \(launches) \(count == 1 ? "was" : "were") skipped."
+      diagnostic = tally.diagnostic(.runsBlocked, count > 2 ? .error : .warning, summary)
+      diagnostic.cause = "The job has prohibit_overlap, and \(run.job.key.id) has not ended."
+      diagnostic.remedy =
+        "If the run hangs, stop it; the next launch then takes place. max_run_duration limits every run."
+    } else {
+      let live = tally.runs.count(where: \.isLive)
+      diagnostic = tally.diagnostic(.runOverdue, .warning, "A run is still going, \(launches) later.")
+      diagnostic.cause = sentences(
+        "The run \(run.job.key.id) has not ended.", live > 1 ? "\(live) runs are going at once." : "")
+      diagnostic.remedy = "If the run hangs, stop it. max_run_duration limits every run."
+    }
+    diagnostic.childID = run.job.key.id
+    diagnostic.since = run.job.submitTime.unixMilliseconds
+    if let allocation = run.recent.first(where: { !$0.isTerminal }), let task = allocation.group?.tasks.first?.name {
+      diagnostic.name(allocation)
+      let logs = diagnostic.command("alloc logs -stderr", diagnostic.allocationID.shortID, task)
+      diagnostic.actions.append(Diagnostic.Action(.logs, "Logs", logs))
+    }
+    diagnostic.actions.append(
+      Diagnostic.Action(.stopRun, "Stop the run", diagnostic.command("job stop", run.job.key.id)))
+    return diagnostic
+  }
+
+  private var failedRuns: Diagnostic? {
+    let failed = tally.failedRuns
+    guard let newest = failed.first, let oldest = failed.last else { return nil }
+    let isTrying = newest.groups.contains { $0.crashing > 0 } || newest.nextAttempt != nil
+    let summary =
+      failed.count > 1
+      ? "The last \(failed.count) runs failed." : isTrying ? "The last run is failing." : "The last run failed."
+    var diagnostic = tally.diagnostic(.runsFailed, .error, summary)
+    diagnostic.since = oldest.job.submitTime.unixMilliseconds
+    diagnostic.expect("Next run", at: job.details?.nextLaunch)
+    let taskProblems = newest.groups.flatMap { group in
+      group.taskProblems.values.map(\.newest) + (group.gap.map { TaskProblem.all(in: $0.newest, at: now) } ?? [])
+    }
+    if let taskProblem = taskProblems.first(where: { !$0.isWaiting }) {
+      diagnostic.cause = sentences(taskProblem.summary, taskProblem.detail)
+      diagnostic.remedy = taskProblem.remedy
+      taskProblem.name(in: &diagnostic)
+    }
+    if !job.isParameterized {
+      diagnostic.actions.append(
+        Diagnostic.Action(.runNow, "Run now", diagnostic.command("job periodic force", job.key.id)))
+    }
+    diagnostic.actions.append(diagnostic.edit)
+    return diagnostic
+  }
+
+  /// Runs that fit nowhere or do not start, as one verdict on their parent.
+  private var waitingRun: Diagnostic? {
+    let waiting = tally.runs.filter { $0.row.unplaced + $0.row.starting > 0 }.compactMap { run in
+      JobDiagnostics(tally: run, nodes: nodes).all.first { $0.kind == .unplaced || $0.kind == .stalled }
+    }
+    guard var diagnostic = waiting.first else { return nil }
+    diagnostic.subject = job.key.id
+    diagnostic.jobID = job.key.id
+    diagnostic.since = waiting.last?.since ?? 0
+    if diagnostic.kind == .unplaced {
+      let count = waiting.count { $0.kind == .unplaced }
+      diagnostic.summary = "\(count == 1 ? "A run" : "\(count) runs") cannot be placed."
+    }
+    diagnostic.actions = diagnostic.actions.filter { $0.kind != .edit } + [diagnostic.edit]
+    return diagnostic
+  }
+}
+
+extension JobTally {
+  func diagnostic(_ kind: Diagnostic.Kind, _ severity: Diagnostic.Severity, _ summary: String) -> Diagnostic {
+    var diagnostic = Diagnostic(kind, severity, job.key.id, summary)
+    diagnostic.namespace = job.key.namespace
+    diagnostic.jobID = job.key.id
+    return diagnostic
+  }
+}
+
+extension Diagnostic {
+  var edit: Action {
+    Action(.edit, "Edit", "nomad job run " + (jobID.hasPrefix("-") ? "-- " : "") + (jobID + ".nomad.hcl").forShell)
+  }
+}

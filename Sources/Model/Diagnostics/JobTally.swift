@@ -1,0 +1,472 @@
+import Base
+import JobRules
+import Wire
+import Workload
+
+/// All that a survey has gathered about one job. Its size does not grow with the number of healthy allocations.
+final class JobTally {
+  /// The instances of one group.
+  struct Group {
+    let name: String
+    /// Nil if only the job's stub is known, or if it runs on every node.
+    var count: Int?
+    /// With one task, an allocation's status is that of its task.
+    var hasOneTask = false
+    var running = 0, starting = 0, complete = 0
+    /// Those that have not ended, and have a task that fails.
+    var crashing = 0
+    /// Those that run, but whose checks fail or whose services Consul refuses: the newest, and how many.
+    var unserved: (newest: Allocation, count: Int)?
+    /// One that was restarted or replaces another, and whose checks have not passed yet.
+    var awaited: Allocation?
+    /// One whose checks have not passed in the time that a start usually takes.
+    var overdue: Allocation?
+    /// Those on disconnected nodes that were not replaced: one of them, and how many.
+    var unknown: (example: Allocation, count: Int)?
+    /// One that runs although a template names something absent or forbidden.
+    var incomplete: Allocation?
+    /// Those of `running` that have the job's current version, and of whose health there is no doubt.
+    var proven = 0
+    /// The last kill for memory, a short while ago, of a task that runs again.
+    var memoryKill: TaskProblem?
+    /// Nil unless the group has a volume and may move.
+    var volumeUse: VolumeUse?
+    /// By task: the newest trouble of an allocation that has not ended, and how many have one.
+    var taskProblems: NameMap<(newest: TaskProblem, count: Int)> = [:]
+    /// Allocations that have failed and were not replaced: the newest, and how many.
+    var failed: (newest: Allocation, count: Int)?
+    /// The newest that has failed and was replaced.
+    var replaced: Allocation?
+    /// Of a job that runs on every node: the newest allocation of each, if that has failed.
+    var byNode: [RecordID<NodeProfile>?: (createIndex: UInt64, failed: Allocation?)] = [:]
+
+    var live: Int { running + starting + crashing + (unserved?.count ?? 0) }
+
+    /// How many instances are lacking because their nodes are disconnected.
+    var outOfReach: Int { max(0, min(unknown?.count ?? 0, count.map { $0 - live - complete } ?? .max)) }
+
+    /// The failed allocations that leave a gap. Older ones may have been made up for without a link to them.
+    var gap: (newest: Allocation, count: Int)? {
+      let onNodes = byNode.values.compactMap(\.failed)
+      if let newest = onNodes.max(by: { ($0.modifyIndex, $0.id) < ($1.modifyIndex, $1.id) }) {
+        return (newest, onNodes.count)
+      }
+      guard let failed else { return nil }
+      let missing = min(failed.count, count.map { $0 - live - complete } ?? .max)
+      return missing > 0 ? (failed.newest, missing) : nil
+    }
+  }
+
+  let job: JobOutline
+  let now: ScanClock
+  private(set) var groups: [Group] = []
+  private(set) var held = Overview.Amounts()
+  private(set) var index: UInt64
+  var children: [JobTally] = []
+  var claims: [VolumeClaim] = []
+  /// One of its instances is on a node that does not answer. The verdict for that is the node's.
+  var isOnSilentNode = false
+  private var services: [Overview.JobRow.Service] = []
+  /// The IDs of the registrations that have a failing check.
+  private var failingServices: Set<String> = []
+  /// A canary of the current deployment crashes or fails its checks.
+  private(set) var hasFailingCanary = false
+  /// An instance that was once healthy crashes or fails its checks, which no failed deployment explains.
+  private(set) var hasRelapse = false
+
+  /// The two that were created last, newest first.
+  private(set) var deployments: [Deployment] = []
+  /// Of `watched`: the allocation that best shows why it is not done.
+  private(set) var culprit: Allocation?
+  private var blocked: Evaluation?
+  private var lastPlanned: Evaluation?
+  /// When the next failed allocation is replaced.
+  private(set) var nextAttempt: WallTime?
+  /// The allocations that changed last, newest first.
+  private(set) var recent: [Allocation] = []
+
+  private static let startPatience = Interval.seconds(30)
+  private static let placementPatience = Interval.seconds(5)
+  private static let recentMax = 4
+  private static let servicesMax = 4, addressesMax = 3
+  /// How long a rollback stays worth a verdict.
+  private static let rollbackMemory = Interval.hours(1)
+
+  init(_ job: JobOutline, at now: WallTime) {
+    self.job = job
+    self.now = ScanClock(now)
+    index = job.modifyIndex
+    guard !job.isParent else { return }
+    groups = (job.details?.job.groups ?? []).map {
+      var group = Group(name: $0.name, count: job.type.runsEverywhere ? nil : $0.count, hasOneTask: $0.tasks.count == 1)
+      if !job.type.runsEverywhere, !$0.volumes.isEmpty { group.volumeUse = VolumeUse() }
+      return group
+    }
+  }
+
+  var version: UInt64 { job.details?.job.version ?? deployments.first?.jobVersion ?? 0 }
+
+  /// The deployment of the current version.
+  var deployment: Deployment? { deployments.first.flatMap { $0.jobVersion == version ? $0 : nil } }
+
+  /// The deployment whose failure has led to the current version, a short while ago.
+  var rolledBack: Deployment? {
+    deployments.first {
+      $0.status == .failed && $0.jobVersion &+ 1 == version && $0.rollbackVersion != nil
+        && now - $0.modifyTime < Self.rollbackMemory
+    }
+  }
+
+  /// Whether all instances that are wanted run the current version and are well, whatever became of its deployment.
+  var hasRecovered: Bool {
+    unplaced == nil && groups.contains { $0.proven > 0 }
+      && groups.allSatisfy { $0.proven == $0.live && $0.proven >= $0.count ?? 0 && $0.gap == nil }
+  }
+
+  /// The deployment that a verdict may be about.
+  private lazy var watched = rolledBack ?? deployment.flatMap { $0.status == .successful ? nil : $0 }
+  // Each allocation is compared with these two, and each look at `watched` copies the deployment.
+  private lazy var watchedID = watched?.id
+  private lazy var hasWatchedFailed = watched?.status == .failed
+
+  /// By group: why some of its instances have no node.
+  var unplaced: (evaluation: Evaluation, groups: NameMap<PlacementMetric>)? {
+    // An evaluation of a system job may be about one node only, so a later success says nothing about the others.
+    let isBlocked = blocked.map { job.type.runsEverywhere || $0.modifyIndex >= lastPlanned?.modifyIndex ?? 0 } ?? false
+    guard !job.isStopped, let evaluation = isBlocked ? blocked : lastPlanned, !evaluation.failedGroups.isEmpty else {
+      return nil
+    }
+    guard job.type == .system else { return (evaluation, evaluation.failedGroups) }
+    // An instance stays on a node that no longer suits its job. The scheduler then finds no node, but none lacks one.
+    let lacking = evaluation.failedGroups.filter { name, metric in
+      let suitsNoNode = metric.nodesEvaluated > 0 && metric.nodesFiltered >= metric.nodesEvaluated
+      return !suitsNoNode || !groups.contains { $0.name == name && $0.live > 0 }
+    }
+    return lacking.isEmpty ? nil : (evaluation, NameMap(sorted: lacking))
+  }
+
+  func add(_ deployment: Deployment) {
+    guard deployment.jobCreateIndex == job.createIndex else { return }
+    index = max(index, deployment.modifyIndex)
+    deployments = Array((deployments + [deployment]).sorted { $0.createIndex > $1.createIndex }.prefix(2))
+  }
+
+  func add(_ evaluation: Evaluation) {
+    guard evaluation.createIndex >= job.createIndex else { return }
+    index = max(index, evaluation.modifyIndex)
+    switch evaluation.status {
+    case .blocked where !evaluation.failedGroups.isEmpty:
+      if evaluation.modifyIndex >= blocked?.modifyIndex ?? 0 { blocked = evaluation }
+    case .complete: if evaluation.modifyIndex >= lastPlanned?.modifyIndex ?? 0 { lastPlanned = evaluation }
+    case .pending where !evaluation.waitUntil.isZero && evaluation.triggeredBy != Trigger.disconnectTimeout:
+      nextAttempt = min(nextAttempt ?? evaluation.waitUntil.wall, evaluation.waitUntil.wall)
+    default: break
+    }
+  }
+
+  /// Precondition: all allocations have been added.
+  func add(_ registration: ServiceRegistration) {
+    guard !failingServices.contains(registration.key.name), let position = position(ofService: registration.name) else {
+      return
+    }
+    services[position].passing += 1
+    guard services[position].addresses.count < Self.addressesMax else { return }
+    let host = registration.address.contains(":") ? "[\(registration.address)]" : registration.address
+    services[position].addresses.append(registration.port > 0 ? "\(host):\(registration.port)" : host)
+    services[position].address = services[position].addresses[0]
+  }
+
+  func addFailingServices(of allocation: Allocation) {
+    for check in allocation.failingChecks {
+      failingServices.insert(check.serviceID)
+      if let position = position(ofService: check.service) { services[position].failing += 1 }
+    }
+  }
+
+  /// Adds the service if it is new; nil if there is no room for it.
+  private func position(ofService name: String) -> Int? {
+    if let known = services.firstIndex(where: { $0.name == name }) { return known }
+    guard services.count < Self.servicesMax else { return nil }
+    var service = Overview.JobRow.Service()
+    service.name = name
+    services.append(service)
+    return services.count - 1
+  }
+
+  /// `isHealthUnknown`: it was found unhealthy once, and its client would not report if that has changed.
+  /// Precondition: all deployments have been added.
+  func add(_ allocation: Allocation, isHealthUnknown: Bool) {
+    index = max(index, allocation.modifyIndex)
+    let status = allocation.clientStatus
+    let isLive = !allocation.isTerminal
+    if isLive { held.add(allocation.claim) }
+    // Of an earlier job with the same ID.
+    guard allocation.createIndex >= job.createIndex else { return }
+    remember(allocation)
+    if let watchedID, allocation.deploymentID == watchedID { suspect(allocation) }
+    let name = allocation.groupName
+    if job.details == nil, !groups.contains(where: { $0.name == name }) { groups.append(Group(name: name)) }
+    guard let position = groups.indices.first(where: { groups[$0].name == name }) else { return }
+    groups[position].volumeUse?.add(allocation)
+    if isLive {
+      if status != .unknown { count(allocation, isHealthUnknown: isHealthUnknown, in: &groups[position]) }
+      if status == .unknown, allocation.nextAllocation == nil {
+        groups[position].unknown = (allocation, (groups[position].unknown?.count ?? 0) + 1)
+      }
+    } else if status == .complete, allocation.desiredStatus == .run, isCurrent(allocation), !allocation.wasCutShort {
+      groups[position].complete += 1
+    }
+    let hasFailed = (status == .failed && allocation.desiredStatus == .run) || allocation.wasCutShort
+    let isFailure = hasFailed && allocation.nextAllocation == nil
+    if isFailure, allocation.health?.isHealthy == true { hasRelapse = true }
+    if job.type.runsEverywhere {
+      guard allocation.createIndex >= groups[position].byNode[allocation.nodeID]?.createIndex ?? 0 else { return }
+      let failed = isFailure && isCurrent(allocation) ? allocation : nil
+      groups[position].byNode[allocation.nodeID] = (allocation.createIndex, failed)
+    } else if isFailure, !job.type.ends || isCurrent(allocation) {
+      let earlier = groups[position].failed
+      let newest = earlier.flatMap { $0.newest.modifyIndex > allocation.modifyIndex ? $0.newest : nil } ?? allocation
+      groups[position].failed = (newest, (earlier?.count ?? 0) + 1)
+    } else if status == .failed, allocation.nextAllocation != nil, isCurrent(allocation),
+      allocation.modifyIndex >= groups[position].replaced?.modifyIndex ?? 0
+    {
+      groups[position].replaced = allocation
+    }
+  }
+
+  private func isCurrent(_ allocation: Allocation) -> Bool { allocation.job.map { $0.version == version } ?? true }
+
+  private func count(_ allocation: Allocation, isHealthUnknown: Bool, in group: inout Group) {
+    let isRunning = allocation.clientStatus == .running
+    // Most allocations of a large cluster end here, without their task states being decoded.
+    let isSettled =
+      isRunning && group.hasOneTask && now - allocation.modifyTime > TaskProblem.longestProbation
+    let taskProblems = isSettled ? [] : TaskProblem.all(in: allocation, at: now)
+    for taskProblem in taskProblems {
+      Self.count(taskProblem, in: &group.taskProblems[taskProblem.task, default: (taskProblem, 0)])
+    }
+    let isCrashing = taskProblems.contains { !$0.isWaiting }
+    if isCrashing || allocation.serviceProblem != nil {
+      if allocation.health?.isCanary == true { hasFailingCanary = true }
+      if allocation.health?.isHealthy == true { hasRelapse = true }
+    }
+    if isRunning, !isSettled, taskProblems.isEmpty, let kill = TaskProblem.recentMemoryKill(in: allocation, at: now),
+      group.memoryKill.map({ $0.lastAt < kill.lastAt }) ?? true
+    {
+      group.memoryKill = kill
+    }
+    if isRunning, group.incomplete == nil, allocation.templateProblem != nil { group.incomplete = allocation }
+    if isCrashing {
+      group.crashing += 1
+    } else if isRunning, allocation.serviceProblem != nil {
+      let earlier = group.unserved
+      let newest = earlier.flatMap { $0.newest.createIndex > allocation.createIndex ? $0.newest : nil } ?? allocation
+      group.unserved = (newest, (earlier?.count ?? 0) + 1)
+    } else if isRunning, taskProblems.isEmpty, allocation.failingChecks.first?.kind != .starting,
+      group.hasOneTask || job.type.ends || allocation.unstartedMainTasks(allocation.taskStates()).isEmpty
+    {
+      group.running += 1
+      if !isHealthUnknown, isCurrent(allocation) { group.proven += 1 }
+    } else {
+      group.starting += 1
+      guard isRunning, taskProblems.isEmpty, let check = allocation.failingChecks.first else { return }
+      if group.awaited == nil, allocation.followsEarlierRun { group.awaited = allocation }
+      if group.overdue == nil, check.kind == .starting, now - check.since > Self.startPatience {
+        group.overdue = allocation
+      }
+    }
+  }
+
+  private static func count(_ taskProblem: TaskProblem, in alike: inout (newest: TaskProblem, count: Int)) {
+    alike.count += 1
+    if !alike.newest.outranks(taskProblem) { alike.newest = taskProblem }
+  }
+
+  private func suspect(_ allocation: Allocation) {
+    guard allocation.health?.isHealthy != true else { return }
+    // While the deployment goes on, a failure that has been replaced holds nothing up.
+    let isOver = hasWatchedFailed
+    func weight(_ one: Allocation) -> Int {
+      if one.clientStatus == .failed, isOver || one.nextAllocation == nil { return 3 }
+      return one.isTerminal && !isOver ? 0 : one.health?.isHealthy == false ? 2 : 1
+    }
+    if let culprit, (weight(culprit), allocation.createIndex) >= (weight(allocation), culprit.createIndex) { return }
+    culprit = allocation
+  }
+
+  private func remember(_ allocation: Allocation) {
+    let time = allocation.modifyTime
+    if recent.count == Self.recentMax {
+      guard recent[Self.recentMax - 1].modifyTime < time else { return }
+      recent.removeLast()
+    }
+    recent.insert(allocation, at: recent.firstIndex { $0.modifyTime < time } ?? recent.count)
+  }
+
+  // MARK: The row
+
+  /// Precondition: everything has been added.
+  private(set) lazy var row: Overview.JobRow = {
+    var row = Overview.JobRow()
+    row.id = job.key.id
+    row.namespace = job.key.namespace
+    row.name = job.name
+    row.type = job.type
+    row.version = version
+    row.isPeriodic = job.isPeriodic
+    row.isParameterized = job.isParameterized
+    row.cpu = held.cpu
+    row.memoryMB = held.memoryMB
+    row.index = index
+    row.services = services
+    row.services.sort { $0.name < $1.name }
+    row.nextAt = job.details?.nextLaunch?.unixMilliseconds ?? 0
+    for group in groups {
+      row.running += group.running
+      row.starting += group.starting
+      row.complete += job.type.ends ? group.complete : 0
+      row.failing += job.isStopped ? 0 : group.crashing + (group.unserved?.count ?? 0) + (group.gap?.count ?? 0)
+      row.failing += job.isStopped || job.type.ends ? 0 : group.outOfReach
+    }
+    row.unplaced = unplaced?.groups.values.reduce(0) { $0 + $1.unplacedCount(of: job.type) } ?? 0
+    let present = row.running + row.starting + row.complete + row.failing + row.unplaced
+    let counts = groups.compactMap(\.count)
+    row.wanted = job.isStopped ? 0 : counts.isEmpty ? present : counts.reduce(0, &+)
+    row.state = state(of: row)
+    if job.isParent { addRuns(to: &row) }
+    return row
+  }()
+
+  private func state(of row: Overview.JobRow) -> Overview.JobRow.State {
+    if job.isStopped { return .stopped }
+    if row.failing + row.unplaced > 0 { return row.running + row.complete > 0 ? .degraded : .failing }
+    if nowhereSince != nil { return .failing }
+    if isOnSilentNode, !job.type.ends { return .degraded }
+    if let deployment, !deployment.status.isFinal { return .deploying }
+    if row.starting > 0 { return .starting }
+    if row.running > 0 { return deployment?.status == .failed && !hasRecovered ? .degraded : .running }
+    if job.type.ends, row.complete > 0 || (lastPlanned != nil && nextAttempt == nil) { return .complete }
+    return row.wanted == 0 && lastPlanned != nil && !job.type.runsEverywhere ? .stopped : .starting
+  }
+
+  /// Since when a system job has had no instance on any node, unless that may be the moment between two of them.
+  var nowhereSince: WallTime? {
+    guard job.type == .system, !isLive, job.details?.job.groups.contains(where: { $0.count > 0 }) == true else {
+      return nil
+    }
+    let since = max(job.submitTime, recent.first?.modifyTime ?? job.submitTime)
+    return now - since > Self.placementPatience ? since : nil
+  }
+
+  /// A run without a finished allocation reads as complete too, but has done no work.
+  var hasSucceeded: Bool { row.state == .complete && row.complete > 0 }
+
+  /// The children, newest first.
+  private(set) lazy var runs = children.sorted { $0.job.createIndex > $1.job.createIndex }
+
+  /// The newest runs that have failed, back to the last that succeeded. Those without an outcome are passed over.
+  var failedRuns: [JobTally] {
+    Array(runs.lazy.filter { $0.row.failing > 0 || $0.hasSucceeded }.prefix { $0.row.failing > 0 })
+  }
+
+  /// The oldest run that goes on for unusually long, and how many launches have come due meanwhile, up to
+  /// `launchesMax`. With `prohibit_overlap` the leader has skipped them.
+  private(set) lazy var overdueRun: (run: JobTally, launches: Int)? = {
+    guard let schedule = job.details?.schedule, let run = runs.last(where: \.isLive) else { return nil }
+    // Some jobs are meant to outlast a launch now and then.
+    let usual = runs.filter { $0.row.state == .complete }.compactMap { earlier in
+      earlier.endedAt.map { $0 - earlier.job.submitTime }
+    }
+    let age = now - run.job.submitTime
+    guard age > (usual.max() ?? .zero) * 2 else { return nil }
+    var time = job.prohibitsOverlap ? max(run.job.submitTime, job.submitTime) : run.job.submitTime
+    var launches = 0
+    // Launches come due by the calendar, and not at an age.
+    now.expectChange(in: .zero)
+    while launches < Self.launchesMax, let launch = schedule.next(after: time)?.time, launch <= now.wall {
+      time = launch
+      launches += 1
+    }
+    // Where runs may overlap, a long one holds nothing up, and a forced one may begin just before a launch.
+    let patience: Interval = job.prohibitsOverlap ? .zero : launches > 1 ? .seconds(30) : .hours(1)
+    return launches > 0 && age > patience ? (run, launches) : nil
+  }()
+
+  static let launchesMax = 100
+
+  var isLive: Bool { groups.contains { $0.live > 0 } }
+
+  /// Whether an instance will be placed when there is room. A sysbatch job that suits no node has ended instead.
+  var awaitsPlacement: Bool {
+    unplaced?.groups.values.contains { job.type != .sysbatch || $0.nodesExhausted > 0 } ?? false
+  }
+
+  private func addRuns(to row: inout Overview.JobRow) {
+    for child in children {
+      row.running += child.row.running
+      row.starting += child.row.starting
+      row.unplaced += child.row.unplaced
+      row.cpu &+= child.row.cpu
+      row.memoryMB &+= child.row.memoryMB
+      row.index = max(row.index, child.index)
+    }
+    row.wanted = row.running + row.starting + row.unplaced
+    row.runs = runs.prefix(10).map { child in
+      var run = Overview.JobRow.Run()
+      run.jobID = child.job.key.id
+      run.at = child.job.submitTime.unixMilliseconds
+      run.state = child.row.state
+      return run
+    }
+    guard !job.isStopped else { return }
+    row.state = !failedRuns.isEmpty || row.unplaced > 0 ? .failing : row.wanted > 0 ? .running : .waiting
+    if row.state == .running, overdueRun != nil { row.state = .degraded }
+  }
+}
+
+extension TaskProblem {
+  /// Whether it makes the better example of its task's troubles. The choice is steady, so that a verdict does not jump
+  /// between instances that crash in turn.
+  fileprivate func outranks(_ other: TaskProblem) -> Bool {
+    isWaiting != other.isWaiting ? other.isWaiting : allocation.createIndex >= other.allocation.createIndex
+  }
+}
+
+extension Allocation {
+  /// Why it does not serve although its tasks run; nil if its client reports no such thing.
+  var serviceProblem: String? { description(after: Self.serviceProblemPrefix) }
+
+  /// The check that fails and its problem, if that is the `serviceProblem` and Consul has no part in it.
+  var checkProblem: String? { description(after: Self.checkProblemPrefix) }
+
+  /// The task whose container is paused, if that is the `serviceProblem`.
+  var pausedTask: String? { description(after: Self.pausedContainerPrefix) }
+
+  /// What a template names in vain, if nothing worse is wrong.
+  var templateProblem: String? { description(after: Self.templateProblemPrefix) }
+
+  /// The names of the tasks without a `lifecycle` that wait for a start. `states` are those of its tasks.
+  func unstartedMainTasks(_ states: NameMap<TaskState>) -> [String] {
+    (group?.tasks ?? []).filter { !$0.has(\.lifecycle) && states[$0.name]?.state == .pending }.map(\.name)
+  }
+
+  fileprivate var followsEarlierRun: Bool {
+    previousAllocation != nil || taskStates().values.contains { $0.restarts > 0 }
+  }
+
+  private func description(after prefix: String) -> String? {
+    clientDescription.utf8.starts(with: prefix.utf8) ? String(clientDescription.dropFirst(prefix.count)) : nil
+  }
+}
+
+extension PlacementMetric {
+  /// How many instances this failure stands for.
+  func unplacedCount(of type: JobType) -> Int {
+    min(max(0, type.runsEverywhere ? nodesExhausted &- 1 : coalescedFailures), 1 << 30) + 1
+  }
+}
+
+extension Deployment {
+  /// The version to which the job went back when this deployment failed; nil if it did not.
+  var rollbackVersion: UInt64? { statusDescription.after(" - rolling back to job version ").flatMap { UInt64($0) } }
+}

@@ -1,0 +1,222 @@
+import Base
+import Wire
+import Workload
+
+/// What a node's own record tells about whether `NodeTally` may find a verdict on it.
+public struct NodeSymptoms: Sendable {
+  /// The node's name, which need not be unique.
+  public let name: String
+  /// If not, the node has a verdict only when an allocation needs one of `unhealthyDrivers`.
+  public let hasProblem: Bool
+  /// The names of the drivers that it reports as unhealthy.
+  public let unhealthyDrivers: [String]
+  /// What the node has announced, in the text form of `Expiry`.
+  public let expiries: String?
+
+  /// Decodes the node's drivers and events. Each new verdict of `NodeTally` needs a sign here.
+  public init(_ node: Node) {
+    name = node.name
+    hasProblem =
+      node.status != Node.ready || node.eligibility == Node.ineligible || node.isDraining || node.silentSince != nil
+      || node.attribute(Pressure.attribute) != nil
+    unhealthyDrivers = Array(node.unhealthyDrivers.names)
+    expiries = node.attribute(Expiry.attribute)
+  }
+}
+
+/// All that a survey has gathered about one node.
+struct NodeTally {
+  let node: Node
+  private(set) var row = Overview.NodeRow()
+  /// Allocations that were lost with it, or whose state is unknown.
+  private var stranded = 0
+  /// Empty unless the node is ready, since what it has said last may no longer be true.
+  let unhealthyDrivers: NameMap<DriverReport>
+  /// By unhealthy driver: the jobs that need it here, and whether one of them has not been replaced elsewhere.
+  private var driverUsers: NameMap<(jobs: Set<String>, isUrgent: Bool)> = [:]
+
+  /// With more verdicts of one kind, they become one.
+  private static let alikeMax = 5
+
+  init(_ outline: NodeOutline) {
+    node = outline.node
+    unhealthyDrivers = node.status == Node.ready ? node.unhealthyDrivers : [:]
+    row.id = node.spelledID
+    row.name = node.name
+    row.address = outline.address
+    row.version = outline.version
+    row.datacenter = node.datacenter
+    row.pool = node.nodePool.isEmpty ? "default" : node.nodePool
+    row.status = node.status
+    row.isDraining = outline.isDraining
+    row.isEligible = node.eligibility != Node.ineligible
+    row.index = node.modifyIndex
+    // A node whose resources cannot be read gets no work either, so it rightly shows none.
+    guard let capacity = try? node.capacity.decoded() else { return }
+    if let cores = node.attribute("cpu.numcores").flatMap({ Int64($0) }), cores > 0 {
+      row.coreMHz = capacity.cpu / cores
+    }
+    let kept = (try? node.reservation.decoded()) ?? NodeReservation()
+    row.total = Overview.Amounts(cpu: capacity.cpu, memoryMB: capacity.memoryMB, diskMB: capacity.diskMB)
+      .less(Overview.Amounts(cpu: kept.cpu, memoryMB: kept.memoryMB, diskMB: kept.diskMB))
+  }
+
+  mutating func add(_ allocation: Allocation) {
+    row.index = max(row.index, allocation.modifyIndex)
+    let status = allocation.clientStatus
+    if status == .unknown || (status == .lost && allocation.modifyIndex >= node.modifyIndex) { stranded += 1 }
+    guard !allocation.isTerminal else { return }
+    if row.allocations == 0 { row.isSilent = node.silentSince != nil }
+    row.allocations += 1
+    row.reserved.add(allocation.claim)
+  }
+
+  var takesWork: Bool { row.status == Node.ready && row.isEligible && !row.isDraining }
+
+  /// Notes which of the unhealthy drivers the allocation needs, or needed until it failed. `job` is shown for it.
+  mutating func recordDrivers(of allocation: Allocation, job: String) {
+    guard !allocation.isTerminal || allocation.clientStatus == .failed else { return }
+    let isUrgent = allocation.desiredStatus == .run && allocation.nextAllocation == nil
+    for task in allocation.group?.tasks ?? [] {
+      // An engine that was never found since the agent started may have been removed on purpose.
+      guard let driver = unhealthyDrivers[task.driver], isUrgent || driver.isDetected else { continue }
+      var users = driverUsers[task.driver] ?? ([], false)
+      users.jobs.insert(job)
+      users.isUrgent = users.isUrgent || isUrgent
+      driverUsers[task.driver] = users
+    }
+  }
+
+  /// The verdicts on all nodes of a region, which are sorted by name.
+  static func diagnostics(on nodes: [NodeTally], merging: Bool = true) -> [Diagnostic] {
+    guard !nodes.isEmpty else {
+      var diagnostic = Diagnostic(.noNodes, .warning, "Cluster", "There is no node yet, so no job can run.")
+      diagnostic.remedy =
+        "Start an agent as a client. In a cluster that 'nomadd init' made, 'nomadd join-token client' prints the "
+        + "command."
+      return [diagnostic]
+    }
+    // A machine that was set up anew leaves its former self behind.
+    let ready = Set(nodes.filter { $0.row.status == Node.ready }.map { [$0.row.name, $0.row.address] })
+    let all = nodes.filter { $0.row.status != Node.down || !ready.contains([$0.row.name, $0.row.address]) }
+      .flatMap { [$0.diagnostic].compactMap(\.self) + $0.taskProblems }
+    let kinds: [(Diagnostic.Kind, String)] = [
+      (.nodeDown, nodes.contains(where: \.row.isSilent) ? "are down or do not answer" : "are down"),
+      (.nodeDraining, "are draining"), (.nodeIneligible, "take no new work"),
+      (.nodeAwaited, "have not found the restored cluster"), (.driverUnhealthy, "have an unhealthy driver"),
+      (.diskFull, "have little or no disk left"), (.memoryFull, "have little memory left"),
+    ]
+    return kinds.flatMap { kind, predicate in
+      let alike = all.filter { $0.kind == kind }
+      guard merging, alike.count > alikeMax else { return alike }
+      let severity = alike.map(\.severity).min { $0.rank < $1.rank } ?? .warning
+      var diagnostic = Diagnostic(kind, severity, "Nodes", "\(alike.count) of \(nodes.count) nodes \(predicate).")
+      diagnostic.cause = "They are \(listed(alike.map(\.subject)))."
+      diagnostic.since = alike.map(\.since).min() ?? 0
+      if kind == .nodeAwaited {
+        diagnostic.remedy = "Run 'nomadd join' on each, with a token from 'nomadd join-token client'."
+      } else if kind == .nodeDown {
+        diagnostic.remedy = "Look for what they share: a network, power, or a change to their agents."
+      } else if [.driverUnhealthy, .diskFull, .memoryFull].contains(kind) {
+        diagnostic.remedy = alike[0].remedy
+      }
+      diagnostic.actions = [Diagnostic.Action(.node, "Nodes", "nomad node status")]
+      return [diagnostic]
+    }
+  }
+
+  /// What is wrong on a node that is ready.
+  private var taskProblems: [Diagnostic] {
+    guard row.status == Node.ready else { return [] }
+    let pressure = node.attribute(Pressure.attribute).map(Pressure.init)?.diagnostics(on: row.name) ?? []
+    return ([driverDiagnostic].compactMap(\.self) + pressure).map { taskProblem in
+      var diagnostic = taskProblem
+      diagnostic.nodeID = row.id
+      diagnostic.actions = [Diagnostic.Action(.node, "Node", "nomad node status -verbose \(row.id.shortID)")]
+      return diagnostic
+    }
+  }
+
+  /// One engine serves both `docker` and `podman`, so all drivers share a verdict.
+  private var driverDiagnostic: Diagnostic? {
+    guard let first = driverUsers.names.first, let driver = unhealthyDrivers[first] else { return nil }
+    let jobs = Set(driverUsers.values.flatMap(\.jobs)).sorted()
+    let subject = driverUsers.count == 1 ? "driver \(first) is" : "drivers \(listed(driverUsers.names)) are"
+    let severity: Diagnostic.Severity = driverUsers.values.contains(where: \.isUrgent) ? .error : .warning
+    var diagnostic = Diagnostic(.driverUnhealthy, severity, row.name, "The \(subject) not healthy.")
+    diagnostic.cause = sentences(driver.description.asSentence, "No task of \(listed(jobs)) can start there.")
+    diagnostic.remedy = Self.remedy(forDriver: first)
+    diagnostic.since = driver.updatedAt.isZero ? 0 : driver.updatedAt.wall.unixMilliseconds
+    return diagnostic
+  }
+
+  static func remedy(forDriver name: String) -> String {
+    switch name {
+    case "docker": "Start the container engine on that machine, as with 'systemctl start docker'."
+    case "podman": "Start the container engine on that machine, as with 'systemctl start podman.socket'."
+    default: "Look at the agent's log on that machine."
+    }
+  }
+
+  private var isDrained: Bool {
+    !row.isEligible && row.allocations == 0 && (try? node.lastDrain.decoded())?.status == "complete"
+  }
+
+  private var isAwaited: Bool {
+    row.status == Node.initializing
+      && (try? node.events.decoded())?.contains { $0.message == NodeEvent.awaitedAfterRestore } == true
+  }
+
+  private var diagnostic: Diagnostic? {
+    let id = row.id.shortID
+    let revival = "Check that the machine at \(row.address) is on, that its agent runs, and that it reaches a server."
+    var diagnostic: Diagnostic
+    if row.status == Node.down || row.status == Node.disconnected {
+      let isDown = row.status == Node.down
+      // One that was drained first was most likely switched off on purpose.
+      let severity: Diagnostic.Severity = stranded > 0 ? .error : isDrained ? .notice : .warning
+      diagnostic = Diagnostic(.nodeDown, severity, row.name, isDown ? "The node is down." : "The node is disconnected.")
+      let were = "\(counted(stranded, "instance")) \(stranded == 1 ? "was" : "were")"
+      diagnostic.cause = sentences(
+        "Its agent has stopped sending heartbeats.",
+        stranded == 0 ? "" : isDown ? "\(were) lost with it." : "\(were) on it, and may still be running.")
+      diagnostic.remedy = revival
+      diagnostic.since = Interval.seconds(max(0, node.statusUpdatedAt)).nanoseconds / 1_000_000
+    } else if row.isSilent {
+      // One kind with a node that is down, so that a notification does not call the silence resolved.
+      diagnostic = Diagnostic(.nodeDown, .warning, row.name, "The node does not answer.")
+      diagnostic.cause =
+        "\(counted(row.allocations, "instance")) on it may be out of reach. It counts as down when its heartbeat "
+        + "expires."
+      diagnostic.remedy = revival
+      diagnostic.since = node.silentSince?.unixMilliseconds ?? 0
+    } else if isAwaited {
+      diagnostic = Diagnostic(.nodeAwaited, .warning, row.name, "The node has not found the restored cluster.")
+      diagnostic.cause = "It gets no new work, and its instances count as lost if it stays away."
+      diagnostic.remedy =
+        "Run 'nomadd join' on the machine at \(row.address), with a token from 'nomadd join-token client'. If the "
+        + "machine is gone, drain the node with -force."
+    } else if row.isDraining {
+      diagnostic = Diagnostic(.nodeDraining, .notice, row.name, "The node is draining.")
+      diagnostic.cause = "\(counted(row.allocations, "instance")) \(row.allocations == 1 ? "is" : "are") still on it."
+      diagnostic.remedy =
+        "Wait while they move, or stop the drain. One whose siblings fail their checks stays until the deadline, "
+        + "which stops it even if no other serves."
+      if let drain = try? node.drainStrategy.decoded() {
+        diagnostic.since = drain.startedAt.isZero ? 0 : drain.startedAt.wall.unixMilliseconds
+        diagnostic.expect("Deadline", at: drain.forceDeadline.isZero ? nil : drain.forceDeadline.wall)
+      }
+      diagnostic.actions = [Diagnostic.Action(.stopDrain, "Stop drain", "nomad node drain -disable \(id)")]
+    } else if !row.isEligible {
+      diagnostic = Diagnostic(.nodeIneligible, .notice, row.name, "The node takes no new work.")
+      diagnostic.cause = isDrained ? "It has been drained." : "It is marked as ineligible."
+      diagnostic.remedy = "Make it eligible when it is ready for work again."
+      diagnostic.actions = [Diagnostic.Action(.enable, "Make eligible", "nomad node eligibility -enable \(id)")]
+    } else {
+      return nil
+    }
+    diagnostic.nodeID = row.id
+    diagnostic.actions.append(Diagnostic.Action(.node, "Node", "nomad node status \(id)"))
+    return diagnostic
+  }
+}

@@ -1,0 +1,353 @@
+import ACL
+import Wire
+
+extension Overview {
+  /// The servers of the region, as one of them sees them without asking another.
+  public struct Cluster: Record, Hashable, Sendable {
+    /// Whether the region can change anything.
+    public enum State: String, WireEnum, Sendable {
+      case ready
+      /// It has never had a leader.
+      case forming
+      case leaderless
+      /// No server answers this agent.
+      case unreachable
+    }
+
+    /// One server.
+    public struct Server: Record, Hashable, Sendable {
+      /// Without the region; the address if only Raft knows it.
+      public var name = ""
+      /// Where the server is reached.
+      public var address = ""
+      /// That of gossip, or `unknown`.
+      public var status = ""
+      /// Whether it has a vote in Raft, and whether it leads.
+      public var isVoter = false, isLeader = false
+      /// Raft often knows this long before gossip does.
+      public var isReachable = true
+      /// It answers, but stores no writes.
+      public var isStalled = false
+      /// What stands in its way; empty for nothing.
+      public var note = ""
+
+      public init() {}
+
+      public mutating func declare(_ field: inout Fields) {
+        field("Name", &name)
+        field("Address", &address)
+        field("Status", &status)
+        field("IsVoter", &isVoter)
+        field("IsLeader", &isLeader)
+        field("IsReachable", &isReachable)
+        field("IsStalled", &isStalled)
+        field("Note", &note)
+      }
+    }
+
+    /// Its condition as the answering server sees it.
+    public var state = State.ready
+    /// The name of the region that these servers form.
+    public var region = ""
+    /// The leader's name; empty for none.
+    public var leader = ""
+    /// `bootstrap_expect`, and the servers that can be reached.
+    public var expected = 0, present = 0
+    /// The voters that can be reached but store no writes.
+    public var stalledVoters = 0
+    /// The voters, those that can be reached, and those that make a quorum.
+    public var voters = 0, reachableVoters = 0, needed = 0
+    /// One row for each server that gossip or Raft knows.
+    public var servers: [Server] = []
+    /// The names of the running servers that have the same ID as another one.
+    public var copies: [String] = []
+    /// The names that two running servers have, each as `s3 (10.0.0.3:4647 and 10.0.0.9:4647)`.
+    public var duplicateNames: [String] = []
+    /// The names of the running servers without a vote that do not answer the leader, or store nothing of it.
+    public var stuckNonvoters: [String] = []
+    /// The names of the running servers whose disks are nearly full.
+    public var fullDisks: [String] = []
+    /// The agent's own account of why there is no leader, or no answer, and of what helps; empty for none.
+    public var cause = "", remedy = ""
+    /// While `state` is `forming`: the cluster has had a leader before, and the answering server lacks its data.
+    public var hasFormed = false
+
+    public init() {}
+
+    public static var fieldOptions: FieldOptions { .neverNil }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("State", &state)
+      field("Region", &region)
+      field("Leader", &leader)
+      field("Expected", &expected)
+      field("Present", &present)
+      field("Voters", &voters)
+      field("ReachableVoters", &reachableVoters)
+      field("StalledVoters", &stalledVoters)
+      field("Needed", &needed)
+      field("Servers", &servers)
+      field("Copies", &copies, .omitEmpty)
+      field("DuplicateNames", &duplicateNames, .omitEmpty)
+      field("FullDisks", &fullDisks, .omitEmpty)
+      field("StuckNonvoters", &stuckNonvoters, .omitEmpty)
+    }
+
+    /// A server's name without the region that gossip appends.
+    public static func name(_ gossipName: String, in region: String) -> String {
+      gossipName.hasSuffix("." + region) ? String(gossipName.dropLast(region.count + 1)) : gossipName
+    }
+
+    /// Only the counts, for a caller who may not know the servers. Nobody has a token while a cluster forms, and
+    /// after a restart without a leader none can be checked. So then the voters stay, by the addresses that
+    /// `/v1/status/peers` tells anybody.
+    public var anonymous: Cluster {
+      var copy = self
+      copy.leader = ""
+      copy.servers = []
+      copy.cause = ""
+      copy.remedy = ""
+      copy.copies = []
+      copy.fullDisks = []
+      copy.duplicateNames = []
+      copy.stuckNonvoters = []
+      guard state == .leaderless else { return copy }
+      copy.servers = servers.filter(\.isVoter).map { known in
+        var server = known
+        server.name = known.address
+        server.note = ""
+        return server
+      }
+      return copy
+    }
+
+    /// Nil if all is well.
+    var diagnostic: Diagnostic? {
+      var diagnostic: Diagnostic
+      switch state {
+      case .forming: diagnostic = forming
+      case .leaderless where !copies.isEmpty && reachableVoters > voters: diagnostic = copied
+      case .leaderless where !duplicateNames.isEmpty && reachableVoters - stalledVoters >= needed:
+        diagnostic = nameConflict
+      case .leaderless: diagnostic = leaderless
+      case .unreachable:
+        diagnostic = Diagnostic(.unreachable, .error, Self.subject, "No server answers this agent.")
+        diagnostic.cause = sentences(cause.asSentence, "Its tasks keep running.")
+        diagnostic.remedy = "Start the servers, or check the network between them and this machine."
+        return diagnostic
+      case .ready where stalledVoters > 0: diagnostic = stalled
+      case .ready where !copies.isEmpty && present > max(voters, expected): diagnostic = copied
+      case .ready where reachableVoters < voters || present < expected: diagnostic = shortHanded
+      case .ready where !stuckNonvoters.isEmpty: diagnostic = stuck
+      case .ready where !duplicateNames.isEmpty: diagnostic = nameConflict
+      case .ready where !fullDisks.isEmpty: return nearlyFull
+      case .ready: return nil
+      }
+      diagnostic.actions = [Diagnostic.Action(.servers, "Servers", "nomad operator quorum")]
+      return diagnostic
+    }
+
+    private static let subject = "Cluster"
+
+    private var copied: Diagnostic {
+      let hasLeader = state == .ready
+      let summary = "The servers \(listed(copies)) have the same ID."
+      var diagnostic = Diagnostic(.serverCopied, hasLeader ? .warning : .error, Self.subject, summary)
+      diagnostic.cause = sentences(
+        "One was made from the other's disk, and only one of them takes part.",
+        hasLeader ? "" : "The server that answers hears from no leader.")
+      diagnostic.remedy =
+        "Switch the copy off, or make it a server of its own with 'nomadd join' or a new data_dir. If a machine was "
+        + "only renamed and moved, this ends within a minute."
+      return diagnostic
+    }
+
+    private var nameConflict: Diagnostic {
+      let hasLeader = state == .ready
+      let summary = "Two running servers have the name \(listed(duplicateNames))."
+      var diagnostic = Diagnostic(.serverCopied, hasLeader ? .warning : .error, Self.subject, summary)
+      diagnostic.cause = sentences(
+        "One is a copy of the other or has replaced it, and only one of them takes part.",
+        hasLeader ? "" : "The server that answers hears from no leader.")
+      diagnostic.remedy =
+        "Switch off the one that the leader's 'nomad operator raft list-peers' lacks, or make it a server of its own "
+        + "with 'nomadd join --name', or with a new name and data_dir."
+      return diagnostic
+    }
+
+    private var forming: Diagnostic {
+      if hasFormed {
+        var diagnostic = Diagnostic(
+          .noLeader, .error, Self.subject, "This server has neither a leader nor the cluster's data.")
+        diagnostic.cause = "It is new, or has lost or set aside its store, and waits for a leader to send the state."
+        diagnostic.remedy = remedy
+        return diagnostic
+      }
+      let summary =
+        present < expected
+        ? "The cluster is forming: \(present) of \(expected) servers \(present == 1 ? "is" : "are") here."
+        : "The cluster has not formed yet."
+      var diagnostic = Diagnostic(.forming, .warning, Self.subject, summary)
+      let here = servers.filter(\.isReachable).map(\.name)
+      let waiting = here.isEmpty ? "" : "\(listed(here)) \(here.count == 1 ? "waits" : "wait")"
+      let isCounting = present < expected && (cause.isEmpty || cause.hasPrefix("waiting for servers"))
+      if !isCounting {
+        diagnostic.cause = cause.asSentence
+      } else if !waiting.isEmpty {
+        diagnostic.cause = sentences("\(waiting) for \(expected - present) more.", cause.after(". ") ?? "")
+      }
+      diagnostic.remedy = remedy.isEmpty && isCounting ? "Start the other servers, and let them join." : remedy
+      return diagnostic
+    }
+
+    private var leaderless: Diagnostic {
+      let effect = "Tasks keep running, but nothing can be changed or replaced."
+      guard voters > 0 else {
+        var diagnostic = Diagnostic(.noLeader, .error, Self.subject, "There is no leader.")
+        diagnostic.cause = sentences(missing { _ in true }, effect)
+        diagnostic.remedy = "More than half of the servers must be running and reach each other."
+        return diagnostic
+      }
+      if reachableVoters >= needed, reachableVoters - stalledVoters < needed {
+        var diagnostic = stalled
+        diagnostic.cause = sentences(diagnostic.cause, "So there is no leader.", effect)
+        return diagnostic
+      }
+      guard reachableVoters < needed else {
+        var diagnostic = Diagnostic(.noLeader, .warning, Self.subject, "The servers are electing a leader.")
+        diagnostic.cause = sentences(
+          missing(\.isVoter), "\(reachableVoters) of \(voters) can be reached, which is enough.")
+        diagnostic.remedy = "This takes a few seconds. If it lasts, check that each server reaches the others."
+        return diagnostic
+      }
+      let summary =
+        "There is no leader: \(reachableVoters) of \(voters) servers can be reached, and \(needed) are needed."
+      var diagnostic = Diagnostic(.noLeader, .error, Self.subject, summary)
+      diagnostic.cause = sentences(missing(\.isVoter), effect)
+      let names = servers.filter { $0.isVoter && !$0.isReachable }.map(\.name)
+      let lacking = needed - reachableVoters
+      var whom = "\(lacking) of " + (names.isEmpty ? "the missing servers" : listed(names))
+      if lacking == names.count || (lacking == 1 && !names.isEmpty) {
+        whom = listed(names, with: lacking == 1 ? "or" : "and")
+      }
+      diagnostic.remedy =
+        "Start \(whom), or repair the network. If they run, compare the clocks; after a 'nomadd rotate-ca' "
+        + "without this server, run 'nomadd join' here. If most servers have lost their data, use "
+        + "'nomadd operator raft recover'."
+      return diagnostic
+    }
+
+    private var stalled: Diagnostic {
+      let storing = reachableVoters - stalledVoters
+      let summary = "Only \(storing) of \(voters) servers store writes, and \(needed) are needed."
+      var diagnostic = Diagnostic(.serverStalled, storing < needed ? .error : .warning, Self.subject, summary)
+      let names = servers.filter(\.isStalled).map(\.name)
+      diagnostic.cause = sentences(
+        names.isEmpty ? "" : "Running, but storing nothing: \(listed(names)).", missing(\.isVoter))
+      diagnostic.remedy = "Check the disks of those servers, and that large packets pass between them and the leader."
+      return diagnostic
+    }
+
+    private var nearlyFull: Diagnostic {
+      var diagnostic = Diagnostic(
+        .serverDiskFull, .warning, Self.subject, "The disk is nearly full on \(listed(fullDisks)).")
+      diagnostic.cause = "A server stops when it cannot write its log."
+      diagnostic.remedy = "Free space on the file system of the data directory there."
+      return diagnostic
+    }
+
+    private var stuck: Diagnostic {
+      let summary = "The leader's log does not reach \(listed(stuckNonvoters))."
+      var diagnostic = Diagnostic(.serverStalled, .warning, Self.subject, summary)
+      diagnostic.cause = "Such a server takes part in gossip, but is not up to date and gets no vote."
+      diagnostic.remedy =
+        "Check its RPC port, its certificate, its clock and its disk, and that large packets reach it."
+      return diagnostic
+    }
+
+    private var shortHanded: Diagnostic {
+      let (have, all) = present < expected ? (present, expected) : (reachableVoters, voters)
+      var diagnostic = Diagnostic(.serverDown, .warning, Self.subject, "Only \(have) of \(all) servers can be reached.")
+      let spare = reachableVoters - needed
+      diagnostic.cause = sentences(
+        missing { $0.isVoter || present < expected },
+        spare > 0 ? "The cluster can lose \(spare) more." : "If one more fails, there will be no leader.")
+      let isGossiping = servers.contains { !$0.isReachable && $0.status == "alive" }
+      diagnostic.remedy = sentences(
+        "Start what is missing, or add a new server in its place.",
+        isGossiping ? "If it runs, check its RPC port, its certificate and its clock." : "")
+      return diagnostic
+    }
+
+    /// `Missing: s2 (10.0.0.2:4647) and s3 (10.0.0.3:4647).`
+    private func missing(_ counts: (Server) -> Bool) -> String {
+      let names = servers.filter { !$0.isReachable && counts($0) }.map {
+        $0.name == $0.address ? $0.name : "\($0.name) (\($0.address))"
+      }
+      return names.isEmpty ? "" : "Missing: \(listed(names))."
+    }
+  }
+
+  /// What the caller may do, so that the page offers no button that would be refused.
+  public struct Grants: Record, Hashable, Sendable {
+    /// `unchecked` without ACLs; else `anonymous`, `token`, `other` for a node or a task, or `unknown`
+    /// while no server can tell.
+    public var identity = "unknown"
+    /// Of the token.
+    public var name = ""
+    /// When the token ends.
+    public var expiresAt: Int64 = 0
+    /// Whether the caller has management rights, which allow everything.
+    public var isManagement = false
+    /// `read`, `write` or empty.
+    public var node = "", agent = "", operating = ""
+    /// The names of capabilities, for each namespace in which there are any. `variables`,
+    /// `variables-write` and `variables-destroy` say what is allowed on some path.
+    public var namespaces: NameMap<[String]> = [:]
+
+    /// Nothing.
+    public init() {}
+
+    /// Those of `caller` in the namespaces that exist.
+    public init(of caller: Caller, in existing: [String]) {
+      let rights = caller.rights
+      switch caller.identity {
+      case .unchecked: identity = "unchecked"
+      case .anonymous: identity = "anonymous"
+      case .token: identity = "token"
+      case .node, .workload, .introduction: identity = "other"
+      }
+      func level(_ area: AccessArea) -> String {
+        rights.allows(.write, on: area) ? "write" : rights.allows(.read, on: area) ? "read" : ""
+      }
+      (isManagement, node, agent, operating) = (rights.isManagement, level(.node), level(.agent), level(.operator))
+      for namespace in existing {
+        var names = Self.capabilities.filter { rights.allows($0.value, in: namespace) }.map(\.name)
+        if rights.allowsSearchingVariables(in: namespace) { names.append("variables") }
+        for change in [VariableCapability.write, .destroy]
+        where rights.allowsSomeVariable(anyOf: [change], in: namespace) {
+          names.append("variables-" + change.name)
+        }
+        if !names.isEmpty { namespaces[namespace] = names }
+      }
+    }
+
+    private static let capabilities = CapabilitySet<NamespaceCapability>.all.elements.map { (value: $0, name: $0.name) }
+
+    /// Whether the caller may know the names and addresses of servers, as from `agent/members` or `operator/quorum`.
+    public var showsServers: Bool { !node.isEmpty || !agent.isEmpty }
+
+    public static var fieldOptions: FieldOptions { .neverNil }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("Identity", &identity)
+      field("Name", &name)
+      field("ExpiresAt", &expiresAt)
+      field("IsManagement", &isManagement)
+      field("Node", &node)
+      field("Agent", &agent)
+      field("Operator", &operating)
+      field("Namespaces", &namespaces)
+    }
+  }
+}

@@ -1,0 +1,315 @@
+import Base
+import Wire
+import Workload
+
+/// What needs attention in a region, and what runs there: the reply of `Nomadd.Overview`, and the JSON of
+/// `/v1/overview`. Times are Unix milliseconds, 0 for none. docs/internals/page.md has an example of each part.
+public struct Overview: Record, Hashable, Sendable {
+  /// How many there are of each, before any list was cut.
+  public struct Totals: Record, Hashable, Sendable {
+    /// Counts of verdicts, jobs, nodes, and of the nodes that are ready.
+    public var diagnostics = 0, jobs = 0, nodes = 0, readyNodes = 0
+    /// Those that have not ended.
+    public var allocations = 0
+
+    public init() {}
+
+    public mutating func declare(_ field: inout Fields) {
+      field("Verdicts", &diagnostics)
+      field("Jobs", &jobs)
+      field("Nodes", &nodes)
+      field("ReadyNodes", &readyNodes)
+      field("Allocations", &allocations)
+    }
+  }
+
+  /// The log index of the state that is shown.
+  public var index: UInt64 = 0
+  /// The clock of the agent that answers.
+  public var now: Int64 = 0
+  /// 0 while the state is current; else when it was last known to be.
+  public var asOf: Int64 = 0
+  /// Says what cannot be shown; empty if everything is.
+  public var limits = ""
+  /// The region's servers and their condition.
+  public var cluster = Cluster()
+  /// By server; empty for a caller without `agent:read`.
+  public var backups: [Backup] = []
+  /// What the caller's token allows.
+  public var grants = Grants()
+  /// The full counts, for lists that were cut.
+  public var totals = Totals()
+  /// The worst first.
+  public var diagnostics: [Diagnostic] = []
+  /// By namespace and ID, without children.
+  public var jobs: [JobRow] = []
+  /// By name.
+  public var nodes: [NodeRow] = []
+  /// The newest first.
+  public var activity: [Activity] = []
+  /// How many records were read to make it. Whoever asks again and again paces itself by this.
+  public var effort = 0
+  /// The server lacks records that only Nomad's servers hold, so the caller has to survey their lists.
+  public var isForeign = false
+
+  static let diagnosticsMax = 100
+  static let rowsMax = 5000
+  static let activityMax = 30
+
+  public init() {}
+
+  public static var fieldOptions: FieldOptions { .neverNil }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Index", &index)
+    field("Now", &now)
+    field("AsOf", &asOf)
+    field("Limits", &limits)
+    field("Cluster", &cluster)
+    field("Backups", &backups)
+    field("Rights", &grants)
+    field("Totals", &totals)
+    field("Verdicts", &diagnostics)
+    field("Jobs", &jobs)
+    field("Nodes", &nodes)
+    field("Activity", &activity)
+    field("Effort", &effort, .hidden)
+    field("IsForeign", &isForeign, .hidden)
+  }
+
+  /// Replaces what is said about the servers. Their verdict comes first, since it may explain all others.
+  public mutating func set(_ cluster: Cluster) {
+    if diagnostics.first?.kind.isAboutServers == true {
+      diagnostics.removeFirst()
+      totals.diagnostics -= 1
+    }
+    self.cluster = cluster
+    guard let diagnostic = cluster.diagnostic else { return }
+    diagnostics.insert(diagnostic, at: 0)
+    totals.diagnostics += 1
+  }
+}
+
+extension Overview {
+  /// A job with its instances counted.
+  public struct JobRow: Record, Hashable, Sendable {
+    /// How a job is doing, in one word.
+    public enum State: String, WireEnum, Sendable {
+      case running, starting, deploying, complete, stopped
+      /// Some instances run, and others fail or fit nowhere.
+      case degraded
+      /// None runs, though some should.
+      case failing
+      /// A periodic or parameterized job between its runs.
+      case waiting
+    }
+
+    /// Where one of its services is reached.
+    public struct Service: Record, Hashable, Sendable {
+      /// The service's name, which all its instances share.
+      public var name = ""
+      /// With the port, of an instance without a failing check. Empty if there is none.
+      public var address = ""
+      /// The same for the first few such instances.
+      public var addresses: [String] = []
+      /// How many instances have no failing check, and how many have one, whether they are still listed or not.
+      public var passing = 0, failing = 0
+
+      public init() {}
+
+      public mutating func declare(_ field: inout Fields) {
+        field("Name", &name)
+        field("Address", &address)
+        field("Addresses", &addresses, .neverNil)
+        field("Passing", &passing)
+        field("Failing", &failing)
+      }
+    }
+
+    /// A child of a periodic or parameterized job.
+    public struct Run: Record, Hashable, Sendable {
+      /// The job's ID, without its namespace.
+      public var jobID = ""
+      /// When it was launched.
+      public var at: Int64 = 0
+      /// The condition of this child.
+      public var state = State.starting
+
+      public init() {}
+
+      public mutating func declare(_ field: inout Fields) {
+        field("JobID", &jobID)
+        field("At", &at)
+        field("State", &state)
+      }
+    }
+
+    /// Namespace and ID identify the job; the name is for people.
+    public var id = "", namespace = "", name = ""
+    /// The job's current version, counted from 0.
+    public var version: UInt64 = 0
+    /// Which scheduler places the job.
+    public var type = JobType.service
+    /// Whether the job launches children on a schedule, or when dispatched.
+    public var isPeriodic = false, isParameterized = false
+    /// The job's condition in one word.
+    public var state = State.starting
+    /// Numbers of instances. Each is in one of the counts after `wanted`.
+    public var wanted = 0, running = 0, starting = 0, failing = 0, unplaced = 0, complete = 0
+    /// MHz and MB that its allocations hold.
+    public var cpu: Int64 = 0, memoryMB: Int64 = 0
+    /// Where the job's services are reached.
+    public var services: [Service] = []
+    /// The newest first.
+    public var runs: [Run] = []
+    /// The next periodic launch.
+    public var nextAt: Int64 = 0
+    /// Of the last change to the job, a child, or one of their allocations, evaluations and deployments.
+    public var index: UInt64 = 0
+
+    /// As in the page's addresses: `web@default`.
+    public var key: String { id + "@" + namespace }
+
+    public init() {}
+
+    public static var fieldOptions: FieldOptions { .neverNil }
+
+    public mutating func declare(_ field: inout Fields) {
+      field.derived("Key", key)
+      field("ID", &id)
+      field("Namespace", &namespace)
+      field("Name", &name)
+      field("Version", &version)
+      field("Type", &type)
+      field("IsPeriodic", &isPeriodic)
+      field("IsParameterized", &isParameterized)
+      field("State", &state)
+      field("Wanted", &wanted)
+      field("Running", &running)
+      field("Starting", &starting)
+      field("Failing", &failing)
+      field("Unplaced", &unplaced)
+      field("Complete", &complete)
+      field("CPU", &cpu)
+      field("MemoryMB", &memoryMB)
+      field("Services", &services)
+      field("Runs", &runs)
+      field("NextAt", &nextAt)
+      field("Index", &index)
+    }
+  }
+
+  /// MHz, and MB of memory and of disk.
+  public struct Amounts: Record, Hashable, Sendable {
+    /// Processor in MHz; memory and disk in MiB.
+    public var cpu: Int64 = 0, memoryMB: Int64 = 0, diskMB: Int64 = 0
+
+    public init() {}
+    public init(cpu: Int64, memoryMB: Int64, diskMB: Int64) {
+      self.cpu = cpu
+      self.memoryMB = memoryMB
+      self.diskMB = diskMB
+    }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("CPU", &cpu)
+      field("MemoryMB", &memoryMB)
+      field("DiskMB", &diskMB)
+    }
+
+    /// What is left after `taken`, and never less than nothing.
+    func less(_ taken: Amounts) -> Amounts {
+      func left(_ all: Int64, _ part: Int64) -> Int64 { max(0, max(0, all) - max(0, part)) }
+      return Amounts(
+        cpu: left(cpu, taken.cpu), memoryMB: left(memoryMB, taken.memoryMB), diskMB: left(diskMB, taken.diskMB))
+    }
+
+    mutating func add(_ claim: ResourceClaim) {
+      cpu &+= claim.cpu
+      memoryMB &+= claim.memoryMB
+      diskMB &+= claim.diskMB
+    }
+  }
+
+  /// A node with its resources summed.
+  public struct NodeRow: Record, Hashable, Sendable {
+    /// As the node registered them; `version` is that of its agent.
+    public var id = "", name = "", address = "", datacenter = "", pool = "", version = ""
+    /// As in `Node.status`.
+    public var status = ""
+    /// Whether a drain is under way, and whether the node takes new allocations.
+    public var isDraining = false, isEligible = true
+    /// It is ready and has allocations, but does not answer the leader's pings.
+    public var isSilent = false
+    /// How much of `total.cpu` one core is, in MHz; 0 if the node does not say.
+    public var coreMHz: Int64 = 0
+    /// Those that have not ended.
+    public var allocations = 0
+    /// What it offers to jobs, and what its allocations hold of that.
+    public var total = Amounts(), reserved = Amounts()
+    /// Measured on the whole machine. Servers do not know it; the agent that serves the overview asks the node.
+    public var used: Amounts?
+    /// Of the last change to the node or one of its allocations.
+    public var index: UInt64 = 0
+
+    public init() {}
+
+    public mutating func declare(_ field: inout Fields) {
+      field.derived("Key", id)
+      field("ID", &id)
+      field("Name", &name)
+      field("Address", &address)
+      field("Datacenter", &datacenter)
+      field("Pool", &pool)
+      field("Version", &version)
+      field("Status", &status)
+      field("IsDraining", &isDraining)
+      field("IsEligible", &isEligible)
+      field("IsSilent", &isSilent)
+      field("CoreMHz", &coreMHz)
+      field("Allocations", &allocations)
+      field("Total", &total)
+      field("Reserved", &reserved)
+      field.derived("Free", total.less(reserved))
+      field("Used", &used)
+      field("Index", &index)
+    }
+  }
+
+  /// Something that happened. Subject and text make a sentence: `web[1]` `moved from pi2 to pi1: drain`.
+  public struct Activity: Record, Hashable, Sendable {
+    /// When it happened, in Unix milliseconds.
+    public var at: Int64 = 0
+    /// Nil if it is nothing to worry about.
+    public var severity: Diagnostic.Severity?
+    /// The two halves of the sentence.
+    public var subject = "", text = ""
+    /// What it is about; empty if it is not.
+    public var namespace = "", jobID = "", allocationID = "", nodeID = ""
+
+    public init() {}
+
+    init(_ subject: String, _ text: String, at time: WallTime, _ severity: Diagnostic.Severity? = nil) {
+      self.subject = subject
+      self.text = text
+      at = time.unixMilliseconds
+      self.severity = severity
+    }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("At", &at)
+      field("Severity", &severity)
+      field("Subject", &subject)
+      field("Text", &text)
+      field("Namespace", &namespace)
+      field("JobID", &jobID)
+      field("AllocationID", &allocationID)
+      field("NodeID", &nodeID)
+    }
+  }
+}
+
+extension WallTime {
+  /// The form of times in an overview, which JavaScript's numbers hold exactly. 0 for all that is before 1970.
+  public var unixMilliseconds: Int64 { max(0, unixNanoseconds / 1_000_000) }
+}

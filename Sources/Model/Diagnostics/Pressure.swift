@@ -1,0 +1,126 @@
+import Base
+
+/// What is nearly full on a node. Its agent announces this in a node attribute, which changes only with a level.
+public struct Pressure: Hashable, Sendable {
+  /// What can run out.
+  public enum Resource: String, CaseIterable, Sendable {
+    /// Of the file system that holds the allocations' directories.
+    case disk, inodes
+    case memory
+    /// The space or the inodes of the fullest host volume.
+    case volume
+    /// The same for the file system that holds Docker's images and containers.
+    case engine
+    /// Counts as full while the file system of the allocations is read-only.
+    case writes
+  }
+
+  /// How much of a resource is in use.
+  enum Level: String, Sendable {
+    case high, full
+
+    /// In percent. A level ends `margin` below, so that a figure that wavers does not write each time.
+    var threshold: Double { self == .high ? 90 : 99 }
+    static let margin = 2.0
+  }
+
+  private(set) var levels: [Resource: Level] = [:]
+  /// The volume that has led to the level of `volume`.
+  private var volumeName = ""
+  /// A host volume to which a job wants to write, and whose file system is read-only.
+  public var readOnlyVolume: String?
+  /// Memory comes and goes quickly, so one high sample says nothing.
+  private var wasMemoryHigh = false
+
+  /// The node attribute, with a value such as `disk=full,memory=high`. It is absent while nothing is nearly full.
+  public static let attribute = "unique.nomadd.pressure"
+
+  /// Nothing is nearly full.
+  public init() {}
+
+  /// From the attribute's value. What cannot be read, as from a later version, is left out.
+  init(_ text: String) {
+    for pair in text.split(separator: ",").prefix(16).map({ $0.split(separator: "=").map(String.init) }) {
+      if pair.count == 2, pair[0] == "name" { volumeName = pair[1].asClause }
+      if pair.count == 2, pair[0] == "read-only" { readOnlyVolume = pair[1].asClause }
+      if pair.count == 2, let resource = Resource(rawValue: pair[0]) { levels[resource] = Level(rawValue: pair[1]) }
+    }
+  }
+
+  /// The attribute's value; empty if nothing is nearly full.
+  public var text: String {
+    var pairs = Resource.allCases.compactMap { resource in
+      levels[resource].map { "\(resource.rawValue)=\($0.rawValue)" }
+    }
+    if levels[.volume] != nil { pairs.append("name=" + volumeName) }
+    if let readOnlyVolume { pairs.append("read-only=" + readOnlyVolume) }
+    return pairs.joined(separator: ",")
+  }
+
+  /// Takes how much of each host volume is in use, in percent.
+  public mutating func note(volumes: [(name: String, percent: Double)]) {
+    let fullest = volumes.max { $0.percent < $1.percent }
+    note(.volume, percent: fullest?.percent ?? 0)
+    // Volumes that share a file system must not take turns in the attribute, because each change is a write.
+    guard let level = levels[.volume] else { return }
+    volumeName = volumes.first { $0.percent >= level.threshold - Level.margin }?.name ?? ""
+  }
+
+  /// Takes a measurement of how much is in use.
+  public mutating func note(_ resource: Resource, percent: Double) {
+    let before = levels[resource]
+    var level: Level?
+    if percent >= Level.high.threshold - (before == nil ? 0 : Level.margin) { level = .high }
+    if percent >= Level.full.threshold - (before == .full ? Level.margin : 0) { level = .full }
+    if resource == .memory {
+      let isConfirmed = wasMemoryHigh
+      wasMemoryHigh = level != nil
+      level = isConfirmed && level != nil ? .high : nil
+    }
+    levels[resource] = level
+  }
+
+  /// One for the disk and one for memory at most. They name no node yet.
+  func diagnostics(on name: String) -> [Diagnostic] {
+    var found: [Diagnostic] = []
+    func addReadOnly(_ subject: String, effect: String) {
+      var diagnostic = Diagnostic(.diskFull, .error, name, "\(subject) is read-only.")
+      diagnostic.cause = "\(effect) The kernel does this to a file system that has errors."
+      diagnostic.remedy = "Read the kernel's log on that machine, repair the file system, and mount it writable again."
+      found.append(diagnostic)
+    }
+    func addFull(_ resource: Resource, _ subject: String, remedy: String, cause: (_ share: String) -> String) {
+      guard let level = levels[resource] else { return }
+      let summary = "\(subject) is \(level == .full ? "full" : "nearly full")."
+      var diagnostic = Diagnostic(.diskFull, level == .full ? .error : .warning, name, summary)
+      diagnostic.cause = cause("\(Int(level.threshold)) % or more")
+      diagnostic.remedy = remedy
+      found.append(diagnostic)
+    }
+    if levels[.writes] != nil { addReadOnly("The node's disk", effect: "Tasks can neither write nor start.") }
+    if let readOnlyVolume { addReadOnly("The volume \(readOnlyVolume)", effect: "Tasks cannot write to it.") }
+    let isOfInodes = levels[.disk] == nil || (levels[.disk] == .high && levels[.inodes] == .full)
+    let collecting =
+      "Delete files or unused images there, or enlarge the disk. 'nomad system gc' removes the directories of "
+      + "allocations that have ended."
+    addFull(isOfInodes ? .inodes : .disk, "The node's disk", remedy: collecting) {
+      "The file system with its allocations has used \($0) of its \(isOfInodes ? "inodes" : "space"). "
+        + "On a full disk tasks can neither write nor start."
+    }
+    addFull(.volume, "The volume \(volumeName)", remedy: "Delete files there, or enlarge that file system.") {
+      "Its file system has used \($0) of its space or its inodes."
+    }
+    let pruning = "Delete unused images, as with 'docker image prune -a', or enlarge that file system."
+    addFull(.engine, "Docker's disk", remedy: pruning) { "Its data root has used \($0) of its space or its inodes." }
+    // All of these are often one file system, so the first of the gravest stands for them.
+    if let gravest = found.min(by: { $0.severity.rank < $1.severity.rank }) { found = [gravest] }
+    if levels[.memory] != nil {
+      var diagnostic = Diagnostic(.memoryFull, .warning, name, "The node's memory is nearly full.")
+      diagnostic.cause = "90 % or more is in use. When it runs out, the kernel kills processes."
+      diagnostic.remedy =
+        "Move jobs to other nodes or add memory. If programs outside the cluster use it, set client.reserved.memory."
+      found.append(diagnostic)
+    }
+    return found
+  }
+}

@@ -1,0 +1,100 @@
+import Base
+import Wire
+import Workload
+
+/// What has happened lately, as far as the present state still shows it. Nothing is recorded for this, so it is the
+/// same on every server and after a restart.
+struct RecentActivity {
+  typealias Entry = Overview.Activity
+
+  /// Finds the allocation that another one replaces.
+  let allocation: (AllocationID) -> Allocation?
+
+  func entries(jobs: [JobTally], nodes: [NodeTally]) -> [Entry] {
+    let limit = Overview.activityMax
+    // Only those that changed last are put into words.
+    let all =
+      jobs.sorted { $0.index > $1.index }.prefix(limit).flatMap(entries)
+      + nodes.sorted { $0.node.modifyIndex > $1.node.modifyIndex }.prefix(limit).flatMap(entries)
+    return Array(all.filter { $0.at > 0 }.sorted { $0.at > $1.at }.prefix(limit))
+  }
+
+  private func entries(of tally: JobTally) -> [Entry] {
+    let job = tally.job
+    var found: [Entry] = []
+    if job.parentID.isEmpty {
+      let version = tally.version > 0 ? "was updated to version \(tally.version)" : "was submitted"
+      found.append(Entry(job.key.id, job.isStopped ? "was stopped" : version, at: job.submitTime))
+    }
+    for deployment in tally.deployments where deployment.status == .successful || deployment.status == .failed {
+      let hasFailed = deployment.status == .failed
+      let text = "\(hasFailed ? "failed to deploy" : "finished deploying") version \(deployment.jobVersion)"
+      found.append(Entry(job.key.id, text, at: deployment.modifyTime, hasFailed ? .error : nil))
+    }
+    for one in tally.recent {
+      let group = tally.groups.count > 1 ? "." + one.groupName : ""
+      let isOneOfMany = tally.groups.first { $0.name == one.groupName }?.count ?? 1 > 1
+      let name = (job.parentID.isEmpty ? job.key.id : job.parentID) + group + (isOneOfMany ? "[\(one.index ?? 0)]" : "")
+      for var entry in [outcome(of: one, name, job.type), arrival(of: one, name)].compactMap({ $0 }) {
+        entry.allocationID = "\(one.id)"
+        entry.nodeID = one.nodeID?.description ?? ""
+        found.append(entry)
+      }
+    }
+    for position in found.indices {
+      found[position].namespace = job.key.namespace
+      found[position].jobID = job.key.id
+    }
+    return found
+  }
+
+  private func arrival(of new: Allocation, _ name: String) -> Entry {
+    guard let old = new.previousAllocation.flatMap(allocation) else {
+      return Entry(name, "was placed on \(new.nodeName)", at: new.createTime)
+    }
+    let reason =
+      if old.clientStatus == .failed {
+        "it had failed"
+      } else if old.clientStatus == .lost || old.clientStatus == .unknown {
+        "its node went down"
+      } else if old.preemptedBy != nil {
+        "a more important job needed the room"
+      } else if old.job?.version != new.job?.version {
+        "version \(new.job?.version ?? 0)"
+      } else {
+        old.transition.migrates == true ? "it was drained or stopped" : "it was stopped"
+      }
+    let move =
+      old.nodeID == new.nodeID ? "was replaced on \(new.nodeName)" : "moved from \(old.nodeName) to \(new.nodeName)"
+    return Entry(name, "\(move): \(reason)", at: new.createTime)
+  }
+
+  private func outcome(of one: Allocation, _ name: String, _ type: JobType) -> Entry? {
+    if one.clientStatus == .lost { return Entry(name, "was lost with \(one.nodeName)", at: one.modifyTime, .warning) }
+    if let taskProblem = TaskProblem.last(in: one) {
+      return Entry(
+        name, "\(taskProblem.predicate(isOngoing: false)) on \(one.nodeName)", at: taskProblem.lastAt, .error)
+    }
+    guard one.clientStatus == .complete, one.nextAllocation == nil else { return nil }
+    let hasFinished = type.ends && one.desiredStatus == .run
+    return Entry(name, "\(hasFinished ? "finished" : "stopped") on \(one.nodeName)", at: one.modifyTime)
+  }
+
+  private static let nodeEvents: [String: String] = [
+    NodeEvent.registered: "joined", NodeEvent.reregistered: "came back", NodeEvent.reregisteredByHeartbeat: "came back",
+    NodeEvent.heartbeatMissed: "went down", NodeEvent.markedEligible: "was made eligible",
+    NodeEvent.markedIneligible: "was made ineligible", NodeEvent.drainSet: "began to drain",
+    NodeEvent.drainDisabled: "stopped draining", NodeEvent.drainComplete: "finished draining",
+    NodeEvent.stoppedAnswering: "stopped answering", NodeEvent.answersAgain: "answers again",
+  ]
+
+  private func entries(of tally: NodeTally) -> [Entry] {
+    ((try? tally.node.events.decoded()) ?? []).compactMap { event in
+      guard let text = Self.nodeEvents[event.message], !event.time.isZero else { return nil }
+      var entry = Entry(tally.row.name, text, at: event.time.wall)
+      entry.nodeID = tally.row.id
+      entry.severity = event.message == NodeEvent.heartbeatMissed ? .warning : nil
+      return entry
+    }
+  }
+}

@@ -1,0 +1,362 @@
+import Base
+import Wire
+import Workload
+
+/// Why a task does not run as it should, read from its events. Nomad's clients write the same ones.
+/// It is a class because a survey passes it around for each allocation, which it would otherwise copy.
+final class TaskProblem {
+  enum Problem {
+    /// A `Terminated` event.
+    case exit(TaskEvent)
+    /// It was killed for a failing check, or for another reason that the client gives.
+    case killed(String)
+    case cannotStart(String, Step)
+    /// It has not started, and nothing has failed. Empty if the client has not said why.
+    case waiting(String)
+    /// It is a prestart task, and the main tasks still wait for its end.
+    case blocking
+    /// Its `max_run_duration` or else a drain's deadline has ended it.
+    case cutShort(isExpired: Bool)
+    /// A template lacks these data. Only a nomadd client tells why.
+    case template(String, TemplateDependency?)
+  }
+
+  /// The step of a start that has failed.
+  enum Step {
+    case validation, artifact, image, driver, preparation
+  }
+
+  enum Phase {
+    /// It runs again, but not for long enough to tell.
+    case probation
+    case restarting(at: WallTime?)
+    /// The allocation has failed.
+    case failed
+    case waiting
+  }
+
+  let allocation: Allocation
+  let task: String
+  let problem: Problem
+  let phase: Phase
+  let restarts: UInt64
+  /// The first failure that the client remembers, and the last.
+  let since: WallTime, lastAt: WallTime
+  /// When its last run ended; nil if it could not start.
+  let ranAt: WallTime?
+
+  /// A task that has failed must run this long, or twice as long as the last time, to count as well again.
+  static let probation = Interval.seconds(10)
+  /// The same for a task with checks, which tell from then on whether it works.
+  private static let checkedProbation = Interval.seconds(3)
+  static let longestProbation = Interval.minutes(5)
+  /// Pulling an image may take this long without being worth a word. A template lacks its data at once.
+  private static let patience = Interval.seconds(45), templatePatience = Interval.seconds(3)
+
+  private static let startFailures: [String: Step] = [
+    TaskEventType.driverFailure: .driver, TaskEventType.failedValidation: .validation,
+    TaskEventType.setupFailure: .preparation,
+    TaskEventType.taskHookFailed: .preparation, TaskEventType.failedArtifactDownload: .artifact,
+  ]
+
+  /// The trouble of each task that has one. Tasks that were only stopped because another failed have none.
+  static func all(in allocation: Allocation, at now: ScanClock) -> [TaskProblem] {
+    let states = allocation.taskStates()
+    if allocation.wasCutShort {
+      let problem = Problem.cutShort(isExpired: allocation.transition.isNotReplaced != true)
+      let task = allocation.group?.tasks.first { !$0.has(\.lifecycle) }?.name ?? ""
+      return [TaskProblem(allocation, task, problem, .failed, at: allocation.modifyTime)]
+    }
+    let found = states.compactMap { TaskProblem(failureOf: $0.name, $0.value, in: allocation, at: now) }
+    guard found.isEmpty else { return found }
+    if allocation.clientStatus == .failed {
+      let problem = Problem.cannotStart(allocation.clientDescription, .preparation)
+      return [TaskProblem(allocation, states.names.first ?? "", problem, .failed, at: allocation.modifyTime)]
+    }
+    return allocation.isTerminal ? [] : wait(in: allocation, states, at: now).map { [$0] } ?? []
+  }
+
+  /// The last failure of any task, even if that is well again.
+  static func last(in allocation: Allocation) -> TaskProblem? {
+    allocation.taskStates().compactMap { name, state in
+      guard state.hasFailed || state.restarts > 0 else { return nil }
+      return failures(in: state.decodedEvents(), hasFailed: state.hasFailed).last.map {
+        TaskProblem(allocation, name, $0.problem, .failed, at: $0.time)
+      }
+    }.max { $0.lastAt < $1.lastAt }
+  }
+
+  /// A kill for memory within `longestProbation`, even if the task is well again.
+  static func recentMemoryKill(in allocation: Allocation, at now: ScanClock) -> TaskProblem? {
+    guard now - allocation.modifyTime <= longestProbation, let taskProblem = last(in: allocation),
+      case .exit(let event) = taskProblem.problem, event.details["oom_killed"] == "true"
+    else { return nil }
+    return now - taskProblem.lastAt <= longestProbation ? taskProblem : nil
+  }
+
+  private init(_ allocation: Allocation, _ task: String, _ problem: Problem, _ phase: Phase, at time: WallTime) {
+    self.allocation = allocation
+    self.task = task
+    self.problem = problem
+    self.phase = phase
+    restarts = 0
+    since = time
+    lastAt = time
+    switch problem {
+    case .blocking, .cutShort: ranAt = time
+    default: ranAt = nil
+    }
+  }
+
+  private init?(failureOf task: String, _ state: TaskState, in allocation: Allocation, at now: ScanClock) {
+    guard state.hasFailed || state.restarts > 0 else { return nil }
+    let events = state.decodedEvents()
+    let failures = Self.failures(in: events, hasFailed: state.hasFailed)
+    guard let first = failures.first, let last = failures.last else { return nil }
+    // A node's clock may have been wrong for some of the events, so only their positions give the order.
+    let later = events.dropFirst(last.position + 1)
+    let startsSince = later.count { $0.type == TaskEventType.started }
+    switch state.state {
+    case .dead:
+      // Stopped in the middle of its restarts, as when a failed deployment is rolled back.
+      let wasWaiting = startsSince == 0
+      guard state.hasFailed || (allocation.desiredStatus != .run && wasWaiting) else { return nil }
+      phase = .failed
+    case .running:
+      let services = allocation.group.map { $0.services + $0.tasks.filter { $0.name == task }.flatMap(\.services) }
+      let isChecked = allocation.failingChecks.isEmpty && services?.contains { !$0.checks.isEmpty } == true
+      let least = isChecked ? Self.checkedProbation : Self.probation
+      // No probation would see the next failure of a task that fails this rarely.
+      let isRecurring = failures.count > 1 && last.ran < Self.longestProbation
+      let needed = isRecurring ? min(max(least, last.ran * 2), Self.longestProbation) : least
+      let age = now - state.startedAt.wall
+      guard age >= Interval.zero - Self.longestProbation, startsSince <= 1, age < needed else { return nil }
+      phase = .probation
+    case .pending, .unset:
+      // After an operator's restart, an old failure says nothing.
+      guard startsSince == 0 else { return nil }
+      let restart = later.last { $0.type == TaskEventType.restarting }
+      phase = .restarting(at: restart.map { $0.time + .nanoseconds(Int64($0.details["start_delay"] ?? "") ?? 0) })
+    }
+    self.allocation = allocation
+    self.task = task
+    problem = last.problem
+    restarts = state.restarts
+    since = first.time
+    lastAt = last.time
+    if case .cannotStart = last.problem { ranAt = nil } else { ranAt = last.time }
+  }
+
+  /// `position` is that of the event among the task's.
+  private typealias Failure = (problem: Problem, time: WallTime, ran: Interval, position: Int)
+
+  /// An end that somebody asked for is no failure, unless a check did.
+  private static func failures(in events: [TaskEvent], hasFailed: Bool) -> [Failure] {
+    var found: [Failure] = []
+    var startedAt: WallTime?
+    var isAsked = false
+    for (position, event) in events.enumerated() {
+      let ran = startedAt.map { event.time - $0 } ?? .zero
+      func add(_ problem: Problem, ran: Interval) { found.append((problem, event.time, ran, position)) }
+      switch event.type {
+      case TaskEventType.started:
+        startedAt = event.time
+        isAsked = false
+      case TaskEventType.restartSignaled:
+        isAsked = true
+        if event.isRestartByCheck { add(.killed(event.message), ran: ran) }
+      case TaskEventType.killing:
+        isAsked = true
+        guard event.details["fails_task"] == "true" else { continue }
+        add(startedAt == nil ? .cannotStart(event.message, .preparation) : .killed(event.message), ran: ran)
+      case TaskEventType.terminated where !isAsked:
+        // What followed tells, not the code: a service fails even with 0, and a task may declare others a success.
+        let following = events.dropFirst(position + 1).first
+        // A restart of all tasks also runs those again that had finished, without the reason that a policy gives.
+        let isRerun = following?.details["restart_reason"] == "" && event.details["exit_code"] == "0"
+        let isRepeated =
+          (following?.type == TaskEventType.restarting && !isRerun) || following?.type == TaskEventType.notRestarting
+        if isRepeated || (hasFailed && event.details["exit_code"] ?? "0" != "0") {
+          add(.exit(event), ran: ran)
+        }
+      default:
+        guard let step = startFailures[event.type] else { continue }
+        // A driver reports progress only while it pulls an image.
+        let wasPulling = step == .driver && position > 0 && events[position - 1].type == TaskEventType.driver
+        add(.cannotStart(event.message, wasPulling ? .image : step), ran: .zero)
+      }
+    }
+    if found.isEmpty, hasFailed, let last = events.last {
+      found.append((.killed(last.message), last.time, .zero, events.count - 1))
+    }
+    return found
+  }
+
+  private static func wait(in allocation: Allocation, _ states: NameMap<TaskState>, at now: ScanClock) -> TaskProblem? {
+    // A task that has run before waits since its last event.
+    let restarts = states.values.filter { $0.state == .pending && !$0.startedAt.isZero }
+    let since = restarts.compactMap { $0.decodedEvents().last?.time }.max() ?? allocation.createTime
+    let waited = now - since
+    guard waited >= templatePatience else { return nil }
+    var latest: (task: String, event: TaskEvent)?
+    for (name, state) in states where state.state == .pending {
+      guard let event = state.decodedEvents().last else { continue }
+      if event.type == TaskEventType.template, let missing = event.message.after("Missing: ") {
+        return TaskProblem(allocation, name, .template(missing, TemplateDependency(event)), .waiting, at: event.time)
+      }
+      if event.time >= latest?.event.time ?? event.time { latest = (name, event) }
+    }
+    // The prestart task of batch work may be a large part of that work.
+    if allocation.clientStatus == .running, waited >= patience, allocation.job?.type.ends == false,
+      let main = allocation.unstartedMainTasks(states).first
+    {
+      let blocker = allocation.group?.tasks.first {
+        $0.lifecycle?.isSidecar == false && states[$0.name]?.state == .running
+      }
+      let problem = blocker == nil ? Problem.waiting(states[main]?.decodedEvents().last?.message ?? "") : .blocking
+      return TaskProblem(allocation, blocker?.name ?? main, problem, .waiting, at: since)
+    }
+    guard allocation.clientStatus == .pending, waited >= patience, latest != nil || states.isEmpty else { return nil }
+    let problem = Problem.waiting(latest?.event.message ?? "")
+    return TaskProblem(allocation, latest?.task ?? "", problem, .waiting, at: since)
+  }
+
+  // MARK: Words
+
+  var isWaiting: Bool { if case .waiting = phase { true } else { false } }
+
+  private var who: String { task.isEmpty ? "An instance" : "Task \(task)" }
+  private var place: String { allocation.nodeName.isEmpty ? "" : " on \(allocation.nodeName)" }
+
+  /// `exited with code 3`, or `exits with code 3` if it goes on.
+  func predicate(isOngoing: Bool) -> String {
+    let killed = isOngoing ? "is killed" : "was killed"
+    switch problem {
+    case .exit(let event) where event.details["oom_killed"] == "true":
+      return isOngoing ? "runs out of memory" : "ran out of memory"
+    case .exit(let event):
+      if let signal = Int(event.details["signal"] ?? ""), signal > 0 {
+        return "\(killed) by " + (Self.signals[signal] ?? "signal \(signal)")
+      }
+      return "\(isOngoing ? "exits" : "exited") with code \(Int(event.details["exit_code"] ?? "") ?? 0)"
+    case .killed: return killed
+    case .cannotStart: return isOngoing ? "cannot start" : "could not start"
+    case .waiting: return "has not started"
+    case .blocking: return "has not finished"
+    case .cutShort: return "was stopped before it had finished"
+    case .template: return "waits for a template's data"
+    }
+  }
+
+  private static let signals = [
+    1: "SIGHUP", 2: "SIGINT", 4: "SIGILL", 6: "SIGABRT", 7: "SIGBUS", 8: "SIGFPE", 9: "SIGKILL", 11: "SIGSEGV",
+    13: "SIGPIPE", 15: "SIGTERM",
+  ]
+
+  /// `Task app exits with code 3 on pi1.`
+  var summary: String {
+    let isOngoing =
+      switch phase {
+      case .probation: restarts > 1
+      case .restarting, .waiting: true
+      case .failed: false
+      }
+    return "\(who) \(predicate(isOngoing: isOngoing))\(place)."
+  }
+
+  /// What the client says, or what the exit code commonly means; may be empty.
+  var detail: String {
+    switch problem {
+    case .killed(let text), .cannotStart(let text, _): return text.withoutEngineNoise.asSentence
+    case .blocking: return "It is a prestart task, so the main tasks wait for it."
+    case .cutShort(let isExpired):
+      return isExpired ? "It has exceeded its max_run_duration." : "The drain of its node has reached its deadline."
+    case .template(let text, nil): return "Missing: \(text.asClause)."
+    case .template(_, let need?):
+      let place = need.namespace == allocation.jobKey.namespace ? "" : " of the namespace \(need.namespace.asClause)"
+      switch need.reason {
+      case .absentVariable: return "The variable \(need.path.asClause)\(place) does not exist."
+      case .deniedVariable: return "It may not read the variable \(need.path.asClause)\(place)."
+      case .deniedList: return "It may not list the variables at \(need.path.asClause.quoted)\(place)."
+      }
+    case .waiting(let text):
+      return text.isEmpty ? "Its node has not reported on it." : "Its last event: \(text.asClause)."
+    case .exit(let event) where event.details["oom_killed"] == "true":
+      let resources = allocation.resources()?.tasks[task]
+      return resources.map { "Its limit is \(max($0.memoryMB, $0.memoryMaxMB)) MB." } ?? ""
+    case .exit(let event):
+      switch event.details["exit_code"] {
+      case "0": return "It is meant to keep running."
+      case "126": return "That usually means that a program may not be executed."
+      case "127": return "That usually means that a program was not found."
+      default: return ""
+      }
+    }
+  }
+
+  var remedy: String {
+    switch problem {
+    case .exit(let event) where event.details["oom_killed"] == "true": "Raise its memory, or make it use less."
+    case .exit(let event) where event.details["exit_code"] == "0":
+      "Keep its program in the foreground, or make the job's type batch."
+    case .exit, .killed: "Read its logs, and correct the job or what it depends on."
+    case .cannotStart(_, .validation): "Correct that setting of the task, and run the job again."
+    case .cannotStart(_, .artifact): "Check the artifact's source and checksum, and that the node reaches the source."
+    case .cannotStart(_, .image):
+      "Check the image's name, tag and command, and that the node reaches its registry. A private image needs an "
+        + "auth block."
+    case .cannotStart(_, .driver):
+      "Check the task's config: its command, user and mounts must exist in its image or on the node, and be allowed."
+    case .cannotStart(_, .preparation):
+      "The task's program has not run yet. Check the template, volume, network or secret that the message names."
+    case .template(_, let need?): "The task starts by itself once it has its data. " + remedy(for: need)
+    case .template: "Create what is missing, or let the job read it if it exists. The task then starts by itself."
+    case .blocking: "Read its logs to see what it waits for."
+    case .cutShort(isExpired: true): "Read its logs to see where it hung, or raise max_run_duration."
+    case .cutShort: "Run it again. A drain with a longer -deadline lets such work finish."
+    case .waiting: "Look at its events, and at the agent's log on that node."
+    }
+  }
+
+  private func remedy(for need: TemplateDependency) -> String {
+    // The job's author chooses the path, and must not get more into a command that an operator pastes.
+    let isPlain = (need.path + need.namespace).allSatisfy {
+      $0.isASCII && ($0.isLetter || $0.isNumber || "-_~/".contains($0))
+    }
+    if need.reason == .absentVariable {
+      guard isPlain else { return "Correct the path in the template." }
+      return
+        "Create it with 'nomad var put -namespace=\(need.namespace) \(need.path) KEY=VALUE', or correct the template."
+    }
+    // The identity of a child names its parent.
+    let job = allocation.job.flatMap { $0.parentID.isEmpty ? nil : $0.parentID } ?? allocation.jobKey.id
+    let own = "Keep the job's variables at nomad/jobs/\(job), which it may read"
+    guard isPlain, need.reason == .deniedVariable else { return own + ", or bind a policy to the job." }
+    let rules = #"namespace "\#(need.namespace)" { variables { path "\#(need.path)" { capabilities = ["read"] } } }"#
+    let name = "read-\(need.path)".prefix(100).map { $0.isLetter || $0.isNumber ? $0 : "-" }
+    // A policy is bound to one job, so each needs a name of its own.
+    let mark = CRC32.checksum([allocation.jobKey.namespace, job, need.namespace, need.path].packed.bytes)
+    return own + ", or allow this one: echo \(rules.forShell) | nomad acl policy apply "
+      + "-namespace=\(allocation.jobKey.namespace.forShell) -job=\(job.forShell) \(String(name))-\(mark) -"
+  }
+
+  /// Makes this task the one that the verdict's actions and lines are about, and adds the action that shows more.
+  func name(in diagnostic: inout Diagnostic) {
+    diagnostic.name(allocation)
+    diagnostic.task = task
+    let id = diagnostic.allocationID.shortID
+    guard let ranAt else {
+      return diagnostic.actions.append(Diagnostic.Action(.allocation, "Events", diagnostic.command("alloc status", id)))
+    }
+    diagnostic.run = "\(allocation.id)/\(task)/\(ranAt.unixNanoseconds)"
+    diagnostic.actions.append(Diagnostic.Action(.logs, "Logs", diagnostic.command("alloc logs -stderr", id, task)))
+  }
+}
+
+extension Diagnostic {
+  mutating func name(_ allocation: Allocation) {
+    allocationID = "\(allocation.id)"
+    group = allocation.groupName
+    nodeID = allocation.nodeID?.description ?? ""
+  }
+}

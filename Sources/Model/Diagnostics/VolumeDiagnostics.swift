@@ -1,0 +1,113 @@
+import Base
+import Wire
+import Workload
+
+/// The nodes on which the instances of a group have run with a host volume that they may write to.
+struct VolumeUse {
+  struct Stay {
+    /// The allocation that was placed there last.
+    var newest: Allocation
+    var firstIndex: UInt64
+    var isLive: Bool
+  }
+
+  /// By the name of the volume, then by node.
+  private(set) var stays: NameMap<[RecordID<NodeProfile>: Stay]> = [:]
+
+  mutating func add(_ allocation: Allocation) {
+    guard let node = allocation.nodeID, allocation.clientStatus != .pending else { return }
+    for request in allocation.group?.volumes.values ?? [] where request.type == "host" && !request.isReadOnly {
+      let name = request.sourceName(forIndex: allocation.index ?? 0)
+      var byNode = stays[name] ?? [:]
+      // Moved out, so that changing it copies nothing.
+      stays[name] = nil
+      var stay = byNode[node] ?? Stay(newest: allocation, firstIndex: allocation.createIndex, isLive: false)
+      if allocation.createIndex > stay.newest.createIndex { stay.newest = allocation }
+      stay.firstIndex = min(stay.firstIndex, allocation.createIndex)
+      stay.isLive = stay.isLive || !allocation.isTerminal
+      byNode[node] = stay
+      stays[name] = byNode
+    }
+  }
+}
+
+/// The verdicts on a job's host volumes.
+extension JobDiagnostics {
+  /// Dynamic volumes of one name on two nodes hold different data. The verdict lasts until the group is back or the
+  /// first volume is deleted, because garbage collection spares an allocation that has used it.
+  func changedVolume(of group: JobTally.Group) -> Diagnostic? {
+    for (name, stays) in group.volumeUse?.stays ?? [:] where stays.count > 1 {
+      let ordered = stays.sorted { ($0.value.firstIndex, $0.key) < ($1.value.firstIndex, $1.key) }
+      guard let new = ordered.last(where: \.value.isLive), nodes[new.key]?.node.volumeIDs[name] != nil else { continue }
+      let old = ordered.first { node, stay in
+        !stay.isLive && stay.newest.createIndex < new.value.firstIndex && nodes[node]?.node.volumeIDs[name] != nil
+      }
+      guard let old, let oldID = nodes[old.key]?.node.volumeIDs[name] else { continue }
+      let before = old.value.newest.nodeName
+      let now = new.value.newest.nodeName
+      var diagnostic = tally.diagnostic(.volumeChanged, .warning, "Group \(group.name) got another volume than before.")
+      diagnostic.name(new.value.newest)
+      diagnostic.since = new.value.newest.createTime.unixMilliseconds
+      diagnostic.cause =
+        "It now uses the volume \(name) on \(now). What it wrote earlier is in the \(name) on \(before)."
+      diagnostic.remedy =
+        "To go back, stop the job, save and delete the volume on \(now), make sure that \(before) takes work, and "
+        + "run the job again. If the move is meant, delete the old volume: "
+        + "'\(diagnostic.command("volume delete -type=host", oldID))'. With sticky = true a group keeps its volume."
+      diagnostic.actions = [diagnostic.edit]
+      return diagnostic
+    }
+    return nil
+  }
+
+  /// Replaces the scheduler's reason if a volume of the group is only on nodes that take no work.
+  func blameVolume(in diagnostic: inout Diagnostic) {
+    let group = tally.job.details?.job.groups.first { $0.name == diagnostic.group }
+    let live = Set(tally.groups.first { $0.name == diagnostic.group }?.volumeUse?.liveNames ?? [])
+    for request in group?.volumes.values ?? [] where request.type == "host" {
+      let indexes = 0..<(request.isPerAllocation ? min(max(1, group?.count ?? 1), 16) : 1)
+      for name in indexes.map(request.sourceName) where !request.isPerAllocation || !live.contains(name) {
+        let claimed = tally.claims.filter { request.isSticky && $0.group == diagnostic.group && $0.volumeName == name }
+        // A group with fewer claims than instances may still claim any volume of that name.
+        let isTied = !claimed.isEmpty && claimed.count >= group?.count ?? 1
+        let holders = nodes.holders(ofVolume: name).filter { holder in
+          !isTied || claimed.contains { $0.volumeID == holder.volumeID }
+        }
+        guard let first = holders.first?.node, !holders.contains(where: \.node.takesWork) else { continue }
+        return blame(first, forVolume: name, in: &diagnostic)
+      }
+    }
+  }
+
+  private func blame(_ node: NodeTally, forVolume volume: String, in diagnostic: inout Diagnostic) {
+    let state = suggestReactivation(node, in: &diagnostic)
+    diagnostic.cause = "Its volume \(volume) is on \(node.row.name), which \(state)."
+    diagnostic.remedy += " A volume does not move with its job, and a new one of that name elsewhere would be empty."
+  }
+
+  /// Sets the remedy and the action that make the node take work again. Returns why it takes none.
+  func suggestReactivation(_ node: NodeTally, in diagnostic: inout Diagnostic) -> String {
+    let name = node.row.name
+    let id = node.row.id.shortID
+    diagnostic.nodeID = node.row.id
+    let state: String
+    if node.row.status != Node.ready {
+      state = "is \(node.row.status)"
+      diagnostic.remedy = "Bring \(name) back."
+      diagnostic.actions = [Diagnostic.Action(.node, "Node", "nomad node status \(id)")]
+    } else if node.row.isDraining {
+      state = "is draining"
+      diagnostic.remedy = "Stop the drain, or make \(name) eligible after it."
+      diagnostic.actions = [Diagnostic.Action(.stopDrain, "Stop drain", "nomad node drain -disable \(id)")]
+    } else {
+      state = "takes no work"
+      diagnostic.remedy = "Make \(name) eligible."
+      diagnostic.actions = [Diagnostic.Action(.enable, "Make eligible", "nomad node eligibility -enable \(id)")]
+    }
+    return state
+  }
+}
+
+extension VolumeUse {
+  fileprivate var liveNames: [String] { stays.filter { $0.value.values.contains(where: \.isLive) }.map(\.name) }
+}

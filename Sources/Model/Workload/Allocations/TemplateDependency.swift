@@ -1,0 +1,37 @@
+import Wire
+
+/// The first thing that a template waits for, in the `Details` of the task event `Template`. Nomad's clients write only
+/// the event's message, which does not tell what is absent from what is forbidden.
+public struct TemplateDependency: Hashable, Sendable {
+  /// Why the template has no data.
+  public enum Reason: String, Sendable {
+    /// The servers have answered that there is no such variable.
+    case absentVariable = "absent_variable"
+    /// The servers do not let the task read the variable, and so do not say whether it exists.
+    case deniedVariable = "denied_variable"
+    /// The servers do not let the task list the variables with this prefix.
+    case deniedList = "denied_list"
+  }
+
+  /// Why the template has no data.
+  public let reason: Reason
+  /// Of the variable.
+  public let path: String, namespace: String
+
+  public init(_ reason: Reason, path: String, namespace: String) {
+    self.reason = reason
+    self.path = path
+    self.namespace = namespace
+  }
+
+  /// Nil if the event does not say.
+  public init?(_ event: TaskEvent) {
+    guard let reason = event.details["template_need"].flatMap(Reason.init) else { return nil }
+    self.init(reason, path: event.details["variable_path"] ?? "", namespace: event.details["variable_namespace"] ?? "")
+  }
+
+  /// For the task event.
+  public var details: NameMap<String> {
+    ["template_need": reason.rawValue, "variable_namespace": namespace, "variable_path": path]
+  }
+}

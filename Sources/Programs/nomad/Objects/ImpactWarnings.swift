@@ -1,0 +1,276 @@
+import HTTP
+
+/// Warns of an operation's effects on jobs and their data before it runs. The web UI shows the same warnings.
+struct ImpactWarnings {
+  let client: APIClient
+  let call: Invocation
+
+  /// A warning that is slow to come must not hold the step up for ever.
+  static let timeouts = RequestTimeouts(connect: 2, read: 10)
+
+  init(_ client: APIClient, _ call: Invocation) {
+    var client = client
+    client.timeouts = Self.timeouts
+    self.client = client
+    self.call = call
+  }
+
+  /// Prints the sentences that `find` returns, and returns whether there are any. A token may be allowed a step but
+  /// not the reads that explain it, so their failure is only mentioned.
+  @discardableResult
+  func warn(_ find: (ImpactWarnings) throws(ClientError) -> [String]) -> Bool {
+    do throws(ClientError) {
+      let sentences = try find(self)
+      for sentence in sentences {
+        let line = call.console.styled("Warning: " + sentence, .yellow) + "\n"
+        call.console.print(bytes: Array(line.utf8), to: .error)
+      }
+      return !sentences.isEmpty
+    } catch {
+      call.console.advise("What this does to jobs and their data could not be checked: \(error.text)")
+      return false
+    }
+  }
+
+  /// Like `warn`, and then asks a person at a terminal whether to go on. Scripts are not asked, as with Nomad.
+  func confirm(_ find: (ImpactWarnings) throws(ClientError) -> [String]) -> Bool {
+    guard warn(find), !call.flags.bool(.yes), call.system.terminalSize() != nil else { return true }
+    call.console.print("Go on? [y/N]", terminator: " ")
+    if ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "") { return true }
+    call.console.error("Nothing was changed.")
+    return false
+  }
+
+  // MARK: Draining
+
+  /// One sentence for each group on the node that does not simply move.
+  func ofDraining(_ node: NodeView) throws(ClientError) -> [String] {
+    let path = "/v1/node/\(node.id.percentEncoded())/allocations"
+    let moving = try client.list(path, of: AllocationView.self).filter(\.isLiveAllocation)
+    guard !moving.isEmpty else { return [] }
+    let others = try client.list("/v1/nodes", of: NodeView.self).filter {
+      $0.id != node.id && $0.status == "ready" && $0.schedulingEligibility == "eligible"
+    }
+    let name = node.name
+    let byJob = Dictionary(grouping: moving) { $0.namespace + "/" + $0.jobID }
+    var sentences: Set<String> = []
+    for (position, (_, allocations)) in byJob.sorted(by: { $0.key < $1.key }).enumerated() {
+      let job = allocations[0].job
+      let subject = "Job \(allocations[0].jobID)"
+      switch job.type {
+      case "service":
+        let unfit = position < Self.plansMax && !others.isEmpty ? groupsThatFitOnly(on: node, of: job) : []
+        let siblings = try instances(of: job)
+        for allocation in allocations {
+          let group = allocation.taskGroup
+          let here = allocations.count { $0.taskGroup == group }
+          let warning = Self.migrationWarning(
+            of: allocation, on: name, others, fitsElsewhere: !unfit.contains(group), here: here)
+          if let sentence = warning ?? outage(of: allocation, on: node, siblings) { sentences.insert(sentence) }
+        }
+      case "system" where !call.flags.bool(.ignoreSystem):
+        guard job.taskGroups.contains(where: { !$0.networks.isEmpty }) else { continue }
+        sentences.insert("\(subject) is a system job and does not move, so its ports on \(name) close.")
+      case "batch":
+        sentences.insert("\(subject) is stopped if it has not finished by the deadline, and does not run again.")
+      default: break
+      }
+    }
+    return sentences.sorted()
+  }
+
+  /// The job's allocations on all nodes. They are not read if no group has more than one.
+  private func instances(of job: JobView) throws(ClientError) -> [AllocationView] {
+    guard job.taskGroups.contains(where: { $0.count ?? 0 > 1 }) else { return [] }
+    var client = client
+    client.namespace = job.namespace
+    return try client.list("/v1/job/\(job.id.percentEncoded())/allocations", of: AllocationView.self)
+  }
+
+  /// Warns if the node has all working instances of the allocation's group, and they cannot move in turn.
+  private func outage(of allocation: AllocationView, on node: NodeView, _ siblings: [AllocationView]) -> String? {
+    let name = allocation.taskGroup
+    let working = siblings.filter { sibling in
+      sibling.taskGroup == name && sibling.isLiveAllocation && sibling.clientStatus == "running"
+        && sibling.failingChecks.allSatisfy { $0.kind == "unready" }
+    }
+    guard !working.isEmpty, working.allSatisfy({ $0.nodeID == node.id }) else { return nil }
+    let start = "\(Self.subject(of: allocation)) works only on \(node.name)"
+    if call.flags.bool(.force) { return "\(start), so it is down until a replacement is ready." }
+    let group = allocation.job.taskGroups.first { $0.name == name }
+    guard let group, working.count < (group.count ?? 0) else { return nil }
+    let end = call.flags.bool(.noDeadline) ? "the drain may never end" : "the drain stops it by the deadline"
+    return "\(start): its other instances fail their checks or do not run. Unless they recover, \(end)."
+  }
+
+  private static func subject(of allocation: AllocationView) -> String {
+    let hasGroups = allocation.job.taskGroups.count > 1
+    return (hasGroups ? "Group \(allocation.taskGroup) of job " : "Job ") + allocation.jobID
+  }
+
+  /// Limits how many jobs are planned before a drain, because each plan runs the scheduler.
+  private static let plansMax = 20
+
+  /// Asks the scheduler to plan the job without the node. Empty for a token that may drain, but not plan.
+  private func groupsThatFitOnly(on node: NodeView, of job: JobView) -> [String] {
+    guard var changed = job.json.object else { return [] }
+    let rule: JSONValue = ["LTarget": "${node.unique.id}", "Operand": "!=", "RTarget": .string(node.id)]
+    changed["Constraints"] = .array(job.constraints.map(\.json) + [rule])
+    var client = client
+    client.namespace = job.namespace
+    let path = "/v1/job/\(job.id.percentEncoded())/plan"
+    let plan = try? client.json(client.put(path, [], ["Job": .object(changed)])).as(PlanView.self)
+    return plan?.failedTGAllocs.map { $0.name } ?? []
+  }
+
+  /// Warns if the allocation cannot migrate, or loses data or uptime. `here` counts its group's instances on the node.
+  private static func migrationWarning(
+    of allocation: AllocationView, on node: String, _ others: [NodeView], fitsElsewhere: Bool, here: Int
+  ) -> String? {
+    let job = allocation.job
+    let groups = job.taskGroups
+    guard let group = groups.first(where: { $0.name == allocation.taskGroup }) else { return nil }
+    let subject = Self.subject(of: allocation)
+    func cannotMove(_ reason: String) -> String {
+      "\(subject) cannot move: \(reason). What it runs there stays down until \(node) is eligible again."
+    }
+    if others.isEmpty { return cannotMove("no other node takes work") }
+    var change: String?
+    for volume in group.volumes.map(\.value) where volume.type == "host" {
+      let index = allocation.name.split(separator: "[").last ?? ""
+      let name = volume.source + (volume.perAlloc ? "[\(index)" : "")
+      let holders = others.filter { $0.hostVolumes[name] != nil }.map { $0.name }
+      if holders.isEmpty || volume.sticky { return cannotMove("its volume \(name) is on \(node)") }
+      guard !volume.readOnly else { continue }
+      change =
+        "\(subject) will get another volume named \(name), on \(listed(holders, "or")). Its data stays on \(node)."
+    }
+    let constraints = job.constraints + group.constraints + group.tasks.flatMap(\.constraints)
+    let isPinned = constraints.contains {
+      $0.leftTarget.contains(".unique.") && ["=", "==", "is"].contains($0.operand)
+    }
+    if isPinned { return cannotMove("a constraint ties it to \(node)") }
+    if !fitsElsewhere { return cannotMove("no other node meets its constraints and has room") }
+    if change == nil, here > 1, here == (group.count ?? 0), group.migrate.maxParallel >= here {
+      return "\(subject) moves all its instances at once, as its migrate block allows, and is down meanwhile."
+    }
+    return change ?? ((group.count ?? 0) == 1 ? "\(subject) has one instance, and is down while that moves." : nil)
+  }
+
+  // MARK: Volumes
+
+  /// Warns if the new volume `wanted` has the name of an existing one.
+  func ofCreating(_ wanted: VolumeView) throws(ClientError) -> [String] {
+    let name = wanted.name
+    var client = client
+    if !wanted.namespace.isEmpty { client.namespace = wanted.namespace }
+    let sameNamed = try VolumeKind.host.list(client, [Identifier(name).nameFilter])
+    // The servers refuse a second one on the same node.
+    guard let first = sameNamed.first, !sameNamed.contains(where: { $0.nodeID == wanted.nodeID }) else {
+      return []
+    }
+    return [
+      "A volume named \(name) exists already, on \(Self.listed(sameNamed.map(nodeName), "and")). This makes another, "
+        + "which has none of its data. A job that names \(name) may get either, unless its volume block has "
+        + "sticky = true. To change the one that exists, add -id \(first.id.prefix(8))."
+    ]
+  }
+
+  /// Warns of lost data and of jobs that need the volume.
+  /// There is no warning for a volume that is in use, which the servers refuse to delete, or that only its node knows.
+  func ofDeleting(volume id: String) throws(ClientError) -> [String] {
+    let response = try client.sendAny("GET", VolumeKind.host.path(id))
+    if response.status == 404 { return [] }
+    guard response.status == 200 else { throw ClientError(response) }
+    let volume = try client.json(response).as(VolumeView.self)
+    let name = volume.name
+    guard !name.isEmpty, !volume.allocations.contains(where: \.isLiveAllocation) else { return [] }
+    // With per_alloc, a job names data[0] as data.
+    let source = name.hasSuffix("]") ? String(name.prefix { $0 != "[" }) : name
+    let filter =
+      "ParentID == \"\" and (any TaskGroups as g { any g.Volumes as _, v { v.Source == \(source.filterLiteral) } })"
+    let jobs = try client.list("/v1/jobs", [("filter", filter)], of: JobView.self).map { $0.id }
+    guard !jobs.isEmpty else {
+      return volume.pluginID.isEmpty ? [] : ["The data of \(name) is deleted on \(nodeName(of: volume))."]
+    }
+    let sameNamed = try VolumeKind.host.list(client, [Identifier(name).nameFilter]).filter { $0.id != id }
+    let data = volume.pluginID.isEmpty ? "Its directory stays" : "Its data is deleted"
+    let next =
+      sameNamed.isEmpty
+      ? "What needs it cannot start until there is a volume of that name again."
+      : "What needs it gets the volume of that name on \(Self.listed(sameNamed.map(nodeName), "or")), with other data."
+    return [
+      "The volume \(name) is named by the job\(jobs.count > 1 ? "s" : "") \(Self.listed(jobs, "and")). "
+        + "\(data) on \(nodeName(of: volume)). \(next)"
+    ]
+  }
+
+  /// The beginning of the node's ID stands in for a name that the token may not read.
+  private func nodeName(of volume: VolumeView) -> String {
+    let id = volume.nodeID
+    let name = (try? client.get("/v1/node/\(id.percentEncoded())", as: NodeView.self))?.name ?? ""
+    return name.isEmpty ? "node \(id.prefix(8))" : name
+  }
+
+  // MARK: Versions
+
+  /// Warns of the effects of reverting the job at the API path `path`, unless the servers will refuse the version.
+  func ofReverting(_ path: String, to number: Int64) throws(ClientError) -> [String] {
+    let versions = try client.get(path + "/versions", as: JobVersionsView.self).versions
+    guard let current = versions.first, current.version != number,
+      let target = versions.first(where: { $0.version == number })
+    else { return [] }
+    if target.stop { return ["Version \(number) is a stopped one, so all instances of the job stop."] }
+    var sentences: [String] = []
+    let deployments = try client.list(path + "/deployments", of: DeploymentView.self)
+    if deployments.newestFirst.first(where: { $0.jobVersion == number })?.status == "failed" {
+      sentences.append("The deployment of version \(number) failed.")
+    }
+    let kept = target.taskGroups.map { $0.name }
+    for name in current.taskGroups.map({ $0.name }) where !kept.contains(name) {
+      sentences.append("Group \(name) is not in version \(number), so its instances stop.")
+    }
+    for group in target.taskGroups {
+      let name = group.name
+      let count = group.count ?? 0
+      let now = current.taskGroups.first { $0.name == name }.map { $0.count ?? 0 } ?? count
+      if now != count { sentences.append("The count of group \(name) goes from \(now) to \(count).") }
+      let update = group.update
+      if update.canary ?? 0 > 0, !call.flags.bool(.skipCanary) {
+        let until = update.autoPromote ? "they are healthy" : "you run 'nomad job promote \(target.id)'"
+        sentences.append(
+          "Group \(name) replaces instances only after canaries: those that run now go on serving until \(until). "
+            + "-skip-canary does without.")
+      }
+      let written = group.volumes.filter { !$0.value.readOnly }.map { $0.value.source }
+      if !written.isEmpty { sentences.append("The data in \(Self.listed(written, "and")) is not reverted.") }
+    }
+    return sentences
+  }
+
+  /// Names the groups that were scaled by hand, and to which the file `job` gives another count.
+  func ofRunning(_ job: JobView) throws(ClientError) -> [String] {
+    var client = client
+    if !job.namespace.isEmpty { client.namespace = job.namespace }
+    // A new job has no counts, and a token that may only submit is not told at each run that it may not read.
+    guard let response = try? client.sendAny("GET", "/v1/job/\(job.id.percentEncoded())/scale"),
+      response.status == 200
+    else { return [] }
+    let scaled = try client.json(response).as(ScaleStatusView.self).taskGroups
+    return job.taskGroups.compactMap { group in
+      guard let status = scaled[group.name] else { return nil }
+      let count = group.count ?? Int64(group.scaling.min) ?? 1
+      let last = status.events.compactMap { $0.count }.first
+      guard let last, last == status.desired, last != count else { return nil }
+      return "Group \(group.name) was scaled to \(last), and this file sets it to \(count). "
+        + "-preserve-counts keeps the count."
+    }
+  }
+
+  /// `a, b and c`, with at most five names.
+  private static func listed(_ names: [String], _ conjunction: String) -> String {
+    let shown = names.count > 5 ? names.prefix(4) + ["\(names.count - 4) others"] : names
+    guard shown.count > 1, let last = shown.last else { return shown.joined() }
+    return shown.dropLast().joined(separator: ", ") + " \(conjunction) \(last)"
+  }
+}

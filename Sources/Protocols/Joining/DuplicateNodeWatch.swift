@@ -1,0 +1,84 @@
+import Base
+import Crypto
+
+/// Asks at the former address of a cluster's only server whether that server is still there.
+///
+/// While the original is off, its copy cannot be told from a machine that has moved, so it starts. If the original
+/// returns, the two lead separate clusters and never gossip. Each may have acknowledged writes by then, and only a
+/// person knows which one was meant, so this stops neither of them.
+///
+/// Calling order: `handleTimeout` at `deadline`, and `drive` with the events of connections that it `owns`.
+public struct DuplicateNodeWatch: Sendable {
+  /// The pause between questions is a tenth of the time since the start, within these limits.
+  static let pauseMin = Interval.seconds(5)
+  static let pauseMax = Interval.minutes(5)
+
+  /// Whether the last question was answered by a server with this one's ID.
+  public private(set) var isOriginalRunning = false
+  private let address: SocketAddress
+  private let serverID: String
+  private let name: String
+  private let key: PrivateKey
+  private let startedAt: Instant
+  private var dialer: JoinDialer?
+  private var asksAt: Instant
+
+  /// `address` is the former one. The ID, the name and the key are this server's.
+  public init(at address: SocketAddress, serverID: String, name: String, key: PrivateKey, since now: Instant) {
+    self.address = address
+    self.serverID = serverID
+    self.name = name
+    self.key = key
+    startedAt = now
+    asksAt = now + Self.pauseMin
+  }
+
+  /// Whether the connection belongs to a question that is under way.
+  public func owns(_ id: ConnectionID) -> Bool { dialer?.owns(id) ?? false }
+
+  /// When `handleTimeout` must be called next.
+  public var deadline: Instant { dialer?.deadline ?? asksAt }
+
+  /// `acceptor` is this server's. Its CA signs the token that the question is asked with.
+  public mutating func handleTimeout(beside acceptor: JoinAcceptor, at now: Moment, effects: inout Effects) {
+    guard deadline <= now.instant else { return }
+    guard dialer == nil else { return drive(at: now, &effects) { $0.handleTimeout(at: now.instant, effects: &$1) } }
+    asksAt = now.instant + min(max((now.instant - startedAt) / 10, Self.pauseMin), Self.pauseMax)
+    do throws(CryptoError) {
+      dialer = JoinDialer(
+        with: try acceptor.authority.ownCredential(at: now.wall), key: key, name: name, region: nil,
+        servers: [address], patience: .zero, at: now.instant, effects: &effects)
+    } catch {
+      effects.log.logSparingly(
+        .warn, "agent", "cannot ask at this server's former address", ["error": "\(error)"], at: now.instant)
+    }
+  }
+
+  /// Passes an event of a connection that this machine `owns` to its exchange.
+  public mutating func drive(
+    at now: Moment, _ effects: inout Effects, _ step: (inout JoinDialer, inout Effects) -> Void
+  ) {
+    guard var current = dialer.take() else { return }
+    step(&current, &effects)
+    switch current.outcome {
+    case nil: dialer = current
+    case .failure: isOriginalRunning = false
+    case .success(let grant):
+      // The former address may still lead to this very server, which then lists itself at its new one.
+      let listed = grant.details?.members.first { $0.id == serverID }
+      let isOriginal = grant.details?.serverID == serverID && listed?.address == "\(address)"
+      if isOriginal, !isOriginalRunning {
+        effects.log.log(.error, "agent", "this server's original is running", ["address": "\(address)"])
+      }
+      isOriginalRunning = isOriginal
+    }
+  }
+}
+
+extension ClusterAuthority {
+  /// What a server proves itself with to the others. With `uses` 0 nothing is counted, so it needs no leader.
+  public func ownCredential(uses: UInt8 = 0, at now: WallTime) throws(CryptoError) -> JoinDialer.Credential {
+    let end = WallTime(unixNanoseconds: now.unixNanoseconds + 2 * Self.clockTolerance.nanoseconds)
+    return .token(try token(for: .server, uses: uses, until: end, beforeQuorum: false, addresses: []))
+  }
+}

@@ -1,0 +1,86 @@
+import Base
+
+extension BootstrapMachine {
+  /// Whether this server may propose now, and if not, why: the heart of the quorum report before the first leader.
+  public enum BootstrapStatus: Hashable, Sendable {
+    case ready
+    /// `bootstrap_expect` is not set: a leader has to add this server.
+    case waitsForLeader
+    case tooFew(have: Int, need: Int)
+    /// No join address has answered yet.
+    case notJoined
+    /// Another value of `bootstrap_expect`, or a server that bootstraps alone.
+    case conflicting(names: [String])
+    /// As many servers are known but out of reach as could form another first quorum.
+    case tooManyOutside(names: [String], joinAddresses: Int)
+    /// A Nomad server is among them: it writes the first configuration under its own rules.
+    case leftToPeer(name: String)
+    /// A server that belongs to a cluster is in sight, whose leader will add this one.
+    case joinsCluster(name: String)
+    case finished
+  }
+
+  /// Whether this server could propose the first configuration now, or what it waits for.
+  public var bootstrapStatus: BootstrapStatus {
+    if phase == .done { return .finished }
+    if configuration.expect == 0 || !configuration.isVoter { return .waitsForLeader }
+    if let member = view.peers.first(where: { $0.isAlive && $0.isEstablished }) {
+      return .joinsCluster(name: member.name)
+    }
+    let odd = view.peers.filter(conflicts)
+    if !odd.isEmpty { return .conflicting(names: odd.map(\.name)) }
+    let present = candidates.count + 1
+    if configuration.expect > 1,
+      let foreign = view.peers.first(where: { $0.isAlive && !$0.speaksBootstrap && $0.expect != 0 })
+    {
+      let all = view.peers.count { $0.isAlive && $0.isVoter } + 1
+      return all < configuration.expect
+        ? .tooFew(have: all, need: configuration.expect) : .leftToPeer(name: foreign.name)
+    }
+    if present < configuration.expect { return .tooFew(have: present, need: configuration.expect) }
+    if view.isForced { return .ready }
+    if !view.hasSynced { return .notJoined }
+    let outside = view.peers.filter { !$0.isAlive && mayFormAnother($0) }
+    if outside.count + view.unreachedJoinAddresses >= configuration.expect {
+      return .tooManyOutside(names: outside.map(\.name), joinAddresses: view.unreachedJoinAddresses)
+    }
+    return .ready
+  }
+
+  /// Servers that expect different numbers wait for the operator. But a nomadd server that expects 1 gives way to a
+  /// group that is large enough to form a cluster, and otherwise founds one and adds them.
+  private func conflicts(with peer: BootstrapView.Peer) -> Bool {
+    if peer.bootstrapsAlone { return peer.isAlive || !view.isForced }
+    if peer.expect == 0 || peer.expect == configuration.expect { return false }
+    if configuration.expect > 1 { return peer.expect > 1 || !peer.speaksBootstrap }
+    return view.peers.count { $0.isAlive && $0.isVoter && $0.expect == peer.expect } >= peer.expect
+  }
+
+  /// A single founder need not ask servers that only wait to be added.
+  private func mayFormAnother(_ peer: BootstrapView.Peer) -> Bool {
+    peer.isVoter && (configuration.expect != 1 || peer.expect == 1 || peer.isEstablished)
+  }
+
+  /// Alive voters that can be asked for a promise, without the local server. Those that expect nothing count, as in
+  /// Nomad, although they never propose.
+  var candidates: [BootstrapView.Peer] {
+    view.peers.filter {
+      $0.isAlive && $0.isVoter && $0.speaksBootstrap
+        && ($0.expect == configuration.expect || ($0.expect == 0 && configuration.expect > 1))
+    }
+  }
+
+  /// How many voters this server knows of that are not in `servers`; each might be part of another first quorum.
+  func outsiders(of servers: [BootstrapServer], isForced: Bool) -> Int {
+    let members = Set(servers.map(\.id))
+    let known = view.peers.count { mayFormAnother($0) && !members.contains($0.server.id) && ($0.isAlive || !isForced) }
+    return known + (isForced ? 0 : view.unreachedJoinAddresses)
+  }
+
+  /// The lowest ID goes first; each later one waits its turn, so that proposals seldom meet. Safety needs none of this.
+  var proposalInstant: Instant? {
+    guard phase == .idle, bootstrapStatus == .ready, let since = eligibleSince else { return nil }
+    let before = candidates.count { $0.expect != 0 && $0.server.id < configuration.own.id }
+    return max(nextAttempt, since + Self.turnLength * patience * before)
+  }
+}

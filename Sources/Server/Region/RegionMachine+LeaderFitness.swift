@@ -1,0 +1,108 @@
+import Base
+import Raft
+import Wire
+
+/// Who should lead. Every voter has the whole log and state, so nothing is lost if only one is left. But some make
+/// better leaders than others: lower-priority servers campaign last, and hand over as soon as a better one can take
+/// over.
+///
+/// A witness votes so that two sites need only one full server each and a small machine elsewhere; clients are not told
+/// about it. And a nomadd server is a lower-priority leader than one of Nomad's own as long as the region holds data
+/// that nomadd does not model.
+extension RegionMachine {
+  enum LeaderFitness: Int, Comparable {
+    /// Its state differs from that of the others.
+    case doubted
+    case witness, nomadd, original
+    static func < (a: LeaderFitness, b: LeaderFitness) -> Bool { a.rawValue < b.rawValue }
+  }
+
+  private var ownFitness: LeaderFitness {
+    if raft.isUnfit { return .doubted }
+    if configuration.isWitness { return .witness }
+    return configuration.deviations.isNomad ? .original : .nomadd
+  }
+
+  private func fitness(_ raftID: String) -> LeaderFitness {
+    guard let entry = raft.configuration.server(id: raftID).flatMap(verifiedEntry), entry.raftID == raftID else {
+      return .nomadd
+    }
+    if entry.isWitness { return .witness }
+    return entry.isNomad ? .original : .nomadd
+  }
+
+  private func isAlive(_ server: RaftServer) -> Bool {
+    verifiedEntry(of: server).map { $0.raftID == server.id && $0.status == .alive } ?? false
+  }
+
+  /// Raft ID of the voter that should lead after this server: the best that answers, and of those the one with the
+  /// longest log. A leader that stands last hands over at once after an election, and avoids the server that it has
+  /// replaced, which may have given way because it cannot replicate.
+  var successor: String? { successorProgress?.id }
+
+  private var successorProgress: RaftPeerProgress? {
+    let peers = raft.peers(at: now.instant).filter { peer in
+      peer.isVoter && peer.lastContact < raft.heartbeatTimeout
+    }
+    let best = peers.map { fitness($0.id) }.max()
+    let candidates = peers.filter { fitness($0.id) == best }
+    let preferred = candidates.filter { !$0.isStalled && !(raft.standsLast && $0.address == leaderBeforeLast) }
+    return (preferred.isEmpty ? candidates : preferred).max { $0.matchIndex < $1.matchIndex }
+  }
+
+  /// Decides again whether others should lead rather than this server. The last leader does not count: if there is an
+  /// election, it is the one that is missing.
+  public mutating func updateLeaderFitness() {
+    raft.standsLast =
+      configuration.isWitness
+      || raft.configuration.servers.contains { server in
+        server.isVoter && server.id != configuration.raftID && server.address != lastLeader
+          && fitness(server.id) > ownFitness && isAlive(server)
+      }
+    guard raft.role == .leader, let duties else { return }
+    let isLowPriority = raft.standsLast || facts.holdsForeignData && ownFitness != .original
+    if isLowPriority, duties.stepAsideAt == nil { self.duties?.stepAsideAt = now.instant }
+  }
+
+  /// A lower-priority server was elected because no other could be, or no other has everything that is committed.
+  mutating func stepAside(_ effects: inout Effects) {
+    guard !isTransferWanted else { return }
+    guard let target = successorProgress, fitness(target.id) > ownFitness else {
+      return warnAboutLeading(&effects)
+    }
+    // Nothing can be written during the transfer, so it has to be quick.
+    let settings = facts.autopilot ?? configuration.autopilot
+    let behind = raft.lastLogIndex.value - min(target.matchIndex.value, raft.lastLogIndex.value)
+    // A server that has confirmed nothing yet may be the leader that has just died.
+    guard target.matchIndex > 0, behind <= settings.maxTrailingLogs else { return }
+    duties?.isStopgap = false
+    let reason =
+      switch ownFitness {
+      case .doubted: "this server's state is in doubt"
+      case .witness: "this server is a witness"
+      case .nomadd, .original: "a Nomad server is available"
+      }
+    do throws(RaftError) {
+      try raft.transferLeadership(to: target.id, at: now.instant, effects: &effects)
+      effects.log.log(.info, "nomad", "\(reason), transferring leadership", ["id": target.id])
+    } catch {
+      // Tried again soon.
+      effects.log.log(.debug, "nomad", "cannot transfer leadership yet", ["error": error.text])
+    }
+  }
+
+  /// Once, until a better server is there.
+  private mutating func warnAboutLeading(_ effects: inout Effects) {
+    guard duties?.isStopgap == false else { return }
+    if configuration.isWitness {
+      duties?.isStopgap = true
+      effects.log.log(.warn, "nomad", "this witness is leading because no other voter answers; start one")
+    } else if facts.holdsForeignData {
+      duties?.isStopgap = true
+      effects.log.log(
+        .warn, "nomad",
+        "this server leads a region with volumes or keys that nomadd does not model: start a Nomad server. "
+          + "Running tasks continue; nothing is scheduled while a Nomad server is still a member")
+    }
+  }
+}

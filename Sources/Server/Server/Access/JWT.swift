@@ -1,0 +1,109 @@
+import ACL
+import Base
+import Crypto
+import JSON
+import State
+import Wire
+import Workload
+
+/// A JSON Web Token presented by a caller.
+struct JWT {
+  /// Both are empty if the header lacks them.
+  let keyID: String, algorithm: String
+  /// Not to be trusted before it is `verified`.
+  let claims: JSONValue
+  /// What is signed.
+  let content: [UInt8]
+  let signature: [UInt8]
+
+  /// Nil if the string is not a token, such as a node secret.
+  init?(_ text: String, bytesMax: Int = Caller.tokenBytesMax) {
+    // That is `{"` in base64.
+    guard text.hasPrefix("eyJ"), text.utf8.count <= bytesMax else { return nil }
+    let bytes = Array(text.utf8)
+    let parts = bytes.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
+    guard parts.count == 3, let header = try? JSONValue(parsing: Base64.decodeFromURL(parts[0])),
+      let claims = try? JSONValue(parsing: Base64.decodeFromURL(parts[1])),
+      let signature = try? Base64.decodeFromURL(parts[2])
+    else { return nil }
+    keyID = header["kid"]?.string ?? ""
+    algorithm = header["alg"]?.string ?? ""
+    self.claims = claims
+    self.signature = signature
+    content = Array(bytes[..<parts[1].endIndex])
+  }
+
+  /// Nil unless one of the region's root keys has signed it, and it is of a known kind.
+  func verified(in state: borrowing StateStore) -> IdentityClaims? {
+    guard (try? RootKey(state.rootKey(keyID)))?.hasSigned(content, with: signature) == true else { return nil }
+    return IdentityClaims(claims, keyID: keyID)
+  }
+
+  /// One token for each set of claims. Too slow for the loop.
+  static func sign(_ claims: [JSONObject], with key: RootKey) throws(RequestError) -> [String] {
+    func encode(_ object: JSONObject) -> String {
+      Base64.encodeForURL(Array(JSONValue.object(object.sorted).text().utf8))
+    }
+    let header = encode(["alg": .string(key.signingAlgorithm), "kid": .string(key.id), "typ": "JWT"])
+    let contents = claims.map { header + "." + encode($0) }
+    guard let signatures = key.sign(contents.map { Array($0.utf8) }) else {
+      throw .refused("root key \(key.id) cannot sign identities; rotate it")
+    }
+    return zip(contents, signatures).map { $0 + "." + Base64.encodeForURL($1) }
+  }
+}
+
+/// What a verified identity says.
+struct IdentityClaims: Sendable {
+  enum Subject: Sendable {
+    case node(NodeID)
+    /// The scope lacks the group, which only the allocation knows.
+    case workload(AllocationID, TaskScope)
+    case introduction(pool: String, name: String)
+  }
+
+  let subject: Subject
+  let keyID: String
+  /// Unix seconds.
+  let notBefore: Int64
+  let expiry: Int64
+  /// Whoever was shown an identity for another audience, such as Vault or a cloud, must not act as the task here. The
+  /// default identity is the task's token for this API, whatever audience the job gives it.
+  let isMeantForAPI: Bool
+  /// The name of the key with which a node had registered when this was signed for it.
+  let clientKey: String?
+  /// The `createIndex` of the node's record when this was signed for it. Nil if Nomad or an earlier nomadd has signed.
+  let nodeCreateIndex: UInt64?
+  /// The pool that a node was in when this was signed for it.
+  let nodePool: String?
+
+  static let clientKeyClaim = "nomadd_client_key"
+  static let nodeCreateIndexClaim = "nomadd_node_create_index"
+
+  /// The kind is recognised by the claims that are present.
+  fileprivate init?(_ claims: JSONValue, keyID: String) {
+    func text(_ name: String) -> String { claims[name]?.string ?? "" }
+    if let allocation = AllocationID(text("nomad_allocation_id")) {
+      let scope = TaskScope(
+        namespace: text("nomad_namespace"), job: text("nomad_job_id"), group: "", task: text("nomad_task"))
+      subject = .workload(allocation, scope)
+    } else if let node = try? NodeID(text("nomad_node_id")) {
+      subject = .node(node)
+    } else if claims["nomad_node_id"] == nil, !text("nomad_node_pool").isEmpty {
+      subject = .introduction(pool: text("nomad_node_pool"), name: text("nomad_node_name"))
+    } else {
+      return nil
+    }
+    self.keyID = keyID
+    nodePool = claims["nomad_node_pool"]?.string
+    clientKey = claims[Self.clientKeyClaim]?.string
+    nodeCreateIndex = claims[Self.nodeCreateIndexClaim]?.integer.map { UInt64(clamping: $0) }
+    let audiences = (claims["aud"]?.array ?? [claims["aud"] ?? .null]).compactMap(\.string)
+    isMeantForAPI = audiences.isEmpty || audiences.contains("nomadproject.io") || text("sub").hasSuffix(":default")
+    notBefore = claims["nbf"]?.integer ?? 0
+    expiry = claims["exp"]?.integer ?? .max
+  }
+
+  /// Half of its lifetime has passed.
+  func needsRenewal(at now: WallTime) -> Bool { now.unixSeconds >= notBefore / 2 + expiry / 2 }
+}

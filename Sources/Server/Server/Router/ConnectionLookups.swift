@@ -1,0 +1,213 @@
+import Base
+import RPC
+import Region
+import State
+import Wire
+import Workload
+
+struct ConnectionLookupID: Hashable, Sendable {
+  let number: UInt64
+}
+
+/// Asks the region's other servers which of them a client is connected to.
+struct ConnectionLookups: Sendable {
+  /// Which connection is wanted.
+  enum Goal {
+    /// To call the client over it.
+    case newest
+    /// To know that the client is there.
+    case any
+    /// To be sure of that: the client must answer a ping.
+    case answering
+  }
+
+  struct Connection: Sendable {
+    /// Nil: this server itself.
+    var server: SocketAddress?
+    var since: GoTime
+    /// The client's end, for messages.
+    var peer = ""
+  }
+
+  struct ConnectionLookup: Sendable {
+    let goal: Goal
+    let finish: Continuation<Connection?>
+    /// Outstanding requests.
+    var open = 0
+    var found: Connection?
+  }
+
+  /// Concurrency limit; more are refused.
+  static let maximum = 4096
+  static let timeout = Interval.seconds(2)
+  /// How long a client may take to answer a ping over its own connection.
+  static let pingTimeout = Interval.seconds(1)
+
+  private var connectionLookups: [ConnectionLookupID: ConnectionLookup] = [:]
+  private var next: UInt64 = 0
+
+  var count: Int { connectionLookups.count }
+  var isFull: Bool { connectionLookups.count >= Self.maximum }
+
+  mutating func begin(_ connectionLookup: ConnectionLookup) -> ConnectionLookupID {
+    defer { next += 1 }
+    connectionLookups[ConnectionLookupID(number: next)] = connectionLookup
+    return ConnectionLookupID(number: next)
+  }
+
+  mutating func asked(_ id: ConnectionLookupID) { connectionLookups[id]?.open += 1 }
+
+  /// Forgets a survey that found nobody to ask.
+  mutating func cancel(_ id: ConnectionLookupID) { connectionLookups[id] = nil }
+
+  /// One answer; nil when there is no connection. Returns the survey when it is over.
+  mutating func answered(_ id: ConnectionLookupID, _ connection: Connection?) -> ConnectionLookup? {
+    guard var connectionLookup = connectionLookups[id] else { return nil }
+    connectionLookup.open -= 1
+    // Nomad servers do not ping; a connection alone proves nothing about a clone.
+    if let connection, connectionLookup.goal != .answering || !connection.peer.isEmpty {
+      let isNewer = connectionLookup.found.map {
+        ($0.since.seconds, $0.since.nanoseconds) < (connection.since.seconds, connection.since.nanoseconds)
+      }
+      if isNewer ?? true { connectionLookup.found = connection }
+    }
+    let isOver = connectionLookup.open <= 0 || connectionLookup.goal != .newest && connectionLookup.found != nil
+    connectionLookups[id] = isOver ? nil : connectionLookup
+    return isOver ? connectionLookup : nil
+  }
+}
+
+extension ServerCore {
+  static let noPathToNode = RPCErrorCode.noPathToNode.rawValue
+
+  /// Calls a client on this server's own account: over its connection here, or else through the server that has one,
+  /// where the method has `Client` before its name. False if there is no way, and then `finish` does not run.
+  mutating func call(
+    client node: NodeID, _ method: RPCMethod, _ body: [UInt8], _ effects: inout Effects,
+    then finish: @escaping Continuation<PeerAnswer>
+  ) -> Bool {
+    guard let relayed = RPCMethod(rawValue: "Client" + method.name) else { return false }
+    let limit = .seconds(15) + relayed.extraTime
+    if let session = connection(of: node) {
+      let id = rpc.call(
+        method, overSession: session.id, deadline: now.instant + limit, at: now.instant, effects: &effects
+      ) { $0 += body }
+      calls[id] = .then(finish)
+      return true
+    }
+    return connectionLookup(node, for: .newest, &effects) { server, found, effects in
+      guard let address = found?.server else { return finish(&server, .none(Self.noPathToNode), &effects) }
+      server.core.call(relayed, to: address, within: limit, body, &effects, then: finish)
+    }
+  }
+
+  /// Asks every other server of the region about a client. False: there was nobody to ask. A survey that wants a ping
+  /// also tries the client's connection to this server, unless it is `session`.
+  mutating func connectionLookup(
+    _ node: NodeID, for goal: ConnectionLookups.Goal, except session: SessionID? = nil, _ effects: inout Effects,
+    then finish: @escaping Continuation<ConnectionLookups.Connection?>
+  ) -> Bool {
+    guard !connectionLookups.isFull else { return false }
+    let id = connectionLookups.begin(.init(goal: goal, finish: finish))
+    var hasAsked = false
+    if goal == .answering, let own = acceptedConnection(of: node, except: session) {
+      let connection = ConnectionLookups.Connection(server: nil, since: .zero, peer: peerText(own.id))
+      ping(own.id, &effects) { $0.connectionLookupAnswered(id, $1 ? connection : nil, &$2) }
+      connectionLookups.asked(id)
+      hasAsked = true
+    }
+    var body: [UInt8] = []
+    ConnectionQuery(node: "\(node)", wantsPing: goal == .answering)
+      .pack(with: QueryOptions(region: configuration.region.name, allowStale: true), into: &body)
+    for other in region.directory.localAlive where other.gossipName != configuration.region.gossipName {
+      let address = other.address
+      call(.statusHasNodeConnection, to: address, within: ConnectionLookups.timeout, body, &effects) {
+        guard case .reply(let reply) = $1 else { return $0.connectionLookupAnswered(id, nil, &$2) }
+        $0.connectionLookupAnswered(id, .init(reply.bytes, server: address), &$2)
+      }
+      connectionLookups.asked(id)
+      hasAsked = true
+    }
+    if !hasAsked { connectionLookups.cancel(id) }
+    return hasAsked
+  }
+
+  /// Any answer shows that the client is alive, even that it does not know the method.
+  private mutating func ping(_ session: SessionID, _ effects: inout Effects, then finish: @escaping Continuation<Bool>)
+  {
+    let id = rpc.call(
+      .statusPing, overSession: session, deadline: now.instant + ConnectionLookups.pingTimeout, at: now.instant,
+      effects: &effects
+    ) { EncodedFields().pack(into: &$0) }
+    calls[id] = .then { if case .none = $1 { finish(&$0, false, &$2) } else { finish(&$0, true, &$2) } }
+  }
+
+  private func peerText(_ session: SessionID) -> String { rpc.peer(of: session).map { "\($0)" } ?? "(unknown)" }
+
+  // MARK: The other side
+
+  /// `Status.HasNodeConn`: whether this server can call a client over the client's own connection.
+  mutating func answerNodeConnection(_ request: borrowing AuthorizedRequest, _ effects: inout Effects) throws {
+    let query: ConnectionQuery = try request.decoded()
+    guard let node = try? NodeID(query.node) else { throw RequestError.refused("Must provide the NodeID") }
+    guard query.wantsPing else {
+      let since = connection(of: node)?.since
+      return respondConnection(request.caller, since: since, &effects)
+    }
+    guard let session = acceptedConnection(of: node, except: nil) else {
+      return respondConnection(request.caller, since: nil, &effects)
+    }
+    let caller = request.caller
+    let peer = peerText(session.id)
+    ping(session.id, &effects) { $0.core.respondConnection(caller, since: $1 ? session.since : nil, peer: peer, &$2) }
+  }
+
+  /// `peer` is sent to nomadd servers only.
+  mutating func respondConnection(_ caller: CallerID, since: WallTime?, peer: String = "", _ effects: inout Effects) {
+    let meta = queryMeta
+    let reply = ConnectionReply(isConnected: since != nil, since: since.map { GoTime($0) } ?? .zero, peer: peer)
+    respond(caller, &effects) { reply.pack(with: meta, into: &$0) }
+  }
+}
+
+extension ServerMachine {
+  fileprivate mutating func connectionLookupAnswered(
+    _ id: ConnectionLookupID, _ connection: ConnectionLookups.Connection?, _ effects: inout Effects
+  ) {
+    if let connectionLookup = core.connectionLookups.answered(id, connection) {
+      connectionLookup.finish(&self, connectionLookup.found, &effects)
+    }
+  }
+}
+
+private struct ConnectionQuery: Record {
+  var node = ""
+  /// nomadd only: the client must answer a ping.
+  var wantsPing = false
+
+  mutating func declare(_ field: inout Fields) {
+    field(.nodeID, &node)
+    field("NomaddAlive", &wantsPing, .sparse)
+  }
+}
+
+private struct ConnectionReply: Record {
+  var isConnected = false
+  var since = GoTime.zero
+  /// nomadd only: the address of a client that has answered the ping.
+  var peer = ""
+
+  mutating func declare(_ field: inout Fields) {
+    field("Connected", &isConnected)
+    field("Established", &since)
+    field("NomaddPeer", &peer, .sparse)
+  }
+}
+
+extension ConnectionLookups.Connection {
+  /// Nil unless the reply says that there is a connection.
+  init?(_ bytes: RawSpan, server: SocketAddress) {
+    guard let reply = try? ConnectionReply(decoding: bytes), reply.isConnected else { return nil }
+    self.init(server: server, since: reply.since, peer: reply.peer)
+  }
+}

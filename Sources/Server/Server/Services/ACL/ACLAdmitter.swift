@@ -1,0 +1,249 @@
+import ACL
+import ACLRecords
+import Base
+import Crypto
+import HCL
+import Policies
+import State
+import Wire
+
+/// Checks a posted ACL object against the state, and fills in what the server decides. The errors are Nomad's.
+struct ACLAdmitter {
+  private let access: AccessTables
+  private let settings: ACLSettings
+  private let now: WallTime
+  /// `token 0`
+  private let subject: String
+  private let newID: String
+
+  private static let textBytesMax = 256
+
+  init(_ core: borrowing ServerCore, _ subject: String, newID: String) {
+    access = core.replica.state.access
+    settings = core.configuration.acl
+    now = core.now.wall
+    self.subject = subject
+    self.newID = newID
+  }
+
+  /// Throws all the reasons whose condition holds.
+  private func refuse(_ reasons: [(isGiven: Bool, text: String)]) throws(RequestError) {
+    let given = reasons.filter(\.isGiven).map(\.text)
+    guard given.isEmpty else { throw .invalid("\(subject) invalid: \(RequestError.list(given))") }
+  }
+
+  private func invalid(name: String) -> (Bool, String) {
+    (!name.isName(allowing: "-"), "invalid name '\(name.prefix(Self.textBytesMax))'")
+  }
+
+  private func invalid(description: String) -> (Bool, String) {
+    (description.utf8.count > Self.textBytesMax, "description longer than \(Self.textBytesMax)")
+  }
+
+  // MARK: Tokens
+
+  static func newSecret() throws(RequestError) -> String {
+    guard let secret = SecureRandom.uuid() else { throw .refused("the system has no random numbers for a secret") }
+    return secret
+  }
+
+  func token(_ posted: ACLToken, _ old: ACLToken?) throws(RequestError) -> ACLToken {
+    guard old != nil || posted.accessorID.isEmpty else { throw .invalid("cannot find token \(posted.accessorID)") }
+    // Every request of its holder looks up each of its policies.
+    try RequestError.checkSize(posted.packed.count, of: "the token")
+    var token = old ?? ACLToken()
+    token.name = posted.name
+    token.type = posted.type
+    token.policies = posted.policies
+    let isEmpty = posted.policies.isEmpty && posted.roles.isEmpty
+    var reasons = [
+      (token.name.utf8.count > Self.textBytesMax, "token name too long"),
+      (token.type == ACLToken.client && isEmpty, "client token missing policies or roles"),
+      (token.isManagement && !isEmpty, "management token cannot be associated with policies or roles"),
+      (token.type != ACLToken.client && !token.isManagement, "token type must be client or management"),
+    ]
+    if let old {
+      // The expiry stays, whether the request repeats it or not.
+      reasons += [
+        (posted.isGlobal != old.isGlobal, "cannot toggle global mode"),
+        (posted.expirationTTL != old.expirationTTL, "cannot update expiration TTL"),
+        (posted.expiry != nil && posted.expiry != old.expiry, "cannot update expiration time"),
+      ]
+    } else {
+      (token.accessorID, token.secretID, token.createTime) = (newID, try Self.newSecret(), GoTime(now))
+      token.isGlobal = posted.isGlobal
+      token.expirationTTL = posted.expirationTTL
+      reasons += setExpiry(of: &token, to: posted.expiry)
+    }
+    try refuse(reasons)
+    token.roles = []
+    for link in posted.roles {
+      guard let role = link.id.isEmpty ? access.role(named: link.name) : access.roles[link.id] else {
+        throw .invalid("cannot find role \(link.id.isEmpty ? link.name : link.id)")
+      }
+      if !token.roles.contains(where: { $0.id == role.id }) { token.roles.append(ACLToken.RoleLink(id: role.id)) }
+    }
+    return token
+  }
+
+  private func setExpiry(of token: inout ACLToken, to time: WallTime?) -> [(Bool, String)] {
+    guard time != nil || token.expirationTTL != .zero else { return [] }
+    let start = Interval.nanoseconds(now.unixNanoseconds)
+    let life = time.map { .nanoseconds($0.unixNanoseconds) - start } ?? token.expirationTTL
+    token.expirationTime = GoTime(WallTime(unixNanoseconds: (start + life).nanoseconds))
+    let least = settings.tokenExpirationMin
+    let most = settings.tokenExpirationMax
+    let was = GoDuration.text(life)
+    return [
+      (
+        token.expirationTTL < .zero,
+        "token expiration TTL '\(GoDuration.text(token.expirationTTL))' should not be negative"
+      ),
+      (life < .zero, "expiration time cannot be before create time"),
+      (
+        life > most,
+        "expiration time cannot be more than \(GoDuration.text(most)) in the future (was \(was)); the servers' "
+          + "acl.token_max_expiration_ttl sets that limit"
+      ),
+      (life < least, "expiration time cannot be less than \(GoDuration.text(least)) in the future (was \(was))"),
+    ]
+  }
+
+  // MARK: Policies and roles
+
+  func policy(_ posted: ACLPolicy, _: ACLPolicy?) throws(RequestError) -> ACLPolicy {
+    // Every server parses it on its loop.
+    try RequestError.checkSize(posted.rules.utf8.count, of: "the text of the rules", limit: 256 << 10)
+    var mistake = ""
+    do { _ = try PolicyDocument(parsing: posted.rules, as: .submitted) } catch { mistake = error.description }
+    let job = posted.job ?? ACLPolicy.JobBinding()
+    try refuse([
+      invalid(name: posted.name), (!mistake.isEmpty, "failed to parse rules: \(mistake)"),
+      invalid(description: posted.description),
+      (job.namespace.isEmpty && !job.job.isEmpty, "namespace must be set to set job ID"),
+      (job.job.isEmpty && !job.group.isEmpty, "job ID must be set to set group"),
+      (job.group.isEmpty && !job.task.isEmpty, "group must be set to set task"),
+    ])
+    var policy = ACLPolicy()
+    policy.name = posted.name
+    policy.description = posted.description
+    policy.rules = posted.rules
+    policy.job = posted.job
+    return policy
+  }
+
+  func role(_ posted: ACLRole, _ old: ACLRole?) throws(RequestError) -> ACLRole {
+    try refuse([
+      invalid(name: posted.name), invalid(description: posted.description),
+      (posted.policies.isEmpty, "at least one policy should be specified"),
+    ])
+    guard old != nil || posted.id.isEmpty else { throw .invalid("cannot find role \(posted.id)") }
+    guard access.role(named: posted.name)?.id ?? posted.id == posted.id else {
+      throw .invalid("role with name \(posted.name) already exists")
+    }
+    if let missing = posted.policies.first(where: { access.policies[$0] == nil }) {
+      throw .invalid("cannot find policy \(missing)")
+    }
+    var role = old ?? ACLRole()
+    var seen = Set<String>()
+    role.id = old?.id ?? newID
+    role.name = posted.name
+    role.description = posted.description
+    role.policies = posted.policies.filter { seen.insert($0).inserted }
+    return role
+  }
+
+  // MARK: Logins
+
+  /// What a change leaves empty stays as it was.
+  func authMethod(_ posted: AuthMethod, _ old: AuthMethod?) throws(RequestError) -> AuthMethod {
+    var method = old ?? AuthMethod()
+    method.name = posted.name
+    method.isDefault = posted.isDefault
+    method.settings = posted.settings ?? old?.settings
+    for text in [\AuthMethod.type, \.tokenLocality, \.tokenNameFormat] where !posted[keyPath: text].isEmpty {
+      method[keyPath: text] = posted[keyPath: text]
+    }
+    // Whoever sends back what the API has shown does not know the secrets.
+    if let known = old?.settings {
+      if ["", "redacted"].contains(method.settings?.clientSecret) {
+        method.settings?.clientSecret = known.clientSecret
+      }
+      method.settings?.clientAssertion = known.clientAssertion
+    }
+    if posted.tokenTTL != .zero { method.tokenTTL = posted.tokenTTL }
+    if method.tokenNameFormat.isEmpty { method.tokenNameFormat = "${auth_method_type}-${auth_method_name}" }
+    method.createTime = old?.createTime ?? GoTime(now)
+    method.modifyTime = GoTime(now)
+    let life = method.tokenTTL
+    let least = settings.tokenExpirationMin
+    let most = settings.tokenExpirationMax
+    let flaw = Self.flaw(of: method)
+    try refuse([
+      invalid(name: method.name),
+      (!["local", "global"].contains(method.tokenLocality), "invalid token locality '\(method.tokenLocality)'"),
+      (!["JWT", "OIDC"].contains(method.type), "invalid token type '\(method.type)'"),
+      (flaw != nil, "invalid config: \(flaw ?? "")"),
+      (
+        life < least || life > most,
+        "invalid MaxTokenTTL value '\(GoDuration.text(life))' (should be between \(GoDuration.text(least)) and "
+          + "\(GoDuration.text(most)))"
+      ),
+    ])
+    guard posted.settings?.clientAssertion.isEmptyValue != false else { throw .unsupported("OIDCClientAssertion") }
+    if method.isDefault, let other = access.authMethods.filter({ $0.isDefault && $0.name != method.name }).first {
+      throw .invalid("default method already exists: \(other.name)")
+    }
+    return method
+  }
+
+  private static func flaw(of method: AuthMethod) -> String? {
+    guard let settings = method.settings else { return "missing auth method Config" }
+    if method.type == "OIDC" {
+      return settings.discoveryURL.isEmpty
+        ? "missing OIDCDiscoveryURL" : settings.clientID.isEmpty ? "missing OIDCClientID" : nil
+    }
+    if settings.publicKeys.isEmpty, settings.keySetURL.isEmpty, settings.discoveryURL.isEmpty {
+      return "JWT auth method requires either OIDCDiscoveryURL, or JWKS URL, or JWTValidationPubKeys set"
+    }
+    if settings.publicKeys.count > LoginJWT.keysTriedMax {
+      return "JWTValidationPubKeys has more than \(LoginJWT.keysTriedMax) keys; use JWKSURL"
+    }
+    return settings.publicKeys.firstIndex { !JWK.pem($0).isValid }.map {
+      "JWTValidationPubKeys[\($0)] cannot be read; give a public key or a certificate in PEM"
+    }
+  }
+
+  /// What a change leaves empty stays as it was, except for the description and the selector.
+  func bindingRule(_ posted: BindingRule, _ old: BindingRule?) throws(RequestError) -> BindingRule {
+    guard old != nil || posted.id.isEmpty else { throw .invalid("cannot find binding rule \(posted.id)") }
+    guard posted.authMethod.isEmpty || posted.authMethod == old?.authMethod ?? posted.authMethod else {
+      throw .invalid("cannot update auth method for binding rule, create a new rule instead")
+    }
+    var rule = old ?? BindingRule()
+    rule.id = old?.id ?? newID
+    rule.description = posted.description
+    rule.selector = posted.selector
+    if posted.bindType == "management" { rule.bindName = "" }
+    for text in [\BindingRule.authMethod, \.bindType, \.bindName] where !posted[keyPath: text].isEmpty {
+      rule[keyPath: text] = posted[keyPath: text]
+    }
+    rule.createTime = old?.createTime ?? GoTime(now)
+    rule.modifyTime = GoTime(now)
+    var mistake = ""
+    do { _ = try rule.selector.isEmpty ? nil : FilterParser.parse(rule.selector) } catch { mistake = error.description }
+    let isNamed = ["role", "policy"].contains(rule.bindType)
+    let isManagement = rule.bindType == "management"
+    try refuse([
+      (rule.authMethod.isEmpty, "auth method is missing"), invalid(description: rule.description),
+      (rule.bindType.isEmpty, "bind type is missing"), (isNamed && rule.bindName.isEmpty, "bind name is missing"),
+      (isManagement && !rule.bindName.isEmpty, "bind name should be empty"),
+      (!isNamed && !isManagement && !rule.bindType.isEmpty, "unsupported bind type: \(rule.bindType.quoted)"),
+      (!mistake.isEmpty, "selector is invalid: \(mistake)"),
+    ])
+    guard access.authMethods[rule.authMethod] != nil else {
+      throw .invalid("ACL auth method \(rule.authMethod) not found")
+    }
+    return rule
+  }
+}

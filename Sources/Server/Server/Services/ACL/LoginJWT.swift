@@ -1,0 +1,154 @@
+import ACLRecords
+import Base
+import Crypto
+import JSON
+import RPC
+import State
+import Wire
+
+/// The JWT of a login, judged by an auth method.
+struct LoginJWT {
+  /// A stranger chooses how many keys are tried, by naming none.
+  static let keysTriedMax = 16
+  private static let bytesMax = 64 << 10
+
+  private let token: JWT
+  private let settings: AuthMethod.Settings
+
+  /// Nomad's words for a JWT that proves nothing.
+  static func refusal(_ reason: String) -> RequestError {
+    .coded(401, "unable to validate provided token: \(reason)")
+  }
+
+  init(_ text: String, _ settings: AuthMethod.Settings) throws(RequestError) {
+    guard let token = JWT(text, bytesMax: Self.bytesMax), token.claims.object != nil else {
+      throw Self.refusal("it is not a signed JWT of at most \(Self.bytesMax) bytes")
+    }
+    let allowed = settings.algorithms.isEmpty ? ["RS256"] : settings.algorithms
+    guard allowed.contains(token.algorithm) else {
+      throw Self.refusal("it is signed with \(token.algorithm.quoted), which is not in the method's SigningAlgs")
+    }
+    self.token = token
+    self.settings = settings
+  }
+
+  // MARK: The signature
+
+  func isSigned(byOneOf keys: [JWK]) -> Bool {
+    keys.prefix(Self.keysTriedMax).contains { $0.hasSigned(token.content, with: token.signature, by: token.algorithm) }
+  }
+
+  /// The keys of a set (RFC 7517, 5) that the token may be signed with.
+  func keys(in set: JSONValue) -> [JWK] {
+    (set["keys"]?.array ?? []).compactMap { key in
+      func bytes(_ name: String) -> [UInt8] { (try? Base64.decodeFromURL((key[name]?.string ?? "").utf8)) ?? [] }
+      guard token.keyID.isEmpty || key["kid"]?.string == token.keyID, key["use"]?.string != "enc" else { return nil }
+      return switch key["kty"]?.string {
+      case "RSA": .rsa(modulus: bytes("n"), exponent: bytes("e"))
+      case "EC": .point(curve: key["crv"]?.string ?? "", x: bytes("x"), y: bytes("y"))
+      case "OKP" where key["crv"] == "Ed25519": .ed25519(bytes("x"))
+      default: nil
+      }
+    }
+  }
+
+  // MARK: The claims
+
+  /// Checks issuer, audience and times. As in Nomad, a missing `exp` or `nbf` follows from the others and a leeway.
+  func check(at wall: WallTime) throws(RequestError) {
+    let claims = token.claims
+    guard settings.issuers.isEmpty || claims["iss"]?.string.map(settings.issuers.contains) == true else {
+      throw Self.refusal("invalid issuer (iss) claim: it is not in the method's BoundIssuer")
+    }
+    let audiences = (claims["aud"]?.array ?? [claims["aud"] ?? .null]).compactMap(\.string)
+    guard settings.audiences.isEmpty || audiences.contains(where: settings.audiences.contains) else {
+      throw Self.refusal("invalid audience (aud) claim: audience claim does not match any expected audience")
+    }
+    func time(_ name: String) throws(RequestError) -> Double? {
+      guard let value = claims[name], !value.isNull else { return nil }
+      guard let seconds = value.number else { throw Self.refusal("its claim \(name) is not a number") }
+      return seconds
+    }
+    func leeway(_ setting: Interval, or standard: Double) -> Double {
+      setting == .zero ? standard : max(0, setting.seconds)
+    }
+    let issued = try time("iat")
+    let notBefore = try time("nbf")
+    let expiry = try time("exp")
+    let latestStart = [issued, notBefore].compactMap(\.self).max()
+    guard let end = expiry ?? latestStart.map({ $0 + leeway(settings.expirationLeeway, or: 150) }) else {
+      throw Self.refusal("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")
+    }
+    let now = Double(wall.unixSeconds)
+    let skew = leeway(settings.clockSkewLeeway, or: 60)
+    guard now + skew >= latestStart ?? end - leeway(settings.notBeforeLeeway, or: 150) else {
+      throw Self.refusal("invalid not before (nbf) claim: token not yet valid")
+    }
+    guard now - skew <= end else { throw Self.refusal("invalid expiration time (exp) claim: token is expired") }
+  }
+
+  /// The claims that the method maps. Numbers and booleans become text, and a missing claim is empty.
+  func mappedClaims() throws(RequestError) -> MappedClaims {
+    func text(_ value: JSONValue, of claim: String) throws(RequestError) -> String {
+      switch value {
+      case .null: return ""
+      case .string(let text): return text
+      case .array, .object: throw .invalid("the claim \(claim.quoted) holds a list or an object where text is expected")
+      default: return value.text()
+      }
+    }
+    var mapped = MappedClaims()
+    for (claim, name) in settings.claims.sorted(by: <) { mapped.values[name] = try text(self[claim], of: claim) }
+    for (claim, name) in settings.listClaims.sorted(by: <) {
+      let elements = self[claim].array ?? (self[claim].isNull ? [] : [self[claim]])
+      mapped.lists[name] = try elements.map { element throws(RequestError) in try text(element, of: claim) }
+    }
+    return mapped
+  }
+
+  /// By its name, or by a JSON pointer (RFC 6901).
+  private subscript(claim: String) -> JSONValue {
+    guard claim.hasPrefix("/") else { return token.claims[claim] ?? .null }
+    return claim.split(separator: "/", omittingEmptySubsequences: false).dropFirst().reduce(token.claims) {
+      value, part in
+      if let list = value.array, let position = Int(part), list.indices.contains(position) { return list[position] }
+      return value[String(part.replacing("~1", with: "/").replacing("~0", with: "~"))] ?? .null
+    }
+  }
+}
+
+/// What binding rules know about a login: `value.<name>` and `list.<name>`.
+struct MappedClaims: Record {
+  var values: [String: String] = [:]
+  var lists: [String: [String]] = [:]
+
+  mutating func declare(_ field: inout Fields) {
+    field("list", &lists, .neverNil)
+    field("value", &values, .neverNil)
+  }
+
+  /// A selector that cannot be evaluated selects nobody. Unlike in Nomad, that includes a name that is not mapped: a
+  /// typing mistake before `!=` would select everybody.
+  func matches(_ selector: String) -> Bool {
+    if selector.isEmpty { return true }
+    guard let expression = try? FilterParser.parse(selector) else { return false }
+    var filter = ListFilter(expression, shape: .any)
+    return (try? filter.matches { pack(into: &$0) }) ?? false
+  }
+
+  /// `format` with each `${value.<name>}`, and each name of `others`, filled in. The values are taken literally.
+  func fill(_ format: String, _ others: [String: String] = [:]) throws(RequestError) -> String {
+    var text = ""
+    var rest = format[...]
+    while let open = rest.firstRange(of: "${") {
+      let name = rest[open.upperBound...].prefix { $0 != "}" }
+      let bare = String(name.filter { $0 != " " })
+      guard name.endIndex < rest.endIndex,
+        let value = bare.hasPrefix("value.") ? values[String(bare.dropFirst(6))] : others[bare]
+      else { throw .invalid("\(format.quoted) uses the unknown variable \(bare.quoted); add it to ClaimMappings") }
+      text += rest[..<open.lowerBound] + value
+      rest = rest[name.endIndex...].dropFirst()
+    }
+    return text + rest
+  }
+}

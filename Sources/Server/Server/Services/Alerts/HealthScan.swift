@@ -1,0 +1,89 @@
+import ACL
+import Base
+import Diagnostics
+import JobRules
+import Metrics
+import Region
+import State
+import Workload
+
+/// A copy of all that the region's problems are found from, for notifications and metrics. Finding them takes
+/// up to O(records), and is done off the loop.
+struct HealthScan: Sendable {
+  private let state: StateStore
+  private let zones: TimeZones
+  private let now: WallTime
+  private let cluster: Overview.Cluster
+  private let servers: [ServerEntry]
+  private let backups: [Overview.Backup]
+
+  /// Nil unless this server leads and holds all records. What it lacks would look like problems that have ended.
+  init?(_ core: borrowing ServerCore) {
+    guard core.region.isEstablished, !core.replica.state.foreignTables.contains(.allocations) else { return nil }
+    state = core.replica.state
+    zones = core.configuration.timeZones
+    now = core.now.wall
+    cluster = core.region.cluster
+    servers = core.region.directory.local.filter { !$0.expiries.isEmpty && $0.status != .left }
+    backups = core.backupReports.overview(alive: core.region.directory.localAlive, at: core.now)
+  }
+
+  func report() -> HealthReport {
+    var scan = scanOfServers()
+    scan.addRecords(of: state, zones: zones, at: now)
+    return scan.healthReport(cluster, backups: backups)
+  }
+
+  /// These series are open to anybody, so they hold kinds, IDs and counts, and none of a verdict's sentences.
+  func measure(into metrics: inout Metrics, updating ledger: inout HealthLedger) {
+    ledger.update(from: state, zones: zones, at: now)
+    var scan = scanOfServers()
+    ledger.addNodes(of: state, to: &scan)
+    let problems =
+      scan.healthReport(cluster, backups: backups).diagnostics.map(\.labels) + ledger.jobs.flatMap(\.problems)
+    for severity in [Diagnostic.Severity.error, .warning, .notice] {
+      let label = (key: "severity", value: severity.rawValue)
+      metrics.gauge("nomad.health.problems", problems.count { $0.contains { $0 == label } }, [label])
+    }
+    metrics.gauges("nomad.health.problem", counting: problems)
+    metrics.gauges("nomad.health.failing_checks", counting: ledger.jobs.flatMap(\.failingChecks))
+
+    for runs in ledger.jobs.compactMap(\.runs) {
+      let labels: Metrics.Labels = [("job", runs.job.id), ("namespace", runs.job.namespace)]
+      metrics.gauge("nomad.health.failed_runs", runs.failures, labels)
+      guard let time = runs.lastSuccess else { continue }
+      metrics.gauge("nomad.health.last_success_timestamp_seconds", time.unixSeconds, labels)
+    }
+  }
+
+  private func scanOfServers() -> DiagnosticScan {
+    var scan = DiagnosticScan(rights: .management, at: now)
+    for server in servers {
+      scan.add(expiries: server.expiries, of: Overview.Cluster.name(server.gossipName, in: server.region))
+    }
+    return scan
+  }
+}
+
+extension Diagnostic {
+  /// A job's verdict may name any of its nodes, and its series must stay the same while the problem lasts.
+  var labels: Metrics.Labels {
+    [
+      ("kind", kind.rawValue), ("severity", severity.rawValue), ("namespace", namespace), ("job", jobID),
+      ("node_id", jobID.isEmpty ? nodeID : ""),
+    ]
+  }
+}
+
+extension Metrics {
+  /// Adds how often each set of labels occurs. Prometheus refuses two series with the same labels.
+  fileprivate mutating func gauges(_ name: String, counting all: [Labels]) {
+    let sorted = all.sorted { $0.lexicographicallyPrecedes($1) { $0.value < $1.value } }
+    var rest = sorted[...]
+    while let labels = rest.first {
+      let count = rest.prefix { $0.elementsEqual(labels) { $0.value == $1.value } }.count
+      gauge(name, count, labels)
+      rest = rest.dropFirst(count)
+    }
+  }
+}

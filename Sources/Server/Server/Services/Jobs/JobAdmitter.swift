@@ -1,0 +1,259 @@
+import Base
+import JSON
+import JobRules
+import Patterns
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// A job that is ready to be written or planned. What is left to do costs little more than copying it.
+struct JobDraft: Sendable {
+  var job: Job
+  /// The stored job has the same specification.
+  var isUnchanged: Bool
+  var warnings = ""
+  /// The job file, encoded.
+  var file: JobSubmission?
+  /// Of the evaluation; 0: the job's.
+  var priority: Int64 = 0
+  /// For a dry run.
+  var wantsDiff = false
+  var nextLaunch: GoTime?
+}
+
+/// The part of a job request whose cost grows with the job. It changes nothing, so it can run off the loop.
+struct JobAdmitter: Sendable {
+  enum Result: Sendable {
+    case draft(JobDraft)
+    case validationResult(errors: [String], warnings: String)
+  }
+
+  let state: StateStore
+  /// Nil for the leader's own drafts.
+  var submitter: JobSubmitter?
+  private let admission: Admission
+  private let zones: TimeZones
+  private let sourceBytesMax: Int
+  private let now: WallTime
+  private var random: RandomSource
+
+  init(_ core: borrowing ServerCore, _ effects: inout Effects) {
+    state = core.replica.state
+    var settings = core.configuration.admission
+    settings.allowsMemoryOversubscription = SchedulerSettings(state.scheduler).allowsMemoryOversubscription
+    settings.region = core.configuration.region.name
+    admission = Admission(settings: settings)
+    zones = core.configuration.timeZones
+    sourceBytesMax = core.configuration.retention.sourceBytesMax
+    now = core.now.wall
+    random = RandomSource(seed: effects.random.next())
+  }
+
+  /// Whether `current` has everything that a draft about these subjects may have read as this drafter has it.
+  func agrees(with current: StateStore, about subjects: [PendingWrites.Subject]) -> Bool {
+    SchedulerSettings(current.scheduler).allowsMemoryOversubscription == admission.settings.allowsMemoryOversubscription
+      && subjects.allSatisfy { subject in
+        switch subject {
+        case .job(let key):
+          current.job(key)?.modifyIndex == state.job(key)?.modifyIndex
+            && current.versions(of: key).map(\.modifyIndex) == state.versions(of: key).map(\.modifyIndex)
+        case .namespace(let name): current.namespace(name) == state.namespace(name)
+        case .nodePool(let name): current.nodePool(name) == state.nodePool(name)
+        // Drafts do not read these.
+        case .dispatch, .report, .namespaceUse, .nodePoolUse, .rootKeyUse, .token, .accessRules, .purge, .anything: true
+        }
+      }
+  }
+
+  // MARK: Posted jobs
+
+  mutating func register(_ request: JobRegisterRequest) throws(JobRejection) -> Result {
+    var (job, stored, warnings) = try admit(request, orElse: "missing job for registration")
+    if request.enforcesIndex, let text = StoredJob.refusal(of: request.modifyIndex, stored: stored?.jobModifyIndex) {
+      throw JobRejection(text)
+    }
+    if let stored = stored.map(StoredJob.init) {
+      if let text = stored.refusal(of: job) { throw JobRejection(text) }
+      stored.preserve(counts: request.preservesCounts, resources: request.preservesResources, in: &job)
+      if request.preservesCounts { try checkLimits(of: job) }
+    }
+    var draft = try draft(job)
+    draft.file = VersionService.submission(request.source, limit: sourceBytesMax, warnings: &warnings)
+    draft.warnings = warnings
+    draft.priority = request.evaluationPriority
+    return .draft(draft)
+  }
+
+  mutating func plan(_ request: JobRegisterRequest) throws(JobRejection) -> Result {
+    let (job, _, warnings) = try admit(request, orElse: "Job required for plan")
+    var draft = try draft(job)
+    draft.warnings = warnings
+    draft.wantsDiff = request.wantsDiff
+    if let periodic = job.periodic, periodic.isEnabled,
+      let launch = PeriodicSchedule(periodic, zones: zones)?.next(after: now)
+    {
+      draft.nextLaunch = GoTime(unixSeconds: launch.unixSeconds)
+      if launch.offset != 0 { draft.nextLaunch?.zoneMinutes = Int16(clamping: launch.offset / 60) }
+    }
+    return .draft(draft)
+  }
+
+  func validate(_ request: JobRegisterRequest) throws(JobRejection) -> Result {
+    guard let posted = request.job else { throw JobRejection("missing job for validation") }
+    let (_, errors, warnings) = try judge(posted, of: request)
+    return .validationResult(errors: errors, warnings: warnings)
+  }
+
+  // MARK: Copies of stored jobs
+
+  mutating func revert(_ request: JobRequest<JobVersionRequest>) throws(JobRejection) -> Result {
+    let job = try stored(request.key, orElse: "job \"\(request.key.id)\" not found")
+    let number = request.body.version
+    let version = state.versions(of: request.key).first { $0.version == number }?.definition
+    var reverted = try job.reverted(to: number, version, enforcing: request.body.priorVersion)
+    // The new version gets the job file of this one.
+    reverted.version = number
+    // Its namespace or pool may be gone, or a limit lower. A dispatched job could never be submitted as it is.
+    let (_, errors, warnings) = try judge(reverted, isMerged: true)
+    if !errors.isEmpty, state.job(request.key)?.isDispatched != true { throw JobRejection(RequestError.list(errors)) }
+    var draft = try draft(reverted, isCopy: true)
+    draft.warnings = warnings
+    return .draft(draft)
+  }
+
+  mutating func scale(_ request: JobRequest<ScalingRequest>) throws(JobRejection) -> Result {
+    let job = try stored(request.key, orElse: "job \"\(request.key.id)\" not found")
+    let wanted = request.body
+    if wanted.modifyIndex > 0,
+      let text = StoredJob.refusal(of: wanted.modifyIndex, stored: state.job(request.key)?.jobModifyIndex)
+    {
+      throw JobRejection(text)
+    }
+    let count = wanted.count ?? 0
+    let scaled = try job.scaled(group: wanted.group, to: count)
+    // Scaling down is always allowed.
+    if count > Int64(state.job(request.key)?.specification.group(wanted.group)?.count ?? .max) {
+      try checkLimits(of: scaled)
+    }
+    return .draft(try draft(scaled, isCopy: true))
+  }
+
+  mutating func restart(_ request: JobRequest<JobQuery>) throws(JobRejection) -> Result {
+    guard let job = state.job(request.key) else { throw JobRejection("job not found", status: 404) }
+    var restarted = job.definition
+    restarted.lastRestart = String(job.version &+ 1)
+    return .draft(try draft(restarted, isCopy: true))
+  }
+
+  mutating func dispatch(_ request: JobRequest<DispatchRequest>) throws(JobRejection) -> Result {
+    let parent = try stored(request.key, orElse: "parameterized job not found")
+    let limit = admission.settings.priorityMax
+    let wanted = request.body
+    guard wanted.priority >= 0, wanted.priority <= limit else {
+      throw JobRejection("dispatch job priority must be between [1, \(limit)]")
+    }
+    let child = try parent.dispatched(wanted, now: now, using: &random)
+    try checkLimits(of: child)
+    return .draft(try draft(child))
+  }
+
+  mutating func force(_ request: JobRequest<JobQuery>) throws(JobRejection) -> Result {
+    guard let job = state.job(request.key) else { throw JobRejection("job not found") }
+    guard job.isPeriodic else { throw JobRejection("can't force launch non-periodic job") }
+    guard !job.isStopped, !job.isParameterized || job.isDispatched, job.periodic?.isEnabled == true else {
+      throw JobRejection("can't force launch a periodic job that is stopped, disabled or not yet dispatched")
+    }
+    return .draft(try child(of: job, at: now))
+  }
+
+  /// The launch of a periodic job that is due at `time`.
+  mutating func child(of parent: Job, at time: WallTime) throws(JobRejection) -> JobDraft {
+    try draft(StoredJob(parent.definition).launched(at: time.unixSeconds, now: now))
+  }
+
+  // MARK: Steps
+
+  /// The job as the state would keep it. A copy keeps the version number of its original, whose job file it gets.
+  private mutating func draft(_ definition: JobDefinition, isCopy: Bool = false) throws(JobRejection) -> JobDraft {
+    var definition = definition
+    let stored = state.job(definition.key)
+    if let submitter { definition.author = submitter.author }
+    if !definition.scalingPolicies.isEmpty {
+      ScalingPolicies.identify(in: &definition, like: stored?.definition, using: &random)
+    }
+    var job: Job
+    do throws(WireError) { job = try Job(definition) } catch { throw JobRejection("the job cannot be encoded") }
+    var isUnchanged: Bool { stored?.specification.isSame(as: job.specification) ?? false }
+    if job.tagName != nil, !isUnchanged { job = job.untagged }
+    // A scaled or reverted job is copied from a version that may be stable, and Nomad servers would keep the mark.
+    job.isStable = false
+    if !isCopy { job.version = stored.map { $0.version &+ 1 } ?? 0 }
+    return JobDraft(job: job, isUnchanged: isUnchanged)
+  }
+
+  private func stored(_ key: JobKey, orElse text: String) throws(JobRejection) -> StoredJob {
+    guard let job = state.job(key) else { throw JobRejection(text) }
+    return StoredJob(job.definition)
+  }
+
+  /// A valid job with its defaults applied, and the job that it would replace.
+  private func admit(_ request: JobRegisterRequest, orElse missing: String) throws(JobRejection) -> (
+    JobDefinition, stored: JobDefinition?, warnings: String
+  ) {
+    guard let posted = request.job else { throw JobRejection(missing) }
+    var (job, errors, warnings) = try judge(posted, of: request)
+    if !errors.isEmpty { throw JobRejection(RequestError.list(errors)) }
+    if request.overridesPolicies { try submitter?.requireOverride(in: job.namespace) }
+    let stored = state.job(job.key)?.definition
+    StoredJob.setServerFields(of: &job, like: stored)
+    // Otherwise running an unchanged file after a rolling restart would replace every allocation once more.
+    job.lastRestart = stored?.lastRestart
+    return (job, stored, warnings)
+  }
+
+  /// For a job that has changed since its admission.
+  private func checkLimits(of job: JobDefinition) throws(JobRejection) {
+    if let text = admission.exceededLimits(of: job).first { throw JobRejection(text, status: 400) }
+  }
+
+  /// A nomadd agent has looked for unused keys before it merged the job. Nomad's agents and other callers have not.
+  private func judge(
+    _ posted: JobDefinition, of request: JobRegisterRequest
+  ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
+    let unused = request.isMerged ? request.unusedKeyWarnings : UnusedKeys(in: posted).sentences
+    return try judge(posted, isMerged: request.isMerged, adding: unused)
+  }
+
+  private func judge(
+    _ given: JobDefinition, isMerged: Bool, adding warnings: [String] = []
+  ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
+    var job = admission.admitted(given, isMerged: isMerged)
+    // The HTTP API has seen to this, but not for a caller of the RPC. Identities name the region that the job has.
+    job.region = admission.settings.region
+    try submitter?.requirePermission(in: job.namespace)
+    let patternErrors = Pattern.errors(
+      in: Admission.regularExpressions(in: job), of: "a job", sizeMax: Pattern.sizePerJobMax)
+    let surroundings = ValidationContext(
+      hasNamespace: { [state] in state.hasNamespace($0) },
+      hasNodePool: { [state] in $0.isEmpty || state.nodePool($0) != nil }, zones: zones,
+      regularExpressionError: { patternErrors[$0] })
+    var validationResult = admission.validationResult(on: job, in: surroundings)
+    validationResult.warnings += warnings + NamedVolumes.warnings(for: job)
+    var errors = validationResult.errors + PublicPorts.refusals(of: job)
+    // The default identity, which opens the API whatever its audience, is known by this ending of its subject.
+    let identities = job.groups.flatMap { $0.tasks }.flatMap { $0.identities }
+    for identity in identities where identity.name.hasSuffix(":default") {
+      errors.append("the identity \(identity.name.quoted) would pass for the default one; give it another name")
+    }
+    if let namespace = state.namespace(job.key.namespace), let capabilities = namespace.capabilities {
+      errors += capabilities.violations(to: job, in: namespace.name)
+      errors += capabilities.violations(byContainersOf: job, in: namespace.name)
+      errors += capabilities.violations(byTasksOf: job, in: namespace.name)
+    }
+    // A gateway of Connect has no task of its own, and to hear that one is missing would not help.
+    let hasGateway = job.groups.contains { $0.tasks.isEmpty && $0.services.contains { $0.has(\.connect) } }
+    if errors.isEmpty || hasGateway, let text = RequiredFeature.refusal(of: job, in: state) { errors = [text] }
+    return (job, errors, validationResult.warningText)
+  }
+}

@@ -1,0 +1,99 @@
+import Base
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// Something that a job needs and that a nomadd client does not have by itself. Such a job would wait for ever, so it
+/// is refused unless a node of the region has it. Everything else is accepted, since its node may still join.
+enum RequiredFeature: Hashable {
+  case driver(String)
+  case device(String)
+  case network(String)
+  case secretProvider(String)
+  case signal(String)
+  case feature(NomadFeature)
+  case storageVolume
+
+  private static let ownDrivers = ["docker", "podman", "exec", "raw_exec"]
+  private static let ownNetworks = ["", "host", "bridge", "none"]
+
+  /// One sentence about the first need of the job that no node meets; nil if there is none. Reads the nodes only if the
+  /// job has such needs.
+  static func refusal(of job: JobDefinition, in state: StateStore) -> String? {
+    var seen: Set<RequiredFeature> = []
+    var open = job.isStopped ? [] : job.groups.flatMap(needs).filter { seen.insert($0.need).inserted }
+    // Every node has the same signals, but only a node can say which.
+    if state.nodeCount == 0 { open.removeAll { if case .signal = $0.need { true } else { false } } }
+    guard !open.isEmpty else { return nil }
+    state.forEachNode { node in
+      guard !open.isEmpty, let profile = NodeProfile(node) else { return }
+      open.removeAll { $0.need.isMet(by: profile) }
+    }
+    return open.first.map { "\($0.place) needs \($0.need.explanation)" }
+  }
+
+  private static func needs(of group: JobGroup) -> [(need: RequiredFeature, place: String)] {
+    var own: [RequiredFeature] = group.networks.map { $0.mode }.filter { !ownNetworks.contains($0) }.map {
+      .network($0)
+    }
+    if group.volumes.values.contains(where: { $0.type == "csi" }) { own.append(.storageVolume) }
+    own += NomadFeature.needed(byServicesOf: group).map { .feature($0) }
+    for constraint in group.constraints where constraint.left == "${attr.os.signals}" {
+      if constraint.operand == "set_contains" {
+        own += constraint.right.split(whereSeparator: ", ".contains).map { .signal("\($0)") }
+      }
+    }
+    var all = own.map { (need: $0, place: "group \(group.name.quoted)") }
+    for task in group.tasks {
+      own = task.resources.devices.map { .device($0.name) }
+      own += task.secrets.map { $0.provider }.filter { $0 != "nomad" && $0 != "vault" }.map { .secretProvider($0) }
+      if !ownDrivers.contains(task.driver) { own.append(.driver(task.driver)) }
+      own += NomadFeature.needed(by: task).map { .feature($0) }
+      all += own.map { (need: $0, place: "task \(task.name.quoted) of group \(group.name.quoted)") }
+    }
+    return all
+  }
+
+  /// The node may be down or unhealthy for now; the job's status then says so.
+  private func isMet(by node: NodeProfile) -> Bool {
+    let isNomad = node.attributes[ServersChanged.attribute.name] == nil
+    return switch self {
+    // Nomad's clients list the drivers that they did not find as well, but without this attribute.
+    case .driver(let name): node.drivers[name] == true || node.attributes["driver.\(name)"] != nil
+    case .device(let name): node.resources.devices.contains { $0.kind.matches(name) }
+    case .network(let mode): node.resources.networkModes.contains(mode)
+    case .secretProvider(let name): node.attributes["plugins.secrets.\(name).version"] != nil
+    case .feature(.connect): isNomad && node.attributes["consul.version"] != nil
+    case .signal(let name): node.attributes["os.signals"]?.split(separator: ",").contains { $0 == name } ?? true
+    case .feature: isNomad
+    case .storageVolume: false
+    }
+  }
+
+  private var explanation: String {
+    let lacking = "which nomadd lacks and no node of this region has"
+    return switch self {
+    case .driver(let name):
+      "the driver \(name.quoted), \(lacking); "
+        + (Spelling.nearest(to: name, among: Self.ownDrivers).map { "did you mean \($0.quoted)?" }
+          ?? "use docker, podman, exec or raw_exec, or add a Nomad client that has it")
+    case .device(let name):
+      "a plugin for the device \(name.quoted), \(lacking); use the docker driver's `devices`, "
+        + "or add a Nomad client that has it"
+    case .network(let mode):
+      "the network \(mode.quoted), which no node of this region has; use \"bridge\", "
+        + "or put its configuration into a client's cni_config_dir first"
+    case .secretProvider(let name):
+      "the secret provider \(name.quoted), \(lacking); use \"nomad\" or \"vault\", or add a Nomad client that has it"
+    case .feature(.connect): "Consul Connect, \(lacking); do without it, or add a Nomad client with Consul"
+    case .signal(let name): "the signal \(name.quoted), which no node of this region knows; write it like \"SIGHUP\""
+    case .feature(.ipv6Address):
+      "the address mode \"alloc_ipv6\", \(lacking); use \"alloc\" or \"host\", or add a Nomad client"
+    case .feature(.storagePlugin): "support for CSI plugins, \(lacking); use host volumes, or add a Nomad client"
+    case .feature(.foreignArtifact):
+      "an artifact from S3, GCS or Mercurial, \(lacking); use an https:// or git:: source, or add a Nomad client"
+    case .storageVolume: "a CSI volume, which nomadd's servers cannot attach; use a host volume ('nomad volume create')"
+    }
+  }
+}

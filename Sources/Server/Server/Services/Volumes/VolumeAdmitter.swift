@@ -1,0 +1,125 @@
+import ACL
+import Base
+import JobRules
+import Patterns
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// Checks a request to create or register a volume, and completes the record. The messages are Nomad's.
+struct VolumeAdmitter {
+  let query: StateQuery
+  let method: RPCMethod
+
+  /// The posted volume with its ID, times and defaults. Its node is still empty if the caller has left that open.
+  func draft(using random: inout RandomSource) throws -> HostVolume {
+    guard var volume = try query.decoded(as: VolumeUpsert.self).volume else {
+      throw refusal("missing volume definition")
+    }
+    if volume.site.namespace.isEmpty { volume.site.namespace = query.namespace }
+    try query.caller.require(method.permission, on: .init(namespace: volume.site.namespace))
+    if volume.capabilities.isEmpty { volume.capabilities = [HostVolume.Capability()] }
+    volume.state = HostVolume.pending
+    volume.indexes = RecordIndexes()
+    volume.allocations = Encoded()
+    volume.createTime = query.now
+    volume.modifyTime = query.now
+    try RequestError.checkSize(volume.packed.count, of: "the volume", limit: 16 << 10)
+    let errors = errors(in: volume)
+    if let first = errors.first {
+      throw refusal("volume validation failed: " + (errors.count == 1 ? first : RequestError.list(errors)))
+    }
+    if method == .hostVolumeRegister {
+      if volume.site.nodeID.isEmpty { throw refusal("cannot register volume: node ID is required") }
+      if volume.site.path.isEmpty { throw refusal("cannot register volume: host path is required") }
+    }
+    if volume.site.id.isEmpty { try requireName(of: volume) }
+    if volume.site.id.isEmpty { volume.site.id = random.uuid() } else { try merge(into: &volume) }
+    if let text = errorInPlace(of: volume) {
+      throw refusal("validating volume \(volume.site.name.quoted) against state failed: \(text)")
+    }
+    return volume
+  }
+
+  /// A node has each name once, and the ready policies give the names `shop--*` to the namespace `shop`. So in any
+  /// other namespace, only a caller who may mount such a name can take it.
+  private func requireName(of volume: HostVolume) throws(RequestError) {
+    let name = String(volume.site.name.prefix { $0 != "[" })
+    guard name.contains("--"), !name.hasPrefix(volume.site.namespace + "--"),
+      !query.caller.rights.allowsMounting(hostVolume: name, readOnly: false)
+    else { return }
+    let right = "\(HostVolumeCapability.mountReadwrite.name) on the host_volume \(Denial.quote(name))"
+    throw .forbidden(query.caller.denial(lacking: right))
+  }
+
+  private func refusal(_ text: String) -> RequestError { .refused(text) }
+
+  private func errors(in volume: HostVolume) -> [String] {
+    let site = volume.site
+    var errors = site.nameError.map { [$0] } ?? []
+    if !site.id.isEmpty, AllocationID(site.id) == nil { errors.append("invalid ID \(site.id.quoted)") }
+    if site.bytesMax < site.bytesMin {
+      errors.append("capacity_max (\(site.bytesMax)) must be larger than capacity_min (\(site.bytesMin))")
+    }
+    if min(site.bytesMin, site.bytes) < 0 { errors.append("a capacity cannot be negative") }
+    for capability in volume.capabilities {
+      if !["file-system", "block-device"].contains(capability.attachmentMode) {
+        errors.append("invalid attachment mode: \(capability.attachmentMode.quoted)")
+      } else if !HostVolume.Capability.accessModes.contains(capability.accessMode) {
+        errors.append("invalid access mode: \(capability.accessMode.quoted)")
+      }
+    }
+    let constraints = volume.conditions.map(\.constraint)
+    let patterns = constraints.filter { $0.operand == "regexp" }.map(\.right)
+    let patternErrors = Pattern.errors(in: patterns, of: "a volume", sizeMax: Pattern.sizePerVolumeMax)
+    let context = ValidationContext(
+      hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: query.configuration.timeZones,
+      regularExpressionError: { patternErrors[$0] })
+    for constraint in constraints {
+      if constraint.operand.hasPrefix("distinct_") {
+        errors.append(
+          "invalid constraint \(constraint.operand): host volumes of the same name are always on distinct hosts")
+      } else if let text = Admission(settings: query.configuration.admission).error(in: constraint, context) {
+        errors.append("invalid constraint: \(text)")
+      }
+    }
+    if !query.state.hasNamespace(site.namespace) { errors.append("no such namespace \(site.namespace.quoted)") }
+    return errors
+  }
+
+  /// Nomad also lets the name and the plugin change, which leaves the old name on the node, and the data behind.
+  private func merge(into volume: inout HostVolume) throws(RequestError) {
+    let id = volume.site.id.quoted
+    guard let old = query.state.hostVolume(volume.key) else {
+      throw refusal("cannot update volume \(id): volume does not exist")
+    }
+    var errors: [String] = []
+    func keep(_ value: inout String, as stored: String, _ noun: String) {
+      if !value.isEmpty, value != stored { errors.append("\(noun) cannot be updated") }
+      value = stored
+    }
+    keep(&volume.site.nodeID, as: old.site.nodeID, "node ID")
+    keep(&volume.nodePool, as: old.nodePool, "node pool")
+    keep(&volume.site.name, as: old.site.name, "name")
+    keep(&volume.site.plugin, as: old.site.plugin, "plugin ID")
+    if volume.site.bytesMax > 0, volume.site.bytesMax < old.site.bytes {
+      errors.append(
+        "capacity_max (\(volume.site.bytesMax)) cannot be less than existing provisioned capacity (\(old.site.bytes))")
+    }
+    guard errors.isEmpty else { throw refusal("validating volume \(id) update failed: \(RequestError.list(errors))") }
+    volume.createTime = old.createTime
+    // No change of state will follow that the caller could wait for.
+    if old.state == HostVolume.ready { volume.state = old.state }
+  }
+
+  private func errorInPlace(of volume: HostVolume) -> String? {
+    let id = volume.site.nodeID
+    let pool = volume.nodePool
+    if !pool.isEmpty, query.state.nodePool(pool) == nil { return "node pool \(pool.quoted) does not exist" }
+    guard !id.isEmpty else { return nil }
+    guard let node = volume.node.flatMap(query.state.node) else { return "node \(id.quoted) does not exist" }
+    let own = node.nodePool.isEmpty ? "default" : node.nodePool
+    return ["", "all", own].contains(pool) ? nil : "node ID \(id.quoted) is not in pool \(pool.quoted)"
+  }
+}

@@ -1,0 +1,241 @@
+import ACL
+import Base
+import Diagnostics
+import Testing
+import Wire
+import Workload
+
+@Suite struct JobDiagnosticTests {
+  private var scene: Scene
+
+  init() throws {
+    scene = try Scene()
+    try scene.job("api", count: 2)
+  }
+
+  private mutating func block(_ missing: Int, reason: String) {
+    var metric = PlacementMetric()
+    (metric.coalescedFailures, metric.reason, metric.nodesEvaluated) = (missing - 1, reason, 3)
+    (metric.dimensionExhausted, metric.constraintFiltered) = (["memory": 2], ["missing drivers": 1])
+    scene.evaluation(.blocked) { $0.failedGroups = ["main": metric] }
+  }
+
+  @Test mutating func `a job that does not fit says what the emptiest node lacks`() {
+    block(2, reason: "none of 2 placed; needs 4096 MB of memory, the emptiest node pi1 has 1024 MB free")
+    #expect(
+      scene.said == [
+        "error api: None of the 2 instances can be placed. Needs 4096 MB of memory, the emptiest node pi1 has "
+          + "1024 MB free."
+      ])
+    #expect(scene.diagnostic.remedy.hasPrefix("Ask for less memory, stop other jobs, or add a node."))
+    scene.evaluation(.complete)
+    #expect(scene.said == [])
+  }
+
+  @Test mutating func `without the scheduler's sentence its counts are put into words`() {
+    scene.allocation(.running)
+    block(1, reason: "")
+    #expect(
+      scene.said == [
+        "warning api: 1 of 2 instances cannot be placed. Memory is exhausted on 2 nodes; \"missing drivers\" rules "
+          + "out 1 node."
+      ])
+  }
+
+  @Test(arguments: [(1, false, true), (0, false, false), (1, true, false)])
+  mutating func `a canary waits for a person only when it is healthy`(healthy: Int, isAutomatic: Bool, waits: Bool)
+    throws
+  {
+    try scene.job("api", count: 2, version: 1)
+    scene.deployment(.running) { ($0.desiredCanaries, $0.healthy, $0.autoPromote) = (1, healthy, isAutomatic) }
+    guard waits else { return #expect(scene.said == []) }
+    #expect(scene.diagnostic.summary == "The canary of version 1 is healthy, and waits for promotion.")
+    #expect(
+      scene.diagnostic.commands == [
+        "nomad job history -p -version=1 api", "nomad deployment promote d0000000", "nomad deployment fail d0000000",
+      ])
+  }
+
+  @Test mutating func `a failed deployment names the crash and the version that worked`() throws {
+    try scene.job("api", count: 2, version: 1)
+    scene.deployment(.failed, "Failed due to unhealthy allocations")
+    scene.allocation(.failed, [.started(9), .exited(8, 2)])
+    #expect(scene.said == ["error api: The deployment of version 1 failed. Task app exited with code 2 on pi1."])
+    #expect(scene.diagnostic.commands.last == "nomad job revert api 0" && !scene.diagnostic.run.isEmpty)
+  }
+
+  @Test mutating func `a canary that has failed is told, though the earlier version runs in full`() throws {
+    for _ in 1...2 { scene.allocation(.running) }
+    try scene.job("api", count: 2, version: 1)
+    scene.deployment(.running) { $0.desiredCanaries = 1 }
+    scene.allocation(.failed, [.started(9), .exited(8, 2)]) { $0.health = AllocationHealth(isCanary: true) }
+    scene.evaluation(.pending) { $0.waitUntil = GoTime(Scene.ago(-25)) }
+    #expect(scene.said == ["warning api: Task app exited with code 2 on pi1. It is a canary of version 1."])
+    #expect(scene.diagnostic.commands.last == "nomad job revert api 0")
+  }
+
+  @Test mutating func `a system job counts nodes`() throws {
+    try scene.job("agent", #""Type":"system","#)
+    block(1, reason: "")
+    #expect(scene.diagnostic.summary == "It cannot be placed on any node.")
+    scene.allocation(.running)
+    #expect(scene.diagnostic.summary == "It cannot be placed on 1 of 2 nodes.")
+  }
+
+  @Test mutating func `with nothing to go back to, the crash is the verdict`() {
+    scene.deployment(.failed, "Failed due to progress deadline")
+    #expect(scene.diagnostic.cause == "No further instance became healthy within its progress_deadline.")
+    scene.allocation(.failed, [.started(9), .exited(8, 2)])
+    #expect(scene.overview().diagnostics.map(\.kind) == [.crashing])
+  }
+
+  @Test mutating func `a failed deployment is over once all instances run its version`() {
+    scene.deployment(.failed, "Failed due to progress deadline")
+    scene.allocation(.running)
+    #expect(scene.overview().diagnostics.map(\.kind) == [.deploymentFailed])
+    for _ in 1..<max(1, scene.overview().jobs[0].wanted) { scene.allocation(.running) }
+    #expect(scene.said == [] && scene.overview().jobs.map(\.state) == [.running])
+  }
+
+  @Test mutating func `a canary whose check fails is not offered for promotion`() {
+    scene.deployment(.running) {
+      $0.desiredCanaries = 1
+      $0.healthy = 1
+    }
+    scene.allocation(.running) { $0.health = AllocationHealth(isCanary: true) }
+    #expect(scene.overview().diagnostics.map(\.kind) == [.canary])
+    scene.allocations[0].clientDescription = Allocation.checkProblemPrefix + "up"
+    #expect(scene.overview().diagnostics.map(\.kind) == [.checksFailing])
+  }
+
+  @Test(arguments: ["Deployment marked as failed", "Failed due to progress deadline"])
+  mutating func `a failed deployment does not hide a later outage`(description: String) throws {
+    try scene.job("api", count: 2, version: 1)
+    scene.deployment(.failed, description)
+    for isHealthy in [true, false] {
+      scene.allocation(.running) {
+        $0.health = AllocationHealth()
+        $0.health?.isHealthy = isHealthy
+        $0.clientDescription = Allocation.checkProblemPrefix + "up"
+      }
+    }
+    #expect(Set(scene.overview().diagnostics.map(\.kind)) == [.checksFailing, .deploymentFailed])
+  }
+
+  @Test(arguments: [(Int64(60), true), (2400, false)])
+  mutating func `a run that may overlap is named if it takes twice as long as others`(usual: Int64, isNamed: Bool)
+    throws
+  {
+    try scene.job("backup", #""Type":"batch","Periodic":{"Enabled":true,"Spec":"*/5 * * * *","SpecType":"cron"},"#)
+    try scene.job("backup/periodic-1", #""Type":"batch","ParentID":"backup","#)
+    scene.allocation(.complete, [.started(3590), .exited(3600 - usual, 0)]) {
+      // Its node has just registered again, and has repeated its report.
+      var states = $0.taskStates()
+      states["app"]?.finishedAt = GoTime($0.modifyTime)
+      $0.encodedTaskStates = Encoded(states)
+      $0.modifyTime = Scene.now
+    }
+    try scene.job("backup/periodic-2", #""Type":"batch","ParentID":"backup","#)
+    scene.allocation(.running)
+    #expect(scene.overview().diagnostics.map(\.kind) == (isNamed ? [.runOverdue] : []))
+  }
+
+  @Test(arguments: [
+    ("disk=high,volume=full,name=pg", "The volume pg is full."), ("disk=full,engine=full", "The node's disk is full."),
+    ("disk=high,engine=full", "Docker's disk is full."), ("disk=high,writes=full", "The node's disk is read-only."),
+  ])
+  mutating func `the gravest trouble of a node's disks is named`(pressure: String, summary: String) throws {
+    try scene.node("pi2") { $0.attributes = Encoded([Pressure.attribute: pressure]) }
+    #expect(scene.overview().diagnostics.map(\.summary) == [summary])
+  }
+
+  @Test mutating func `the failed run of a purged job is no problem`() throws {
+    try scene.job("backup/periodic-1", #""Type":"batch","ParentID":"backup","#)
+    scene.allocation(.failed, [.started(9), .exited(8, 2)])
+    #expect(scene.said == [])
+  }
+
+  @Test(arguments: ["", "Restart within policy"])
+  mutating func `a finished task that is run again has not crashed`(reason: String) {
+    let restart = TaskEvent("Restarting", "", ["restart_reason": reason], at: Scene.ago(2))
+    scene.allocation(.running, restarts: 1, [.started(9), .exited(8, 0), restart, .started(1)])
+    #expect(scene.said.isEmpty == reason.isEmpty)
+  }
+
+  @Test mutating func `equal problems are one verdict`() throws {
+    for name in ["a", "b", "c"] {
+      try scene.job(name)
+      block(1, reason: "")
+    }
+    #expect(scene.overview().diagnostics.map(\.alike) == [["b@default", "c@default"]])
+  }
+
+  @Test mutating func `a rollback is told for an hour`() throws {
+    try scene.job("api", count: 2, version: 1)
+    scene.deployment(.failed, "Failed due to unhealthy allocations - rolling back to job version 0")
+    scene.allocation(.failed, [.started(9), .exited(8, 2)]) { $0.desiredStatus = .stop }
+    try scene.job("api", count: 2, version: 2)
+    scene.deployment(.successful)
+    #expect(
+      scene.said == [
+        "warning api: Version 1 failed, and the job went back to version 0. Task app exited with code 2 on pi1."
+      ])
+    scene.deployments[0].modifyTime = Scene.ago(3601)
+    #expect(scene.said == [])
+  }
+
+  @Test(arguments: [Int64(20), 90])
+  mutating func `a deployment is stuck when an instance stays unhealthy`(age: Int64) {
+    scene.deployment(.running) { $0.requireProgressBy = GoTime(Scene.ago(-100)) }
+    scene.allocation(.running, [.started(age)])
+    guard age > 30 else { return #expect(scene.said == []) }
+    #expect(
+      scene.said == [
+        "warning api: The deployment of version 0 is stuck. Its instance on pi1 runs, but is not healthy. 0 of 2 "
+          + "instances are healthy."
+      ])
+    #expect(scene.diagnostic.next == "Fails")
+  }
+
+  @Test mutating func `a paused deployment can be resumed`() {
+    scene.deployment(.paused) { $0.healthy = 1 }
+    #expect(scene.said == ["notice api: The deployment of version 0 is paused. 1 of 2 instances is healthy."])
+    #expect(scene.diagnostic.commands.first == "nomad deployment resume d0000000")
+  }
+
+  @Test mutating func `activity tells where an instance went and why`() throws {
+    scene.allocation(.lost, [.started(50)])
+    let lost = scene.allocations[0].id
+    try scene.node("pi2")
+    scene.allocation(.running, [.started(5)]) { $0.previousAllocation = lost }
+    #expect(
+      scene.overview().activity.map { "\($0.subject) \($0.text)" } == [
+        "api[0] moved from pi1 to pi2: its node went down", "api[0] was lost with pi1", "api[0] was placed on pi1",
+        "api was submitted",
+      ])
+  }
+
+  @Test mutating func `a token sees only what it may`() {
+    scene.allocation(.failed, [.started(9), .exited(8, 2)])
+    func seen(_ namespace: String, _ capability: NamespaceCapability) -> [Int] {
+      var rules = PolicyRules()
+      rules.namespaces = [.init(namespace, [capability])]
+      let overview = scene.overview(for: Rights(merging: [rules]))
+      return [overview.jobs.count, overview.diagnostics.count, min(1, overview.activity.count), overview.nodes.count]
+    }
+    #expect(seen("default", .readJob) == [1, 1, 1, 0])
+    #expect(seen("default", .listJobs) == [1, 0, 0, 0])
+    #expect(seen("other", .readJob) == [0, 0, 0, 0])
+  }
+
+  @Test mutating func `the verdicts are bounded, and the worst come first`() throws {
+    scene.deployment(.paused)
+    for number in 0..<120 {
+      try scene.job("z\(number)")
+      block(1, reason: "none of 1 placed; reason \(number)")
+    }
+    let overview = scene.overview()
+    #expect(overview.totals.diagnostics == 121 && overview.diagnostics.count <= 100)
+    #expect(overview.diagnostics.allSatisfy { $0.severity == .error })
+  }
+}
