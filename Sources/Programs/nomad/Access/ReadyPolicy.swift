@@ -100,7 +100,7 @@ struct PolicyChoice {
             + "another name.")
       }
       try requireNamespace(of: ready)
-      if let other = ready.overlappingNamespace, !call.flags.bool("force") {
+      if let other = ready.overlappingNamespace, !call.flags.bool(.force) {
         throw ClientError(
           text: "The ready policies of a namespace \(other.quoted) could mount the volumes of \(ready.name.quoted). "
             + "Use a namespace without \"--\" or a final \"-\", or add -force.")
