@@ -1,4 +1,4 @@
-"""On Docker with live-restore, a container's output is taken before it reaches the engine."""
+"""On Docker, a container's output is taken before it reaches the engine."""
 import errno
 import os
 import pathlib

@@ -84,7 +84,7 @@ struct DriverOption: Sendable {
       plugin("docker.extra_labels", "Patterns for the labels of job and node that containers get."),
       plugin("docker.logging.*", "`type` and `config` for tasks without a `logging` block."),
       flag("docker.disable_log_collection", "The output of tasks is not copied to their log files."),
-      flag("docker.direct_output", "Take a task's output before it reaches Docker. Default: with live-restore."),
+      flag("docker.direct_output", "Take a task's output before it reaches Docker. Default: true."),
       plugin("docker.image_pull_timeout", "For one image."),
       plugin("docker.pull_activity_timeout", "For a download that makes no progress."),
       flag("docker.gc.image", as: ["docker.cleanup.image"], "Remove images that are no longer used."),

@@ -32,8 +32,8 @@ public struct DockerSettings: Sendable {
   var processLimit: Int64 = 0
   /// The drivers whose plugin has `disable_log_collection`.
   var driversWithoutLogs: Set<String> = []
-  /// Whether containers get `DirectOutput` where it can work; nil: if Docker has live-restore.
-  var wantsDirectOutput: Bool?
+  /// Whether containers get `DirectOutput` where it can work.
+  var wantsDirectOutput = true
   /// The path of `nomadd-entrypoint`; nil: unknown.
   var entrypointProgram: String?
   var logType = "json-file"

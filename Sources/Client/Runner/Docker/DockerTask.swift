@@ -407,7 +407,7 @@ final class DockerTask: DriverTask {
 
   private func addDirectOutput(to body: JSONValue, of request: ContainerRequest, image: ImageStore.Found) -> JSONValue {
     direct.remove()
-    guard request.suitsDirectOutput, store.usesDirectOutput(setting: settings.wantsDirectOutput),
+    guard request.suitsDirectOutput, settings.wantsDirectOutput, store.supportsDirectOutput,
       let program = settings.entrypointProgram
     else { return body }
     do throws(TaskFailure) { return try direct.begin(body, image: image, program: program) } catch {

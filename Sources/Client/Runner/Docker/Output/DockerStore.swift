@@ -9,7 +9,7 @@ import HTTP
 /// It is kept in a file, because an agent that restarts takes up its tasks before the engine has answered.
 struct DockerStore {
   private let record: String
-  /// Exists if `DirectOutput` can work with the engine, and says whether that has live-restore.
+  /// Exists if `DirectOutput` can work with the engine.
   private var outputRecord: String { record + "-output" }
 
   /// The runtimes whose containers run on the host's kernel, and so can share a pipe with it.
@@ -30,10 +30,7 @@ struct DockerStore {
     if found != directory { FileBytes.replace(record, with: Array(found.utf8)) }
   }
 
-  /// Whether containers get `DirectOutput`, given the operator's `setting`.
-  func usesDirectOutput(setting: Bool?) -> Bool {
-    FileBytes.read(outputRecord).map { setting ?? ($0 == "true") } ?? false
-  }
+  var supportsDirectOutput: Bool { FileBytes.read(outputRecord) != nil }
 
   /// An engine whose directory is not here runs on another machine, such as a virtual one. SELinux and remapped users
   /// keep a container from the pipes.
@@ -47,8 +44,7 @@ struct DockerStore {
       unsafe unlink(outputRecord)
       return
     }
-    let text = "\(info["LiveRestoreEnabled"]?.bool == true)"
-    if text != FileBytes.read(outputRecord) { FileBytes.replace(outputRecord, with: Array(text.utf8)) }
+    if !supportsDirectOutput { FileBytes.replace(outputRecord, with: Array("supported".utf8)) }
   }
 
   func localLog(of container: String) -> String? { directory.map { "\($0)/\(container)\(LocalLogRecord.pathSuffix)" } }
