@@ -67,7 +67,7 @@ import Wire
       return reply
     }
     switch (projection, status) {
-    case (.member(let name, _, _, _), 200): return member(name)
+    case (.member(let name, _, _, _), 200): return member(name.name)
     case (.member(_, _, _, let missing?), 404) where answer == .string(missing): return [0x80]
     case (.wholeWith(_, _, _, let missing), 404) where answer == .string(missing): return [0x80]
     case (.whole, 200), (.wholeWith, 200):
